@@ -15,7 +15,6 @@ const HASH_BITS: u32 = 13;
 /// Maximum distance of a copy.
 const DISTANCE_MAX: usize = 1 << 13;
 const LITERALS_MAX: usize = 32;
-const COPY_MIN: usize = 3;
 const COPY_MAX: usize = 264;
 /// Maximum expansion per compressed byte: a copy of 264 bytes takes three bytes.
 const EXPANSION_MAX: usize = COPY_MAX / 3;
@@ -45,52 +44,58 @@ impl Compressor {
     /// not be shorter than `limit` bytes.
     pub fn compress(&mut self, text: &[u8], limit: usize, out: &mut Vec<u8>) -> bool {
         let Ok(len) = u32::try_from(text.len()) else { return false };
-        if self.base.checked_add(len).is_none() {
+        if self.base.checked_add(len).is_none_or(|end| end == u32::MAX) {
             self.last_positions.fill(0);
             self.base = 0;
         }
+        // Room for the worst case, so that the loop need not grow the vector.
         let start = out.len();
-        let (mut at, mut literals) = (0, 0);
-        while at + COPY_MIN <= text.len() {
-            let Some(from) = self.last_seen(text, at) else {
-                at += (1 + (at - literals) / SKIP_AFTER).min(STRIDE_MAX);
-                continue;
-            };
-            push_literals(&text[literals..], at - literals, out);
-            let longest = COPY_MAX.min(text.len() - at);
-            let same = common_start(&text[from..from + longest], &text[at..at + longest]);
-            push_copy(at - from, same, out);
-            // Also remember positions inside the copy. The last two are enough.
-            for inside in [at + same - 2, at + same - 1] {
-                if inside + COPY_MIN <= text.len() {
-                    self.last_seen(text, inside);
-                }
-            }
-            at += same;
-            literals = at;
-            if out.len() - start >= limit {
-                break;
-            }
-        }
-        push_literals(&text[literals..], text.len() - literals, out);
+        out.resize(start + text.len() + text.len() / LITERALS_MAX + 2 * CHUNK, 0);
+        let packed_len = pack(text, &mut self.last_positions, self.base + 1, &mut out[start..]);
         self.base += len;
-        let shorter = out.len() - start < limit;
-        if !shorter {
-            out.truncate(start);
-        }
-        shorter
+        out.truncate(start + if packed_len < limit { packed_len } else { 0 });
+        packed_len < limit
     }
+}
 
-    /// The last position of the three bytes at `at`, if they can be copied from there. Also stores `at` as
-    /// the new last position.
-    #[inline(always)]
-    fn last_seen(&mut self, text: &[u8], at: usize) -> Option<usize> {
-        let three = u32::from_le_bytes([text[at], text[at + 1], text[at + 2], 0]);
-        let hash = three.wrapping_mul(0x9E37_79B1) >> (32 - HASH_BITS);
-        let before = std::mem::replace(&mut self.last_positions[hash as usize], self.base + at as u32 + 1);
-        let from = before.checked_sub(self.base + 1)? as usize;
-        (at - from <= DISTANCE_MAX && text[from..from + COPY_MIN] == text[at..at + COPY_MIN]).then_some(from)
+/// Compresses `text`, whose first byte has the position `first`. Returns the number of bytes written.
+fn pack(text: &[u8], positions: &mut [u32; 1 << HASH_BITS], first: u32, out: &mut [u8]) -> usize {
+    // Stores `at` for the three low bytes of a word, and returns the distance to what was stored before.
+    let mut remember = |word: u32, at: usize| {
+        let (hash, own) = ((word << 8).wrapping_mul(0x9E37_79B1) >> (32 - HASH_BITS), first + at as u32);
+        (own - std::mem::replace(&mut positions[hash as usize], own)) as usize
+    };
+    let word_at = |at: usize| text.get(at..)?.first_chunk().copied().map(u32::from_le_bytes);
+    let (mut at, mut literals, mut written) = (0, 0, 0);
+    while let Some(word) = word_at(at) {
+        let distance = remember(word, at);
+        if distance > at.min(DISTANCE_MAX) || word_at(at - distance).is_none_or(|old| (old ^ word) << 8 != 0)
+        {
+            at += 1;
+            if at - literals > SKIP_AFTER {
+                at += skipped(at - literals);
+            }
+            continue;
+        }
+        written += write_literals(&text[literals..], at - literals, &mut out[written..]);
+        let longest = COPY_MAX.min(text.len() - at);
+        let same = common_start(&text[at - distance..][..longest], &text[at..][..longest]);
+        written += write_copy(distance, same, &mut out[written..]);
+        at += same;
+        literals = at;
+        // Also remember positions inside the copy. The last two are enough.
+        if let Some(word) = word_at(at - 2) {
+            remember(word, at - 2);
+            remember(word >> 8, at - 1);
+        }
     }
+    written + write_literals(&text[literals..], text.len() - literals, &mut out[written..])
+}
+
+/// The number of positions to leave out after so many bytes without a match.
+#[cold]
+fn skipped(literals: usize) -> usize {
+    (literals / SKIP_AFTER).min(STRIDE_MAX - 1)
 }
 
 /// The number of equal bytes at the start of two texts of one length.
@@ -106,30 +111,31 @@ fn common_start(a: &[u8], b: &[u8]) -> usize {
     same + a[same..].iter().zip(&b[same..]).take_while(|(a, b)| a == b).count()
 }
 
-/// Appends the first `count` bytes of `text` as they are.
+/// Writes the first `count` bytes of `text` as they are. Returns the number of bytes that takes.
 #[inline(always)]
-fn push_literals(text: &[u8], count: usize, out: &mut Vec<u8>) {
-    if let (1..=CHUNK, Some(chunk)) = (count, text.first_chunk::<CHUNK>()) {
+fn write_literals(text: &[u8], count: usize, out: &mut [u8]) -> usize {
+    if let (..=CHUNK, Some(chunk)) = (count, text.first_chunk::<CHUNK>()) {
         // A copy of a constant length needs no call.
-        out.push((count - 1) as u8);
-        out.extend_from_slice(chunk);
-        return out.truncate(out.len() - CHUNK + count);
+        out[1..=CHUNK].copy_from_slice(chunk);
+        out[0] = count.wrapping_sub(1) as u8;
+        return count + usize::from(count > 0);
     }
-    for run in text[..count].chunks(LITERALS_MAX) {
-        out.push((run.len() - 1) as u8);
-        out.extend_from_slice(run);
+    for (run, out) in text[..count].chunks(LITERALS_MAX).zip(out.chunks_mut(1 + LITERALS_MAX)) {
+        out[0] = (run.len() - 1) as u8;
+        out[1..=run.len()].copy_from_slice(run);
     }
+    count + count.div_ceil(LITERALS_MAX)
 }
 
-#[inline]
-fn push_copy(distance: usize, len: usize, out: &mut Vec<u8>) {
-    let (offset, len) = (distance - 1, len - 2);
-    let high = (offset >> 8) as u8;
-    match len {
-        0..7 => out.push((len << 5) as u8 | high),
-        _ => out.extend_from_slice(&[7 << 5 | high, (len - 7) as u8]),
-    }
-    out.push(offset as u8);
+#[inline(always)]
+fn write_copy(distance: usize, len: usize, out: &mut [u8]) -> usize {
+    let ([high, low], len) = ((distance as u16 - 1).to_be_bytes(), len - 2);
+    let (bytes, count) = match len {
+        0..7 => ([(len << 5) as u8 | high, low, 0], 2),
+        _ => ([7 << 5 | high, (len - 7) as u8, low], 3),
+    };
+    out[..3].copy_from_slice(&bytes);
+    count
 }
 
 /// Size of one copy step. A step may write past the requested end, so the output buffer has this much extra room.
@@ -226,6 +232,21 @@ mod tests {
         let text = vec![b'a'; 10_000];
         let mut out = Vec::new();
         assert!(compressor.compress(&text, text.len(), &mut out) && out.len() < 150);
+    }
+
+    #[test]
+    fn texts_that_grow_come_back_while_positions_wrap() {
+        let mut random = Random::new(8);
+        let mut compressor = Compressor { base: u32::MAX - 100_000, ..Compressor::default() };
+        for len in 0..1000 {
+            // The shortest copies between the runs that cost most.
+            let run = [LITERALS_MAX + 1, 1, len][len % 3];
+            let text: Vec<u8> =
+                (0..len).map(|at| if at % (run + 3) < 3 { 0 } else { random.next_u64() as u8 }).collect();
+            let mut out = Vec::new();
+            assert!(compressor.compress(&text, usize::MAX, &mut out));
+            assert_eq!(decompress(&out, len), Some(text));
+        }
     }
 
     #[test]

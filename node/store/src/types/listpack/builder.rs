@@ -1,6 +1,6 @@
 //! Makes a whole sequence of packed entries. A [`Pack`] has no spare room, so pushing to it would reallocate many times.
 
-use super::entry::{END, Encoded, SHORT, SHORT_MAX};
+use super::entry::{self, END, Encoded, SHORT, SHORT_MAX};
 use super::{Item, Pack, ThinBytes};
 
 /// The entries of a [`Pack`] so far.
@@ -32,6 +32,25 @@ impl<const BACK: bool> Builder<BACK> {
             _ => Encoded::of(value).append_to::<BACK>(&mut self.body),
         }
         self.count += 1;
+    }
+
+    /// Appends the entries of a [`Pack`] without back lengths. They are canonical already, so short ones are copied as they are.
+    pub(super) fn extend_from_forward(&mut self, mut entries: &[u8]) {
+        while !entries.is_empty() {
+            let (item, size) = entry::read(entries);
+            match entries.first_chunk::<32>() {
+                // A copy of a constant length needs no call.
+                Some(chunk) if BACK && chunk[0] < SHORT | 31 => {
+                    let end = self.body.len() + size;
+                    self.body.extend_from_slice(chunk);
+                    self.body[end] = size as u8;
+                    self.body.truncate(end + 1);
+                    self.count += 1;
+                }
+                _ => self.push(item),
+            }
+            entries = &entries[size..];
+        }
     }
 
     /// Appends an integer. A small one is its own byte, and most entries of a stream's node are such.

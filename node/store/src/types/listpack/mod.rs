@@ -199,7 +199,10 @@ impl<const BACK: bool> Pack<BACK> {
     /// Copies the entries to the other format, with or without lengths at their ends.
     pub fn repack<const OTHER: bool>(&self) -> Pack<OTHER> {
         let mut other = Builder::with_capacity(self.byte_len() + 2 * usize::from(self.count()) + 1);
-        self.iter().for_each(|(_, item)| other.push(item));
+        match self.first() {
+            Some(first) if !BACK => other.extend_from_forward(&self.0.bytes()[first.offset()..]),
+            _ => self.iter().for_each(|(_, item)| other.push(item)),
+        }
         other.finish()
     }
 
