@@ -8,9 +8,11 @@ use resp::Reply;
 use store::types::Limits;
 use store::{DbIndex, Value};
 
+use crate::args::Args;
 use crate::db::Db;
 use crate::effects::{Block, Class, TimeoutReply};
 use crate::error::Error;
+use crate::slot_keys::KEYS_AHEAD;
 
 /// Settings for data commands. Each core has a copy, replaced when the configuration changes.
 #[derive(Debug, Clone)]
@@ -161,6 +163,22 @@ impl<'a> Ctx<'a> {
     /// Sends a notification about `key` that reports no change of its value; see [`crate::Effects::notify`].
     pub fn notify(&mut self, key: &[u8], class: Class, event: &'static str) {
         self.db.effects.notify(key, class, event);
+    }
+
+    /// Calls `visit` with the index of each key, which is every `step`-th argument. Their memory is loaded ahead.
+    #[inline]
+    pub(crate) fn for_each_key(
+        &mut self,
+        args: &Args<'_>,
+        step: usize,
+        mut visit: impl FnMut(&mut Self, usize),
+    ) {
+        for (nth, at) in (1..args.len()).step_by(step).enumerate() {
+            if nth % KEYS_AHEAD == 0 && at + step < args.len() {
+                self.db.keys.prefetch(args[at..].iter().copied().step_by(step));
+            }
+            visit(self, at);
+        }
     }
 
     /// Propagates `command` instead of the one that ran; see [`crate::Effects::propagate_as`].

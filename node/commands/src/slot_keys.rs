@@ -10,6 +10,9 @@ use std::cell::RefCell;
 use base::{Slot, key_slot};
 use store::{Databases, DbIndex, Entry, EntryRef, KeyLookup};
 
+/// The number of a command's keys that are prefetched together.
+pub(crate) const KEYS_AHEAD: usize = 16;
+
 /// All keys of a core, with lookups by name in the selected database.
 pub(crate) struct SlotKeys<'a> {
     all: &'a mut Databases,
@@ -51,6 +54,15 @@ impl<'a> SlotKeys<'a> {
         self.note(entry.key());
         let slot = self.slot_of(entry.key());
         self.all.put(slot, entry)
+    }
+
+    /// Loads the memory of up to [`KEYS_AHEAD`] keys, so that their cache misses overlap.
+    pub(crate) fn prefetch<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
+        let mut cells = [None; KEYS_AHEAD];
+        for (cell, key) in cells.iter_mut().zip(keys) {
+            *cell = Some(self.all.prefetch(self.slot_of(key), key));
+        }
+        cells.iter().map_while(|cell| *cell).for_each(|cell| self.all.prefetch_entry(cell));
     }
 
     /// Selects a database, and returns the one that was selected.

@@ -30,12 +30,12 @@ const RANDOM_TRIES: usize = 10_000;
 /// `DEL key [key ...]`: the number of deleted keys. Large collections are freed in slices, as with UNLINK.
 pub(crate) fn del(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     let mut count = 0;
-    for key in &args[1..] {
-        if ctx.db.remove(key) {
-            ctx.wrote(key, Class::Generic, "del");
+    ctx.for_each_key(args, 1, |ctx, at| {
+        if ctx.db.remove(args[at]) {
+            ctx.wrote(args[at], Class::Generic, "del");
             count += 1;
         }
-    }
+    });
     ctx.reply.integer(count);
     Ok(())
 }
@@ -47,15 +47,17 @@ pub(crate) fn unlink(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
 
 /// `EXISTS key [key ...]`: the number of existing keys. A key named twice counts twice.
 pub(crate) fn exists(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
-    let count = args[1..].iter().filter(|key| lookup_untouched(ctx, key, |_| ()).is_some()).count();
-    ctx.reply.integer(count as i64);
+    let mut count = 0;
+    ctx.for_each_key(args, 1, |ctx, at| count += lookup_untouched(ctx, args[at], |_| 1).unwrap_or(0));
+    ctx.reply.integer(count);
     Ok(())
 }
 
 /// `TOUCH key [key ...]`: the number of existing keys.
 pub(crate) fn touch(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
-    let count = args[1..].iter().filter(|key| ctx.db.find(key).is_some()).count();
-    ctx.reply.integer(count as i64);
+    let mut count = 0;
+    ctx.for_each_key(args, 1, |ctx, at| count += i64::from(ctx.db.find(args[at]).is_some()));
+    ctx.reply.integer(count);
     Ok(())
 }
 

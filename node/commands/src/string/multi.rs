@@ -10,12 +10,10 @@ use crate::error::wrong_arity;
 /// `MGET key [key ...]`: null for keys that do not exist or are not strings.
 pub(crate) fn mget(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     ctx.reply.array(args.len() - 1);
-    for key in &args[1..] {
-        match ctx.db.read_string(key) {
-            Ok(Some(string)) => reply_with(ctx.reply, string),
-            Ok(None) | Err(_) => ctx.reply.null(),
-        }
-    }
+    ctx.for_each_key(args, 1, |ctx, at| match ctx.db.read_string(args[at]) {
+        Ok(Some(string)) => reply_with(ctx.reply, string),
+        Ok(None) | Err(_) => ctx.reply.null(),
+    });
     Ok(())
 }
 
@@ -43,8 +41,8 @@ pub(crate) fn msetnx(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
 }
 
 fn set_all(ctx: &mut Ctx<'_>, args: &Args<'_>) {
-    for i in (1..args.len()).step_by(2) {
+    ctx.for_each_key(args, 2, |ctx, i| {
         ctx.db.set(args[i], value(args, i + 1), Expire::Clear);
         ctx.wrote(args[i], Class::String, "set");
-    }
+    });
 }

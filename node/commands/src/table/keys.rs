@@ -334,12 +334,15 @@ fn bitfield_reads_only(args: &Args<'_>) -> bool {
     true
 }
 
-/// The first key of a command whose keys are a simple range from a fixed index. On the hot path of routing.
+/// The first key of a command whose keys begin at a fixed index, for prefetching. Their number is not checked.
 #[inline]
 pub fn first_key<'a>(command: &Command, words: &[&'a [u8]]) -> Option<&'a [u8]> {
     match command.keys {
         [KeySpec { begin: Begin::Index(index), find: Find::Range { .. }, .. }, ..] => {
             words.get(*index).copied()
+        }
+        [KeySpec { begin: Begin::Index(index), find: Find::Count { first, .. }, .. }, ..] => {
+            words.get(index + first).copied()
         }
         _ => None,
     }

@@ -116,7 +116,9 @@ impl<T: Item> Table<T> {
         let index = from.reverse_bits() as usize & ((1 << level) - 1);
         let sibling = index + (1 << level);
         let split = (sibling < self.segment_count()).then(|| self.segment(sibling));
-        for word in self.segment(index).words().chain(split.into_iter().flat_map(Segment::words)) {
+        for word in
+            self.segment(index).words_to_read().chain(split.into_iter().flat_map(Segment::words_to_read))
+        {
             // SAFETY: the words belong to this table, which stays borrowed.
             let item = unsafe { borrow::<T>(word) };
             if walk_place(item.key()) >= from {

@@ -76,6 +76,12 @@ impl Line {
         &self.0[..self.len()]
     }
 
+    /// Starts to load the items.
+    #[inline]
+    fn prefetch_items(&self) {
+        self.0.iter().filter_map(|word| word.address()).for_each(|item| base::prefetch::read(item.as_ptr()));
+    }
+
     /// Puts `word` into the first empty cell. The line must not be full.
     #[inline]
     fn push(&mut self, word: Word) -> usize {
@@ -365,10 +371,11 @@ impl Segment {
 
     /// Like [`Segment::words`], for a caller that reads the items: their cache misses overlap.
     pub(super) fn words_to_read(&self) -> impl Iterator<Item = Word> + use<'_> {
-        self.lines().iter().flat_map(|line| {
-            let items = line.items().iter().copied();
-            items.clone().filter_map(Word::address).for_each(|item| base::prefetch::read(item.as_ptr()));
-            items
+        let mut ahead = self.lines().iter();
+        ahead.next().inspect(|line| line.prefetch_items());
+        self.lines().iter().flat_map(move |line| {
+            ahead.next().inspect(|line| line.prefetch_items());
+            line.items().iter().copied()
         })
     }
 
@@ -400,6 +407,7 @@ impl Segment {
         let mut at = self.home_of(from);
         let homes = self.home_of(to - 1) - at;
         for step in 0..lines.len() {
+            lines[at].prefetch_items();
             for word in lines[at].items() {
                 if (from..to).contains(&word.tag().number()) {
                     emit(*word);
