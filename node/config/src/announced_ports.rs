@@ -1,5 +1,7 @@
 //! Ports that are told to others instead of the real ones, because a container engine or a router forwards them.
 
+use std::sync::LazyLock;
+
 use crate::kind::Kind;
 use crate::value::{Field, Value};
 use crate::{Config, directives};
@@ -38,8 +40,13 @@ impl Field for AnnouncedPorts {
 
 /// Whether the directive `name` is the first core's port, from which the other cores count up.
 pub fn is_per_core_port(name: &[u8]) -> bool {
-    let row = std::str::from_utf8(name).ok().and_then(directives::find);
-    row.is_some_and(|row| matches!(row.kind, Kind::Ports) || matches!(row.name, "port" | "tls-port"))
+    // CONFIG GET * asks for every name.
+    static NAMES: LazyLock<Vec<&str>> = LazyLock::new(|| {
+        let rows = directives::rows()
+            .filter(|row| matches!(row.kind, Kind::Ports) || matches!(row.name, "port" | "tls-port"));
+        rows.flat_map(|row| row.names()).collect()
+    });
+    NAMES.iter().any(|known| known.as_bytes().eq_ignore_ascii_case(name))
 }
 
 impl Config {

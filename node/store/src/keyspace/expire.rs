@@ -12,15 +12,11 @@ use super::Keyspace;
 use super::slot_table::{CounterUpdate, EntryStats, field_expiry};
 use crate::entry::Entry;
 
-/// Weight of the moving average of the TTL: a new value changes it by one part in this many.
-const TTL_WEIGHT: u64 = 50;
-
-/// The position and statistics of the sweep.
+/// The position of the sweep.
 #[derive(Default, Clone, Copy)]
 pub(super) struct Sweep {
     slot: usize,
     cursor: u64,
-    average_ttl_ms: u64,
     /// Whether the scan of the current slot has found a hash with expiring fields.
     found_field_expiry: bool,
 }
@@ -55,11 +51,10 @@ impl Keyspace {
         found: &mut impl FnMut(Slot, Expired),
     ) -> ExpireSlice {
         let mut slice = ExpireSlice::default();
-        let mut ttl_sum: u64 = 0;
         while slice.lines < max_lines {
             let Some(slot) = self.next_to_sweep() else { break };
             if slot.index() != self.sweep.slot || self.sweep.cursor == 0 {
-                self.sweep = Sweep { slot: slot.index(), cursor: 0, found_field_expiry: false, ..self.sweep };
+                self.sweep = Sweep { slot: slot.index(), cursor: 0, found_field_expiry: false };
                 (self.totals.swept_slot, self.totals.changed_during_sweep) = (slot, false);
             }
             let slot_table = &mut self.slots[slot.index()];
@@ -74,9 +69,7 @@ impl Keyspace {
                 }
                 let Some(at) = entry.expire_at() else { return false };
                 slice.checked += 1;
-                let left = at.saturating_sub(now_ms);
-                ttl_sum = ttl_sum.saturating_add(left);
-                left == 0
+                at <= now_ms
             };
             self.sweep.cursor =
                 slot_table.table.sweep_marked(self.sweep.cursor, &mut expired, &mut |entry| {
@@ -95,7 +88,6 @@ impl Keyspace {
             }
             slice.lines += 1;
         }
-        self.sweep.update_average_ttl(ttl_sum, slice.checked - slice.expired);
         slice
     }
 
@@ -105,20 +97,5 @@ impl Keyspace {
         let distance = |slot: &Slot| (slot.index() + SLOT_COUNT - from) % SLOT_COUNT;
         let sets = [&self.totals.expiring, &self.totals.slots_with_field_expiry];
         sets.into_iter().filter_map(|set| set.next_around(from)).min_by_key(distance)
-    }
-
-    /// Estimated average remaining time to live in ms of keys with an expiry (`avg_ttl` in INFO).
-    pub fn average_ttl_ms(&self) -> u64 {
-        if self.expires_len() == 0 { 0 } else { self.sweep.average_ttl_ms }
-    }
-}
-
-impl Sweep {
-    fn update_average_ttl(&mut self, ttl_sum: u64, keys: usize) {
-        let Some(seen) = ttl_sum.checked_div(keys as u64) else { return };
-        self.average_ttl_ms = match self.average_ttl_ms {
-            0 => seen,
-            known => known - known / TTL_WEIGHT + seen / TTL_WEIGHT,
-        };
     }
 }

@@ -41,6 +41,8 @@ pub struct Keyspace {
     sweep: Sweep,
     /// The number of keys when the cells of all tables were last added up, and their bytes.
     counted: Cell<(usize, usize)>,
+    /// The last result of [`Keyspace::average_ttl_ms`].
+    ttl_estimate: Cell<walk::TtlEstimate>,
 }
 
 /// Result of [`Keyspace::set`].
@@ -70,7 +72,13 @@ impl Keyspace {
     /// An empty keyspace.
     pub fn new() -> Keyspace {
         let slots = Slot::all().map(|_| SlotTable::default()).collect();
-        Keyspace { slots, totals: Totals::new(), sweep: Sweep::default(), counted: Cell::default() }
+        Keyspace {
+            slots,
+            totals: Totals::new(),
+            sweep: Sweep::default(),
+            counted: Cell::default(),
+            ttl_estimate: Cell::default(),
+        }
     }
 
     /// Number of keys.

@@ -266,7 +266,7 @@ fn expiry_walks_only_what_expires() {
         slice.expired += more.expired;
     }
     assert_eq!((slice.expired, keys.expires_len(), keys.len()), (500, 500, 2_500));
-    assert!((4_000..=5_000).contains(&keys.average_ttl_ms()), "{}", keys.average_ttl_ms());
+
     check(&keys);
 }
 
@@ -337,4 +337,18 @@ fn no_field_that_expires_is_forgotten() {
         forgotten_once |= !keys.may_have_field_expiry();
     }
     assert!(forgotten_once, "the last one's end is found out");
+}
+
+#[test]
+fn the_average_ttl_follows_the_time_and_the_keys() {
+    let mut keys = Keyspace::new();
+    let fill = |keys: &mut Keyspace, count: u8, at_ms| {
+        (0..count).for_each(|key| _ = keys.set(Slot::ZERO, &[key], Value::Int(1), at_ms))
+    };
+    fill(&mut keys, 100, Some(5000));
+    assert_eq!([1000, 1050, 1100].map(|now_ms| keys.average_ttl_ms(now_ms)), [4000, 4000, 3900]);
+    fill(&mut keys, 200, Some(9100));
+    assert_eq!(keys.average_ttl_ms(1100), 8000);
+    fill(&mut keys, 200, None);
+    assert_eq!(keys.average_ttl_ms(1100), 0);
 }

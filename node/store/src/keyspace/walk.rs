@@ -1,6 +1,6 @@
 //! Reading many keys: SCAN, RANDOMKEY, GETKEYSINSLOT and iteration over all keys.
 
-use base::{SLOT_COUNT, Slot};
+use base::{Random, SLOT_COUNT, Slot};
 
 use super::Keyspace;
 use crate::entry::{Entry, EntryRef};
@@ -14,6 +14,18 @@ const FAIR_TRIES: usize = 8;
 
 // Some clients read the cursor as a signed number, so it must stay positive.
 const _: () = assert!(SLOT_BITS + CURSOR_BITS <= 63);
+
+/// Number of keys that are sampled for the average time to live, and how long the result is used.
+const TTL_SAMPLES: usize = 32;
+const TTL_ESTIMATE_MS: u64 = 100;
+
+/// An average time to live, when it was estimated, and for how many keys.
+#[derive(Default, Clone, Copy)]
+pub(super) struct TtlEstimate {
+    ttl_ms: u64,
+    at_ms: u64,
+    keys: usize,
+}
 
 impl Keyspace {
     /// Calls `emit` with a few keys and returns the next cursor. 0 is both the first and the last cursor.
@@ -75,6 +87,24 @@ impl Keyspace {
         let mut tries = (0..FAIR_TRIES).filter_map(|_| table.random_marked(random));
         let entry = tries.find(|entry| entry.expire_at().is_some())?;
         Some((slot, entry.into()))
+    }
+
+    /// An estimate of the average time to live of the keys that have one. Every INFO asks, so it is kept for a moment.
+    pub fn average_ttl_ms(&self, now_ms: u64) -> u64 {
+        let (last, keys) = (self.ttl_estimate.get(), self.expires_len());
+        if keys > TTL_SAMPLES
+            && last.keys.abs_diff(keys) <= keys / 100
+            && last.at_ms.abs_diff(now_ms) < TTL_ESTIMATE_MS
+        {
+            return last.ttl_ms;
+        }
+        let mut random = Random::new(now_ms);
+        let expiries = (0..TTL_SAMPLES)
+            .map_while(|_| self.random_expiring_key(&mut || random.next_u64())?.1.expire_at());
+        let samples: Vec<u128> = expiries.map(|at_ms| at_ms.saturating_sub(now_ms).into()).collect();
+        let ttl_ms = (samples.iter().sum::<u128>() / samples.len().max(1) as u128) as u64;
+        self.ttl_estimate.set(TtlEstimate { ttl_ms, at_ms: now_ms, keys });
+        ttl_ms
     }
 
     /// Calls `emit` with up to `max` keys of a slot.

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use base::Random;
 use commands::table::CommandRef;
 use store::{DbIndex, Keyspace};
 
@@ -67,9 +66,6 @@ pub fn errors(snapshot: &CoreSnapshot<'_>) -> Lines {
     Lines::Errors(snapshot.core.telemetry.stats.errors_by_code.clone())
 }
 
-/// Number of keys that are sampled to estimate the average time to live.
-const TTL_SAMPLES: u64 = 32;
-
 /// Section Keyspace.
 pub fn databases(snapshot: &CoreSnapshot<'_>) -> Lines {
     let in_use = snapshot.core.data.keys.each().filter(|(_, keys)| !keys.is_empty());
@@ -77,13 +73,7 @@ pub fn databases(snapshot: &CoreSnapshot<'_>) -> Lines {
 }
 
 fn database(keys: &Keyspace, now_ms: u64) -> Database {
-    let mut random = Random::new(now_ms);
-    let mut sample = |_| {
-        let (_, entry) = keys.random_expiring_key(&mut || random.next_u64())?;
-        entry.expire_at().map(|at_ms| at_ms.saturating_sub(now_ms))
-    };
-    let samples: Vec<u64> = (0..TTL_SAMPLES).map_while(&mut sample).collect();
-    let average = samples.iter().map(|ttl| u128::from(*ttl)).sum::<u128>() / samples.len().max(1) as u128;
+    let average = u128::from(keys.average_ttl_ms(now_ms));
     let expires = keys.expires_len() as u64;
     Database { keys: keys.len() as u64, expires, ttl_ms: average * u128::from(expires) }
 }
