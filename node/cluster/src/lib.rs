@@ -85,7 +85,7 @@ pub use publish::ProcessId;
 pub use queries::{ClientTransport, LinkView};
 pub use random::Random;
 pub use seeds::Seed;
-pub use shards::{Shard, ShardNode, SlotNode, SlotRange};
+pub use shards::{Shard, ShardNode, ShardSlots, SlotNode};
 pub use siblings::SiblingMessage;
 pub use slot_commands::SetSlot;
 pub use slot_set::{SLOT_BYTES, SlotBits, SlotSet, has_slot, slots_of};

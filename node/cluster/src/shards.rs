@@ -1,26 +1,22 @@
 //! CLUSTER SLOTS and CLUSTER SHARDS: the replies from which clients learn the slot map.
 
 use std::collections::BTreeMap;
-use std::rc::Rc;
 
 use base::{NodeId, Slot};
 
 use crate::config::EndpointType;
 use crate::node::{Node, NodeIndex};
 use crate::queries::{ClientTransport, client_ip};
+use crate::slot_set::SlotSet;
 use crate::state::Cluster;
 
-/// A range of slots in CLUSTER SLOTS.
+/// A shard as CLUSTER SLOTS shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SlotRange {
-    /// First slot.
-    pub first: Slot,
-    /// Last slot, inclusive.
-    pub last: Slot,
-    /// A small number that the ranges of one master have in common.
-    pub shard: usize,
+pub struct ShardSlots {
+    /// Its slots.
+    pub slots: SlotSet,
     /// The master, then its available replicas.
-    pub nodes: Rc<[SlotNode]>,
+    pub nodes: Vec<SlotNode>,
 }
 
 /// A node as CLUSTER SLOTS shows it.
@@ -71,21 +67,16 @@ pub struct ShardNode {
 }
 
 impl Cluster {
-    /// CLUSTER SLOTS, ordered by slot.
-    pub fn slots_view(&self, asker: ClientTransport) -> Vec<SlotRange> {
-        let mut ranges = Vec::new();
-        for (shard, (master, node)) in
-            self.nodes.iter().filter(|(_, node)| !node.slots.is_empty()).enumerate()
-        {
+    /// CLUSTER SLOTS: the shards that have slots.
+    pub fn slots_view(&self, asker: ClientTransport) -> Vec<ShardSlots> {
+        let masters = self.nodes.iter().filter(|(_, node)| !node.slots.is_empty());
+        let shards = masters.map(|(master, node)| {
             let replicas = node.replicas.iter().filter(|r| self.is_replica_available(**r));
-            let all = std::iter::once(&master).chain(replicas);
-            let nodes: Rc<[SlotNode]> = all.map(|n| self.slot_node(&self.nodes[*n], asker)).collect();
-            let range = |(first, last)| SlotRange { first, last, shard, nodes: nodes.clone() };
-            ranges.extend(node.slots.ranges().into_iter().map(range));
-        }
-        // The stable sort only has to merge, because the ranges of each master are in order.
-        ranges.sort_by_key(|range| range.first);
-        ranges
+            let nodes =
+                std::iter::once(&master).chain(replicas).map(|n| self.slot_node(&self.nodes[*n], asker));
+            ShardSlots { slots: node.slots.clone(), nodes: nodes.collect() }
+        });
+        shards.collect()
     }
 
     fn slot_node(&self, node: &Node, asker: ClientTransport) -> SlotNode {

@@ -3,6 +3,7 @@
 //! - `bus`: send queues of the links to other nodes.
 //! - `nodes_file`: progress of writing `nodes.conf`, and what waits for it.
 //! - `route`: decides whether a command runs on this node.
+//! - `slots_reply`: the last reply to CLUSTER SLOTS.
 //! - `migrate`: keys that MIGRATE is sending, and its connections.
 //! - `exports`, `migrations`: atomic slot migrations, and the log of all migrations.
 //!
@@ -14,6 +15,7 @@ pub mod migrate;
 pub mod migrations;
 pub mod nodes_file;
 pub mod route;
+pub mod slots_reply;
 
 use cluster::{Cluster, SlotSet};
 
@@ -22,6 +24,7 @@ use crate::node::exports::Exports;
 use crate::node::migrate::Migrate;
 use crate::node::migrations::Migrations;
 use crate::node::nodes_file::NodesFile;
+use crate::node::slots_reply::SlotsReply;
 use crate::siblings::balance::Balance;
 
 /// A core as a cluster node.
@@ -47,6 +50,8 @@ pub struct ClusterNode {
     pub balance: Balance,
     /// When `cluster-seeds` may be looked up next, in bus time (ms); 0 before the first lookup.
     pub seeds_due: u64,
+    /// The last reply to CLUSTER SLOTS.
+    pub slots_reply: SlotsReply,
 }
 
 impl ClusterNode {
@@ -63,6 +68,7 @@ impl ClusterNode {
             migrations: Migrations::default(),
             balance: Balance::default(),
             seeds_due: 0,
+            slots_reply: SlotsReply::default(),
         }
     }
 }

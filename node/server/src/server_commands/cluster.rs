@@ -237,39 +237,9 @@ pub fn getkeysinslot(call: &mut Call<'_>) -> CommandResult {
 
 /// CLUSTER SLOTS
 pub fn slots(call: &mut Call<'_>) -> CommandResult {
-    let ranges = call.core.node.cluster.slots_view(call.client.transport());
-    let reply = &mut call.client.reply;
-    reply.array(ranges.len());
-    // A fragmented map names the same nodes thousands of times. They are encoded once for each shard.
-    let mut encoded: Vec<Option<Vec<u8>>> = Vec::new();
-    for range in &ranges {
-        reply.array(2 + range.nodes.len());
-        reply.integer(i64::from(range.first.number()));
-        reply.integer(i64::from(range.last.number()));
-        encoded.resize(encoded.len().max(range.shard + 1), None);
-        reply.raw(encoded[range.shard].get_or_insert_with(|| slot_nodes(&range.nodes, reply.proto)));
-    }
+    let shards = call.core.node.cluster.slots_view(call.client.transport());
+    call.core.node.slots_reply.write(shards, &mut call.client.reply);
     Ok(())
-}
-
-/// The nodes of a range in CLUSTER SLOTS.
-fn slot_nodes(nodes: &[cluster::SlotNode], proto: resp::Proto) -> Vec<u8> {
-    let mut reply = Reply::with_buffer(Vec::with_capacity(128 * nodes.len()), proto);
-    for node in nodes {
-        reply.array(4);
-        match &node.endpoint {
-            Some(endpoint) => reply.bulk(endpoint.as_bytes()),
-            None => reply.null(),
-        }
-        reply.integer(i64::from(node.port));
-        reply.bulk(node.id.as_bytes());
-        reply.map(node.metadata.len());
-        for (name, value) in &node.metadata {
-            reply.bulk(name.as_bytes());
-            reply.bulk(value.as_bytes());
-        }
-    }
-    reply.into_buffer()
 }
 
 /// CLUSTER SHARDS
