@@ -211,11 +211,13 @@ impl Effects {
     }
 
     /// Clears the effects of the last command. `listening` and `recording` stay as they are.
+    #[inline(always)]
     pub fn reset(&mut self) {
         self.dirty = 0;
         self.touched.clear();
-        self.propagate = None;
-        self.block = None;
+        if self.propagate.is_some() || self.block.is_some() {
+            (self.propagate, self.block) = (None, None);
+        }
         self.databases = None;
         self.expired.clear();
         self.hits = 0;

@@ -302,7 +302,7 @@ pub fn peek_key(bytes: &[u8]) -> Option<&[u8]> {
 
 /// The bulk string whose header is at `at`, and the offset of the data after it. `None` if the payload is
 /// incomplete. The line break after the payload is not checked and may be missing.
-#[inline]
+#[inline(always)]
 fn bulk_at(bytes: &[u8], at: usize) -> Option<(&[u8], usize)> {
     let line = bytes.get(at..).filter(|line| line.first() == Some(&b'$'))?;
     let (length, header) = header_number(line, 1)?;
@@ -313,7 +313,7 @@ fn bulk_at(bytes: &[u8], at: usize) -> Option<(&[u8], usize)> {
 
 /// Parses the number of a header line, from byte `from` to its `\r\n`. Returns the number (`None` if invalid)
 /// and the offset of the next line, or `None` if the line is incomplete.
-#[inline]
+#[inline(always)]
 fn header_number(line: &[u8], from: usize) -> Option<(Option<i64>, usize)> {
     // Fast path for numbers of up to four digits: no search for the end of the line.
     let mut value: i64 = 0;
@@ -326,6 +326,11 @@ fn header_number(line: &[u8], from: usize) -> Option<(Option<i64>, usize)> {
             _ => break,
         }
     }
+    any_header_number(line, from)
+}
+
+#[cold]
+fn any_header_number(line: &[u8], from: usize) -> Option<(Option<i64>, usize)> {
     let end = memchr::memchr(b'\r', &line[..line.len().min(LINE_MAX + 1)])?;
     if line.len() < end + 2 {
         return None;

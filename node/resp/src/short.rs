@@ -1,10 +1,11 @@
 //! Fast copies of short byte strings. For most keys, small values and replies, the call of `memcpy` costs
 //! more than the copy.
 
-/// Appends `bytes` to `out`. Up to 32 bytes are copied as two halves that may overlap, without a call or a loop.
+/// Appends `bytes` to `out`. Up to 64 bytes are copied as two halves that may overlap, without a call or a loop.
 #[inline]
 pub fn append_short(out: &mut Vec<u8>, bytes: &[u8]) {
     match bytes.len() {
+        33..=64 => append_overlapping_halves::<32>(out, bytes),
         17..=32 => append_overlapping_halves::<16>(out, bytes),
         8..=16 => append_overlapping_halves::<8>(out, bytes),
         4..=7 => append_overlapping_halves::<4>(out, bytes),

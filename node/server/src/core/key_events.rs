@@ -9,10 +9,14 @@ use crate::process::session::SessionId;
 
 impl Core {
     /// Passes the recorded changes on. `actor` is the client that made them, if any.
+    #[inline(always)]
     pub fn notify_key_events(&mut self, actor: Option<SessionId>) {
-        if self.data.effects.touched.is_empty() && self.data.effects.expired.is_empty() {
-            return;
+        if !self.data.effects.touched.is_empty() || !self.data.effects.expired.is_empty() {
+            self.pass_on_key_events(actor);
         }
+    }
+
+    fn pass_on_key_events(&mut self, actor: Option<SessionId>) {
         let selected = self.data.keys.selected();
         let expired = std::mem::take(&mut self.data.effects.expired);
         for key in &expired {

@@ -203,7 +203,7 @@ impl Core {
     }
 
     /// Decides where a command on keys of `slot` runs.
-    #[inline]
+    #[inline(always)]
     pub fn route(
         &self,
         found: CommandRef,
@@ -234,7 +234,7 @@ impl Core {
     }
 
     /// The error for a command with these `flags` if the server's state does not allow it.
-    #[inline]
+    #[inline(always)]
     pub fn state_forbids(&self, found: CommandRef, flags: Flags) -> Option<Error> {
         let is_ping = matches!(found.command.run, Run::Server(ServerCommand::Ping));
         self.flags_forbidden(flags, flags & table::WRITE != 0 || is_ping)
@@ -324,6 +324,7 @@ impl Core {
     }
 
     /// Runs a command that passed all checks, then the blocked clients that it unblocked.
+    #[inline(always)]
     pub fn call(
         &mut self,
         client: &mut Client,
@@ -355,6 +356,7 @@ impl Core {
     }
 
     /// Runs one command and counts it. EXEC calls this for each queued command.
+    #[inline(always)]
     pub fn call_once(
         &mut self,
         client: &mut Client,
@@ -407,7 +409,7 @@ impl Core {
     }
 
     /// Counts a run in the statistics, the latency monitor and the slow log.
-    #[inline]
+    #[inline(always)]
     pub fn count(
         &mut self,
         found: CommandRef,

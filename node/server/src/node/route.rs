@@ -80,7 +80,7 @@ impl<'a> KeysPresent<'a> {
 }
 
 /// The slot of the keys in `args`.
-#[inline]
+#[inline(always)]
 pub fn keys_of(command: &Command, args: &Args<'_>) -> KeySlots {
     match command.keys {
         [] => KeySlots::None,
@@ -110,7 +110,7 @@ fn search_keys(command: &Command, args: &Args<'_>) -> KeySlots {
 }
 
 /// Routes a command whose keys are all in `slot`. `presence` is called only if the slot is migrating.
-#[inline]
+#[inline(always)]
 pub fn route<'a>(
     cluster: &Cluster,
     command: &Command,
@@ -125,6 +125,7 @@ pub fn route<'a>(
 }
 
 /// The slow path of [`route`]: the slot is migrating or not on this node, or the cluster is down.
+#[inline(never)]
 fn route_slow_path<'a>(
     cluster: &Cluster,
     command: &Command,

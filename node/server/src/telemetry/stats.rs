@@ -159,7 +159,7 @@ impl Stats {
     }
 
     /// Counts one call of `found` and returns its run time in microseconds, as it was counted.
-    #[inline]
+    #[inline(always)]
     pub fn count_call(&mut self, found: &CommandRef, nanoseconds: u64, failed: bool, tracking: bool) -> u64 {
         self.commands += 1;
         let microseconds = self.whole_us(nanoseconds);

@@ -98,10 +98,12 @@ impl Core {
     }
 
     /// Whether a command on keys of `slot` must wait for a migration.
-    #[inline]
+    #[inline(always)]
     pub fn migration_holds(&self, slot: base::Slot, found: CommandRef, args: &Args<'_>) -> bool {
         let migrating = &self.node.migrate.migrating_keys;
-        migrating.holds_slot(slot) && migrating.holds(slot, found, self.flags_of(found, args), args)
+        migrating.holds_any()
+            && migrating.holds_slot(slot)
+            && migrating.holds(slot, found, self.flags_of(found, args), args)
     }
 
     /// Closes connections to other servers that were idle for too long.
