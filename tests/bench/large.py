@@ -1,21 +1,21 @@
 #!/usr/bin/env python3
 """What one client's large value or large reply costs the others, beside Valkey.
 
-usage: large.py [--binary PATH] [--no-peer] [--only REGEX]
+usage: large.py [--binary PATH] [--no-peer] [--only REGEX] [--ingress]
 
 For each command: the longest wait of a second client that sends a PING every millisecond, the time of the command itself, and
 how far the server's resident memory rose meanwhile. The string has 512 MB; each collection makes a reply of 100 MB.
+With --ingress ours has two cores, and the commands go through the ingress to the other core. Both cores get PINGs.
 """
-import argparse, multiprocessing, os, re, time
+import argparse, itertools, multiprocessing, os, re, time
 
 from servers import Client, Server, ours, own_all_slots, peer
 
 MB = 1_000_000
 
 
-def ping(port, longest):
-    client = Client(port)
-    while True:
+def ping(ports, longest):
+    for client in itertools.cycle(map(Client, ports)):
         start = time.monotonic()
         client.call("PING")
         longest.value = max(longest.value, time.monotonic() - start)
@@ -24,7 +24,7 @@ def ping(port, longest):
 
 def run(server, words):
     request, longest = Client.encode(words), multiprocessing.Value("d", lock=False)
-    other = multiprocessing.Process(target=ping, args=(server.port, longest), daemon=True)
+    other = multiprocessing.Process(target=ping, args=(server.core_ports, longest), daemon=True)
     server.client.call("MEMORY", "PURGE")
     with open(f"/proc/{server.pid}/clear_refs", "w") as file:
         file.write("5")  # the peak starts anew
@@ -74,17 +74,34 @@ VALUES = {"string": string} | {
 }
 
 
+def one_node(command):
+    server = Server(command, cpu=0)
+    server.core_ports = [server.port]
+    own_all_slots(server)
+    return server
+
+
+def through_ingress(command):
+    server = Server(command + " --bootstrap yes --ingress-port {other_port}", cpu=0)
+    server.core_ports = [server.port, server.port + 1]
+    first = server.client
+    while first.info("clients")["connected_clients"] != "2":  # "key" belongs to the second core
+        server.client = Client(server.other_port)
+        server.client.call("PING")
+    return server
+
+
 def main():
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("--binary")
     parser.add_argument("--no-peer", action="store_true")
     parser.add_argument("--only", default="")
+    parser.add_argument("--ingress", action="store_true")
     options = parser.parse_args()
     room = " --proto-max-bulk-len 1gb"
-    servers = [Server(ours(options.binary) + room, cpu=0)] + ([] if options.no_peer else [Server(peer("valkey", room), cpu=0)])
+    servers = [through_ingress(ours(options.binary, cores=2) + room) if options.ingress else one_node(ours(options.binary) + room)]
+    servers += [] if options.no_peer else [one_node(peer("valkey", room))]
     os.sched_setaffinity(0, os.sched_getaffinity(0) - {0} or {0})
-    for server in servers:
-        own_all_slots(server)
     print(f"{'ours, then Valkey':30}", *[" wait, ms   own, ms      MB"] * len(servers), sep=" | ")
     for name in filter(re.compile(options.only).search, VALUES):
         for words in VALUES[name](servers):

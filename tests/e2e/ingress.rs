@@ -1,6 +1,6 @@
 //! The ingress: one port for the whole process.
 
-use kit::{Client, Process, Value, free_ports, ringmaster, wait_until};
+use kit::{Client, Process, Value, encode, free_ports, ringmaster, wait_until};
 
 fn process() -> (Process, u16) {
     let ingress = free_ports(1);
@@ -26,6 +26,29 @@ fn commands_run_wherever_their_keys_are() {
         assert_eq!(client.read(), Some(Value::Bulk(i.to_string().into())));
     }
     assert_eq!(client.line("DBSIZE"), Value::Integer(1000));
+}
+
+#[test]
+fn large_arguments_keep_their_place_in_a_pipeline() {
+    let (server, port) = process();
+    let (mut client, large) = (Client::connect(port), "0123456789".repeat(100_000));
+    // One of the two keys belongs to the sibling of the client's core.
+    for (core, key, pause_ms) in [(0, "b", 0), (1, "a", 0), (0, "b", 200), (1, "a", 200)] {
+        Client::connect(server.port + core).line(&format!("CLIENT PAUSE {pause_ms} WRITE"));
+        let commands = [
+            ["SET", key, "old"],
+            ["GETSET", key, &large],
+            ["APPEND", key, "!"],
+            ["LPUSH", key, &large],
+            ["APPEND", key, &large],
+        ];
+        client.send(&commands.map(|words| encode(&words)).concat());
+        for expected in ["+OK", "\"old\"", ":1000001", "-WRONGTYPE", ":2000001"] {
+            let reply = client.read().unwrap().to_string();
+            assert!(reply.starts_with(expected), "{reply} for {expected}");
+        }
+        assert!(client.call(&["GET", key]).text() == format!("{large}!{large}"));
+    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use kit::{Client, Process, Value, encode, ringmaster, wait_until};
+use kit::{Client, Process, Value, encode, free_ports, ringmaster, wait_until};
 
 use crate::nodes::info;
 use crate::reshard::add;
@@ -153,6 +153,26 @@ fn its_errors_and_what_must_not_wait() {
     assert_eq!(client.call(&words).text(), "OK");
     assert_eq!(digest(&mut client, "{foo}script"), digest(&mut client, KEY));
     assert_eq!(digest(&mut client, "{foo}multi"), digest(&mut client, KEY));
+}
+
+#[test]
+fn it_comes_through_the_ingress() {
+    let (source, ingress) = (ours(true), free_ports(1));
+    let payload = payload(&mut make(&source));
+    let options =
+        ["--bootstrap", "yes", "--ingress-port", &ingress.to_string(), "--client-query-buffer-limit", "50mb"];
+    let server = ringmaster(2, &options);
+    let mut client = Client::connect(ingress);
+    // One of the two keys belongs to the sibling of the client's core.
+    for (core, key) in [(0, "b"), (1, "a")] {
+        begin(&mut client, &mut Client::connect(server.port + core), key, &restore(key, &payload, &[]));
+        client.send(
+            &[encode(&["DEL", key]), restore(key, &payload, &[]), encode(&["HLEN", key])].concat().repeat(2),
+        );
+        for expected in ["+OK", ":1", "+OK", ":40000", ":1", "+OK", ":40000"] {
+            assert_eq!(client.read().unwrap().to_string(), expected);
+        }
+    }
 }
 
 #[test]

@@ -88,6 +88,15 @@ fn commands(cores: &Cores, times: usize) {
     }
 }
 
+fn large_requests(cores: &Cores, times: usize) {
+    for client in &mut cores.clients() {
+        for i in 0..times / 50 {
+            client.call(&["SET", "large", &"x".repeat(600_000 + i * 77_777)]);
+        }
+        client.line("DEL large");
+    }
+}
+
 fn messages(cores: &Cores, times: usize) {
     let mut readers = cores.clients();
     readers.push(cores.core(0));
@@ -217,7 +226,8 @@ fn what_cores_send_each_other_takes_its_memory_along() {
     let cores = Cores::new();
     cores.fill();
     type Traffic = fn(&Cores, usize);
-    let kinds: [(&str, Traffic); 12] = [
+    let kinds: [(&str, Traffic); 13] = [
+        ("large requests", large_requests),
         ("commands", commands),
         ("messages", messages),
         ("events", events),

@@ -11,29 +11,51 @@ use crate::error::{Error, NOT_FLOAT, NOT_INTEGER};
 #[derive(Clone, Copy)]
 pub struct Args<'a> {
     items: &'a [&'a [u8]],
-    parser: Option<&'a Parser>,
+    buffers: Buffers<'a>,
+}
+
+/// Where to find the arguments that have a buffer of their own.
+#[derive(Clone, Copy)]
+enum Buffers<'a> {
+    None,
+    Parser(&'a Parser),
+    All(&'a Vec<Bytes>),
 }
 
 impl<'a> Args<'a> {
     /// Wraps arguments that are not owned by a parser.
     pub fn new(items: &'a [&'a [u8]]) -> Args<'a> {
-        Args { items, parser: None }
+        Args { items, buffers: Buffers::None }
     }
 
     /// Wraps the arguments that `parser` read. Those it received in a buffer of their own can be kept without a copy.
     pub fn from_parser(items: &'a [&'a [u8]], parser: &'a Parser) -> Args<'a> {
-        Args { items, parser: Some(parser) }
+        Args { items, buffers: Buffers::Parser(parser) }
+    }
+
+    /// Wraps arguments that are the contents of `buffers`. All can be kept without a copy.
+    pub fn from_buffers(items: &'a [&'a [u8]], buffers: &'a Vec<Bytes>) -> Args<'a> {
+        Args { items, buffers: Buffers::All(buffers) }
     }
 
     /// Argument `index` as an owned buffer. It is shared if it was received in a buffer of its own, otherwise copied.
     pub fn to_bytes(&self, index: usize) -> Bytes {
-        let owned = self.parser.and_then(|parser| parser.owned(index));
-        owned.cloned().unwrap_or_else(|| Bytes::copy_from_slice(self.items[index]))
+        self.shared(index).cloned().unwrap_or_else(|| Bytes::copy_from_slice(self.items[index]))
     }
 
     /// Argument `index` as an owned buffer if that needs no copy, otherwise `None`.
     pub fn shared(&self, index: usize) -> Option<&'a Bytes> {
-        self.parser.and_then(|parser| parser.owned(index))
+        match self.buffers {
+            Buffers::None => None,
+            Buffers::Parser(parser) => parser.owned(index),
+            Buffers::All(buffers) => buffers.get(index),
+        }
+    }
+
+    /// Whether a parser holds `bytes` or more of these arguments in buffers of their own.
+    #[inline]
+    pub fn was_received_apart(&self, bytes: usize) -> bool {
+        matches!(self.buffers, Buffers::Parser(parser) if parser.owned_bytes() >= bytes)
     }
 
     /// Argument `index` as an integer.

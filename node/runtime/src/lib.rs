@@ -5,7 +5,7 @@ pub mod clock;
 pub mod executor;
 pub mod lead;
 pub mod log;
-mod mapped;
+pub mod mapped;
 pub mod ring;
 
 pub use allocator::Allocator;

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use resp::{Limits, Parsed, Parser, ProtocolError};
+use runtime::mapped;
 
 /// The payload of a large bulk string. It is received into its final buffer, so that it is not copied again.
 struct BigBulk {
@@ -12,7 +13,7 @@ struct BigBulk {
     len: usize,
 }
 
-/// The capacity for a large payload is at most this many times what has arrived. So memory follows what the client has
+/// The capacity for a large payload is this many times what has arrived, or twice that. So memory follows what the client has
 /// sent, not the length it has announced.
 const GROWTH: usize = 4;
 
@@ -55,6 +56,8 @@ impl Input {
             let take = data.len().min(big.len - big.payload.len());
             if big.payload.capacity() - big.payload.len() < take {
                 let wanted = (big.payload.len() + take) * GROWTH;
+                // A mapping grows without a copy. The earlier it begins, the shorter is the last copy.
+                let wanted = if wanted >= mapped::MIN / 2 { wanted.max(mapped::MIN) } else { wanted };
                 big.payload.reserve_exact(wanted.min(big.len) - big.payload.len());
             }
             big.payload.extend_from_slice(&data[..take]);

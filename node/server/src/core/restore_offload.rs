@@ -5,13 +5,13 @@
 //! and stores the value. Until then nothing has changed: the client may be killed, the slot may move, and the key may
 //! be written.
 //!
-//! Commands that must not block decode the value directly: those in transactions and scripts, from the master's stream,
-//! and from other cores.
+//! Commands that must not block decode the value directly: those in transactions and scripts, and from the master's stream.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::ClientTransport;
+use commands::table::CommandRef;
 use commands::{Args, Decoded, free_entry};
 use runtime::{clock, executor};
 use smallvec::SmallVec;
@@ -33,6 +33,11 @@ const READ_AHEAD_MAX: usize = 1024 * 1024;
 
 /// The same for a client that has yielded to others.
 const YIELDED_READ_AHEAD_MAX: usize = 256 * 1024;
+
+/// Whether a command may wait for its value to be decoded.
+pub fn is_restore(found: CommandRef) -> bool {
+    matches!(found.command.name, "restore" | "restore-asking")
+}
 
 impl Core {
     /// Begins to decode the value for the blocked command of `session`.
@@ -63,9 +68,11 @@ impl Core {
                 .is_some_and(|blocked| blocked.payload().is_some())
                 || self.data.snapshots.replies.blocks(self.session(client))
         };
+        let waits_at_sibling =
+            || client.awaits_sibling && client.last_row.and_then(CommandRef::by_id).is_some_and(is_restore);
         let input = client.input.as_ref().map_or(0, |input| input.len());
         (client.yielded && input >= YIELDED_READ_AHEAD_MAX)
-            || (input >= READ_AHEAD_MAX && client.blocked && waits_for_value())
+            || (input >= READ_AHEAD_MAX && (client.blocked && waits_for_value() || waits_at_sibling()))
     }
 
     /// Whether the value must not be stored yet: its slot is being migrated, writes are paused, or a script is

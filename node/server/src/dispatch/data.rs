@@ -73,9 +73,9 @@ impl Core {
             origin: context.origin,
             may_block: context.may_block,
             reads_every_key,
-            // A forwarded command must not wait for the helper thread: later commands of the same client may be queued
-            // behind it.
-            may_offload_decode: context.may_block && context.reply_seq.is_none(),
+            // Later commands of its client may be queued behind a forwarded command, unless it came as a large request.
+            may_offload_decode: context.may_block
+                && (context.reply_seq.is_none() || args.shared(0).is_some()),
             decoded: &mut self.data.decoded,
         };
         let outcome = handler(&mut ctx, args);

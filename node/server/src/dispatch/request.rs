@@ -180,6 +180,7 @@ impl Core {
                     // A paused request is not consumed: it runs again later.
                     if !client.paused {
                         input.advance();
+                        self.send_large_request();
                     }
                     client.ready_mut().split_long_output();
                     ran += 1;

@@ -206,7 +206,7 @@ fn run_queue(call: &mut Call<'_>, transaction: Transaction) {
     let mut queue: VecDeque<Queued> = transaction.queue.into();
     while let Some(queued) = queue.pop_front() {
         let words = queued.words();
-        let args = Args::new(&words);
+        let args = Args::from_buffers(&words, &queued.args);
         let mark = call.client.reply.mark();
         let context = ExecContext { may_block: false, ..call.core.exec_context(call.client) };
         let slot = transaction.slot;

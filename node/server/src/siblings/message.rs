@@ -7,6 +7,7 @@ use bytes::Bytes;
 use cluster::SiblingMessage;
 use config::Config;
 
+use crate::ingress::frame::Header;
 use crate::ingress::pending_report::ReportPart;
 use crate::observers::interests::{Interests, Published};
 use crate::observers::tracking::broadcast::Broadcast;
@@ -26,6 +27,8 @@ use crate::telemetry::hotkeys::TrackingOptions;
 pub enum Message {
     /// Commands to run, in the format of `ingress::frame`.
     Requests(Vec<u8>),
+    /// A command whose arguments are too large to be copied into a frame.
+    LargeRequest(Box<(Header, Vec<Vec<u8>>)>),
     /// Replies to forwarded commands, in the same format.
     Replies(Vec<u8>),
     /// A large reply, with its position. The sender keeps the last reference.

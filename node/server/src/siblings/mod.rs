@@ -17,7 +17,9 @@ pub mod slot_move_barrier;
 pub mod unit;
 
 use base::NodeId;
+use bytes::Bytes;
 
+use crate::ingress::frame::Header;
 use crate::siblings::lent_replies::LentReplies;
 use crate::siblings::mesh::Mesh;
 use crate::siblings::questions::Questions;
@@ -29,6 +31,8 @@ pub struct Siblings {
     pub mesh: Mesh,
     /// Large replies on their way to or from a sibling.
     pub lent_replies: LentReplies,
+    /// A large request and the sibling that gets it, until the client's input has let go of its arguments.
+    pub large_request: Option<(u16, Header, Vec<Bytes>)>,
     /// The node IDs of all cores, by core number.
     pub node_ids: Vec<NodeId>,
     /// Slot moves during which the ingress must hold commands.
@@ -45,6 +49,7 @@ impl Siblings {
         Siblings {
             unit: Unit::default(),
             lent_replies: LentReplies::default(),
+            large_request: None,
             mesh,
             node_ids,
             slot_moves: SlotMoveBarrier::default(),

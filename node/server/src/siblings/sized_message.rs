@@ -9,8 +9,10 @@
 //! would not be measured, into the message. For memory that is moved without a copy, the caller gives the size
 //! ([`SizedMessage::with_size`]).
 
+use bytes::Bytes;
 use runtime::allocator;
 
+use crate::ingress::frame::Header;
 use crate::siblings::message::Message;
 
 /// A message and its size in bytes.
@@ -44,6 +46,14 @@ impl SizedMessage {
     pub fn requests(frames: Vec<u8>) -> SizedMessage {
         let bytes = allocator::bytes_of(&frames);
         SizedMessage { message: Message::Requests(frames), bytes }
+    }
+
+    /// A large request. Arguments to which nothing else refers are moved, others copied.
+    pub fn large_request(header: Header, args: Vec<Bytes>) -> SizedMessage {
+        let args: Vec<Vec<u8>> = args.into_iter().map(Vec::from).collect();
+        let bytes = allocator::bytes_of(&args) + args.iter().map(allocator::bytes_of).sum::<isize>();
+        let (request, boxed) = allocator::measure_allocation(|| Box::new((header, args)));
+        SizedMessage { message: Message::LargeRequest(request), bytes: bytes + boxed }
     }
 
     /// Reply frames.

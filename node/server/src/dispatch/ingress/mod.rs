@@ -20,6 +20,7 @@ use commands::{Args, CommandResult, Error, table};
 
 use crate::connections::client::Client;
 use crate::core::Core;
+use crate::core::restore_offload::is_restore;
 use crate::ingress::frame::{Header, Kind};
 use crate::ingress::gather::{PartialReply, ReplyMerge};
 use crate::ingress::reply_queue::ReplyEntry;
@@ -27,6 +28,10 @@ use crate::ingress::{NOT_FORWARDED, frame, part_width};
 use crate::node::route;
 use crate::node::route::CROSS_SLOT;
 use crate::server_commands::scripting::runs_script;
+use crate::siblings::sized_message::SizedMessage;
+
+/// Arguments of this many bytes are moved to a sibling, not copied.
+const LARGE_REQUEST: usize = 256 * 1024;
 
 impl Core {
     /// The core number of a cluster node, if it is in this process.
@@ -63,18 +68,36 @@ impl Core {
             client.paused = true;
             return Ok(());
         }
+        let is_large = args.was_received_apart(LARGE_REQUEST);
+        let may_block = found.command.has(table::BLOCKING) || is_large && is_restore(found);
         // A command that may block is counted when its wait ends.
-        client.commands += u64::from(!found.command.has(table::BLOCKING));
+        client.commands += u64::from(!may_block);
         if is_script(found) {
             self.notify_monitors_of_script(client, found, args, core);
         }
         self.notify_monitors(client, found, args, core);
         // A client whose command may block runs its next command only after the reply.
-        client.awaits_sibling = found.command.has(table::BLOCKING);
+        client.awaits_sibling = may_block;
         let reply_seq = client.reserve_reply(ReplyEntry::Pending, &mut self.connections.spare_queues);
         let kind = if asking { Kind::Asking } else { Kind::Run };
-        self.send_frame(client, kind, found, args, slot, core, reply_seq);
+        let header = self.header(client, kind, found, slot, reply_seq);
+        match is_large {
+            true => {
+                self.siblings.large_request =
+                    Some((core, header, (0..args.len()).map(|i| args.to_bytes(i)).collect()))
+            }
+            false => self.send(&header, args, core),
+        }
         Ok(())
+    }
+
+    /// Sends the request that has just been forwarded, if it is a large one.
+    #[inline]
+    pub fn send_large_request(&mut self) {
+        if let Some((core, header, args)) = self.siblings.large_request.take() {
+            self.telemetry.stats.forwarded += 1;
+            self.siblings.mesh.send_in_order(core, SizedMessage::large_request(header, args));
+        }
     }
 
     #[expect(clippy::too_many_arguments, reason = "they are the frame's fields")]

@@ -3,6 +3,7 @@
 use std::iter;
 
 use base::prefetch;
+use bytes::Bytes;
 use cluster::{ClientTransport, NodeIndex};
 use commands::table::{CommandRef, Run};
 use commands::{Args, CommandResult, Error, Origin};
@@ -45,6 +46,7 @@ impl Core {
                     self.run_frames(&frames);
                     self.siblings.mesh.recycle(frames);
                 }
+                Message::LargeRequest(request) => self.run_large_request(&request.0, request.1),
                 Message::Replies(frames) => {
                     prefetch::bytes(&frames);
                     self.take_replies(&frames);
@@ -123,37 +125,58 @@ impl Core {
                 continue;
             }
             self.telemetry.slot_stats.begin(bytes - frames.len());
-            self.telemetry.stats.run_for_siblings += 1;
-            reply.proto = header.proto;
-            if header.tracks {
-                self.hold_invalidations(header.session);
-            }
-            let noted = self.telemetry.commandlog.mark();
-            match header.kind {
-                Kind::Run | Kind::Asking | Kind::Queued | Kind::Refused | Kind::Part => {
-                    self.run_frame(&header, &Args::new(&words), &mut reply)
-                }
-                Kind::Report => self.report_to_sibling(&header, &Args::new(&words), &mut reply),
-                Kind::Exec => self.exec_frames(&header, queue_len(&words), &mut frames, &mut reply),
-                Kind::Watch => self.watch_frame(&header, &Args::new(&words), &mut reply),
-                Kind::Forget => self.forget_session(header.session),
-            }
-            self.set_log_client(header.session, noted);
-            if !reply.is_empty() {
-                self.telemetry.slot_stats.finish_request(reply.len());
-                self.answer(header.session, header.reply_seq, &reply);
-            }
-            if header.tracks {
-                self.release_invalidations();
-            }
-            reply.clear();
-            // Serve blocked clients before the next command, which may belong to the same pipeline. It must not take
-            // elements that they wait for.
-            self.serve_blocked();
+            self.run_for_sibling(&header, &Args::new(&words), &mut frames, &mut reply);
             self.telemetry.command_timer.next_follows();
         }
         self.telemetry.command_timer.stop();
         self.give_buffer(reply.into_buffer());
+    }
+
+    fn run_large_request(&mut self, header: &Header, buffers: Vec<Vec<u8>>) {
+        let buffers: Vec<Bytes> = buffers.into_iter().map(Bytes::from).collect();
+        let words: Words<'_> = buffers.iter().map(|buffer| &buffer[..]).collect();
+        let args = &Args::from_buffers(&words, &buffers);
+        if self.node.migrate.migrating_keys.holds_slot(header.slot) || self.pause_holds(header, &words, &[]) {
+            // Commands are held back as frames.
+            let mut frames = Vec::new();
+            frame::write_request(&mut frames, header, args);
+            return self.run_frames(&frames);
+        }
+        self.telemetry.slot_stats.begin(args.request_len());
+        self.run_for_sibling(header, args, &mut &[][..], &mut Reply::default());
+        self.telemetry.command_timer.stop();
+    }
+
+    /// Runs one request and sends its reply, for which `reply` is the buffer. A transaction takes its commands from `frames`.
+    #[inline(always)]
+    fn run_for_sibling(&mut self, header: &Header, args: &Args<'_>, frames: &mut &[u8], reply: &mut Reply) {
+        self.telemetry.stats.run_for_siblings += 1;
+        reply.proto = header.proto;
+        if header.tracks {
+            self.hold_invalidations(header.session);
+        }
+        let noted = self.telemetry.commandlog.mark();
+        match header.kind {
+            Kind::Run | Kind::Asking | Kind::Queued | Kind::Refused | Kind::Part => {
+                self.run_frame(header, args, reply)
+            }
+            Kind::Report => self.report_to_sibling(header, args, reply),
+            Kind::Exec => self.exec_frames(header, queue_len(args), frames, reply),
+            Kind::Watch => self.watch_frame(header, args, reply),
+            Kind::Forget => self.forget_session(header.session),
+        }
+        self.set_log_client(header.session, noted);
+        if !reply.is_empty() {
+            self.telemetry.slot_stats.finish_request(reply.len());
+            self.answer(header.session, header.reply_seq, reply);
+        }
+        if header.tracks {
+            self.release_invalidations();
+        }
+        reply.clear();
+        // Serve blocked clients before the next command, which may belong to the same pipeline. It must not take
+        // elements that they wait for.
+        self.serve_blocked();
     }
 
     /// Prefetches the memory that the next commands need. Returns how many bytes of `frames` are not covered.
@@ -436,6 +459,6 @@ impl Core {
 }
 
 /// The number of commands in a transaction, from the arguments of its first frame.
-fn queue_len(words: &Words<'_>) -> usize {
+fn queue_len(words: &[&[u8]]) -> usize {
     words.first().and_then(|word| resp::parse_integer(word)).unwrap_or(0) as usize
 }
