@@ -51,6 +51,47 @@ fn large_arguments_keep_their_place_in_a_pipeline() {
     }
 }
 
+/// With an append-only file a slot is copied, without one its table is handed over.
+#[test]
+fn blocked_clients_follow_their_slot_in_their_order() {
+    for appendonly in ["yes", "no"] {
+        let port = free_ports(1);
+        let server = ringmaster(
+            2,
+            &["--bootstrap", "yes", "--ingress-port", &port.to_string(), "--appendonly", appendonly],
+        );
+        let (mut client, mut cores) =
+            (Client::connect(port), [0, 1].map(|core| Client::connect(server.port + core)));
+        let blocks = |core: &mut Client, count| {
+            core.line("INFO clients").text().contains(&format!("\nblocked_clients:{count}\r"))
+        };
+        client.line("XGROUP CREATE {b}s group $ MKSTREAM");
+        let mut waiting = Vec::new();
+        for line in ["BRPOPLPUSH b {b}to 0"; 8]
+            .into_iter()
+            .chain(["XREADGROUP GROUP group me BLOCK 0 STREAMS {b}s >", "XREAD BLOCK 0 STREAMS {b}s $"])
+        {
+            let mut waiter = Client::connect(port);
+            waiter.send(format!("{line}\r\nPING\r\n").as_bytes());
+            waiting.push(waiter);
+            wait_until("it waits", || blocks(&mut cores[0], waiting.len()));
+        }
+        let target = cores[1].line("CLUSTER MYID").text();
+        assert_eq!(
+            cores[0].line(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {target}")).text(),
+            "OK"
+        );
+        wait_until("they wait at the new owner", || blocks(&mut cores[1], waiting.len()));
+        client.line("LPUSH b v0 v1 v2 v3 v4 v5 v6 v7");
+        client.line("XADD {b}s * v8 v9");
+        for (nth, waiter) in waiting.iter_mut().enumerate() {
+            let reply = waiter.read().unwrap().to_string();
+            assert!(reply.contains(&format!("v{nth}")), "{nth}: {reply}");
+            assert_eq!(waiter.read().unwrap().text(), "PONG");
+        }
+    }
+}
+
 #[test]
 fn many_keys_are_taken_apart() {
     let (_server, port) = process();

@@ -16,12 +16,8 @@ use commands::Error;
 use runtime::allocator;
 
 use crate::core::Core;
-use crate::ingress::reply_queue::ReplyEntry;
 use crate::node::migrations::{Direction, Migration};
 use crate::node::nodes_file::HeldMessage;
-use crate::observers::blocked::Blocked;
-use crate::process::listeners::ListenerKind;
-use crate::process::session::SessionId;
 use crate::siblings::handover::Handover;
 use crate::siblings::message::Message;
 use crate::siblings::sized_message::SizedMessage;
@@ -88,7 +84,9 @@ impl Core {
     /// Removes slots and their blocked ingress clients from this core and sends them to the sibling `to`.
     fn send_slots(&mut self, name: NodeId, slots: &[Slot], to: u16) {
         let leaving: SlotSet = slots.iter().copied().collect();
-        let waits = self.take_blocked(&leaving);
+        let blocked = self.observers.blocked.in_slots(|slot| leaving.contains(slot)).into_iter();
+        let waits: Vec<_> =
+            blocked.filter_map(|(session, _)| Some((session, self.take_ingress_wait(session)?))).collect();
         let tables = self.remove_slots(&leaving);
         let looks = MEASURED_KEYS / tables.len().max(1) + 1;
         let keys: usize = tables.iter().map(|(_, _, table)| table.memory_usage(looks)).sum();
@@ -108,36 +106,6 @@ impl Core {
         });
         handover.bytes = moved + made;
         self.siblings.mesh.send(to, handover.into_message());
-    }
-
-    /// Removes and returns the ingress clients that are blocked on keys of `slots`. For clients connected to this core,
-    /// the command now counts as forwarded, and its reply will come from the sibling.
-    fn take_blocked(&mut self, slots: &SlotSet) -> Vec<(SessionId, Blocked)> {
-        let mut waits = Vec::new();
-        for (session, _) in self.observers.blocked.in_slots(|slot| slots.contains(slot)) {
-            let forwarded =
-                self.observers.blocked.get(session).is_some_and(|wait| wait.context.reply_seq.is_some());
-            let mut context = None;
-            if !forwarded && session.core == self.index {
-                let client = self.connections.clients.get(session.index);
-                let Some(client) = client.filter(|c| c.generation == session.generation) else { continue };
-                if client.listener != ListenerKind::Ingress {
-                    continue;
-                }
-
-                client.awaits_sibling = true;
-                let reply_seq = client.reserve_reply(ReplyEntry::Pending, &mut self.connections.spare_queues);
-                context = Some((reply_seq, client.user.id()));
-                client.end_wait();
-            }
-            let Some(mut wait) = self.observers.blocked.remove(session) else { continue };
-            if let Some((reply_seq, user)) = context {
-                (wait.context.reply_seq, wait.context.user) = (Some(reply_seq), Some(user));
-            }
-            waits.push((session, wait));
-        }
-        self.update_event_recording();
-        waits
     }
 
     /// Takes over slots from the sibling `from`, or takes back slots that it refused. Refuses them if this core is a

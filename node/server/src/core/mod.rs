@@ -32,6 +32,7 @@ pub mod maintenance;
 pub mod memory;
 pub mod migrate;
 pub mod monitor;
+pub mod moving_waits;
 pub mod nodes_file;
 pub mod persist;
 pub mod prefetch;

@@ -14,7 +14,6 @@ use cluster::ClientTransport;
 use commands::table::CommandRef;
 use commands::{Args, Decoded, free_entry};
 use runtime::{clock, executor};
-use smallvec::SmallVec;
 use store::Entry;
 
 use crate::connections::client::{Client, Closing};
@@ -93,10 +92,7 @@ impl Core {
         let same = |blocked: &Blocked| blocked.payload().is_some_and(|own| own.as_ptr() == payload.as_ptr());
         let going = self.client_of(session).is_some_and(|client| client.closing == Closing::Now);
         if self.observers.blocked.get(session).is_some_and(same) && !going {
-            match self.redirection_of_blocked(session) {
-                Some(error) => self.cancel_blocked(session, Some(&error)),
-                None => self.rerun_blocked(session),
-            }
+            self.rerun_or_redirect(session);
             self.serve_blocked();
         }
         if going {
@@ -108,21 +104,23 @@ impl Core {
         }
     }
 
-    /// The redirection for a blocked command if its slot is served elsewhere by now; `None` if it may run here.
-    fn redirection_of_blocked(&self, session: SessionId) -> Option<commands::Error> {
-        let blocked = self.observers.blocked.get(session)?;
-        if self.node.importing.contains(blocked.slot) {
-            return None;
-        }
-        let transport =
-            self.client_of(session).map_or(ClientTransport::default(), |client| client.transport());
-        let words: SmallVec<[&[u8]; 8]> = blocked.args.iter().map(|arg| &arg[..]).collect();
+    /// Runs a blocked command again, unless its slot is served elsewhere by now.
+    fn rerun_or_redirect(&mut self, session: SessionId) {
+        let Some(blocked) = self.observers.blocked.get(session) else { return };
+        let (slot, transport) = (
+            blocked.slot,
+            self.client_of(session).map_or(ClientTransport::default(), |client| client.transport()),
+        );
+        let words: Vec<&[u8]> = blocked.args.iter().map(|arg| &arg[..]).collect();
         // The command would not be waiting without ASKING, if ASKING was needed.
         let route_flags = RouteFlags { asking: true, readonly: false, transport };
-        match self.route(blocked.found, &Args::new(&words), blocked.context.db, blocked.slot, route_flags) {
-            Route::Here => None,
-            Route::Refuse(error) => Some(error),
-            elsewhere => Some(route::refusal(elsewhere, &self.node.cluster, blocked.slot, transport)),
+        match self.route(blocked.found, &Args::new(&words), blocked.context.db, slot, route_flags) {
+            route if route == Route::Here || self.node.importing.contains(slot) => {
+                self.rerun_blocked(session)
+            }
+            Route::Node(node) | Route::Ask(node) if self.pass_wait(session, node, 0) => {}
+            route => self
+                .cancel_blocked(session, Some(&route::refusal(route, &self.node.cluster, slot, transport))),
         }
     }
 }

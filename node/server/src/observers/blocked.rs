@@ -53,6 +53,8 @@ pub struct Blocked {
     pub spent_ns: u64,
     /// Length of the request, in bytes.
     pub bytes: usize,
+    /// Its place among the waits that this core has had.
+    serial: u64,
 }
 
 /// All blocked commands of a core.
@@ -69,6 +71,7 @@ pub struct BlockedClients {
     postponed: Vec<SessionId>,
     /// The number of the last spread wait of a client of this core.
     last_spread: u64,
+    last_serial: u64,
 }
 
 impl Blocked {
@@ -96,6 +99,7 @@ impl Blocked {
             context,
             spent_ns,
             bytes,
+            serial: 0,
         }
     }
 
@@ -190,7 +194,14 @@ impl BlockedClients {
                 queue.push_back(session);
             }
         }
-        self.sessions.insert(session, blocked);
+        self.last_serial += 1;
+        self.sessions.insert(session, Blocked { serial: self.last_serial, ..blocked });
+    }
+
+    /// Adds a blocked client whose keys may already have what it waits for.
+    pub fn add_as_due(&mut self, session: SessionId, blocked: Blocked) {
+        self.due.extend(blocked.keys.iter().map(|key| (session, Some(key.clone()))));
+        self.add(session, blocked);
     }
 
     /// Removes a blocked client.
@@ -290,13 +301,15 @@ impl BlockedClients {
         self.sessions.values().filter_map(|blocked| blocked.deadline_ms).min()
     }
 
-    /// Clients blocked on keys of the slots for which `wrong` returns true, without those that are spread.
+    /// Clients blocked on keys of the slots for which `wrong` returns true, oldest first, without spread ones.
     pub fn in_slots(&self, wrong: impl Fn(Slot) -> bool) -> Vec<(SessionId, Slot)> {
         let slots = self
             .sessions
             .iter()
             .filter(|(_, blocked)| blocked.spread == Spread::No)
             .map(|(session, blocked)| (*session, blocked.slot));
-        slots.filter(|(_, slot)| wrong(*slot)).collect()
+        let mut found: Vec<_> = slots.filter(|(_, slot)| wrong(*slot)).collect();
+        found.sort_by_key(|(session, _)| self.sessions[session].serial);
+        found
     }
 }

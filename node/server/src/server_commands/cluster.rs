@@ -365,9 +365,16 @@ impl Core {
         let cluster = &self.node.cluster;
         let doubtful = |slot| !cluster.is_ok() || cluster.owner(slot) != Owner::Me;
         for (session, slot) in self.observers.blocked.in_slots(doubtful) {
-            if let Some(error) = self.hopeless_wait_error(session, slot) {
-                self.cancel_blocked(session, Some(&error));
-            }
+            self.end_wait_if_hopeless(session, slot, 0);
+        }
+    }
+
+    /// The same for one wait, which has come over `hops` siblings. It may go on at the next one.
+    pub fn end_wait_if_hopeless(&mut self, session: SessionId, slot: Slot, hops: u8) {
+        let Some(error) = self.hopeless_wait_error(session, slot) else { return };
+        match self.node.cluster.owner(slot) {
+            Owner::Node(node) if self.node.cluster.is_ok() && self.pass_wait(session, node, hops) => {}
+            _ => self.cancel_blocked(session, Some(&error)),
         }
     }
 

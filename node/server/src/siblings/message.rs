@@ -9,6 +9,7 @@ use config::Config;
 
 use crate::ingress::frame::Header;
 use crate::ingress::pending_report::ReportPart;
+use crate::observers::blocked::Blocked;
 use crate::observers::interests::{Interests, Published};
 use crate::observers::tracking::broadcast::Broadcast;
 use crate::process::session::SessionId;
@@ -109,6 +110,8 @@ pub enum Message {
         /// Whether the blocked command fails instead of timing out.
         with_error: bool,
     },
+    /// The blocked command of an ingress client, whose slot was copied to the receiver.
+    Wait { wait: Box<Blocked>, hops: u8 },
     /// The wait with this number of a client of the sender has ended, so its copy is not needed any more.
     EndWait(SessionId, u64),
     /// What made the sender hold back a unit of the receiver may be over.

@@ -84,6 +84,7 @@ impl Core {
                 Message::SenderIs { serials, peer, name } => {
                     self.telemetry.commandlog.set_client_of(serials, &peer, &name)
                 }
+                Message::Wait { wait, hops } => self.adopt_wait(*wait, hops),
                 Message::EndWait(session, number) => {
                     self.observers.blocked.remove_copy(session, number);
                     self.update_event_recording();
