@@ -51,6 +51,11 @@ fn large_arguments_keep_their_place_in_a_pipeline() {
     }
 }
 
+/// Whether so many clients are blocked on a core.
+fn blocks(core: &mut Client, count: usize) -> bool {
+    core.line("INFO clients").text().contains(&format!("\nblocked_clients:{count}\r"))
+}
+
 /// With an append-only file a slot is copied, without one its table is handed over.
 #[test]
 fn blocked_clients_follow_their_slot_in_their_order() {
@@ -62,9 +67,6 @@ fn blocked_clients_follow_their_slot_in_their_order() {
         );
         let (mut client, mut cores) =
             (Client::connect(port), [0, 1].map(|core| Client::connect(server.port + core)));
-        let blocks = |core: &mut Client, count| {
-            core.line("INFO clients").text().contains(&format!("\nblocked_clients:{count}\r"))
-        };
         client.line("XGROUP CREATE {b}s group $ MKSTREAM");
         let mut waiting = Vec::new();
         for line in ["BRPOPLPUSH b {b}to 0"; 8]
@@ -89,6 +91,54 @@ fn blocked_clients_follow_their_slot_in_their_order() {
             assert!(reply.contains(&format!("v{nth}")), "{nth}: {reply}");
             assert_eq!(waiter.read().unwrap().text(), "PONG");
         }
+    }
+}
+
+#[test]
+fn a_group_reader_follows_its_stream_through_migrate() {
+    let (server, port) = process();
+    let [mut client, mut reader, mut source, mut target] =
+        [port, port, server.port, server.port + 1].map(Client::connect);
+    client.line("XGROUP CREATE b group $ MKSTREAM");
+    reader.send(b"XREADGROUP GROUP group me BLOCK 0 STREAMS b >\r\n");
+    wait_until("it waits", || blocks(&mut source, 1));
+    target.call(&["CLUSTER", "SETSLOT", "3300", "IMPORTING", &source.line("CLUSTER MYID").text()]);
+    source.call(&["CLUSTER", "SETSLOT", "3300", "MIGRATING", &target.line("CLUSTER MYID").text()]);
+    assert_eq!(source.line(&format!("MIGRATE 127.0.0.1 {} b 0 20000", server.port + 1)).text(), "OK");
+    client.line("XADD b * field news");
+    let reply = reader.read().unwrap().to_string();
+    assert!(reply.contains("news"), "{reply}");
+}
+
+/// The message that ends a wait can reach a core before the wait does.
+#[test]
+fn waits_end_also_while_their_slot_moves() {
+    let (server, port) = process();
+    let (mut client, mut cores) =
+        (Client::connect(port), [0, 1].map(|core| Client::connect(server.port + core)));
+    let ids = cores.each_mut().map(|core| core.line("CLUSTER MYID").text());
+    for round in 0..40 {
+        let (from, to) = (round % 2, 1 - round % 2);
+        let mut waiting = [port; 12].map(Client::connect);
+        let unblocks: String = waiting[..6]
+            .iter_mut()
+            .map(|waiter| format!("CLIENT UNBLOCK {}\r\n", &waiter.line("CLIENT ID").to_string()[1..]))
+            .collect();
+        waiting.iter_mut().for_each(|waiter| waiter.send(b"BLPOP b 0\r\n"));
+        wait_until("they wait", || blocks(&mut cores[from], 12));
+        cores[from]
+            .send(format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {}\r\n", ids[to]).as_bytes());
+        client.send(unblocks.as_bytes());
+        let open: Vec<Client> = waiting.into_iter().take(6).collect();
+        assert_eq!(cores[from].read().unwrap().text(), "OK");
+        for mut waiter in open {
+            assert_eq!(client.read(), Some(Value::Integer(1)));
+            assert!(waiter.read().is_some());
+        }
+        wait_until("the slot has moved", || {
+            !cores[from].line("CLUSTER GETSLOTMIGRATIONS").to_string().contains("failover-granted")
+        });
+        wait_until("nobody waits", || blocks(&mut cores[to], 0));
     }
 }
 

@@ -160,6 +160,8 @@ pub struct Client {
     pub blocked: bool,
     /// Its command runs on another core and may block there. Its further requests wait for the reply.
     pub awaits_sibling: bool,
+    /// Set if CLIENT UNBLOCK has ended that wait: whether with an error.
+    pub unblocked_with_error: Option<bool>,
     /// Its next request is held back by a pause, or because keys or slots are moving. The request is still in `input`.
     pub paused: bool,
     /// The replies of commands that other cores run for it, in the order of the requests; only for ingress clients.
@@ -230,6 +232,7 @@ impl Client {
             transaction: None,
             blocked: false,
             awaits_sibling: false,
+            unblocked_with_error: None,
             paused: false,
             reply_queue: None,
             subscriber: false,

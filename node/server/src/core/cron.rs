@@ -223,6 +223,6 @@ impl Core {
         held.into_iter().for_each(|index| self.queue_flush(index));
         self.retry_postponed_units();
         let frames = self.connections.pause.take_frames();
-        self.run_frames(&frames);
+        self.run_held_frames(&frames);
     }
 }

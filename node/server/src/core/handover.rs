@@ -127,6 +127,7 @@ impl Core {
         }
         for (session, wait) in waits {
             self.observers.blocked.add(session, wait);
+            self.confirm_wait(session);
             self.offload_restore(session);
         }
         self.update_event_recording();

@@ -118,7 +118,7 @@ impl Core {
             route if route == Route::Here || self.node.importing.contains(slot) => {
                 self.rerun_blocked(session)
             }
-            Route::Node(node) | Route::Ask(node) if self.pass_wait(session, node, 0) => {}
+            Route::Node(node) | Route::Ask(node) if self.pass_wait(session, node) => {}
             route => self
                 .cancel_blocked(session, Some(&route::refusal(route, &self.node.cluster, slot, transport))),
         }

@@ -100,11 +100,14 @@ impl Core {
         let (found, slot, proto, context) = (blocked.found, blocked.slot, blocked.proto, blocked.context);
         let args: Vec<bytes::Bytes> = blocked.args.clone();
         let words: SmallVec<[&[u8]; 12]> = args.iter().map(|arg| &arg[..]).collect();
+        let (args, request_bytes) = (Args::new(&words), blocked.bytes);
+        if self.follow_migrated_keys(session, slot, &args) {
+            return;
+        }
         let mut reply = Reply::new(proto);
         let mark = reply.mark();
-        let interrupted = self.telemetry.slot_stats.begin(blocked.bytes);
+        let interrupted = self.telemetry.slot_stats.begin(request_bytes);
         let noted = self.telemetry.commandlog.mark();
-        let args = Args::new(&words);
         self.begin_resumed(session);
         self.hold_invalidations(session);
         let (outcome, end) = match self.permit_session(context, found, &args) {

@@ -53,6 +53,8 @@ pub struct Blocked {
     pub spent_ns: u64,
     /// Length of the request, in bytes.
     pub bytes: usize,
+    /// How often in a row it has come to a core that could not keep it.
+    pub hops: u8,
     /// Its place among the waits that this core has had.
     serial: u64,
 }
@@ -99,6 +101,7 @@ impl Blocked {
             context,
             spent_ns,
             bytes,
+            hops: 0,
             serial: 0,
         }
     }

@@ -223,6 +223,9 @@ pub fn unblock(call: &mut Call<'_>) -> CommandResult {
     let client = call.core.connections.clients.iter().find(|client| client.id as i64 == id).filter(waits);
     let waiting = client.map(|client| (call.core.session(client), client.awaits_sibling));
     if let Some((session, elsewhere)) = waiting {
+        if let Some(client) = call.core.connections.clients.get(session.index).filter(|_| elsewhere) {
+            client.unblocked_with_error = Some(with_error);
+        }
         call.core.unblock(session, with_error);
         if elsewhere {
             for core in call.core.siblings.mesh.siblings() {

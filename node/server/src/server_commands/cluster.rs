@@ -365,15 +365,15 @@ impl Core {
         let cluster = &self.node.cluster;
         let doubtful = |slot| !cluster.is_ok() || cluster.owner(slot) != Owner::Me;
         for (session, slot) in self.observers.blocked.in_slots(doubtful) {
-            self.end_wait_if_hopeless(session, slot, 0);
+            self.end_wait_if_hopeless(session, slot);
         }
     }
 
-    /// The same for one wait, which has come over `hops` siblings. It may go on at the next one.
-    pub fn end_wait_if_hopeless(&mut self, session: SessionId, slot: Slot, hops: u8) {
+    /// The same for one wait, unless it can go on at a sibling.
+    pub fn end_wait_if_hopeless(&mut self, session: SessionId, slot: Slot) {
         let Some(error) = self.hopeless_wait_error(session, slot) else { return };
         match self.node.cluster.owner(slot) {
-            Owner::Node(node) if self.node.cluster.is_ok() && self.pass_wait(session, node, hops) => {}
+            Owner::Node(node) if self.node.cluster.is_ok() && self.pass_wait(session, node) => {}
             _ => self.cancel_blocked(session, Some(&error)),
         }
     }

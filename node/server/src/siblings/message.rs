@@ -111,7 +111,9 @@ pub enum Message {
         with_error: bool,
     },
     /// The blocked command of an ingress client, whose slot was copied to the receiver.
-    Wait { wait: Box<Blocked>, hops: u8 },
+    Wait(Box<Blocked>),
+    /// Asks whether a client of the receiver still waits. If not, the answer is `Unblock`.
+    ConfirmWait(SessionId),
     /// The wait with this number of a client of the sender has ended, so its copy is not needed any more.
     EndWait(SessionId, u64),
     /// What made the sender hold back a unit of the receiver may be over.

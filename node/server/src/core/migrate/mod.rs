@@ -93,7 +93,7 @@ impl Core {
     pub fn retry_held(&mut self) {
         self.resume_paused();
         let held = self.node.migrate.migrating_keys.take_held();
-        self.run_frames(&held.frames);
+        self.run_held_frames(&held.frames);
         held.sessions.into_iter().for_each(|session| self.rerun_blocked(session));
     }
 

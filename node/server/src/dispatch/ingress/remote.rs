@@ -84,7 +84,8 @@ impl Core {
                 Message::SenderIs { serials, peer, name } => {
                     self.telemetry.commandlog.set_client_of(serials, &peer, &name)
                 }
-                Message::Wait { wait, hops } => self.adopt_wait(*wait, hops),
+                Message::Wait(wait) => self.adopt_wait(*wait),
+                Message::ConfirmWait(session) => self.end_unwanted_wait(session, core),
                 Message::EndWait(session, number) => {
                     self.observers.blocked.remove_copy(session, number);
                     self.update_event_recording();
@@ -103,7 +104,7 @@ impl Core {
     }
 
     /// Runs commands from siblings. Commands on a slot with migrating keys, or affected by CLIENT PAUSE, are held back.
-    pub fn run_frames(&mut self, mut frames: &[u8]) {
+    fn run_frames(&mut self, mut frames: &[u8]) {
         let mut unforeseen = frames.len();
         let (mut reply, mut words) = (Reply::with_buffer(self.take_buffer(), Proto::default()), Words::new());
         while !frames.is_empty() {
@@ -127,10 +128,21 @@ impl Core {
             }
             self.telemetry.slot_stats.begin(bytes - frames.len());
             self.run_for_sibling(&header, &Args::new(&words), &mut frames, &mut reply);
+            if header.hops > 0 {
+                self.confirm_wait(header.session);
+            }
             self.telemetry.command_timer.next_follows();
         }
         self.telemetry.command_timer.stop();
         self.give_buffer(reply.into_buffer());
+    }
+
+    /// Runs commands from siblings that were held back.
+    pub fn run_held_frames(&mut self, mut frames: &[u8]) {
+        self.run_frames(frames);
+        while !frames.is_empty() {
+            self.confirm_wait(frame::read_request(&mut frames).0.session);
+        }
     }
 
     fn run_large_request(&mut self, header: &Header, buffers: Vec<Vec<u8>>) {
@@ -453,6 +465,7 @@ impl Core {
         client.ready_mut().split_long_output();
         if client.reply_queue.is_none() {
             client.commands += u64::from(std::mem::take(&mut client.awaits_sibling));
+            client.unblocked_with_error = None;
             // A unit waits for the commands before it.
             client.paused = false;
         }
