@@ -19,8 +19,8 @@ use crate::integer::parse_integer;
 
 /// Maximum length in bytes of an inline request and of a header line (Redis: 64 KB).
 const LINE_MAX: usize = 64 * 1024;
-/// Maximum number of arguments of one request.
-const MULTIBULK_MAX: i64 = 1024 * 1024;
+/// Maximum number of arguments of one request, as in Redis since 7.0.
+const MULTIBULK_MAX: i64 = i32::MAX as i64;
 /// Limits for clients that have not authenticated yet (Redis: 10 arguments of 16 KB).
 const UNAUTHENTICATED_ARGS_MAX: i64 = 10;
 const UNAUTHENTICATED_BULK_MAX: i64 = 16384;
@@ -112,6 +112,8 @@ pub struct Parser {
     bulk: Option<usize>,
     /// Number of bytes parsed so far.
     position: usize,
+    /// The sum of the separate buffers, which is asked for after every receive.
+    owned_bytes: usize,
 }
 
 impl Parser {
@@ -121,6 +123,7 @@ impl Parser {
         self.args_left = 0;
         self.bulk = None;
         self.position = 0;
+        self.owned_bytes = 0;
     }
 
     /// Number of arguments parsed, including the command name.
@@ -151,7 +154,12 @@ impl Parser {
 
     /// Number of bytes held outside the receive buffer.
     pub fn owned_bytes(&self) -> usize {
-        self.args.iter().map(|arg| if let Arg::Owned(bytes) = arg { bytes.len() } else { 0 }).sum()
+        self.owned_bytes
+    }
+
+    /// Memory held, in bytes.
+    pub fn memory(&self) -> usize {
+        self.owned_bytes + self.args.capacity() * size_of::<Arg>()
     }
 
     /// Continues parsing. `request` always starts at the first byte of the request, also on later calls with
@@ -248,6 +256,7 @@ impl Parser {
     /// the payload and the line break after it from the receive buffer.
     pub fn finish_big_bulk(&mut self, payload: Bytes) {
         debug_assert_eq!(self.bulk, Some(payload.len()));
+        self.owned_bytes += payload.len();
         self.args.push(Arg::Owned(payload));
         self.bulk = None;
         self.args_left -= 1;
@@ -264,6 +273,7 @@ impl Parser {
         if words.is_empty() {
             return Ok(Parsed::Empty { consumed });
         }
+        self.owned_bytes = words.iter().map(Vec::len).sum();
         self.args.extend(words.into_iter().map(|word| Arg::Owned(Bytes::from(word))));
         // `parse` may be called again for a complete request that had to wait.
         self.position = consumed;

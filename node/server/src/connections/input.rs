@@ -137,7 +137,7 @@ impl Input {
     pub fn memory(&self) -> usize {
         size_of::<Input>()
             + self.bytes.capacity()
-            + self.parser.owned_bytes()
+            + self.parser.memory()
             + self.big.as_ref().map_or(0, |big| big.payload.capacity())
     }
 

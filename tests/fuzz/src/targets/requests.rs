@@ -22,7 +22,7 @@ pub(super) const TARGET: Target = Target {
         "'",
         "\\x41",
         "$5000\r\n",
-        "*1048577\r\n",
+        "*2147483648\r\n",
     ],
     seeds,
     run,
