@@ -1,14 +1,16 @@
 #!/usr/bin/env python3
 """What one client's large value or large reply costs the others, beside Valkey.
 
-usage: large.py [--binary PATH] [--no-peer] [--only REGEX] [--ingress]
+usage: large.py [--binary PATH] [--no-peer] [--only REGEX] [--ingress | --replica | --log]
 
 For each command: the longest wait of a second client that sends a PING every millisecond, the time of the command itself, and
 how far the server's resident memory rose meanwhile. The string has 512 MB; each collection makes a reply of 100 MB.
 With --ingress ours has two cores, and the commands go through the ingress to the other core. Both cores get PINGs.
+With --replica each server has one, which gets PINGs too; with --log it has an append-only file.
 """
 import argparse, itertools, multiprocessing, os, re, time
 
+from replication import attach
 from servers import Client, Server, ours, own_all_slots, peer
 
 MB = 1_000_000
@@ -34,6 +36,8 @@ def run(server, words):
     resident, start = server.resident(), time.monotonic()
     server.client.drop_replies(request)
     seconds = time.monotonic() - start
+    if server.client.info("replication")["connected_slaves"] != "0":
+        server.client.call("WAIT", 1, 0)
     time.sleep(0.2)  # freeing belongs to it
     other.kill()
     other.join()
@@ -74,10 +78,12 @@ VALUES = {"string": string} | {
 }
 
 
-def one_node(command):
+def one_node(command, has_replica):
     server = Server(command, cpu=0)
     server.core_ports = [server.port]
     own_all_slots(server)
+    if has_replica:
+        server.core_ports.append(attach(server, command).port)
     return server
 
 
@@ -96,11 +102,15 @@ def main():
     parser.add_argument("--binary")
     parser.add_argument("--no-peer", action="store_true")
     parser.add_argument("--only", default="")
-    parser.add_argument("--ingress", action="store_true")
+    setups = parser.add_mutually_exclusive_group()
+    for name in ("--ingress", "--replica", "--log"):
+        setups.add_argument(name, action="store_true")
     options = parser.parse_args()
-    room = " --proto-max-bulk-len 1gb"
-    servers = [through_ingress(ours(options.binary, cores=2) + room) if options.ingress else one_node(ours(options.binary) + room)]
-    servers += [] if options.no_peer else [one_node(peer("valkey", room))]
+    room = " --proto-max-bulk-len 1gb --client-output-buffer-limit 'replica 0 0 0' --repl-diskless-sync-delay 0"
+    room += " --appendonly yes --auto-aof-rewrite-percentage 0" if options.log else ""
+    servers = [through_ingress(ours(options.binary, cores=2) + room) if options.ingress
+               else one_node(ours(options.binary) + room, options.replica)]
+    servers += [] if options.no_peer else [one_node(peer("valkey", room), options.replica)]
     os.sched_setaffinity(0, os.sched_getaffinity(0) - {0} or {0})
     print(f"{'ours, then Valkey':30}", *[" wait, ms   own, ms      MB"] * len(servers), sep=" | ")
     for name in filter(re.compile(options.only).search, VALUES):

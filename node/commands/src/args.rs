@@ -3,7 +3,7 @@
 use std::ops::Deref;
 
 use bytes::Bytes;
-use resp::{Parser, parse_double, parse_integer};
+use resp::{Parser, Segment, parse_double, parse_integer};
 
 use crate::error::{Error, NOT_FLOAT, NOT_INTEGER};
 
@@ -50,6 +50,18 @@ impl<'a> Args<'a> {
             Buffers::Parser(parser) => parser.owned(index),
             Buffers::All(buffers) => buffers.get(index),
         }
+    }
+
+    /// All arguments, with their buffers if they have their own.
+    #[inline]
+    pub fn segments(&self) -> impl ExactSizeIterator<Item = Segment<'a>> {
+        (0..self.len())
+            .map(|index| self.shared(index).map_or(Segment::Bytes(self.items[index]), Segment::Blob))
+    }
+
+    /// Whether each argument has a buffer of its own, as those of a queued command and of a sibling's large request.
+    pub fn are_all_shared(&self) -> bool {
+        matches!(self.buffers, Buffers::All(_))
     }
 
     /// Whether a parser holds `bytes` or more of these arguments in buffers of their own.

@@ -183,7 +183,12 @@ impl<'a> Ctx<'a> {
 
     /// Propagates `command` instead of the one that ran; see [`crate::Effects::propagate_as`].
     pub fn propagate_as(&mut self, command: &[&[u8]]) {
-        self.db.effects.propagate_as(command);
+        self.propagate_with_value(command, None);
+    }
+
+    /// The same for a command that has `value` among its words, which may be too large to copy.
+    pub fn propagate_with_value(&mut self, command: &[&[u8]], value: Option<&Bytes>) {
+        self.db.effects.propagate_as(command, value);
     }
 
     /// Propagates the command as a deletion of `key`.

@@ -170,11 +170,15 @@ impl Effects {
         }
     }
 
-    /// Propagates `command` instead of the one that ran. Call it once per command to send, in order.
-    pub fn propagate_as(&mut self, command: &[&[u8]]) {
+    /// Propagates `command` instead of the one that ran. Call it once per command to send, in order. A word that is the
+    /// buffer `value` is not copied.
+    pub fn propagate_as(&mut self, command: &[&[u8]], value: Option<&Bytes>) {
         if self.recording {
-            let command = command.iter().map(|word| Bytes::copy_from_slice(word)).collect();
-            self.propagate.get_or_insert_default().push(command);
+            let own = |word: &&[u8]| match value {
+                Some(value) if std::ptr::eq(&value[..], *word) => value.clone(),
+                _ => Bytes::copy_from_slice(word),
+            };
+            self.propagate.get_or_insert_default().push(command.iter().map(own).collect());
         }
     }
 

@@ -12,6 +12,9 @@
 //!
 //! A block is freed when `repl-backlog-size` bytes follow it and no replica has to read it any more. The output buffer
 //! limit bounds how much a slow replica can keep, because the replica is disconnected above it.
+//!
+//! A large value is not copied when it is appended: its blocks are *borrowed* slices of it. The last of them would keep
+//! the whole value in memory, so those that stay are copied afterwards, a few at a time.
 
 use std::collections::VecDeque;
 
@@ -22,6 +25,10 @@ const BLOCK_BYTES: usize = 16 * 1024;
 /// The largest block, used for large commands so that there are fewer pieces to send. A very large command still takes
 /// several blocks, because a single one would be kept whole until its last byte is unneeded.
 const MAX_BLOCK_BYTES: usize = 64 * 1024;
+/// Values of this size or more are borrowed.
+const BORROWED_MIN: usize = 1 << 20;
+/// The number of borrowed blocks that are copied at a time.
+const COPIES: usize = 4;
 
 /// The last part of the replication stream.
 #[derive(Debug)]
@@ -30,6 +37,8 @@ pub struct Backlog {
     /// The block that still grows, and the offset of its first byte.
     tail: Vec<u8>,
     tail_start: u64,
+    /// Where the borrowed blocks that may have to be copied start; ascending.
+    borrowed: VecDeque<u64>,
 }
 
 #[derive(Debug)]
@@ -60,7 +69,7 @@ impl Chunk<'_> {
 impl Backlog {
     /// Creates an empty backlog for a stream of which `offset` bytes have passed already.
     pub fn new(offset: u64) -> Backlog {
-        Backlog { blocks: VecDeque::new(), tail: Vec::new(), tail_start: offset }
+        Backlog { blocks: VecDeque::new(), tail: Vec::new(), tail_start: offset, borrowed: VecDeque::new() }
     }
 
     /// The offset of the oldest byte in the backlog.
@@ -106,14 +115,47 @@ impl Backlog {
         }
     }
 
+    /// Appends `value`, without a copy if it is large.
+    pub fn append_shared(&mut self, value: &Bytes) {
+        if value.len() < BORROWED_MIN {
+            return self.append(&[value]);
+        }
+        self.freeze();
+        for part in value.chunks(MAX_BLOCK_BYTES) {
+            self.borrowed.push_back(self.tail_start);
+            self.push_block(value.slice_ref(part));
+        }
+    }
+
+    /// Whether [`Backlog::copy_borrowed`] has more to do.
+    pub fn has_borrowed(&self) -> bool {
+        !self.borrowed.is_empty()
+    }
+
+    /// Copies a few borrowed blocks among the last `size` bytes. Older ones are freed as soon as replicas have them.
+    pub fn copy_borrowed(&mut self, size: usize) {
+        let keep_from = self.end().saturating_sub(size as u64);
+        self.borrowed
+            .drain(..self.borrowed.partition_point(|start| start + MAX_BLOCK_BYTES as u64 <= keep_from));
+        for start in self.borrowed.drain(..self.borrowed.len().min(COPIES)) {
+            if let Ok(at) = self.blocks.binary_search_by_key(&start, |block| block.start) {
+                self.blocks[at].bytes = Bytes::copy_from_slice(&self.blocks[at].bytes);
+            }
+        }
+    }
+
     /// Makes the growing block immutable.
     fn freeze(&mut self) {
         if !self.tail.is_empty() {
             let bytes = Bytes::from(std::mem::take(&mut self.tail));
-            let start = self.tail_start;
-            self.tail_start += bytes.len() as u64;
-            self.blocks.push_back(Block { start, bytes });
+            self.push_block(bytes);
         }
+    }
+
+    fn push_block(&mut self, bytes: Bytes) {
+        let start = self.tail_start;
+        self.tail_start += bytes.len() as u64;
+        self.blocks.push_back(Block { start, bytes });
     }
 
     /// Frees blocks that have at least `size` bytes after them, except those that a reader at `needed` or later still
@@ -182,6 +224,24 @@ mod tests {
         assert_eq!(backlog.len(), 3 * BLOCK_BYTES);
         assert_eq!(all(&backlog, backlog.start(), usize::MAX).len(), 3 * BLOCK_BYTES);
         assert!(backlog.trim(0, end) && backlog.holds(end) && backlog.end() == end);
+    }
+
+    #[test]
+    fn borrows_a_large_value_and_lets_it_go() {
+        for size in [0, 100, 10 * MAX_BLOCK_BYTES + 8, 2 * BORROWED_MIN] {
+            let value: Bytes = (0..BORROWED_MIN + 5).map(|at| (at % 251) as u8).collect();
+            let (mut backlog, stream) = (Backlog::new(0), [b"head", &value[..], b"end"].concat());
+            backlog.append(&[b"head"]);
+            backlog.append_shared(&value);
+            backlog.append(&[b"end"]);
+            assert!(!value.is_unique());
+            while backlog.has_borrowed() {
+                backlog.copy_borrowed(size);
+                assert!(all(&backlog, 0, usize::MAX) == stream);
+            }
+            backlog.trim(size, u64::MAX);
+            assert!(value.is_unique(), "a backlog of {size}");
+        }
     }
 
     #[test]

@@ -50,12 +50,23 @@ pub struct Reply {
 }
 
 /// One piece of the output, in order.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Segment<'a> {
     /// Bytes of the reply buffer.
     Bytes(&'a [u8]),
     /// A shared value.
     Blob(&'a Bytes),
+}
+
+impl<'a> Segment<'a> {
+    /// Its content.
+    #[inline]
+    pub fn bytes(self) -> &'a [u8] {
+        match self {
+            Segment::Bytes(bytes) => bytes,
+            Segment::Blob(blob) => blob,
+        }
+    }
 }
 
 /// The position of a collection header that is written once the length is known; see [`Reply::defer`].
@@ -137,10 +148,7 @@ impl Reply {
             return append_short(out, plain);
         }
         for segment in self.segments() {
-            out.extend_from_slice(match segment {
-                Segment::Bytes(bytes) => bytes,
-                Segment::Blob(blob) => blob,
-            });
+            out.extend_from_slice(segment.bytes());
         }
     }
 
@@ -149,10 +157,19 @@ impl Reply {
         self.truncate((0, 0));
     }
 
+    /// Removes all content, and keeps at most `capacity` bytes of memory.
+    #[inline]
+    pub fn clear_and_shrink(&mut self, capacity: usize) {
+        self.clear();
+        self.bytes.shrink_to(capacity);
+    }
+
     /// Removes everything written after `mark`, a result of [`Reply::mark`].
     pub fn truncate(&mut self, mark: Mark) {
         self.bytes.truncate(mark.0);
-        for (_, blob) in self.blobs.drain(mark.1..) {
+        while self.blobs.len() > mark.1
+            && let Some((_, blob)) = self.blobs.pop_back()
+        {
             self.blob_bytes -= blob.len();
         }
     }
@@ -181,6 +198,14 @@ impl Reply {
     /// Appends bytes that are already encoded as RESP, without a copy if they are large.
     pub fn shared(&mut self, resp: Bytes) {
         if resp.len() < BLOB_MIN { self.raw(&resp) } else { self.push_blob(resp) }
+    }
+
+    /// Appends a piece of another buffer.
+    pub fn append_segment(&mut self, segment: Segment<'_>) {
+        match segment {
+            Segment::Bytes(bytes) => self.raw(bytes),
+            Segment::Blob(blob) => self.shared(blob.clone()),
+        }
     }
 
     /// Appends the replies of another buffer. Large values are shared, not copied.

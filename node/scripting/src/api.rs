@@ -2,7 +2,7 @@
 //!
 //! Source: the scripting manual, "Lua API reference".
 
-use resp::{Proto, Segment};
+use resp::Proto;
 use sha1_smol::Sha1;
 
 use crate::convert::{error_text, push_reply};
@@ -95,12 +95,7 @@ fn push_flat(stack: &mut Stack<'_>, call: &Call) -> bool {
         return !bytes.starts_with(b"-");
     }
     let mut whole = Vec::with_capacity(call.reply.len());
-    for segment in call.reply.segments() {
-        whole.extend_from_slice(match segment {
-            Segment::Bytes(bytes) => bytes,
-            Segment::Blob(blob) => blob,
-        });
-    }
+    call.reply.copy_to(&mut whole);
     push_reply(stack, &whole);
     true
 }

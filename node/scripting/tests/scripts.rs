@@ -1,6 +1,6 @@
 //! Runs scripts to completion with a minimal core, and checks their replies and error messages.
 
-use resp::{Proto, Segment};
+use resp::Proto;
 use scripting::{Answer, Engine, Script, Settings, Step, Version};
 
 const VERSION: Version = Version { redis: "7.2.4", redis_number: 0x0007_0204, server: "test" };
@@ -57,12 +57,7 @@ impl Core {
             match step {
                 Step::Done(finished) => {
                     let mut text = Vec::new();
-                    for segment in finished.reply.segments() {
-                        text.extend_from_slice(match segment {
-                            Segment::Bytes(bytes) => bytes,
-                            Segment::Blob(blob) => blob,
-                        });
-                    }
+                    finished.reply.copy_to(&mut text);
                     return String::from_utf8_lossy(&text).replace("\r\n", " ").trim_end().to_owned();
                 }
                 other => {

@@ -3,6 +3,7 @@
 
 mod failover;
 mod full_sync;
+mod large;
 mod replica_behaviour;
 mod sync;
 pub mod writer;

@@ -151,5 +151,5 @@ fn propagate_with_absolute_time(ctx: &mut Ctx<'_>, args: &Args<'_>, at_ms: u64) 
     let mut words: Vec<&[u8]> = args.iter().copied().collect();
     words[2] = at;
     words.push(b"ABSTTL");
-    ctx.propagate_as(&words);
+    ctx.propagate_with_value(&words, args.shared(3));
 }

@@ -121,7 +121,7 @@ pub(crate) fn set(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
             if options.get {
                 let is_kept = |i: &usize| *i < 3 || !args.is(*i, "get");
                 let words: Vec<&[u8]> = (0..args.len()).filter(is_kept).map(|i| args[i]).collect();
-                ctx.propagate_as(&words);
+                ctx.propagate_with_value(&words, args.shared(2));
             }
         }
     }
@@ -182,7 +182,7 @@ fn set_timed(ctx: &mut Ctx<'_>, args: &Args<'_>, timing: Timing, command: &str) 
 pub(crate) fn getset(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     reply_string(ctx, args[1])?;
     put(ctx, args[1], value(args, 2), Expire::Clear);
-    ctx.propagate_as(&[b"SET", args[1], args[2]]);
+    ctx.propagate_with_value(&[b"SET", args[1], args[2]], args.shared(2));
     Ok(())
 }
 
@@ -228,7 +228,7 @@ fn put_as_set(ctx: &mut Ctx<'_>, args: &Args<'_>, pair: Pair, deadline: Option<u
     }
     put(ctx, args[pair.0], value(args, pair.1), if keep_ttl { Expire::Keep } else { Expire::Clear });
     let words = [b"SET", args[pair.0], args[pair.1], b"KEEPTTL"];
-    ctx.propagate_as(&words[..3 + usize::from(keep_ttl)]);
+    ctx.propagate_with_value(&words[..3 + usize::from(keep_ttl)], args.shared(pair.1));
 }
 
 /// Stores a value with an expiry at `at_ms`. If that time is already past, deletes the key instead. The
@@ -241,7 +241,8 @@ fn put_until(ctx: &mut Ctx<'_>, args: &Args<'_>, (key, index): Pair, at_ms: u64,
     }
     put(ctx, key, value(args, index), Expire::At(at_ms));
     if !is_absolute {
-        ctx.propagate_as(&[b"SET", key, args[index], b"PXAT", IntegerText::new(at_ms as i64).as_bytes()]);
+        let at = IntegerText::new(at_ms as i64);
+        ctx.propagate_with_value(&[b"SET", key, args[index], b"PXAT", at.as_bytes()], args.shared(index));
     }
     ctx.notify(key, Class::Generic, "expire");
 }

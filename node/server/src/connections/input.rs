@@ -4,7 +4,7 @@
 //! a request, or if the client must wait, the rest is copied here.
 
 use bytes::Bytes;
-use resp::{Limits, Parsed, Parser, ProtocolError};
+use resp::{Limits, Parsed, Parser, ProtocolError, Segment};
 use runtime::mapped;
 
 /// The payload of a large bulk string. It is received into its final buffer, so that it is not copied again.
@@ -32,6 +32,8 @@ pub struct Input {
     parser: Parser,
     /// The large payload that is being received.
     big: Option<Box<BigBulk>>,
+    /// The large payloads of that request: where in it each was cut out, and its index among the arguments.
+    cuts: Vec<(usize, usize)>,
     /// How many bytes of the line end after a large payload must still be skipped.
     skip: usize,
 }
@@ -40,6 +42,8 @@ pub struct Input {
 pub enum Next {
     /// A complete request; see [`Input::request`].
     Request,
+    /// Bytes without a command, such as an empty line. They are skipped like a request.
+    Empty,
     /// The request is incomplete.
     Incomplete,
 }
@@ -83,23 +87,17 @@ impl Input {
         if self.big.is_some() || self.skip > 0 {
             return Ok(Next::Incomplete);
         }
-        loop {
-            match self.parser.parse(&self.bytes[self.start..], limits)? {
-                Parsed::Request { consumed } => {
-                    self.consumed = consumed;
-                    return Ok(Next::Request);
-                }
-                Parsed::Empty { consumed } => {
-                    self.start += consumed;
-                    self.parser.reset();
-                }
-                Parsed::Incomplete => {
-                    self.compact();
-                    self.collect_big_bulk();
-                    return Ok(Next::Incomplete);
-                }
+        let (next, consumed) = match self.parser.parse(&self.bytes[self.start..], limits)? {
+            Parsed::Request { consumed } => (Next::Request, consumed),
+            Parsed::Empty { consumed } => (Next::Empty, consumed),
+            Parsed::Incomplete => {
+                self.compact();
+                self.collect_big_bulk();
+                (Next::Incomplete, 0)
             }
-        }
+        };
+        self.consumed = consumed;
+        Ok(next)
     }
 
     /// The request that [`Input::next`] found: its bytes, and the parser with its arguments.
@@ -107,17 +105,29 @@ impl Input {
         (&self.bytes[self.start..], &self.parser)
     }
 
+    /// Calls `each` with the parts of that request as it was sent.
+    pub fn each_part(&self, mut each: impl FnMut(Segment<'_>)) {
+        let (bytes, mut from) = (&self.bytes[self.start..][..self.consumed], 0);
+        for &(at, index) in &self.cuts {
+            each(Segment::Bytes(&bytes[from..at]));
+            each(Segment::Blob(self.parser.owned(index).expect("a large payload has a buffer")));
+            each(Segment::Bytes(b"\r\n"));
+            from = at;
+        }
+        each(Segment::Bytes(&bytes[from..]));
+    }
+
     /// Length of that request as it was sent, in bytes.
     pub fn request_len(&self) -> usize {
-        // For an inline request, the parser owns copies of the words, which are in `bytes` too. A large payload was
-        // never in `bytes`.
-        let inline = self.bytes.get(self.start) != Some(&b'*');
-        self.consumed + if inline { 0 } else { self.parser.owned_bytes() }
+        let mut len = 0;
+        self.each_part(|part| len += part.bytes().len());
+        len
     }
 
     /// Skips that request.
     pub fn advance(&mut self) {
         self.start += std::mem::take(&mut self.consumed);
+        self.cuts.clear();
         self.parser.reset();
     }
 
@@ -156,6 +166,7 @@ impl Input {
         // At most the first byte of the line end can follow: with both, the string would have been complete.
         let followed = self.bytes.len() - at - have;
         self.bytes.truncate(at);
+        self.cuts.push((at, self.parser.len()));
         if have == len {
             self.parser.finish_big_bulk(Bytes::from(payload));
             self.skip = 2 - followed;
@@ -173,16 +184,17 @@ mod tests {
 
     /// All requests that come out when `data` arrives in pieces of `piece` bytes.
     fn requests(data: &[u8], piece: usize) -> Vec<Vec<Vec<u8>>> {
-        let (mut input, mut found) = (Input::default(), Vec::new());
+        let (mut input, mut found, mut parts) = (Input::default(), Vec::new(), Vec::new());
         for piece in data.chunks(piece) {
             input.append(piece);
-            while let Next::Request = input.next(&OPEN).unwrap() {
+            while let Next::Request | Next::Empty = input.next(&OPEN).unwrap() {
                 let (bytes, parser) = input.request();
-                found.push(parser.args(bytes).map(<[u8]>::to_vec).collect());
+                found.extend((!parser.is_empty()).then(|| parser.args(bytes).map(<[u8]>::to_vec).collect()));
+                input.each_part(|part| parts.extend_from_slice(part.bytes()));
                 input.advance();
             }
         }
-        assert!(input.is_empty(), "all bytes were used");
+        assert!(input.is_empty() && parts == data, "all bytes were used");
         found
     }
 
@@ -190,7 +202,8 @@ mod tests {
     fn big_values_in_any_pieces() {
         let big = vec![b'x'; 70_000];
         let one = [b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$70000\r\n", &big[..], b"\r\n"].concat();
-        let data = [&one[..], b"PING\r\n", &one, &one].concat();
+        let two = [b"*5", &one[2..], b"$70000\r\n", &big, b"\r\n$1\r\nz\r\n"].concat();
+        let data = [&one[..], b"PING\r\n\n*0\r\n", &two, &one].concat();
         for piece in [1, 7, 1000, 33_000, 69_999, 70_000, 70_030, 1 << 20] {
             let found = requests(&data, piece);
             assert_eq!(found.len(), 4, "pieces of {piece}");

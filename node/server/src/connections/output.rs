@@ -56,11 +56,7 @@ impl PendingSend {
         }
         self.pieces.clear();
         let (mut skip, mut room) = (self.done, SEND_MAX);
-        for segment in self.reply.segments() {
-            let bytes = match segment {
-                Segment::Bytes(bytes) => bytes,
-                Segment::Blob(blob) => &blob[..],
-            };
+        for bytes in self.reply.segments().map(Segment::bytes) {
             let from = skip.min(bytes.len());
             skip -= from;
             if room == 0 || self.pieces.len() == PIECES_MAX {

@@ -24,6 +24,7 @@
 
 use commands::Args;
 use commands::table::CommandRef;
+use resp::Segment;
 use scripting::PropagateTo;
 
 use crate::core::Core;
@@ -54,7 +55,11 @@ impl Core {
             return;
         }
         let db = self.data.keys.selected();
-        self.propagation.batch.add(db, words.iter().copied(), self.propagation.propagate_to);
+        self.propagation.batch.add(
+            db,
+            words.iter().copied().map(Segment::Bytes),
+            self.propagation.propagate_to,
+        );
         if !self.propagation.batch.is_open() {
             self.deliver();
         }
@@ -77,16 +82,16 @@ impl Core {
         for key in &effects.expired {
             batch.add(
                 db,
-                [if lazy { b"UNLINK" } else { &b"DEL"[..] }, &key[..]].into_iter(),
+                [if lazy { b"UNLINK" } else { &b"DEL"[..] }, &key[..]].into_iter().map(Segment::Bytes),
                 PropagateTo::default(),
             );
         }
         match effects.propagate.take() {
             Some(commands) => {
-                commands.iter().for_each(|words| batch.add(db, words.iter().map(|word| &word[..]), spread));
+                commands.iter().for_each(|words| batch.add(db, words.iter().map(Segment::Blob), spread));
             }
             None if effects.dirty > 0 || effects.databases.is_some() => {
-                batch.add(db, args.iter().copied(), spread)
+                batch.add(db, args.segments(), spread)
             }
             None => {}
         }
@@ -99,17 +104,17 @@ impl Core {
     }
 
     fn feed_targets(&mut self) {
-        let (batch, mut own) = (&self.propagation.batch, Vec::new());
+        let (batch, mut own) = (&self.propagation.batch, None);
         let parts = batch.commands_for(|spread| spread.replicas, &mut own);
         if !parts.is_empty() {
             self.propagation.replication.feed(&parts, batch.span());
-            let bytes: usize = parts.iter().map(|part| part.len()).sum();
+            let bytes: usize = parts.iter().map(|part| part.bytes().len()).sum();
             self.telemetry
                 .slot_stats
                 .add_replicated_bytes(bytes * self.propagation.replication.replicas.len());
         }
         if self.propagation.aof.is_recording() {
-            let mut own = Vec::new();
+            let mut own = None;
             let parts = batch.commands_for(|spread| spread.aof, &mut own);
             let now_s = self.config.persistence.aof_timestamp_enabled.then_some(self.now_ms / 1000);
             if !parts.is_empty() {

@@ -100,7 +100,7 @@ impl Core {
         let (found, slot, proto, context) = (blocked.found, blocked.slot, blocked.proto, blocked.context);
         let args: Vec<bytes::Bytes> = blocked.args.clone();
         let words: SmallVec<[&[u8]; 12]> = args.iter().map(|arg| &arg[..]).collect();
-        let (args, request_bytes) = (Args::new(&words), blocked.bytes);
+        let (args, request_bytes) = (Args::from_buffers(&words, &args), blocked.bytes);
         if self.follow_migrated_keys(session, slot, &args) {
             return;
         }

@@ -74,8 +74,7 @@ impl Core {
             may_block: context.may_block,
             reads_every_key,
             // Later commands of its client may be queued behind a forwarded command, unless it came as a large request.
-            may_offload_decode: context.may_block
-                && (context.reply_seq.is_none() || args.shared(0).is_some()),
+            may_offload_decode: context.may_block && (context.reply_seq.is_none() || args.are_all_shared()),
             decoded: &mut self.data.decoded,
         };
         let outcome = handler(&mut ctx, args);

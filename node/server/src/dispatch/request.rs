@@ -188,6 +188,7 @@ impl Core {
                         self.yield_if_long(client);
                     }
                 }
+                Ok(Next::Empty) => input.advance(),
                 Ok(Next::Incomplete) => break,
                 Err(error) => self.protocol_error(client, error),
             }

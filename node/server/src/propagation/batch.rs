@@ -8,15 +8,16 @@
 
 use std::ops::Range;
 
-use resp::write_command;
+use resp::{Mark, Reply, Segment, write_command};
 use scripting::PropagateTo;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use store::DbIndex;
 
 /// Buffer capacity kept for the next batch, in bytes. A larger buffer is shrunk.
 const KEEP_BYTES: usize = 64 * 1024;
 
-const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
+/// The first part of a batch that is a transaction.
+pub const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
 
 const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
 
@@ -45,15 +46,15 @@ pub struct DatabaseSpan {
 pub struct PropagationBatch {
     /// Number of batches that were begun and not ended, nested in one another.
     depth: u32,
-    /// The commands, as RESP.
-    bytes: Vec<u8>,
+    /// The commands, as RESP. Large values are shared.
+    bytes: Reply,
     /// Number of commands in `bytes`.
     commands: usize,
     span: DatabaseSpan,
     /// The commands are independent of one another and need no MULTI and EXEC.
     independent: bool,
     /// Byte ranges of the commands that not all targets get, each with the targets that do.
-    restricted: Vec<(Range<usize>, PropagateTo)>,
+    restricted: Vec<(Range<Mark>, PropagateTo)>,
 }
 
 impl PropagationBatch {
@@ -80,20 +81,26 @@ impl PropagationBatch {
     pub fn add<'a>(
         &mut self,
         db: DbIndex,
-        words: impl ExactSizeIterator<Item = &'a [u8]>,
+        words: impl ExactSizeIterator<Item = Segment<'a>>,
         spread: PropagateTo,
     ) {
         if self.commands == 0 {
             self.span.first = db;
         } else if self.span.last != db {
-            self.bytes.extend(select(db));
+            self.bytes.raw(&select(db));
         }
         self.span.last = db;
-        let start = self.bytes.len();
-        write_command(&mut self.bytes, words);
+        let start = self.bytes.mark();
+        self.bytes.array(words.len());
+        for word in words {
+            match word {
+                Segment::Bytes(bytes) => self.bytes.bulk(bytes),
+                Segment::Blob(blob) => self.bytes.blob(blob),
+            }
+        }
         self.commands += 1;
         if spread != PropagateTo::default() {
-            self.restricted.push((start..self.bytes.len(), spread));
+            self.restricted.push((start..self.bytes.mark(), spread));
         }
     }
 
@@ -102,25 +109,30 @@ impl PropagationBatch {
     pub fn commands_for<'a>(
         &'a self,
         hears: impl Fn(&PropagateTo) -> bool,
-        own: &'a mut Vec<u8>,
-    ) -> SmallVec<[&'a [u8]; 3]> {
+        own: &'a mut Option<Reply>,
+    ) -> SmallVec<[Segment<'a>; 3]> {
         let (mut bytes, mut commands) = (&self.bytes, self.commands);
         if self.restricted.iter().any(|(_, spread)| !hears(spread)) {
-            let mut from = 0;
+            let (own, mut from) = (own.insert(Reply::default()), (0, 0));
             for (place, _) in self.restricted.iter().filter(|(_, spread)| !hears(spread)) {
-                own.extend_from_slice(&self.bytes[from..place.start]);
+                own.append_part(&self.bytes, from, place.start);
                 from = place.end;
                 commands -= 1;
             }
-            own.extend_from_slice(&self.bytes[from..]);
+            own.append_part(&self.bytes, from, self.bytes.mark());
             bytes = own;
         }
-        match commands {
-            0 => SmallVec::new(),
-            1 => smallvec![&bytes[..]],
-            _ if self.independent => smallvec![&bytes[..]],
-            _ => smallvec![MULTI, &bytes[..], EXEC],
+        let mut parts = SmallVec::new();
+        match bytes.as_plain() {
+            _ if commands == 0 => {}
+            Some(plain) => parts.push(Segment::Bytes(plain)),
+            None => parts.extend(bytes.segments()),
         }
+        if commands > 1 && !self.independent {
+            parts.insert(0, Segment::Bytes(MULTI));
+            parts.push(Segment::Bytes(EXEC));
+        }
+        parts
     }
 
     /// The databases in which the commands begin and end.
@@ -133,8 +145,7 @@ impl PropagationBatch {
         self.commands = 0;
         self.independent = false;
         self.restricted.clear();
-        self.bytes.clear();
-        self.bytes.shrink_to(KEEP_BYTES);
+        self.bytes.clear_and_shrink(KEEP_BYTES);
     }
 
     /// Number of open batches, nested in one another.

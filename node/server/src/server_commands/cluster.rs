@@ -133,7 +133,7 @@ fn replicate_set_slot(call: &mut Call<'_>, words: &[&str]) -> Result<bool, Error
     core.node.cluster.check_set_slot(slot, action, keys, false).map_err(refused)?;
     let mut command = Vec::new();
     resp::write_command(&mut command, call.args.iter().copied());
-    core.propagation.replication.feed(&[&command], DatabaseSpan::default());
+    core.propagation.replication.feed(&[resp::Segment::Bytes(&command)], DatabaseSpan::default());
     if !call.may_block {
         // A transaction cannot wait.
         return Ok(false);

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 
-use resp::{Reply, Segment};
+use resp::Reply;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 use socket2::SockRef;
@@ -104,12 +104,7 @@ impl TlsSession {
 
     /// Encrypts `reply`. The result starts with what the session itself has to send.
     pub fn encrypt(&mut self, reply: &Reply) -> Vec<u8> {
-        for segment in reply.segments() {
-            match segment {
-                Segment::Bytes(bytes) => self.put(bytes),
-                Segment::Blob(blob) => self.put(blob),
-            }
-        }
+        reply.segments().for_each(|segment| self.put(segment.bytes()));
         self.take()
     }
 

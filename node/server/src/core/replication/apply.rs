@@ -10,12 +10,13 @@
 use commands::table::{CommandRef, Run, ServerCommand, WRITE};
 use commands::{Args, ExpiredKeys};
 use config::PropagationError;
-use resp::{Limits, Parsed};
+use resp::Limits;
 use runtime::log::{notice, warning};
 use smallvec::SmallVec;
 
 use crate::connections::client::{Client, Closing};
 use crate::connections::exec_context::ExecContext;
+use crate::connections::input::{Input, Next};
 use crate::core::Core;
 use crate::node::route;
 use crate::node::route::KeySlots;
@@ -58,18 +59,11 @@ impl Core {
             upstream.heard_ms = now;
         }
         let mut inbound = std::mem::take(&mut self.propagation.replication.inbound);
-        // Usually complete commands arrive, and nothing has to be kept.
-        if inbound.bytes.is_empty() {
-            let done = self.run_stream(client, &mut inbound, data);
-            inbound.bytes.extend_from_slice(&data[done..]);
-            inbound.read -= done;
-        } else {
-            let mut bytes = std::mem::take(&mut inbound.bytes);
-            bytes.extend_from_slice(data);
-            let done = self.run_stream(client, &mut inbound, &bytes);
-            bytes.drain(..done);
-            inbound.bytes = bytes;
-            inbound.read -= done;
+        let mut input = std::mem::take(&mut inbound.input);
+        input.append(data);
+        self.run_stream(client, &mut inbound, &mut input);
+        if !input.is_empty() {
+            inbound.input = input;
         }
         let ack_asked = std::mem::take(&mut inbound.ack_asked);
         if client.closing == Closing::No {
@@ -90,7 +84,7 @@ impl Core {
     pub fn apply_kept_stream(&mut self) {
         let link = self.propagation.replication.upstream.as_ref().map(|upstream| upstream.link);
         if let Some(Link::Streaming(index, generation)) = link
-            && !self.propagation.replication.inbound.bytes.is_empty()
+            && !self.propagation.replication.inbound.input.is_empty()
             && let Some(mut client) = self.connections.clients.take(index, generation)
         {
             self.receive_stream(&mut client, &[]);
@@ -99,22 +93,18 @@ impl Core {
         }
     }
 
-    /// Runs the complete commands in `bytes`, from the position parsed so far. Returns how many bytes are done.
-    fn run_stream(&mut self, client: &mut Client, inbound: &mut Inbound, bytes: &[u8]) -> usize {
-        let mut done = 0;
+    /// Runs the complete commands in `input`.
+    fn run_stream(&mut self, client: &mut Client, inbound: &mut Inbound, input: &mut Input) {
         while client.closing == Closing::No && !self.scripting.is_suspended() {
-            let rest = &bytes[inbound.read..];
-            match inbound.parser.parse(rest, &LIMITS) {
-                Ok(Parsed::Request { consumed }) => {
-                    let parser = std::mem::take(&mut inbound.parser);
-                    let words: SmallVec<[&[u8]; 6]> = parser.args(&rest[..consumed]).collect();
-                    inbound.read += consumed;
-                    self.telemetry.slot_stats.begin(inbound.read - done);
-                    self.apply_command(client, inbound, &Args::from_parser(&words, &parser));
+            match input.next(&LIMITS) {
+                Ok(Next::Request) => {
+                    let (bytes, parser) = input.request();
+                    let words: SmallVec<[&[u8]; 6]> = parser.args(bytes).collect();
+                    self.telemetry.slot_stats.begin(inbound.queued_bytes.len() + input.request_len());
+                    self.apply_command(client, inbound, &Args::from_parser(&words, parser));
                     if self.is_replication_stopped() {
                         // The offset stays before this command, so WAIT on the master does not count this replica.
-                        client.shut();
-                        break;
+                        return client.shut();
                     }
                     self.leave_old_master(client);
                     if inbound.queue.is_none() {
@@ -122,22 +112,30 @@ impl Core {
                     }
                 }
                 // An empty line is a keep-alive. It counts as part of the stream.
-                Ok(Parsed::Empty { consumed }) => {
-                    inbound.parser.reset();
-                    inbound.read += consumed;
-                }
-                Ok(Parsed::Incomplete) => break,
+                Ok(Next::Empty) => {}
+                Ok(Next::Incomplete) => return,
                 Err(error) => {
                     warning!("Protocol error ({error}) from the master: the link is closed");
-                    client.shut();
+                    return client.shut();
                 }
             }
-            if inbound.queue.is_none() {
-                done = inbound.read;
-            }
+            self.continue_stream(inbound, input);
+            input.advance();
         }
-        self.propagation.replication.feed_stream(&bytes[..done]);
-        done
+    }
+
+    /// Appends the request of `input` to this node's own stream; a transaction only when it is complete.
+    fn continue_stream(&mut self, inbound: &mut Inbound, input: &Input) {
+        if inbound.queue.is_some() {
+            return input.each_part(|part| inbound.queued_bytes.append_segment(part));
+        }
+        let replication = &mut self.propagation.replication;
+        if !inbound.queued_bytes.is_empty() {
+            std::mem::take(&mut inbound.queued_bytes)
+                .segments()
+                .for_each(|part| replication.feed_stream(part));
+        }
+        input.each_part(|part| replication.feed_stream(part));
     }
 
     /// Closes this link if a command made this node follow another master: a SETSLOT that took its master's last slot.
@@ -163,8 +161,7 @@ impl Core {
                 let queue = queue.take().unwrap_or_default();
                 self.begin_batch();
                 for queued in &queue {
-                    let words: SmallVec<[&[u8]; 12]> = queued.args.iter().map(|arg| &arg[..]).collect();
-                    self.apply_one(client, queued.found, &Args::new(&words));
+                    self.apply_one(client, queued.found, &Args::from_buffers(&queued.words(), &queued.args));
                 }
                 self.end_batch();
             }

@@ -14,6 +14,7 @@ impl Core {
         self.check_master_link();
         self.ping_replicas();
         self.drop_dead_replicas();
+        self.trim_backlog();
         self.free_idle_backlog();
         self.begin_due_full_sync(false);
         self.count_good_replicas();

@@ -18,6 +18,12 @@ impl Core {
         if self.propagation.replication.must_serve_replicas() {
             self.push_stream_now();
         }
+        if let Some(backlog) =
+            self.propagation.replication.backlog.as_mut().filter(|backlog| backlog.has_borrowed())
+        {
+            backlog.copy_borrowed(self.config.replication.repl_backlog_size as usize);
+            self.turn.has_background_work = true;
+        }
     }
 
     fn push_stream_now(&mut self) {
@@ -32,7 +38,7 @@ impl Core {
     }
 
     /// Frees the part of the backlog that is no longer needed.
-    fn trim_backlog(&mut self) {
+    pub fn trim_backlog(&mut self) {
         let needed = self.propagation.replication.replicas.min_cursor();
         if let Some(backlog) = &mut self.propagation.replication.backlog {
             backlog.trim(self.config.replication.repl_backlog_size as usize, needed);

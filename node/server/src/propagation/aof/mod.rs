@@ -22,6 +22,7 @@ use std::{fs, io};
 
 use ::aof::{Manifest, write_timestamp};
 use config::{Config, reason};
+use resp::Segment;
 use runtime::log::notice;
 use store::DbIndex;
 
@@ -183,7 +184,7 @@ impl Aof {
     }
 
     /// Appends a batch. `now_s` is given if timestamps are enabled (`aof-timestamp-enabled`).
-    pub fn append(&mut self, parts: &[&[u8]], span: DatabaseSpan, now_s: Option<u64>) {
+    pub fn append(&mut self, parts: &[Segment<'_>], span: DatabaseSpan, now_s: Option<u64>) {
         let Some(writer) = &mut self.writer else { return };
         let mut head = Vec::new();
         if let Some(now_s) = now_s.filter(|now_s| self.last_timestamp_s < *now_s) {
@@ -194,7 +195,7 @@ impl Aof {
             head.extend(select(span.first));
         }
         if !head.is_empty() {
-            writer.append(&[&head]);
+            writer.append(&[Segment::Bytes(&head)]);
         }
         writer.append(parts);
     }

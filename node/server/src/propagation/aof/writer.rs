@@ -28,6 +28,7 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::time::{Duration, Instant};
 
 use config::{AppendFsync, reason};
+use resp::{Reply, Segment};
 use runtime::log::{notice, warning};
 
 /// Interval between fsyncs under `everysec`.
@@ -41,6 +42,9 @@ const COMPLAINT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Buffer capacity kept for the next iteration, in bytes. A larger buffer is shrunk.
 const KEEP_BYTES: usize = 64 * 1024;
+
+/// Values of this size or more are not copied into the buffer, and take a write of their own.
+const SHARED_MIN: usize = 256 * 1024;
 
 /// An fsync in progress.
 #[derive(Debug)]
@@ -81,7 +85,7 @@ pub struct Writer {
     previous_file: Option<File>,
     /// Bytes in the file. It ends with a complete command, unless a partial write could not be undone.
     size: u64,
-    buffer: Vec<u8>,
+    buffer: Reply,
     /// Bytes ever appended. `written` and `synced` count the same bytes, across all files, as far as they were written
     /// to a file and fsynced.
     appended: u64,
@@ -107,7 +111,7 @@ impl Writer {
             file,
             previous_file: None,
             size,
-            buffer: Vec::new(),
+            buffer: Reply::default(),
             appended: 0,
             written: 0,
             synced: 0,
@@ -169,10 +173,13 @@ impl Writer {
 
     /// Appends complete commands to the buffer.
     #[inline]
-    pub fn append(&mut self, parts: &[&[u8]]) {
+    pub fn append(&mut self, parts: &[Segment<'_>]) {
         for part in parts {
-            self.buffer.extend_from_slice(part);
-            self.appended += part.len() as u64;
+            match *part {
+                Segment::Blob(value) if value.len() >= SHARED_MIN => self.buffer.shared(value.clone()),
+                _ => self.buffer.raw(part.bytes()),
+            }
+            self.appended += part.bytes().len() as u64;
         }
     }
 
@@ -238,10 +245,11 @@ impl Writer {
         self.size += whole as u64;
         self.written += whole as u64;
         if whole == self.buffer.len() {
-            self.buffer.clear();
-            self.buffer.shrink_to(KEEP_BYTES);
-        } else {
-            self.buffer.drain(..whole);
+            self.buffer.clear_and_shrink(KEEP_BYTES);
+        } else if whole > 0 {
+            let mut all = Vec::new();
+            std::mem::take(&mut self.buffer).copy_to(&mut all);
+            self.buffer.raw(&all[whole..]);
         }
         if let Some(error) = error {
             self.write_error = Some(errno(&error));
@@ -357,14 +365,16 @@ impl Writer {
 }
 
 /// Writes until everything is written or an error occurs. Returns the number of bytes written and the error.
-fn write_some(file: &mut File, bytes: &[u8]) -> (usize, Option<io::Error>) {
+fn write_some(file: &mut File, buffer: &Reply) -> (usize, Option<io::Error>) {
     let mut taken = 0;
-    while taken < bytes.len() {
-        match file.write(&bytes[taken..]) {
-            Ok(0) => return (taken, Some(io::ErrorKind::WriteZero.into())),
-            Ok(len) => taken += len,
-            Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-            Err(e) => return (taken, Some(e)),
+    for mut rest in buffer.segments().map(Segment::bytes) {
+        while !rest.is_empty() {
+            match file.write(rest) {
+                Ok(0) => return (taken, Some(io::ErrorKind::WriteZero.into())),
+                Ok(len) => (taken, rest) = (taken + len, &rest[len..]),
+                Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
+                Err(e) => return (taken, Some(e)),
+            }
         }
     }
     (taken, None)
@@ -384,7 +394,7 @@ mod tests {
     }
 
     fn append_and_sync(writer: &mut Writer, result: i32) {
-        writer.append(&[b"x"]);
+        writer.append(&[Segment::Bytes(b"x")]);
         writer.write(AppendFsync::EverySec, false);
         let (serial, _) = writer.begin_sync();
         assert!(writer.finish_sync(serial, result));

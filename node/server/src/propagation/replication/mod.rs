@@ -16,11 +16,12 @@ pub mod upstream;
 pub mod waits;
 
 use replication::{Backlog, History, Id};
+use resp::Segment;
 use runtime::log::{notice, warning};
 use store::DbIndex;
 
 use crate::process::random_u64;
-use crate::propagation::batch::{DatabaseSpan, select};
+use crate::propagation::batch::{DatabaseSpan, MULTI, select};
 use crate::propagation::replication::full_sync::FullSyncs;
 use crate::propagation::replication::inbound::Inbound;
 use crate::propagation::replication::replicas::Replicas;
@@ -208,7 +209,7 @@ impl Replication {
     }
 
     /// Writes a batch of commands to the stream.
-    pub fn feed(&mut self, mut parts: &[&[u8]], span: DatabaseSpan) {
+    pub fn feed(&mut self, mut parts: &[Segment<'_>], span: DatabaseSpan) {
         if self.is_replica() {
             return;
         }
@@ -226,12 +227,13 @@ impl Replication {
         let selected = std::mem::replace(&mut self.master_db, span.last);
         if std::mem::take(&mut self.select_needed) || selected != span.first {
             // As in Redis, SELECT comes inside a transaction, after MULTI.
-            let (multi, commands) = parts.split_at(usize::from(parts.len() > 1));
-            backlog.append(&[multi, &[&select(span.first)[..]]].concat());
-            parts = commands;
+            if let [Segment::Bytes(MULTI), commands @ ..] = parts {
+                backlog.append(&[MULTI]);
+                parts = commands;
+            }
+            backlog.append(&[&select(span.first)]);
         }
-        backlog.append(parts);
-        self.has_new_data = true;
+        parts.iter().for_each(|part| self.feed_stream(*part));
     }
 
     /// Writes a command that serves the stream itself, such as PING. Does nothing on a replica.
@@ -242,12 +244,15 @@ impl Replication {
         }
     }
 
-    /// Appends bytes of the master's stream that were applied here.
-    pub fn feed_stream(&mut self, bytes: &[u8]) {
-        if let Some(backlog) = &mut self.backlog {
-            backlog.append(&[bytes]);
-            self.has_new_data = true;
+    /// Appends to the stream as it is. A replica does that with what it has applied.
+    #[inline]
+    pub fn feed_stream(&mut self, part: Segment<'_>) {
+        let Some(backlog) = &mut self.backlog else { return };
+        match part {
+            Segment::Bytes(bytes) => backlog.append(&[bytes]),
+            Segment::Blob(value) => backlog.append_shared(value),
         }
+        self.has_new_data = true;
     }
 
     /// Restarts the stream at `offset` with an empty backlog.
