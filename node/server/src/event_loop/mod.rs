@@ -205,11 +205,13 @@ impl EventLoop {
             && client.closing != Closing::Now
         {
             // Either the receive was cancelled to pause the client, or all receive buffers were in use. They are free
-            // again by now. A client in the middle of a long request may have used them all and would do so again, so
-            // it comes after the others.
+            // again by now. The master, or a client in the middle of a long request, may have used them all and would do
+            // so again, so it comes after the others.
             match client.recv_paused {
                 true => {}
-                false if client.input.is_some() => core.connections.recv_rearm.push(client.index),
+                false if client.input.is_some() || client.role == Role::Master => {
+                    core.connections.recv_rearm.push(client.index)
+                }
                 false => self.arm_recv(&mut client),
             }
         } else if completion.result == 0 {
