@@ -19,7 +19,7 @@ pub enum EndpointType {
 }
 
 /// The cluster directives. [`Config::default`] has Redis's defaults.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Config {
     /// `port`; 0 when clients connect only by TLS.
     pub port: u16,

@@ -167,8 +167,11 @@ impl Core {
         }
         self.config_version = version;
         let cluster_config = settings::cluster_config(&config, usize::from(self.index), self.location());
-        let now = self.bus_now();
-        self.node.cluster.set_config(cluster_config, now);
+        // This writes `nodes.conf`, which a new folder needs too.
+        if cluster_config != *self.node.cluster.config() || config.general.dir != self.config.general.dir {
+            let now = self.bus_now();
+            self.node.cluster.set_config(cluster_config, now);
+        }
         let on = config.persistence.appendonly;
         self.apply_config(config);
         if let Err(why) = self.set_aof_enabled(on) {

@@ -117,9 +117,11 @@ fn refused(error: SetError) -> Error {
 /// Applies the changed directives that concern the whole process: TLS, working directory, logging, listeners.
 fn apply(core: &Core, old: &Config, change: Change) -> Result<Config, SetError> {
     let Change { mut config, changed, named } = change;
-    config
-        .check_announced_ports(core.process.cores.len())
-        .map_err(|(name, why)| SetError::Failed(name.to_owned(), why))?;
+    if changed.iter().any(|name| is_per_core_port(name.as_bytes())) {
+        config
+            .check_announced_ports(core.process.cores.len())
+            .map_err(|(name, why)| SetError::Failed(name.to_owned(), why))?;
+    }
     // Naming a TLS directive reloads the certificate files even if its value is the same: that is how certificates are
     // renewed. `port` is checked too, because without it all clients need TLS.
     if let Some(name) = named.iter().find(|name| name.starts_with("tls-") || **name == "port") {
