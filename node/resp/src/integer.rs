@@ -49,7 +49,24 @@ pub struct IntegerText {
 
 impl IntegerText {
     /// The text of `value`.
+    #[inline]
     pub fn new(value: i64) -> IntegerText {
+        if !(0..100_000_000).contains(&value) {
+            return IntegerText::of_any(value);
+        }
+        // The digits are stored as one word: the CPU stalls if a copy reads what several stores have just written.
+        let (value, mut bytes) = (value as usize, [0; 20]);
+        let pair = |digits: usize| u64::from(u16::from_le_bytes(PAIRS[digits % 100]));
+        let word = pair(value / 1_000_000)
+            | pair(value / 10_000) << 16
+            | pair(value / 100) << 32
+            | pair(value) << 48;
+        let zeros = (word ^ u64::from_le_bytes([b'0'; 8])).trailing_zeros() / 8;
+        bytes[12..].copy_from_slice(&word.to_le_bytes());
+        IntegerText { bytes, start: 12 + zeros.min(7) as u8 }
+    }
+
+    fn of_any(value: i64) -> IntegerText {
         let mut bytes = [0; 20];
         let mut start = bytes.len();
         let mut rest = value.unsigned_abs();
@@ -80,6 +97,15 @@ impl IntegerText {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn texts_of_every_length() {
+        for value in
+            (0..19).map(|digits| 10i64.pow(digits)).flat_map(|ten| [ten - 1, ten, -ten, i64::MAX / ten])
+        {
+            assert_eq!(IntegerText::new(value).as_bytes(), value.to_string().as_bytes());
+        }
+    }
 
     #[test]
     fn canonical_only() {

@@ -147,14 +147,12 @@ fn leading(byte: u8, index: usize) -> Option<usize> {
 
 /// The position of the first set bit of `bytes`, each XORed with `flip`.
 fn first_one(bytes: &[u8], flip: u8) -> Option<usize> {
-    let (words, rest) = bytes.as_chunks::<8>();
-    let plain = [flip; 8];
-    if let Some(at) = words.iter().position(|word| *word != plain) {
-        let word = u64::from_be_bytes(words[at]) ^ u64::from_be_bytes(plain);
-        return Some(at * 64 + word.leading_zeros() as usize);
-    }
-    let at = rest.iter().position(|byte| *byte != flip)?;
-    leading(rest[at] ^ flip, words.len() * 8 + at)
+    // Without a branch inside a block, the compiler uses vectors.
+    const BLOCK: usize = 128;
+    let is_plain = |block: &&[u8; BLOCK]| block.iter().fold(0, |ones, byte| ones | byte ^ flip) == 0;
+    let skipped = bytes.as_chunks().0.iter().take_while(is_plain).count() * BLOCK;
+    let at = skipped + bytes[skipped..].iter().position(|byte| *byte != flip)?;
+    leading(bytes[at] ^ flip, at)
 }
 
 /// The first and the last byte that `range` touches.
@@ -181,6 +179,16 @@ mod tests {
 
     fn bit_at(bytes: &[u8], index: usize) -> bool {
         bytes[index / 8] & (0x80 >> (index % 8)) != 0
+    }
+
+    #[test]
+    fn a_lone_bit_is_found_anywhere() {
+        for (flip, at) in [0, 0xFF].into_iter().flat_map(|flip| (0..2400).map(move |at| (flip, at))) {
+            let mut bytes = [flip; 300];
+            assert_eq!(first_one(&bytes[at / 8..], flip), None);
+            bytes[at / 8] ^= 0x80 >> (at % 8);
+            assert_eq!(first_one(&bytes, flip), Some(at));
+        }
     }
 
     #[test]

@@ -14,6 +14,9 @@ use crate::scan::{ScanOptions, parse_cursor};
 /// Scan steps per element that COUNT asks for. The limit ends a call in time even if most tables are empty.
 pub(super) const STEPS_PER_COUNT: usize = 10;
 
+/// Room for the keys of a SCAN without COUNT, in bytes.
+const FIRST_CAPACITY: usize = 1024;
+
 /// `KEYS pattern`.
 pub(crate) fn keys(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     let pattern = args[1];
@@ -47,7 +50,7 @@ pub(crate) fn scan(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
         () => Ok(0),
     })?;
     let slot = options.pattern.and_then(pattern_slot);
-    let mut found = Reply::new(ctx.reply.proto);
+    let mut found = Reply::with_buffer(Vec::with_capacity(FIRST_CAPACITY), ctx.reply.proto);
     let (mut found_count, mut seen, mut steps) = (0, 0, options.count.saturating_mul(STEPS_PER_COUNT));
     let mut expired = Vec::new();
     loop {
