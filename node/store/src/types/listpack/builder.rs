@@ -19,7 +19,7 @@ impl<const BACK: bool> Builder<BACK> {
     }
 
     /// Appends a value.
-    #[inline]
+    #[inline(always)]
     pub fn push(&mut self, value: Item<'_>) {
         match value {
             Item::Str(text) if text.len() <= SHORT_MAX && value.as_int().is_none() => {
@@ -29,7 +29,8 @@ impl<const BACK: bool> Builder<BACK> {
                     self.body.push(1 + text.len() as u8);
                 }
             }
-            _ => Encoded::of(value).append_to::<BACK>(&mut self.body),
+            Item::Int(number) => Encoded::of_int(number).append_to::<BACK>(&mut self.body),
+            Item::Str(_) => Encoded::of(value).append_to::<BACK>(&mut self.body),
         }
         self.count += 1;
     }

@@ -227,7 +227,8 @@ impl<'a> Encoded<'a> {
             .map_or(plain, |number| Encoded::with_head(&[NAME + (number >> 8) as u8, number as u8], &[]))
     }
 
-    fn of_int(value: i64) -> Encoded<'a> {
+    #[inline]
+    pub(super) fn of_int(value: i64) -> Encoded<'a> {
         let low = value.to_le_bytes();
         let (first, width) = match value {
             0..=127 => return Encoded::with_head(&low[..1], &[]),
@@ -310,6 +311,14 @@ impl<'a> Encoded<'a> {
 /// entry, including the back length.
 #[inline]
 pub(super) fn check(bytes: &[u8]) -> Option<usize> {
+    match *bytes {
+        [..SHORT, 1, ..] => return Some(2),
+        [first @ SHORT..=0xBF, ..] => {
+            let size = 1 + (first - SHORT);
+            return (*bytes.get(usize::from(size))? == size).then_some(usize::from(size) + 1);
+        }
+        _ => {}
+    }
     let size = size(bytes)?;
     let total = size.checked_add(back_len(size))?;
     let entry = bytes.get(..total)?;

@@ -44,6 +44,8 @@ const HEADER_LEN: usize = 16;
 const LISTPACK_ID_ITEMS: i64 = 3;
 /// Maximum size of a listpack from an untrusted source: twice the size that any server creates.
 const LISTPACK_MAX: usize = 1 << 31;
+/// An entry takes at most this many times its size in a listpack. The worst is an integer of 64 bits: 21 bytes for 10.
+const EXPANSION_MAX: usize = 3;
 
 /// Several entries of a stream. A node always has entries, but all of them may be deleted.
 #[derive(Clone)]
@@ -94,44 +96,25 @@ impl Node {
     pub fn push<A: AsRef<[u8]>>(&mut self, base: StreamId, id: StreamId, pairs: &[A]) {
         let (ms, seq) = (id.ms.wrapping_sub(base.ms), id.seq.wrapping_sub(base.seq) as i64);
         let same_fields = self.has_master_fields(pairs);
-        let flags = if same_fields { SAME_FIELDS } else { 0 }
-            | if ms == 0 { SAME_MS } else { 0 }
-            | if seq == 0 { SAME_SEQ } else { 0 };
-        let fields = pairs.len() / 2;
+        let head =
+            Head { flags: if same_fields { SAME_FIELDS } else { 0 }, ms, seq, fields: pairs.len() / 2 };
         let texts = || {
             let is_stored = move |&(at, _): &(usize, &A)| !same_fields || at % 2 == 1;
             pairs.iter().enumerate().filter(is_stored).map(|(_, text)| Text::new(text.as_ref()))
         };
 
-        let mut len = 1;
-        len += if ms == 0 { 0 } else { number_len(ms) };
-        len += if seq == 0 { 0 } else { signed_len(seq) };
-        len += if same_fields { 0 } else { number_len(fields as u64) };
-        let mut listpack_len = self.get(LISTPACK_LEN);
+        let (mut len, mut listpack_len) = (head.len(), self.get(LISTPACK_LEN) + head.listpack_len());
         for text in texts() {
             len += text.len();
             listpack_len += text.listpack_len();
         }
         let end = self.0.len();
         let mut writer = Writer(self.0.splice(end, 0, len + number_len(len as u64)));
-        writer.byte(flags);
-        if ms != 0 {
-            writer.number(ms);
-        }
-        if seq != 0 {
-            writer.signed(seq);
-        }
-        if !same_fields {
-            writer.number(fields as u64);
-        }
+        head.write(&mut writer);
         texts().for_each(|text| writer.text(text));
         writer.back(len as u64);
 
         self.set(LIVE, self.get(LIVE) + 1);
-
-        listpack_len += listpack_int_len(0) + listpack_int_len(ms as i64) + listpack_int_len(seq);
-        listpack_len += if same_fields { 0 } else { listpack_int_len(fields as i64) };
-        listpack_len += listpack_int_len(listpack_items(fields, same_fields));
         self.set(LISTPACK_LEN, listpack_len);
     }
 
@@ -158,8 +141,9 @@ impl Node {
         }
         (0..fields).for_each(|_| listpack.push(reader.text()));
         listpack.push_int(0);
-        for entry in self.entries(base) {
-            entry.to_listpack(base, &mut listpack);
+        while reader.at < self.0.body().len() {
+            let end = Entry::read(self, base, reader.at).to_listpack(base, &mut listpack);
+            reader.at = end + number_len((end - reader.at) as u64);
         }
         listpack.finish()
     }
@@ -171,38 +155,43 @@ impl Node {
         let mut items = listpack.iter().map(|(_, item)| item);
         let mut int = || items.next()?.as_int();
         let (live, deleted, fields) = (int()?, int()?, usize::try_from(int()?).ok()?);
-        let master: Vec<_> = (0..fields).map(|_| items.next().map(text_of)).collect::<Option<_>>()?;
+        let master: Vec<_> = (0..fields).map(|_| Some(items.next()?.to_vec())).collect::<Option<_>>()?;
         (items.next()?.as_int()? == 0).then_some(())?;
-        let mut node = Node::new(master.iter().map(ItemText::as_ref));
-        let (mut last, mut pairs) = (None, Vec::new());
+        let mut node = Node::new(master.iter().map(Vec::as_slice));
+        let mut entries = vec![0; listpack.byte_len() * EXPANSION_MAX];
+        let mut writer = Writer(&mut entries);
+        let (mut last, mut counts, mut listpack_len) = (None, [0, 0], node.get(LISTPACK_LEN));
         while let Some(flags) = items.next() {
-            let flags = u8::try_from(flags.as_int()?).ok()?;
-            let (ms, seq) = (items.next()?.as_int()?, items.next()?.as_int()?);
-            let id = StreamId::new(base.ms.wrapping_add(ms as u64), base.seq.wrapping_add(seq as u64));
+            let flags = u8::try_from(flags.as_int()?).ok().filter(|flags| *flags <= DELETED | SAME_FIELDS)?;
+            let (ms, seq) = (items.next()?.as_int()? as u64, items.next()?.as_int()?);
             let same_fields = flags & SAME_FIELDS != 0;
-            pairs.clear();
-            if same_fields {
-                for field in &master {
-                    pairs.extend([*field, text_of(items.next()?)]);
-                }
-            } else {
-                for _ in 0..usize::try_from(items.next()?.as_int()?).ok()? {
-                    pairs.extend([text_of(items.next()?), text_of(items.next()?)]);
-                }
+            let fields =
+                if same_fields { fields } else { u32::try_from(items.next()?.as_int()?).ok()? as usize };
+            let (head, room) = (Head { flags, ms, seq, fields }, writer.0.len());
+            head.write(&mut writer);
+            listpack_len += head.listpack_len();
+            for _ in 0..if same_fields { fields } else { 2 * fields } {
+                let mut digits = IntText::default();
+                let text = Text::of_item(items.next()?, &mut digits);
+                writer.text(text);
+                listpack_len += text.listpack_len();
             }
-            let is_deleted = flags & DELETED != 0;
-            let is_in_order = is_deleted || (id >= base && last.is_none_or(|last| last < id));
-            let is_whole = items.next()?.as_int()? == listpack_items(pairs.len() / 2, same_fields);
-            (is_in_order && is_whole && flags <= DELETED | SAME_FIELDS).then_some(())?;
-            last = if is_deleted { last } else { Some(id) };
-            let at = Place(node.0.body().len());
-            node.push(base, id, &pairs);
-            if is_deleted {
-                node.delete(at);
+            (items.next()?.as_int()? == listpack_items(fields, same_fields)).then_some(())?;
+            writer.back((room - writer.0.len()) as u64);
+            if flags & DELETED == 0 {
+                let id = StreamId::new(base.ms.wrapping_add(ms), base.seq.wrapping_add(seq as u64));
+                (id >= base && last.replace(id).is_none_or(|last| last < id)).then_some(())?;
             }
+            counts[usize::from(flags & DELETED)] += 1;
         }
-        let counts = (node.get(LIVE) as i64, node.get(DEAD) as i64);
-        (counts == (live, deleted) && node.slots() > 0).then_some(node)
+        let unused = writer.0.len();
+        entries.truncate(entries.len() - unused);
+        (counts == [live, deleted] && (1..=LISTPACK_MAX).contains(&entries.len())).then_some(())?;
+        node.0.splice(node.0.len(), 0, entries.len()).copy_from_slice(&entries);
+        for (at, number) in [(LIVE, live as usize), (DEAD, deleted as usize), (LISTPACK_LEN, listpack_len)] {
+            node.set(at, number);
+        }
+        Some(node)
     }
 
     /// A reader positioned at the number of master fields.
@@ -224,6 +213,52 @@ impl Node {
     fn set(&mut self, at: usize, number: usize) {
         let number = u32::try_from(number).expect("a node is bounded far below 4 GiB");
         self.0.body_mut()[at..at + 4].copy_from_slice(&number.to_le_bytes());
+    }
+}
+
+/// What comes before the texts of an entry that is being written.
+struct Head {
+    /// Those that the listpack has too.
+    flags: u8,
+    ms: u64,
+    seq: i64,
+    fields: usize,
+}
+
+impl Head {
+    /// The number of fields, if the entry has its own.
+    fn own_fields(&self) -> Option<u64> {
+        (self.flags & SAME_FIELDS == 0).then_some(self.fields as u64)
+    }
+
+    fn len(&self) -> usize {
+        let ms = if self.ms == 0 { 0 } else { number_len(self.ms) };
+        let seq = if self.seq == 0 { 0 } else { signed_len(self.seq) };
+        1 + ms + seq + self.own_fields().map_or(0, number_len)
+    }
+
+    /// What the entry takes in a listpack, without its texts.
+    #[inline(always)]
+    fn listpack_len(&self) -> usize {
+        let items = listpack_items(self.fields, self.own_fields().is_none());
+        let numbers: usize = [0, self.ms as i64, self.seq, items].into_iter().map(listpack_int_len).sum();
+        numbers + self.own_fields().map_or(0, |fields| listpack_int_len(fields as i64))
+    }
+
+    #[inline(always)]
+    fn write(&self, writer: &mut Writer<'_>) {
+        writer.byte(
+            self.flags | if self.ms == 0 { SAME_MS } else { 0 } | if self.seq == 0 { SAME_SEQ } else { 0 },
+        );
+        if self.ms != 0 {
+            writer.number(self.ms);
+        }
+        if self.seq != 0 {
+            writer.signed(self.seq);
+        }
+        if let Some(fields) = self.own_fields() {
+            writer.number(fields);
+        }
     }
 }
 
@@ -328,7 +363,8 @@ impl<'a> Entry<'a> {
         if self.has_master_fields() { self.fields } else { self.fields * 2 }
     }
 
-    fn to_listpack(self, base: StreamId, listpack: &mut Builder<true>) {
+    /// Returns the offset at which its texts end.
+    fn to_listpack(self, base: StreamId, listpack: &mut Builder<true>) -> usize {
         listpack.push_int(i64::from(self.flags & (DELETED | SAME_FIELDS)));
         listpack.push_int(self.id.ms.wrapping_sub(base.ms) as i64);
         listpack.push_int(self.id.seq.wrapping_sub(base.seq) as i64);
@@ -338,6 +374,7 @@ impl<'a> Entry<'a> {
         let mut texts = self.texts;
         (0..self.stored_texts()).for_each(|_| listpack.push(texts.text()));
         listpack.push_int(listpack_items(self.fields, self.has_master_fields()));
+        texts.at
     }
 }
 
@@ -347,25 +384,18 @@ fn listpack_items(fields: usize, same_fields: bool) -> i64 {
     LISTPACK_ID_ITEMS + if same_fields { fields } else { 1 + 2 * fields }
 }
 
-/// An item as text, without an allocation.
-#[derive(Clone, Copy)]
-enum ItemText<'a> {
-    Borrowed(&'a [u8]),
-    /// So many bytes at the end of the buffer.
-    Digits(IntText, u8),
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-impl AsRef<[u8]> for ItemText<'_> {
-    fn as_ref(&self) -> &[u8] {
-        match self {
-            ItemText::Borrowed(text) => text,
-            ItemText::Digits(buffer, len) => &buffer[buffer.len() - usize::from(*len)..],
-        }
+    #[test]
+    fn entries_that_are_longer_than_in_a_listpack_come_back() {
+        let (base, widest) = (StreamId::new(0, 0), i64::MIN.to_string());
+        let mut node = Node::new([&b"f"[..]].into_iter());
+        node.push(base, base, &["f", "1"]);
+        node.push(base, StreamId::MAX, &[&widest; 200]);
+        node.delete(node.entries(base).next().unwrap().place());
+        let read = Node::from_listpack(base, &node.to_listpack(base)).unwrap();
+        assert_eq!(read.0.bytes(), node.0.bytes());
     }
-}
-
-fn text_of(item: Item<'_>) -> ItemText<'_> {
-    let mut buffer = IntText::default();
-    let len = item.as_bytes(&mut buffer).len();
-    if let Item::Str(text) = item { ItemText::Borrowed(text) } else { ItemText::Digits(buffer, len as u8) }
 }

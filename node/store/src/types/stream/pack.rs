@@ -7,10 +7,10 @@
 //! back     a number with its bytes in reverse order, to be read from its last byte to its first
 //! ```
 
-use super::super::int;
+use super::super::int::{self, IntText};
 use super::super::listpack::Item;
 
-/// Writes encoded data to a slice of exactly the right length.
+/// Writes encoded data to a slice that has room for it.
 pub struct Writer<'a>(pub &'a mut [u8]);
 
 impl Writer<'_> {
@@ -40,6 +40,7 @@ impl Writer<'_> {
     }
 
     /// Writes a text.
+    #[inline(always)]
     pub fn text(&mut self, text: Text<'_>) {
         match text.0 {
             Item::Int(value) => self.number(zigzag_encode(value) << 1 | 1),
@@ -99,6 +100,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a text.
+    #[inline(always)]
     pub fn text(&mut self) -> Item<'a> {
         let head = self.number();
         if head & 1 != 0 {
@@ -144,6 +146,15 @@ impl<'a> Text<'a> {
         }
     }
 
+    /// The same for an element of a listpack. `digits` is for those few.
+    #[inline(always)]
+    pub fn of_item(item: Item<'a>, digits: &'a mut IntText) -> Text<'a> {
+        match item {
+            Item::Int(value) if zigzag_encode(value) < 1 << 63 => Text(item),
+            _ => Text::new(item.as_bytes(digits)),
+        }
+    }
+
     /// Size in bytes of the encoded text.
     pub fn len(self) -> usize {
         match self.0 {
@@ -153,6 +164,7 @@ impl<'a> Text<'a> {
     }
 
     /// Size in bytes of the same text in a listpack.
+    #[inline(always)]
     pub fn listpack_len(self) -> usize {
         match self.0 {
             Item::Int(value) => listpack_int_len(value),
