@@ -19,6 +19,12 @@ pub fn read<T>(address: *const T) {
     let _ = address;
 }
 
+/// Starts loading `count` cache lines from `address` on.
+#[inline]
+pub fn lines(address: *const u8, count: usize) {
+    (0..count).for_each(|line| read(address.wrapping_add(line * LINE)));
+}
+
 /// Starts loading the first cache lines of `bytes`, at most [`AHEAD`] bytes. The lines are likely in another
 /// core's cache, and loading them in parallel is faster than one after another.
 #[inline]

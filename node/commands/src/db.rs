@@ -370,7 +370,11 @@ fn allocation_count(entry: &Entry) -> usize {
     match entry.value_type() {
         Type::String => 1,
         Type::List => entry.get().map_or(0, |list: &List| list.nodes().len()),
-        Type::Set | Type::Zset | Type::Hash if entry.view().elements().is_none() => 1,
+        Type::Set | Type::Zset | Type::Hash
+            if matches!(entry.encoding_name(), "listpack" | "listpackex" | "intset") =>
+        {
+            1
+        }
         Type::Set => entry.get().map_or(0, Set::len),
         Type::Zset => entry.get().map_or(0, Zset::len),
         Type::Hash => entry.get().map_or(0, |hash: &Hash| hash.len(0)),

@@ -7,6 +7,7 @@ use std::borrow::Cow;
 
 use store::lzf;
 use store::types::int::{self, IntText};
+use store::types::listpack::Item;
 
 use crate::format::{len, string};
 use crate::modules::ForeignType;
@@ -43,6 +44,14 @@ impl Text<'_> {
         match self {
             Text::Int(number) => int::to_text(*number, buffer),
             Text::Bytes(bytes) => bytes,
+        }
+    }
+
+    /// The same as an element of a collection.
+    pub fn as_item(&self) -> Item<'_> {
+        match self {
+            Text::Int(number) => Item::Int(*number),
+            Text::Bytes(bytes) => Item::Str(bytes),
         }
     }
 

@@ -20,7 +20,8 @@ pub mod value;
 pub use databases::{Databases, DbIndex, KeyspaceId};
 pub use entry::{EMBED_MAX, Entry, EntryRef, Kind};
 pub use keyspace::{
-    EntryMut, ExpireSlice, Expired, KeyLookup, KeyVacancy, Keyspace, LazyFreeQueue, SlotSet, SlotTable,
+    EntryMut, ExpireSlice, Expired, KeyLookup, KeyVacancy, Keyspace, LazyFreeQueue, Prefetched, SlotSet,
+    SlotTable,
 };
 pub use table::Prefetch;
 pub use value::{StrRef, Type, Value};

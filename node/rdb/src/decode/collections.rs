@@ -3,7 +3,7 @@
 
 use store::types::hash::{ALL, Expiry};
 use store::types::int::IntText;
-use store::types::listpack::{Item, Listpack};
+use store::types::listpack::Listpack;
 use store::types::{Hash, Limits, Set, Zset};
 
 use crate::encode::NO_EXPIRY;
@@ -12,11 +12,29 @@ use crate::reader::{Read, ReadError, Reader, Text};
 
 /// Adds a member. Fails if it exists already.
 pub(super) fn add_member(set: &mut Set, member: &Text<'_>, limits: &Limits) -> Read<()> {
-    let is_new = match member {
-        Text::Int(number) => set.add(Item::Int(*number), limits),
-        Text::Bytes(bytes) => set.add(Item::Str(bytes), limits),
-    };
-    if is_new { Ok(()) } else { Err(ReadError::Malformed("a set that holds something twice")) }
+    if set.add(member.as_item(), limits) {
+        Ok(())
+    } else {
+        Err(ReadError::Malformed("a set that holds something twice"))
+    }
+}
+
+/// Reads all `count` members of a small set into the `empty` one. `None` if they must be read one by one: they are many or
+/// long, have not all arrived, or are malformed.
+pub(super) fn read_small_set(
+    empty: &Set,
+    count: u64,
+    reader: &mut Reader<'_>,
+    limits: &Limits,
+) -> Option<Set> {
+    (count <= limits.set_max_listpack_entries as u64).then_some(())?;
+    let mut texts = Vec::with_capacity(super::room(count, reader));
+    for _ in 0..count {
+        texts.push(
+            reader.text().ok().filter(|text| text.as_item().text_len() <= limits.set_max_listpack_value)?,
+        );
+    }
+    empty.clone().filled_checked(&texts.iter().map(Text::as_item).collect::<Vec<_>>(), limits).ok()
 }
 
 /// Adds a member with its score. Fails if the member exists already or the score is NaN.

@@ -25,7 +25,7 @@ use store::types::{Hash, List, Set, Zset};
 use crate::format::{FROM_REDIS_8_10, VERSION, VERSION_REDIS_7_4, VERSION_VALKEY_MIN, container, kind};
 use crate::modules::{ForeignType, ModuleName};
 use crate::reader::{Read, ReadError, Reader, Text};
-use collections::{FieldExpiry, add_field, add_member, add_scored, hash_of_triplets};
+use collections::{FieldExpiry, add_field, add_member, add_scored, hash_of_triplets, read_small_set};
 use stream::StreamDecoder;
 pub(crate) use stream::read_producers;
 pub use template::Templates;
@@ -197,6 +197,13 @@ impl Decoder {
                 left
             }
             State::Set { set, left } => {
+                if set.is_empty() {
+                    let start = reader.position();
+                    if let Some(whole) = read_small_set(set, *left, reader, limits) {
+                        return Ok(Some(Decoded::Value(whole.into())));
+                    }
+                    reader.rewind(start);
+                }
                 add_member(set, &reader.text()?, limits)?;
                 left
             }

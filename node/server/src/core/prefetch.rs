@@ -1,11 +1,12 @@
 //! Prefetching the memory that requests will access. See `turn::prefetch` for the reasons.
 //!
-//! A lookup takes several steps, each with a possible cache miss: the slot, the cells of its table, the entry, and in
-//! large collections the cells and the element. Each step is done for several requests at once, so that their misses
-//! overlap.
+//! A lookup takes several steps, each with a possible cache miss: the slot, the cells of its table, the entry, and then
+//! a small collection, or the cells and the element of a large one. Each step is done for several requests at once, so
+//! that their misses overlap.
 
 use base::key_slot;
 use smallvec::SmallVec;
+use store::Prefetched;
 
 use crate::core::Core;
 use crate::turn::prefetch::{PrefetchBatch, PrefetchKey, REQUESTS};
@@ -38,25 +39,24 @@ impl Core {
     #[inline]
     pub fn prefetch_entries(&self, batch: &PrefetchBatch<'_>) {
         let mut cells: SmallVec<[_; REQUESTS]> = SmallVec::new();
-        let mut elements = false;
+        let mut collections = false;
         for wanted in batch.keys() {
             cells.push(self.data.keys.prefetch(wanted.slot, wanted.key));
-            elements |= wanted.element.is_some();
+            collections |= wanted.is_collection;
         }
-        cells.into_iter().for_each(|key| self.data.keys.prefetch_entry(key));
-        if elements {
-            self.prefetch_elements(batch.keys());
+        cells.iter().for_each(|key| self.data.keys.prefetch_entry(*key));
+        if collections {
+            self.prefetch_collections(batch.keys(), &cells);
         }
     }
 
-    /// The same for elements of collections that are stored as hash tables.
-    fn prefetch_elements(&self, batch: &[PrefetchKey<'_>]) {
-        let load_cells = |wanted: &PrefetchKey<'_>| {
-            let element = wanted.element?;
-            let table = self.data.keys.get(wanted.slot, wanted.key)?.elements()?;
-            Some((table, table.load_cells(element)))
+    /// The same for collections and their elements.
+    fn prefetch_collections(&self, batch: &[PrefetchKey<'_>], keys: &[Prefetched]) {
+        let load_cells = |(wanted, key): (&PrefetchKey<'_>, &Prefetched)| {
+            let table = self.data.keys.likely_entry(*key)?.prefetch_value()?;
+            Some((table, table.load_cells(wanted.element?)))
         };
-        let cells: SmallVec<[_; REQUESTS]> = batch.iter().filter_map(load_cells).collect();
+        let cells: SmallVec<[_; REQUESTS]> = batch.iter().zip(keys).filter_map(load_cells).collect();
         cells.into_iter().for_each(|(table, hash)| table.load_item(hash));
     }
 }

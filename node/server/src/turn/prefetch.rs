@@ -6,7 +6,7 @@
 
 use base::Slot;
 use commands::table;
-use commands::table::CommandRef;
+use commands::table::{CommandRef, Group};
 use smallvec::SmallVec;
 
 use crate::node::route::KeySlots;
@@ -18,6 +18,8 @@ pub const REQUESTS: usize = 16;
 pub struct PrefetchKey<'a> {
     pub slot: Slot,
     pub key: &'a [u8],
+    /// Whether the command is one for collections, which lie apart from their keys.
+    pub is_collection: bool,
     /// The field or member of the collection at the key.
     pub element: Option<&'a [u8]>,
 }
@@ -25,7 +27,7 @@ pub struct PrefetchKey<'a> {
 impl<'a> PrefetchKey<'a> {
     /// For any request on `key`.
     pub fn of_key(slot: Slot, key: &'a [u8]) -> PrefetchKey<'a> {
-        PrefetchKey { slot, key, element: None }
+        PrefetchKey { slot, key, is_collection: false, element: None }
     }
 
     /// For the request with the arguments `words`, the table row `found` and the slot `keys`. `None` if its keys are
@@ -38,7 +40,11 @@ impl<'a> PrefetchKey<'a> {
             0 => None,
             index => words.get(index).copied(),
         };
-        Some(PrefetchKey { slot, key, element })
+        let is_collection = matches!(
+            found.command.group,
+            Group::Hash | Group::List | Group::Set | Group::SortedSet | Group::Geo
+        );
+        Some(PrefetchKey { slot, key, is_collection, element })
     }
 }
 

@@ -377,13 +377,17 @@ impl<'a> EntryRef<'a> {
         (self.raw.flags().form() == K::FORM).then(|| unsafe { self.raw.payload().as_ref() })
     }
 
-    /// The hash table of a large collection, for prefetching its elements.
+    /// Starts to load a small collection. Of a large one, returns the hash table, for prefetching its elements.
     #[inline]
-    pub fn elements(self) -> Option<&'a dyn Prefetch> {
+    pub fn prefetch_value(self) -> Option<&'a dyn Prefetch> {
         match self.raw.flags().form() {
-            Form::Set => self.get::<Set>()?.table(),
-            Form::Hash => self.get::<Hash>()?.table(),
-            Form::Zset => self.get::<Zset>()?.table(),
+            Form::Set => self.get::<Set>()?.prefetch(),
+            Form::Hash => self.get::<Hash>()?.prefetch(),
+            Form::Zset => self.get::<Zset>()?.prefetch(),
+            Form::List => {
+                self.get::<List>()?.prefetch();
+                None
+            }
             _ => None,
         }
     }

@@ -150,6 +150,12 @@ impl Keyspace {
         Prefetched { slot, hash: self.slots[slot.index()].table.load_cells(key) }
     }
 
+    /// The entry that `key` probably has, for prefetching its value after the third step.
+    #[inline]
+    pub fn likely_entry(&self, key: Prefetched) -> Option<EntryRef<'_>> {
+        self.slots[key.slot.index()].table.likely(key.hash).map(EntryRef::from)
+    }
+
     /// Third step; see [`Keyspace::prefetch_slot`].
     #[inline]
     pub fn prefetch_entry(&self, key: Prefetched) {

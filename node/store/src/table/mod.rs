@@ -39,8 +39,6 @@ use word::{Tag, Word};
 /// Maximum number of items in a table of one segment.
 const SINGLE_MAX: usize = 2 * directory::ITEMS_PER_SEGMENT;
 
-const CACHE_LINE: usize = 64;
-
 /// An owning pointer to an allocation that contains its own key.
 ///
 /// # Safety
@@ -88,7 +86,7 @@ impl<T: Item> Prefetch for Table<T> {
     #[inline]
     fn load_item(&self, hash: u64) {
         if let Some(address) = self.segment_of(hash).first_candidate(Tag::of(hash)).and_then(Word::address) {
-            (0..T::LINES).for_each(|line| prefetch::read(address.as_ptr().wrapping_add(line * CACHE_LINE)));
+            prefetch::lines(address.as_ptr(), T::LINES);
         }
     }
 }
@@ -162,6 +160,14 @@ impl<T: Item> Table<T> {
     pub fn get_hashed(&self, hash: u64, key: &[u8]) -> Option<Ref<'_, T>> {
         let segment = self.segment_of(hash);
         let word = segment.word(segment.find(Tag::of(hash), |word| T::is_at(word, key))?);
+        // SAFETY: the word belongs to this table, which stays borrowed while the result exists.
+        Some(Ref::new(unsafe { borrow(word) }))
+    }
+
+    /// The item that a lookup of this hash probably finds. It is not read.
+    #[inline]
+    pub fn likely(&self, hash: u64) -> Option<Ref<'_, T>> {
+        let word = self.segment_of(hash).first_candidate(Tag::of(hash)).filter(|word| !word.is_empty())?;
         // SAFETY: the word belongs to this table, which stays borrowed while the result exists.
         Some(Ref::new(unsafe { borrow(word) }))
     }
@@ -396,7 +402,7 @@ impl<T: Item + Clone> Clone for Table<T> {
 
 impl<T: Item> Drop for Table<T> {
     fn drop(&mut self) {
-        if mem::needs_drop::<T>() {
+        if mem::needs_drop::<T>() && !self.is_empty() {
             // SAFETY: the table owns the items that its words point to, and the words are not read afterwards.
             self.words().for_each(|word| drop(ManuallyDrop::into_inner(unsafe { borrow::<T>(word) })));
         }
@@ -408,9 +414,7 @@ trait Cell: Item {
     #[inline]
     fn is_at(word: Word, key: &[u8]) -> bool {
         if let Some(address) = word.address() {
-            // The first line is read next anyway, so only the others need a prefetch.
-            (1..Self::LINES)
-                .for_each(|line| prefetch::read(address.as_ptr().wrapping_add(line * CACHE_LINE)));
+            prefetch::lines(address.as_ptr(), Self::LINES);
         }
         // SAFETY: tables call this only with their own words, and the item is only read.
         unsafe { borrow::<Self>(word) }.key() == key

@@ -41,6 +41,12 @@ fn width_of(value: i64) -> usize {
 }
 
 impl IntSet {
+    /// Starts to load the first members.
+    #[inline]
+    pub fn prefetch(&self) {
+        self.0.prefetch();
+    }
+
     /// An empty set.
     pub fn new() -> IntSet {
         IntSet(ThinBytes::from_body(&[2]))

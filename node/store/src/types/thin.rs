@@ -69,6 +69,12 @@ impl ThinBytes {
         ThinBytes(start)
     }
 
+    /// Starts to load the first bytes. The length is among them, so it cannot be asked.
+    #[inline]
+    pub(crate) fn prefetch(&self) {
+        base::prefetch::lines(self.0.as_ptr(), 3);
+    }
+
     /// Length in bytes, including the prefix.
     pub(crate) fn len(&self) -> usize {
         // SAFETY: the first PREFIX bytes are always allocated and written.

@@ -96,9 +96,13 @@ impl Hash {
         Hash(Form::Large(Box::new(Large::with_capacity(len))))
     }
 
-    /// The hash table of a large hash, for prefetching fields.
-    pub fn table(&self) -> Option<&dyn Prefetch> {
-        if let Form::Large(large) = &self.0 { Some(large.table()) } else { None }
+    /// Starts to load a small hash. Of a large one, returns the hash table, for prefetching fields.
+    pub fn prefetch(&self) -> Option<&dyn Prefetch> {
+        match &self.0 {
+            Form::Packed(packed) => packed.prefetch(),
+            Form::Large(large) => return Some(large.table()),
+        }
+        None
     }
 
     /// Creates a hash from the listpack of a dump. If `expiring` is set, the listpack holds triplets of

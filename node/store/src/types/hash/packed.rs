@@ -25,6 +25,10 @@ pub(super) struct Packed {
 }
 
 impl Packed {
+    pub(super) fn prefetch(&self) {
+        self.entries.prefetch();
+    }
+
     pub(super) fn new() -> Packed {
         Packed { entries: ForwardListpack::new(), expiring: false }
     }

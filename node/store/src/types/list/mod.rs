@@ -71,6 +71,13 @@ impl Default for List {
 }
 
 impl List {
+    /// Starts to load a small list.
+    pub fn prefetch(&self) {
+        if let Form::Packed(packed) = self.0.get() {
+            packed.prefetch();
+        }
+    }
+
     /// An empty list.
     pub fn new() -> List {
         List(PackedOr::packed(Listpack::new()))

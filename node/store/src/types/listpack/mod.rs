@@ -206,6 +206,12 @@ impl<const BACK: bool> Pack<BACK> {
         other.finish()
     }
 
+    /// Starts to load the first entries.
+    #[inline]
+    pub fn prefetch(&self) {
+        self.0.prefetch();
+    }
+
     /// Size in bytes, including the header.
     pub fn byte_len(&self) -> usize {
         self.0.len()

@@ -18,7 +18,7 @@ use super::blob::{self, Blob};
 use super::distinct::all_differ;
 use super::int::{self, IntText};
 use super::intset::IntSet;
-use super::listpack::{Corrupt, ForwardListpack, Item, Listpack};
+use super::listpack::{Builder, Corrupt, ForwardListpack, Item, Listpack};
 use crate::table::{Cursor, Lookup, Prefetch, Table};
 
 /// Maximum number of members of an intset, whatever the configuration says. As in Redis, its size must fit 32 bits.
@@ -51,9 +51,14 @@ impl Set {
         Set::Ints(IntSet::new())
     }
 
-    /// The hash table of a large set, for prefetching members.
-    pub fn table(&self) -> Option<&dyn Prefetch> {
-        if let Set::Table(table) = self { Some(&**table) } else { None }
+    /// Starts to load a small set. Of a large one, returns the hash table, for prefetching members.
+    pub fn prefetch(&self) -> Option<&dyn Prefetch> {
+        match self {
+            Set::Ints(ints) => ints.prefetch(),
+            Set::Packed(packed) => packed.prefetch(),
+            Set::Table(table) => return Some(&**table),
+        }
+        None
     }
 
     /// An empty set with encoding `listpack`.
@@ -70,9 +75,34 @@ impl Set {
     pub fn filled(mut self, members: &[Item<'_>], limits: &Limits) -> Set {
         if members.len() > intset_entries(limits).max(limits.set_max_listpack_entries) {
             self = Set::large(members.len());
+        } else if !matches!(self, Set::Table(_))
+            && let Some(set) = Set::pack(members, limits)
+        {
+            return set;
         }
         members.iter().for_each(|member| _ = self.add(*member, limits));
         self
+    }
+
+    /// A set with the members of a dump. Fails if it contains duplicates.
+    pub fn filled_checked(self, members: &[Item<'_>], limits: &Limits) -> Result<Set, Corrupt> {
+        all_differ(members.iter().copied(), members.len())
+            .then(|| self.filled(members, limits))
+            .ok_or(Corrupt)
+    }
+
+    /// Packs `members` without a search for each, if they fit. Not if they begin with integers, which an intset would sort.
+    fn pack(members: &[Item<'_>], limits: &Limits) -> Option<Set> {
+        let longest = members.iter().map(Item::text_len).max()?;
+        let bytes = members.len() * (longest + 2);
+        let fits = members.len() <= limits.set_max_listpack_entries
+            && longest <= limits.set_max_listpack_value
+            && ForwardListpack::new().would_fit(bytes);
+        (fits && members[0].as_int().is_none()).then(|| {
+            let mut packed = Builder::with_capacity(bytes);
+            members.iter().for_each(|member| packed.push(*member));
+            Set::Packed(packed.finish())
+        })
     }
 
     /// An empty set for about `count` members, the first of which is `first`. `SADD` uses it for a new key.

@@ -79,9 +79,13 @@ impl Zset {
         })
     }
 
-    /// The hash table of a large set, for prefetching members.
-    pub fn table(&self) -> Option<&dyn Prefetch> {
-        if let Form::Large(sorted) = self.0.get() { Some(sorted.table()) } else { None }
+    /// Starts to load a small set. Of a large one, returns the hash table, for prefetching members.
+    pub fn prefetch(&self) -> Option<&dyn Prefetch> {
+        match self.0.get() {
+            Form::Packed(packed) => packed.prefetch(),
+            Form::Large(sorted) => return Some(sorted.table()),
+        }
+        None
     }
 
     /// Creates a sorted set from an untrusted listpack (RDB `ZSET_LISTPACK`), in the encoding that `limits`
