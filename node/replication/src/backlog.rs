@@ -13,8 +13,8 @@
 //! A block is freed when `repl-backlog-size` bytes follow it and no replica has to read it any more. The output buffer
 //! limit bounds how much a slow replica can keep, because the replica is disconnected above it.
 //!
-//! A large value is not copied when it is appended: its blocks are *borrowed* slices of it. The last of them would keep
-//! the whole value in memory, so those that stay are copied afterwards, a few at a time.
+//! A large value is not copied when it is appended: its blocks are *borrowed* slices of it. Any of them keeps the whole
+//! value in memory, so they are replaced by copies afterwards, a few at a time, and are never shared with a send.
 
 use std::collections::VecDeque;
 
@@ -27,8 +27,8 @@ const BLOCK_BYTES: usize = 16 * 1024;
 const MAX_BLOCK_BYTES: usize = 64 * 1024;
 /// Values of this size or more are borrowed.
 const BORROWED_MIN: usize = 1 << 20;
-/// The number of borrowed blocks that are copied at a time.
-const COPIES: usize = 4;
+/// The number of borrowed blocks that are copied at a time: as many bytes as a core receives at a time.
+const COPIES: usize = 8;
 
 /// The last part of the replication stream.
 #[derive(Debug)]
@@ -37,8 +37,8 @@ pub struct Backlog {
     /// The block that still grows, and the offset of its first byte.
     tail: Vec<u8>,
     tail_start: u64,
-    /// Where the borrowed blocks that may have to be copied start; ascending.
-    borrowed: VecDeque<u64>,
+    /// The borrowed blocks, in order: where each starts in the stream, and in its value.
+    borrowed: VecDeque<(u64, usize)>,
 }
 
 #[derive(Debug)]
@@ -52,8 +52,8 @@ struct Block {
 pub enum Chunk<'a> {
     /// Immutable bytes, which can be sent without copying.
     Shared(Bytes),
-    /// Bytes of the block that still grows, which must be copied.
-    Growing(&'a [u8]),
+    /// Bytes of a borrowed block or of the one that still grows, which must be copied.
+    Passing(&'a [u8]),
 }
 
 impl Chunk<'_> {
@@ -61,7 +61,7 @@ impl Chunk<'_> {
     pub fn bytes(&self) -> &[u8] {
         match self {
             Chunk::Shared(bytes) => bytes,
-            Chunk::Growing(bytes) => bytes,
+            Chunk::Passing(bytes) => bytes,
         }
     }
 }
@@ -121,8 +121,8 @@ impl Backlog {
             return self.append(&[value]);
         }
         self.freeze();
-        for part in value.chunks(MAX_BLOCK_BYTES) {
-            self.borrowed.push_back(self.tail_start);
+        for (number, part) in value.chunks(MAX_BLOCK_BYTES).enumerate() {
+            self.borrowed.push_back((self.tail_start, number * MAX_BLOCK_BYTES));
             self.push_block(value.slice_ref(part));
         }
     }
@@ -132,16 +132,17 @@ impl Backlog {
         !self.borrowed.is_empty()
     }
 
-    /// Copies a few borrowed blocks among the last `size` bytes. Older ones are freed as soon as replicas have them.
-    pub fn copy_borrowed(&mut self, size: usize) {
-        let keep_from = self.end().saturating_sub(size as u64);
-        self.borrowed
-            .drain(..self.borrowed.partition_point(|start| start + MAX_BLOCK_BYTES as u64 <= keep_from));
-        for start in self.borrowed.drain(..self.borrowed.len().min(COPIES)) {
-            if let Ok(at) = self.blocks.binary_search_by_key(&start, |block| block.start) {
-                self.blocks[at].bytes = Bytes::copy_from_slice(&self.blocks[at].bytes);
-            }
+    /// Replaces the first few borrowed blocks by copies.
+    pub fn copy_borrowed(&mut self) {
+        for (start, _) in self.borrowed.drain(..self.borrowed.len().min(COPIES)) {
+            let at = self.blocks.partition_point(|block| block.start < start);
+            self.blocks[at].bytes = Bytes::copy_from_slice(&self.blocks[at].bytes);
         }
+    }
+
+    /// The bytes that it keeps in memory: its own, and the start of a value whose rest is still borrowed.
+    pub fn memory(&self) -> usize {
+        self.len() + self.borrowed.front().map_or(0, |(_, at)| *at)
     }
 
     /// Makes the growing block immutable.
@@ -164,6 +165,9 @@ impl Backlog {
         let keep_from = self.end().saturating_sub(size as u64).min(needed);
         let before = self.blocks.len();
         while self.blocks.front().is_some_and(|block| block.start + block.bytes.len() as u64 <= keep_from) {
+            if self.borrowed.front().is_some_and(|(start, _)| *start == self.start()) {
+                self.borrowed.pop_front();
+            }
             self.blocks.pop_front();
         }
         self.blocks.len() < before
@@ -176,9 +180,12 @@ impl Backlog {
         let limit = offset.saturating_add(max as u64);
         let skip = move |start: u64| offset.saturating_sub(start) as usize;
         let frozen = self.blocks.range(first..).take_while(move |block| block.start < limit);
-        let frozen = frozen.map(move |block| Chunk::Shared(block.bytes.slice(skip(block.start)..)));
+        let frozen = frozen.map(move |block| match self.borrowed.front() {
+            Some((start, _)) if *start <= block.start => Chunk::Passing(&block.bytes[skip(block.start)..]),
+            _ => Chunk::Shared(block.bytes.slice(skip(block.start)..)),
+        });
         let grows = self.tail_start < limit && skip(self.tail_start) < self.tail.len();
-        let growing = grows.then(|| Chunk::Growing(&self.tail[skip(self.tail_start)..]));
+        let growing = grows.then(|| Chunk::Passing(&self.tail[skip(self.tail_start)..]));
         frozen.chain(growing)
     }
 }
@@ -228,19 +235,25 @@ mod tests {
 
     #[test]
     fn borrows_a_large_value_and_lets_it_go() {
-        for size in [0, 100, 10 * MAX_BLOCK_BYTES + 8, 2 * BORROWED_MIN] {
+        for cursor in [0, 100, 3 * MAX_BLOCK_BYTES + 8, BORROWED_MIN + 11] {
             let value: Bytes = (0..BORROWED_MIN + 5).map(|at| (at % 251) as u8).collect();
             let (mut backlog, stream) = (Backlog::new(0), [b"head", &value[..], b"end"].concat());
             backlog.append(&[b"head"]);
             backlog.append_shared(&value);
             backlog.append(&[b"end"]);
             assert!(!value.is_unique());
+            backlog.trim(0, cursor as u64);
+            let sent: Vec<Bytes> = backlog
+                .read(cursor as u64, usize::MAX)
+                .filter_map(|chunk| if let Chunk::Shared(bytes) = chunk { Some(bytes) } else { None })
+                .collect();
             while backlog.has_borrowed() {
-                backlog.copy_borrowed(size);
-                assert!(all(&backlog, 0, usize::MAX) == stream);
+                assert!(backlog.memory() >= value.len());
+                backlog.copy_borrowed();
+                assert!(all(&backlog, cursor as u64, usize::MAX) == stream[cursor..]);
             }
-            backlog.trim(size, u64::MAX);
-            assert!(value.is_unique(), "a backlog of {size}");
+            assert!(value.is_unique() && backlog.memory() == backlog.len(), "a replica stands at {cursor}");
+            drop(sent);
         }
     }
 

@@ -86,3 +86,14 @@ fn a_deleted_value_leaves_no_more_than_the_backlog() {
         wait_until("the value is freed", || used(node) < before + 16 * MIB);
     }
 }
+
+#[test]
+fn a_stalled_replica_costs_no_keys() {
+    let master = Implementation::Ours.master();
+    let replica = replica_of(&master, Implementation::Ours);
+    ask(&master, "CONFIG SET maxmemory 60mb maxmemory-policy allkeys-lru repl-backlog-size 2mb");
+    replica.freeze();
+    let client = &mut Client::connect(master.port);
+    (0..40).for_each(|key| write(client, &format!("SET {key} $"), &vec![7; 4 * MIB]));
+    wait_until("as many keys stay as fit", || matches!(client.line("DBSIZE"), Value::Integer(11..=14)));
+}

@@ -21,7 +21,8 @@ impl Core {
         if let Some(backlog) =
             self.propagation.replication.backlog.as_mut().filter(|backlog| backlog.has_borrowed())
         {
-            backlog.copy_borrowed(self.config.replication.repl_backlog_size as usize);
+            backlog.copy_borrowed();
+            self.trim_backlog();
             self.turn.has_background_work = true;
         }
     }
@@ -57,7 +58,7 @@ impl Core {
             replica.cursor += piece.bytes().len() as u64;
             match piece {
                 Chunk::Shared(bytes) => client.reply.shared(bytes),
-                Chunk::Growing(bytes) => client.reply.raw(bytes),
+                Chunk::Passing(bytes) => client.reply.raw(bytes),
             }
         }
     }

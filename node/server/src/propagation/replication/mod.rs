@@ -136,9 +136,9 @@ impl Replication {
         self.backlog.is_some() && !self.is_replica()
     }
 
-    /// Bytes of the backlog beyond `size`, kept because a replica still has to read them.
+    /// Bytes of the backlog beyond `size`, kept because a replica still has to read them or a value is still borrowed.
     pub fn excess_backlog(&self, size: u64) -> u64 {
-        self.backlog.as_ref().map_or(0, |backlog| (backlog.len() as u64).saturating_sub(size))
+        self.backlog.as_ref().map_or(0, |backlog| (backlog.memory() as u64).saturating_sub(size))
     }
 
     /// DEBUG CHANGE-REPL-ID: starts a new history, so that no replica can resume the old one.

@@ -149,7 +149,7 @@ impl Clients {
 impl Memory {
     fn of(core: &Core, clients: &Clients, scripts: &Usage) -> Memory {
         let (used, replication) = (core.used_memory(), &core.propagation.replication);
-        let stream = replication.backlog.as_ref().map_or(0, |backlog| backlog.len() as u64);
+        let stream = replication.backlog.as_ref().map_or(0, |backlog| backlog.memory() as u64);
         let replicas = replication.excess_backlog(core.config.replication.repl_backlog_size);
         let lua = scripts.eval_bytes + scripts.function_bytes + scripts.script_bytes + scripts.library_bytes;
         let mut memory = Memory {
