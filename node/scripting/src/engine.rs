@@ -39,7 +39,7 @@ pub struct Engine {
     settings: Settings,
     line: Rc<CoreChannel>,
     fiber: Option<Fiber>,
-    eval: Option<(Rc<Lua>, EvalGlobals)>,
+    eval: Option<(Rc<Lua>, Rc<EvalGlobals>)>,
     function: Option<(Rc<Lua>, FunctionGlobals)>,
     scripts: Scripts,
     functions: Functions,
@@ -77,11 +77,11 @@ impl Engine {
         Lua::new(Host::new(self.line.clone(), self.settings.memory_limit, self.settings.seed))
     }
 
-    fn eval(&mut self) -> Result<&(Rc<Lua>, EvalGlobals), String> {
+    fn eval(&mut self) -> Result<&(Rc<Lua>, Rc<EvalGlobals>), String> {
         if self.eval.is_none() {
             let lua = Rc::new(self.lua().ok_or(NO_MEMORY)?);
             let globals = set_up_eval(&lua, self.settings.version);
-            self.eval = Some((lua, globals));
+            self.eval = Some((lua, Rc::new(globals)));
         }
         self.eval.as_ref().ok_or_else(|| NO_MEMORY.to_owned())
     }
@@ -137,8 +137,8 @@ impl Engine {
         push_array(&mut stack, args);
         globals.set_arguments(&mut stack);
         stack.push_kept(&script.function);
-        let lua = lua.clone();
-        self.start(Job { lua, arguments: 0, reply: Some(reply) }, Running::Script(script.sha.clone()))
+        let job = Job { lua: lua.clone(), arguments: 0, globals: Some(globals.clone()), reply: Some(reply) };
+        self.start(job, Running::Script(script.sha.clone()))
     }
 
     /// Starts a function, like [`Engine::start_script`].
@@ -156,7 +156,10 @@ impl Engine {
         push_array(&mut stack, keys);
         push_array(&mut stack, args);
         let lua = lua.clone();
-        self.start(Job { lua, arguments: 2, reply: Some(reply) }, Running::Script(function.name.clone()))
+        self.start(
+            Job { lua, arguments: 2, globals: None, reply: Some(reply) },
+            Running::Script(function.name.clone()),
+        )
     }
 
     fn reply(&mut self, proto: Proto) -> Reply {
@@ -234,7 +237,7 @@ impl Engine {
         compiled.map_err(|text| format!("Error compiling function: {text}"))?;
         globals.show_loading(&mut stack, true);
         lua.host().loading.replace(Some(Vec::new()));
-        let outcome = self.run_load(Job { lua: lua.clone(), arguments: 0, reply: None }, ask);
+        let outcome = self.run_load(Job { lua: lua.clone(), arguments: 0, globals: None, reply: None }, ask);
         if let Some((_, globals)) = &self.function {
             globals.show_loading(&mut lua.stack(), false);
         }

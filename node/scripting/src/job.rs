@@ -8,7 +8,7 @@ use resp::Reply;
 use crate::convert::write_reply;
 use crate::host::Failure;
 use crate::lua::{CallError, Lua};
-use crate::sandbox::on_error;
+use crate::sandbox::{EvalGlobals, on_error};
 use crate::step::Finished;
 
 /// A Lua function and its arguments on the stack of a state, to be called.
@@ -16,6 +16,8 @@ pub(crate) struct Job {
     pub lua: Rc<Lua>,
     /// Number of arguments.
     pub arguments: c_int,
+    /// Where a script of EVAL has its arguments instead.
+    pub globals: Option<Rc<EvalGlobals>>,
     /// The buffer for the reply, in the client's protocol version. `None` if the return value is not needed.
     pub reply: Option<Reply>,
 }
@@ -41,6 +43,12 @@ impl Job {
             }
         };
         stack.truncate(0);
+        if let Some(globals) = self.globals.filter(|_| host.memory.needs_collection()) {
+            // KEYS and ARGV are garbage too.
+            stack.push_nil();
+            stack.push_nil();
+            globals.set_arguments(&mut stack);
+        }
         stack.collect_if_filling();
         (finished, failure)
     }

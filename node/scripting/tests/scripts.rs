@@ -365,3 +365,14 @@ fn a_large_script_leaves_no_garbage() {
     // Lua's buffer for concatenations shrinks only by half in each collection.
     assert!(engine.usage().eval_bytes < 2_500_000, "{}", engine.usage().eval_bytes);
 }
+
+#[test]
+fn large_arguments_do_not_stay() {
+    let mut engine = engine();
+    let script = engine.load_script(b"return #ARGV[1]", false).unwrap();
+    for _ in 0..2 {
+        let step = engine.start_script(&script, &[], &[&vec![7; 4_000_000]], Proto::Resp2);
+        assert_eq!(Core::default().run(&mut engine, step), ":4000000");
+        assert!(engine.usage().eval_bytes < 1_000_000, "{}", engine.usage().eval_bytes);
+    }
+}
