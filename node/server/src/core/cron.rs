@@ -164,7 +164,7 @@ impl Core {
         self.telemetry.stats.sample_rates(ms, Cpu::of_thread().all_us());
         self.siblings.lent_replies.free_returned();
         self.publish_memory();
-        self.telemetry.stats.peak_memory = self.telemetry.stats.peak_memory.max(self.used_memory());
+        self.telemetry.stats.note_memory(self.used_memory());
         if self.now_ms / 1000 != (self.now_ms - ms.min(self.now_ms)) / 1000 {
             // A safety net: clients are resumed when what they wait for ends. Should that ever be missed, a client
             // waits for a second and not forever.

@@ -1,5 +1,6 @@
 //! The counters of a core, as shown by INFO and LATENCY HISTOGRAM.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use commands::table::CommandRef;
@@ -123,7 +124,7 @@ pub struct Stats {
     /// Active expiry cycles that reached their time limit.
     pub expire_cycles_cut: u64,
     /// Maximum memory in bytes.
-    pub peak_memory: u64,
+    peak_memory: Cell<u64>,
     /// Receives from clients.
     pub reads: u64,
     /// Sends to clients.
@@ -148,6 +149,12 @@ pub struct Stats {
 }
 
 impl Stats {
+    /// Notes that `used` bytes are in use, and returns the most that ever were.
+    pub fn note_memory(&self, used: u64) -> u64 {
+        self.peak_memory.set(self.peak_memory.get().max(used));
+        self.peak_memory.get()
+    }
+
     /// The counters of `found`.
     #[inline]
     pub fn command(&mut self, found: &CommandRef) -> &mut CommandStats {

@@ -154,7 +154,7 @@ impl Memory {
         let lua = scripts.eval_bytes + scripts.function_bytes + scripts.script_bytes + scripts.library_bytes;
         let mut memory = Memory {
             used,
-            peak: core.telemetry.stats.peak_memory.max(used),
+            peak: core.telemetry.stats.note_memory(used),
             startup: core.data.startup_memory,
             tables: core.data.keys.sum(Keyspace::table_bytes) as u64,
             clients: clients.memory + core.spare_memory(),
