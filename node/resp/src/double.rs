@@ -5,8 +5,7 @@
 
 use std::io::Write;
 
-use crate::integer::{IntegerText, parse_integer};
-use crate::short::append_short;
+use crate::integer::{ZEROS, append_integer, append_word, eight_digits, parse_integer};
 
 /// Whole numbers up to this magnitude are written as integers (Redis: `double2ll`).
 const WHOLE_MAX: f64 = (i64::MAX / 2) as f64;
@@ -16,7 +15,7 @@ const WHOLE_MAX: f64 = (i64::MAX / 2) as f64;
 pub fn format_double(value: f64, out: &mut Vec<u8>) {
     let whole = value as i64;
     if value != 0.0 && value.abs() <= WHOLE_MAX && whole as f64 == value {
-        return append_short(out, IntegerText::new(whole).as_bytes());
+        return append_integer(out, whole);
     }
     // No two numbers of up to 15 digits are the same double, so these digits are the fewest.
     let millionths = (value.abs() * 1e6 + 0.5) as i64;
@@ -26,11 +25,11 @@ pub fn format_double(value: f64, out: &mut Vec<u8>) {
     if value < 0.0 {
         out.push(b'-');
     }
-    append_short(out, IntegerText::new(whole.abs()).as_bytes());
-    let point = out.len();
-    append_short(out, IntegerText::new(1_000_000 + millionths % 1_000_000).as_bytes());
-    out[point] = b'.';
-    while out.pop_if(|digit| *digit == b'0').is_some() {}
+    append_integer(out, whole.abs());
+    // Of eight digits the first two are zeros: one is dropped, and the point takes the place of the other.
+    let (digits, _) = eight_digits(millionths % 1_000_000).expect("six digits");
+    let last_zeros = (digits ^ ZEROS).leading_zeros() as usize / 8;
+    append_word(out, digits >> 16 << 8 | u64::from(b'.'), 7 - last_zeros);
 }
 
 /// Like [`format_double`], but without the special case for whole numbers: 1e17 is written as `1e+17`. DEBUG

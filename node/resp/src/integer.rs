@@ -41,6 +41,37 @@ const PAIRS: [[u8; 2]; 100] = {
     pairs
 };
 
+/// Eight zeros, as the digits of [`eight_digits`].
+pub(crate) const ZEROS: u64 = u64::from_le_bytes([b'0'; 8]);
+
+/// The digits of a number from 0 to 99,999,999, the first in the lowest byte, and how many of them are needless zeros.
+/// They are stored as one word, because the CPU stalls if a copy reads what several stores have just written.
+#[inline]
+pub(crate) fn eight_digits(value: i64) -> Option<(u64, usize)> {
+    let value = u32::try_from(value).ok().filter(|value| *value < 100_000_000)?;
+    let pair = |digits: u32| u64::from(u16::from_le_bytes(PAIRS[(digits % 100) as usize]));
+    let word =
+        pair(value / 1_000_000) | pair(value / 10_000) << 16 | pair(value / 100) << 32 | pair(value) << 48;
+    Some((word, ((word ^ ZEROS).trailing_zeros() / 8).min(7) as usize))
+}
+
+/// Appends the lowest `len` bytes of `word`.
+#[inline]
+pub(crate) fn append_word(out: &mut Vec<u8>, word: u64, len: usize) {
+    let end = out.len() + len;
+    out.extend_from_slice(&word.to_le_bytes());
+    out.truncate(end);
+}
+
+/// Appends the decimal text of `value`.
+#[inline]
+pub(crate) fn append_integer(out: &mut Vec<u8>, value: i64) {
+    match eight_digits(value) {
+        Some((word, zeros)) => append_word(out, word >> (8 * zeros), 8 - zeros),
+        None => out.extend_from_slice(IntegerText::of_any(value).as_bytes()),
+    }
+}
+
 /// The decimal text of an integer, stored on the stack.
 pub struct IntegerText {
     bytes: [u8; 20],
@@ -51,19 +82,10 @@ impl IntegerText {
     /// The text of `value`.
     #[inline]
     pub fn new(value: i64) -> IntegerText {
-        if !(0..100_000_000).contains(&value) {
-            return IntegerText::of_any(value);
-        }
-        // The digits are stored as one word: the CPU stalls if a copy reads what several stores have just written.
-        let (value, mut bytes) = (value as usize, [0; 20]);
-        let pair = |digits: usize| u64::from(u16::from_le_bytes(PAIRS[digits % 100]));
-        let word = pair(value / 1_000_000)
-            | pair(value / 10_000) << 16
-            | pair(value / 100) << 32
-            | pair(value) << 48;
-        let zeros = (word ^ u64::from_le_bytes([b'0'; 8])).trailing_zeros() / 8;
+        let Some((word, zeros)) = eight_digits(value) else { return IntegerText::of_any(value) };
+        let mut bytes = [0; 20];
         bytes[12..].copy_from_slice(&word.to_le_bytes());
-        IntegerText { bytes, start: 12 + zeros.min(7) as u8 }
+        IntegerText { bytes, start: 12 + zeros as u8 }
     }
 
     fn of_any(value: i64) -> IntegerText {
@@ -104,6 +126,9 @@ mod tests {
             (0..19).map(|digits| 10i64.pow(digits)).flat_map(|ten| [ten - 1, ten, -ten, i64::MAX / ten])
         {
             assert_eq!(IntegerText::new(value).as_bytes(), value.to_string().as_bytes());
+            let mut out = b":".to_vec();
+            append_integer(&mut out, value);
+            assert_eq!(out, format!(":{value}").as_bytes());
         }
     }
 

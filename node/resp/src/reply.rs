@@ -13,8 +13,8 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use crate::double::format_double;
-use crate::integer::IntegerText;
-use crate::short::append_short;
+use crate::integer::{IntegerText, append_integer};
+use crate::short::{SHORT_MAX, append_short, append_short_bulk};
 
 /// Shared values of at least this many bytes are sent without a copy. For smaller values, a copy is cheaper
 /// than one more segment in the send.
@@ -302,7 +302,7 @@ impl Reply {
     #[inline(never)]
     fn long_header(&mut self, kind: u8, number: i64) {
         self.bytes.push(kind);
-        append_short(&mut self.bytes, IntegerText::new(number).as_bytes());
+        append_integer(&mut self.bytes, number);
         self.bytes.extend_from_slice(b"\r\n");
     }
 
@@ -334,10 +334,20 @@ impl Reply {
     }
 
     /// A bulk string.
+    #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
-        self.bytes.reserve(bytes.len() + 16);
+        if bytes.len() <= SHORT_MAX {
+            append_short_bulk(&mut self.bytes, bytes)
+        } else {
+            self.long_bulk(bytes)
+        }
+    }
+
+    #[inline(never)]
+    fn long_bulk(&mut self, bytes: &[u8]) {
+        self.bytes.reserve(bytes.len() + 24);
         self.header(b'$', bytes.len() as i64);
-        append_short(&mut self.bytes, bytes);
+        self.bytes.extend_from_slice(bytes);
         self.bytes.extend_from_slice(b"\r\n");
     }
 
