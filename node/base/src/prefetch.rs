@@ -25,6 +25,12 @@ pub fn lines(address: *const u8, count: usize) {
     (0..count).for_each(|line| read(address.wrapping_add(line * LINE)));
 }
 
+/// Starts loading every cache line that `len` bytes from `address` on touch.
+#[inline]
+pub fn span(address: *const u8, len: usize) {
+    lines(address, (address.addr() % LINE + len).div_ceil(LINE));
+}
+
 /// Starts loading the first cache lines of `bytes`, at most [`AHEAD`] bytes. The lines are likely in another
 /// core's cache, and loading them in parallel is faster than one after another.
 #[inline]

@@ -165,9 +165,25 @@ impl<'a> Ctx<'a> {
         self.db.effects.notify(key, class, event);
     }
 
-    /// Calls `visit` with the index of each key, which is every `step`-th argument. Their memory is loaded ahead.
+    /// Calls `visit` with the index of each key, which is every `step`-th argument. Their entries are loaded ahead.
     #[inline]
-    pub(crate) fn for_each_key(
+    pub(crate) fn for_each_key(&mut self, args: &Args<'_>, step: usize, visit: impl FnMut(&mut Self, usize)) {
+        self.for_each::<false>(args, step, visit);
+    }
+
+    /// Like [`Ctx::for_each_key`], and loads the values ahead too.
+    #[inline]
+    pub(crate) fn for_each_value(
+        &mut self,
+        args: &Args<'_>,
+        step: usize,
+        visit: impl FnMut(&mut Self, usize),
+    ) {
+        self.for_each::<true>(args, step, visit);
+    }
+
+    #[inline]
+    fn for_each<const VALUES: bool>(
         &mut self,
         args: &Args<'_>,
         step: usize,
@@ -175,7 +191,10 @@ impl<'a> Ctx<'a> {
     ) {
         for (nth, at) in (1..args.len()).step_by(step).enumerate() {
             if nth % KEYS_AHEAD == 0 && at + step < args.len() {
-                self.db.keys.prefetch(args[at..].iter().copied().step_by(step));
+                let entries = self.db.keys.prefetch(args[at..].iter().copied().step_by(step));
+                if VALUES {
+                    entries.into_iter().flatten().for_each(|entry| _ = entry.prefetch_value());
+                }
             }
             visit(self, at);
         }

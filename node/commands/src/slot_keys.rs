@@ -56,13 +56,17 @@ impl<'a> SlotKeys<'a> {
         self.all.put(slot, entry)
     }
 
-    /// Loads the memory of up to [`KEYS_AHEAD`] keys, so that their cache misses overlap.
-    pub(crate) fn prefetch<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
+    /// Loads the entries of up to [`KEYS_AHEAD`] keys, so that their cache misses overlap. Returns them without reading
+    /// them; one may be that of another key.
+    pub(crate) fn prefetch<'k>(
+        &self,
+        keys: impl Iterator<Item = &'k [u8]>,
+    ) -> [Option<EntryRef<'_>>; KEYS_AHEAD] {
         let mut cells = [None; KEYS_AHEAD];
         for (cell, key) in cells.iter_mut().zip(keys) {
             *cell = Some(self.all.prefetch(self.slot_of(key), key));
         }
-        cells.iter().map_while(|cell| *cell).for_each(|cell| self.all.prefetch_entry(cell));
+        cells.map(|cell| self.all.prefetch_entry(cell?))
     }
 
     /// Selects a database, and returns the one that was selected.

@@ -136,6 +136,11 @@ impl Parser {
         self.args.is_empty()
     }
 
+    /// Whether any part of a request is parsed.
+    pub fn has_begun(&self) -> bool {
+        self.position > 0 || !self.args.is_empty()
+    }
+
     /// The arguments of a complete request, in order. `request` is the buffer last passed to `parse`.
     pub fn args<'a>(&'a self, request: &'a [u8]) -> impl ExactSizeIterator<Item = &'a [u8]> {
         self.args.iter().map(move |arg| match arg {

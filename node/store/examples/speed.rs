@@ -103,7 +103,7 @@ fn get(keyspace: &Keyspace, slot: Slot, key: &[u8]) -> u8 {
 
 fn prefetch(keyspace: &Keyspace, batch: &[(Slot, [u8; 16])]) {
     let keys: Vec<_> = batch.iter().map(|(slot, key)| keyspace.prefetch(*slot, key)).collect();
-    keys.into_iter().for_each(|key| keyspace.prefetch_entry(key));
+    keys.into_iter().for_each(|key| _ = keyspace.prefetch_entry(key));
 }
 
 fn numbered_keys(count: usize) -> Keys {

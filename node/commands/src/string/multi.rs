@@ -10,7 +10,7 @@ use crate::error::wrong_arity;
 /// `MGET key [key ...]`: null for keys that do not exist or are not strings.
 pub(crate) fn mget(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     ctx.reply.array(args.len() - 1);
-    ctx.for_each_key(args, 1, |ctx, at| match ctx.db.read_string(args[at]) {
+    ctx.for_each_value(args, 1, |ctx, at| match ctx.db.read_string(args[at]) {
         Ok(Some(string)) => reply_with(ctx.reply, string),
         Ok(None) | Err(_) => ctx.reply.null(),
     });

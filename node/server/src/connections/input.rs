@@ -82,6 +82,16 @@ impl Input {
         self.bytes.extend_from_slice(&data[skipped..]);
     }
 
+    /// The bytes, unless there are none or [`Input::next`] has begun a request in them.
+    pub fn unparsed(&self) -> Option<&[u8]> {
+        Some(&self.bytes[self.start..]).filter(|bytes| !bytes.is_empty() && !self.parser.has_begun())
+    }
+
+    /// Skips whole requests at the start of [`Input::unparsed`].
+    pub fn skip_unparsed(&mut self, len: usize) {
+        self.start += len;
+    }
+
     /// Parses the next request.
     pub fn next(&mut self, limits: &Limits) -> Result<Next, ProtocolError> {
         if self.big.is_some() || self.skip > 0 {

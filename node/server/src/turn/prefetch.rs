@@ -18,8 +18,8 @@ pub const REQUESTS: usize = 16;
 pub struct PrefetchKey<'a> {
     pub slot: Slot,
     pub key: &'a [u8],
-    /// Whether the command is one for collections, which lie apart from their keys.
-    pub is_collection: bool,
+    /// Whether the command reads or writes the value, and not only the key and its expiry.
+    pub uses_value: bool,
     /// The field or member of the collection at the key.
     pub element: Option<&'a [u8]>,
 }
@@ -27,7 +27,7 @@ pub struct PrefetchKey<'a> {
 impl<'a> PrefetchKey<'a> {
     /// For any request on `key`.
     pub fn of_key(slot: Slot, key: &'a [u8]) -> PrefetchKey<'a> {
-        PrefetchKey { slot, key, is_collection: false, element: None }
+        PrefetchKey { slot, key, uses_value: true, element: None }
     }
 
     /// For the request with the arguments `words`, the table row `found` and the slot `keys`. `None` if its keys are
@@ -40,11 +40,7 @@ impl<'a> PrefetchKey<'a> {
             0 => None,
             index => words.get(index).copied(),
         };
-        let is_collection = matches!(
-            found.command.group,
-            Group::Hash | Group::List | Group::Set | Group::SortedSet | Group::Geo
-        );
-        Some(PrefetchKey { slot, key, is_collection, element })
+        Some(PrefetchKey { slot, key, uses_value: found.command.group != Group::Generic, element })
     }
 }
 

@@ -18,6 +18,7 @@ use std::marker::PhantomData;
 use std::mem::{self, ManuallyDrop};
 use std::ptr::NonNull;
 
+use base::prefetch;
 use bytes::Bytes;
 
 use crate::slab;
@@ -28,6 +29,9 @@ use layout::{Flags, Form};
 use raw::{Raw, Shape, is_long_key};
 
 pub use string::EMBED_MAX;
+
+/// The most bytes of an entry that are prefetched. The CPU finds out by itself that a longer copy goes on.
+const PREFETCHED_MAX: usize = 512;
 
 /// Maximum length in bytes of strings with the encoding `embstr` (Redis: `OBJ_ENCODING_EMBSTR_SIZE_LIMIT`).
 const EMBSTR_MAX: usize = 44;
@@ -377,10 +381,15 @@ impl<'a> EntryRef<'a> {
         (self.raw.flags().form() == K::FORM).then(|| unsafe { self.raw.payload().as_ref() })
     }
 
-    /// Starts to load a small collection. Of a large one, returns the hash table, for prefetching its elements.
+    /// Starts to load a short string or a small collection. Of a large collection, returns the hash table, for
+    /// prefetching its elements.
     #[inline]
     pub fn prefetch_value(self) -> Option<&'a dyn Prefetch> {
         match self.raw.flags().form() {
+            Form::Embedded => {
+                prefetch::span(self.raw.0.as_ptr().cast(), self.raw.shape().size().min(PREFETCHED_MAX));
+                None
+            }
             Form::Set => self.get::<Set>()?.prefetch(),
             Form::Hash => self.get::<Hash>()?.prefetch(),
             Form::Zset => self.get::<Zset>()?.prefetch(),

@@ -150,16 +150,11 @@ impl Keyspace {
         Prefetched { slot, hash: self.slots[slot.index()].table.load_cells(key) }
     }
 
-    /// The entry that `key` probably has, for prefetching its value after the third step.
+    /// Third step; see [`Keyspace::prefetch_slot`]. Returns the entry that the key probably has, for
+    /// [`EntryRef::prefetch_value`].
     #[inline]
-    pub fn likely_entry(&self, key: Prefetched) -> Option<EntryRef<'_>> {
-        self.slots[key.slot.index()].table.likely(key.hash).map(EntryRef::from)
-    }
-
-    /// Third step; see [`Keyspace::prefetch_slot`].
-    #[inline]
-    pub fn prefetch_entry(&self, key: Prefetched) {
-        self.slots[key.slot.index()].table.load_item(key.hash);
+    pub fn prefetch_entry(&self, key: Prefetched) -> Option<EntryRef<'_>> {
+        self.slots[key.slot.index()].table.prefetch_likely(key.hash).map(EntryRef::from)
     }
 
     /// The key's entry, even if it has expired.

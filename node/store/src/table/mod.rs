@@ -85,9 +85,7 @@ impl<T: Item> Prefetch for Table<T> {
 
     #[inline]
     fn load_item(&self, hash: u64) {
-        if let Some(address) = self.segment_of(hash).first_candidate(Tag::of(hash)).and_then(Word::address) {
-            prefetch::lines(address.as_ptr(), T::LINES);
-        }
+        self.prefetch_likely(hash);
     }
 }
 
@@ -164,11 +162,12 @@ impl<T: Item> Table<T> {
         Some(Ref::new(unsafe { borrow(word) }))
     }
 
-    /// The item that a lookup of this hash probably finds. It is not read.
+    /// Starts to load the item that a lookup of this hash probably finds, and returns it without reading it.
     #[inline]
-    pub fn likely(&self, hash: u64) -> Option<Ref<'_, T>> {
-        let word = self.segment_of(hash).first_candidate(Tag::of(hash)).filter(|word| !word.is_empty())?;
-        // SAFETY: the word belongs to this table, which stays borrowed while the result exists.
+    pub fn prefetch_likely(&self, hash: u64) -> Option<Ref<'_, T>> {
+        let word = self.segment_of(hash).first_candidate(Tag::of(hash))?;
+        prefetch::lines(word.address()?.as_ptr(), T::LINES);
+        // SAFETY: the word has an address and belongs to this table, which stays borrowed while the result exists.
         Some(Ref::new(unsafe { borrow(word) }))
     }
 

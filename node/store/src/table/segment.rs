@@ -24,6 +24,9 @@ use crate::slab;
 /// Number of cells in a cache line.
 pub(super) const LINE_CELLS: usize = 8;
 
+/// A walk loads the items of this many lines before it reads them. Reading them takes about as long as one cache miss.
+const LINES_AHEAD: usize = 4;
+
 /// One cache line of cells.
 #[derive(Clone, Copy)]
 #[repr(C, align(64))]
@@ -372,7 +375,8 @@ impl Segment {
     /// Like [`Segment::words`], for a caller that reads the items: their cache misses overlap.
     pub(super) fn words_to_read(&self) -> impl Iterator<Item = Word> + use<'_> {
         let mut ahead = self.lines().iter();
-        ahead.next().inspect(|line| line.prefetch_items());
+        base::prefetch::lines(self.lines.as_ptr().cast(), self.line_count());
+        ahead.by_ref().take(LINES_AHEAD).for_each(Line::prefetch_items);
         self.lines().iter().flat_map(move |line| {
             ahead.next().inspect(|line| line.prefetch_items());
             line.items().iter().copied()
@@ -406,8 +410,10 @@ impl Segment {
         }
         let mut at = self.home_of(from);
         let homes = self.home_of(to - 1) - at;
+        lines[at].prefetch_items();
         for step in 0..lines.len() {
-            lines[at].prefetch_items();
+            // If this call ends here, the next one begins with that line.
+            lines[self.next(at)].prefetch_items();
             for word in lines[at].items() {
                 if (from..to).contains(&word.tag().number()) {
                     emit(*word);

@@ -95,7 +95,12 @@ impl Core {
 
     /// Runs the complete commands in `input`.
     fn run_stream(&mut self, client: &mut Client, inbound: &mut Inbound, input: &mut Input) {
+        let mut prefetched = 0;
         while client.closing == Closing::No && !self.scripting.is_suspended() {
+            if prefetched == 0 {
+                prefetched = self.prefetch_stream(input.unparsed().unwrap_or_default(), &LIMITS);
+            }
+            prefetched -= 1;
             match input.next(&LIMITS) {
                 Ok(Next::Request) => {
                     let (bytes, parser) = input.request();
