@@ -10,7 +10,7 @@ use std::io::Write;
 use std::os::unix::fs::MetadataExt;
 use std::process::{Command, Stdio};
 
-use kit::{Client, Value, ringmaster, wait_until};
+use kit::{Client, Value, encode, ringmaster, wait_until};
 
 /// If the last argument of a request is large and arrives in several pieces, the request must complete.
 #[test]
@@ -20,6 +20,40 @@ fn a_big_last_argument_ends_its_request() {
     let big = vec![b'x'; 1_000_000];
     assert_eq!(client.call(&[&b"SET"[..], b"k", &big]), Value::Simple("OK".into()));
     assert_eq!(client.call(&["GET", "k"]), Value::Bulk(big));
+}
+
+/// A pipeline must get the same replies wherever the network cuts it, with inline requests and waits among them.
+#[test]
+fn a_pipeline_may_be_cut_anywhere() {
+    let server = ringmaster(1, &["--bootstrap", "yes"]);
+    let (mut client, mut watcher) = (Client::connect(server.port), Client::connect(server.port));
+    let (mut random, mut requests, mut replies) = (base::Random::new(1), Vec::new(), Vec::new());
+    for count in 1..=3000 {
+        requests.extend(if count % 50 == 0 { b"INCR n\r\n".to_vec() } else { encode(&["INCR", "n"]) });
+        replies.push(Value::Integer(count));
+        if count % 290 == 0 {
+            let large = vec![b'x'; 5000];
+            requests.extend([encode(&["BLPOP", "none", "0.001"]), encode(&[&b"ECHO"[..], &large])].concat());
+            replies.extend([Value::Null, Value::Bulk(large)]);
+        }
+    }
+    let mut received = || {
+        let info = watcher.line("INFO stats").text();
+        let bytes = info.lines().find_map(|line| line.strip_prefix("total_net_input_bytes:"));
+        bytes.unwrap().parse::<i64>().unwrap()
+    };
+    let mut rest = &requests[..];
+    while !rest.is_empty() {
+        let piece = rest.split_off(..rest.len().min(1 + random.below(2000) as usize)).unwrap();
+        // The watcher's own requests count too.
+        let mut expected = received() + piece.len() as i64;
+        client.send(piece);
+        wait_until("the piece is received", || {
+            expected += encode(&["INFO", "stats"]).len() as i64;
+            received() == expected
+        });
+    }
+    assert!(replies.iter().all(|reply| client.read().as_ref() == Some(reply)));
 }
 
 /// If a command is refused between MULTI and EXEC for any reason, EXEC must fail.

@@ -4,7 +4,8 @@
 //! are parsed before the first one runs, so that their keys can be prefetched.
 //!
 //! Bytes are copied to the client's `input` if a request is incomplete or not written as an array, or if the client may
-//! not run commands now (unauthenticated, blocked, paused or closing).
+//! not run commands now (unauthenticated, blocked, paused or closing). A network cuts long pipelines anywhere, so the
+//! complete requests behind a cut one run in batches too.
 
 use commands::Args;
 use commands::table::CommandRef;
@@ -98,19 +99,25 @@ impl Core {
 
     /// Runs the requests in `data`. What is left is copied to the client's input buffer.
     fn run_in_place(&mut self, client: &mut Client, data: &[u8]) {
-        let (mut rest, mut batch) = (data, Batch::default());
-        while client.may_run() {
-            self.read_ahead(client, rest, &mut batch);
-            rest = &rest[self.run_batch(client, &batch)..];
-            if batch.requests.len() < READ_AHEAD || rest.is_empty() {
-                break;
-            }
-            self.yield_if_long(client);
-        }
+        let rest = &data[self.run_complete(client, data)..];
         if client.is_served() && !rest.is_empty() {
             client.input = Some(Box::new(Input::with_rest(rest)));
             self.run_input(client);
         }
+    }
+
+    /// Runs the complete requests at the start of `data`, in batches. Returns the length of those that ran.
+    fn run_complete(&mut self, client: &mut Client, data: &[u8]) -> usize {
+        let (mut ran, mut batch) = (0, Batch::default());
+        while client.may_run() {
+            self.read_ahead(client, &data[ran..], &mut batch);
+            ran += self.run_batch(client, &batch);
+            if batch.requests.len() < READ_AHEAD || ran == data.len() {
+                break;
+            }
+            self.yield_if_long(client);
+        }
+        ran
     }
 
     /// Parses up to [`READ_AHEAD`] complete requests at the start of `data` and prefetches their keys.
@@ -167,7 +174,14 @@ impl Core {
     pub fn run_input(&mut self, client: &mut Client) {
         let Some(mut input) = client.input.take() else { return };
         let mut ran = 0;
-        while client.may_run() {
+        loop {
+            if let Some(bytes) = input.unparsed() {
+                let len = self.run_complete(client, bytes);
+                input.skip_unparsed(len);
+            }
+            if !client.may_run() {
+                break;
+            }
             match input.next(&self.limits(client)) {
                 Ok(Next::Request) => {
                     let (bytes, parser) = input.request();

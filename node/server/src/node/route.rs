@@ -186,8 +186,10 @@ fn route_slow_path<'a>(
     }
 }
 
+#[inline]
 fn is_moving(cluster: &Cluster, slot: Slot) -> bool {
-    cluster.migrating_to(slot).is_some() || cluster.importing_from(slot).is_some()
+    cluster.has_open_slots()
+        && (cluster.migrating_to(slot).is_some() || cluster.importing_from(slot).is_some())
 }
 
 fn reads(command: &Command) -> bool {
