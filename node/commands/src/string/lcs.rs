@@ -1,8 +1,8 @@
 //! LCS: the longest common subsequence of two strings, its length, or its matching ranges.
 //!
-//! Uses the standard dynamic programming table of lengths for all pairs of prefixes, then traces back from its end. The
-//! table limits the size of the inputs: it takes four bytes per pair of positions and may be at most
-//! `proto-max-bulk-len`.
+//! Uses the table of lengths for all pairs of prefixes, then traces back from its end. Neighbours in a row differ by 0 or
+//! 1, so a cell is a bit, and one addition computes 64 of them (Hyyrö, "Bit-Parallel LCS-length Computation Revisited",
+//! 2004). The limit of the inputs is that of Redis: four bytes for each cell may be at most `proto-max-bulk-len`.
 
 use bytes::Bytes;
 
@@ -16,6 +16,9 @@ const LEN_OR_IDX: Error = Error::new("ERR If you want both the length and indexe
 const TOO_LONG: Error = Error::new("ERR String too long for LCS");
 const TOO_MUCH_MEMORY: Error =
     Error::new("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len");
+
+/// Cells in a word of the table.
+const WORD: usize = u64::BITS as usize;
 
 #[derive(Default)]
 struct Options {
@@ -105,7 +108,8 @@ struct Match {
 struct Table<'s> {
     a: &'s [u8],
     b: &'s [u8],
-    cells: Vec<u32>,
+    /// For each 64 bytes of `b`, a word for each byte of `a`. A bit is 0 where a cell is greater than the one to its left.
+    columns: Vec<u64>,
 }
 
 impl<'s> Table<'s> {
@@ -114,30 +118,34 @@ impl<'s> Table<'s> {
         if a.len() >= LEN_MAX || b.len() >= LEN_MAX {
             return Err(TOO_LONG);
         }
-        let count =
-            (a.len() + 1).checked_mul(b.len() + 1).filter(|count| *count <= bytes_max / size_of::<u32>());
-        let mut cells = vec![0; count.ok_or(TOO_MUCH_MEMORY)?];
-        let width = b.len() + 1;
-        for (i, a_byte) in a.iter().enumerate() {
-            let (done, row) = cells.split_at_mut((i + 1) * width);
-            let above = &done[i * width..];
-            let mut left = 0;
-            for ((cell, above), b_byte) in row[1..].iter_mut().zip(above.windows(2)).zip(b) {
-                // Neighbours differ by at most 1, so this maximum needs no branch on the bytes.
-                left = (above[0] + u32::from(a_byte == b_byte)).max(above[1]).max(left);
-                *cell = left;
-            }
+        let cells = (a.len() + 1).checked_mul(b.len() + 1);
+        cells.filter(|cells| *cells <= bytes_max / size_of::<u32>()).ok_or(TOO_MUCH_MEMORY)?;
+        let mut columns = Vec::with_capacity(a.len() * b.len().div_ceil(WORD));
+        // Where each byte stands in the 64 bytes of `b`, and what each row carries over from those before.
+        let (mut places, mut carries) = ([0u64; 256], vec![false; a.len()]);
+        for part in b.chunks(WORD) {
+            part.iter().enumerate().for_each(|(at, byte)| places[usize::from(*byte)] |= 1 << at);
+            let mut row = u64::MAX;
+            columns.extend(a.iter().zip(&mut carries).map(|(byte, carry)| {
+                let equal = places[usize::from(*byte)];
+                let sum = u128::from(row) + u128::from(row & equal) + u128::from(*carry);
+                (row, *carry) = (sum as u64 | row & !equal, sum >> WORD != 0);
+                row
+            }));
+            part.iter().for_each(|byte| places[usize::from(*byte)] = 0);
         }
-        Ok(Table { a, b, cells })
+        Ok(Table { a, b, columns })
     }
 
-    fn cell(&self, i: usize, j: usize) -> u32 {
-        self.cells[i * (self.b.len() + 1) + j]
+    /// Whether cell `(i, j)` is greater than cell `(i, j - 1)`.
+    fn grows_at(&self, i: usize, j: usize) -> bool {
+        self.columns[(j - 1) / WORD * self.a.len() + i - 1] >> ((j - 1) % WORD) & 1 == 0
     }
 
     /// The length of the longest common subsequence.
     fn longest(&self) -> u32 {
-        self.cell(self.a.len(), self.b.len())
+        let last_row = self.columns.chunks(self.a.len().max(1)).filter_map(<[u64]>::last);
+        last_row.map(|word| word.count_zeros()).sum()
     }
 
     /// The ranges that form the longest common subsequence, last first. If there are several such subsequences, it is
@@ -152,7 +160,8 @@ impl<'s> Table<'s> {
                     _ => matches.push(Match { a: i - 1, b: j - 1, len: 1 }),
                 }
                 (i, j) = (i - 1, j - 1);
-            } else if self.cell(i - 1, j) > self.cell(i, j - 1) {
+            } else if self.grows_at(i, j) {
+                // Then the length comes from the cell above.
                 i -= 1;
             } else {
                 j -= 1;
@@ -172,6 +181,25 @@ mod tests {
         assert_eq!(table.longest(), 6);
         assert_eq!(table.matches(), [Match { a: 4, b: 5, len: 4 }, Match { a: 2, b: 0, len: 2 }]);
         assert_eq!(Table::new(b"", b"abc", 1 << 20).unwrap().matches(), []);
+    }
+
+    #[test]
+    fn agrees_with_a_table_of_numbers() {
+        let mut random = base::Random::new(1);
+        for _ in 0..300 {
+            let letters = 1 + random.below(30);
+            let mut text = || (0..random.below(200)).map(|_| random.below(letters) as u8).collect::<Vec<_>>();
+            let (a, b) = (text(), text());
+            let table = Table::new(&a, &b, 1 << 20).unwrap();
+            let mut cells = vec![vec![0; b.len() + 1]; a.len() + 1];
+            for (i, j) in (1..=a.len()).flat_map(|i| (1..=b.len()).map(move |j| (i, j))) {
+                let (left, above) = (cells[i][j - 1], cells[i - 1][j]);
+                cells[i][j] = if a[i - 1] == b[j - 1] { cells[i - 1][j - 1] + 1 } else { left.max(above) };
+                assert_eq!(table.grows_at(i, j), cells[i][j] > left);
+            }
+            assert_eq!(table.longest(), cells[a.len()][b.len()]);
+            assert_eq!(table.matches().iter().map(|m| m.len as u32).sum::<u32>(), table.longest());
+        }
     }
 
     #[test]
