@@ -4,6 +4,7 @@ use std::ops::{BitAndAssign, BitOrAssign, BitXorAssign};
 
 use bytes::Bytes;
 
+use super::with_vectors;
 use crate::args::Args;
 use crate::ctx::Ctx;
 use crate::effects::{Class, CommandResult};
@@ -72,10 +73,12 @@ fn combine(operation: Operation, sources: &[Bytes]) -> Vec<u8> {
     let len = sources.iter().map(Bytes::len).max().unwrap_or(0);
     let Some((first, others)) = sources.split_first() else { return Vec::new() };
     let mut result = Vec::with_capacity(len);
-    result.extend_from_slice(first);
-    result.resize(len, 0);
-    for (i, block) in result.chunks_mut(BLOCK).enumerate() {
-        let others = others.iter().map(|other| other.get(i * BLOCK..).unwrap_or(&[]));
+    for start in (0..len).step_by(BLOCK) {
+        let end = len.min(start + BLOCK);
+        result.extend_from_slice(first.get(start..end.min(first.len())).unwrap_or(&[]));
+        result.resize(end, 0);
+        let block = &mut result[start..];
+        let others = others.iter().map(|other| other.get(start..).unwrap_or(&[]));
         match operation {
             Operation::Not => block.iter_mut().for_each(|byte| *byte = !*byte),
             Operation::And => others.for_each(|other| {
@@ -108,9 +111,39 @@ fn union<'a>(sources: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     any
 }
 
-/// Calls `change` for each byte of `bytes` with the corresponding byte of `with`, as far as both reach. Once
-/// inlined, the compiler vectorizes the loop.
-#[inline(always)]
+/// Calls `change` for each byte of `bytes` with the corresponding byte of `with`, as far as both reach.
 fn pairwise(bytes: &mut [u8], with: &[u8], change: impl Fn(&mut u8, u8)) {
-    bytes.iter_mut().zip(with).for_each(|(byte, with)| change(byte, *with));
+    with_vectors(
+        #[inline(always)]
+        || bytes.iter_mut().zip(with).for_each(|(byte, with)| change(byte, *with)),
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sources_of_any_lengths_combine_byte_by_byte() {
+        let mut random = base::Random::new(1);
+        type Rule = fn(u8, u8, u8) -> u8;
+        let rules: [(_, Rule); 7] = [
+            (Operation::And, |a, b, c| a & b & c),
+            (Operation::Or, |a, b, c| a | b | c),
+            (Operation::Xor, |a, b, c| a ^ b ^ c),
+            (Operation::Diff, |a, b, c| a & !(b | c)),
+            (Operation::Diff1, |a, b, c| !a & (b | c)),
+            (Operation::AndOr, |a, b, c| a & (b | c)),
+            (Operation::One, |a, b, c| (a ^ b ^ c) & !(a & b & c)),
+        ];
+        for lens in [[0, 5, BLOCK], [BLOCK - 1, 2 * BLOCK + 33, 70], [2 * BLOCK + 1, 0, BLOCK + 1]] {
+            let sources: [Bytes; 3] = lens.map(|len| (0..len).map(|_| random.next_u64() as u8).collect());
+            let byte = |nth: usize, at: usize| sources[nth].get(at).copied().unwrap_or(0);
+            for (operation, rule) in rules {
+                let all = 0..lens.into_iter().max().unwrap();
+                let expected = all.map(|at| rule(byte(0, at), byte(1, at), byte(2, at)));
+                assert!(combine(operation, &sources).into_iter().eq(expected), "{lens:?}");
+            }
+        }
+    }
 }

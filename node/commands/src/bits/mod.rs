@@ -76,3 +76,19 @@ fn write_bits<R>(
     }
     Ok(result)
 }
+
+/// Runs `work` with AVX2 and POPCNT where the CPU has them. The first x86-64 CPUs, for which the program is built, have
+/// neither. The compiler uses them only in what it inlines here, so `work` and what it calls need `#[inline(always)]`.
+#[inline]
+fn with_vectors<R>(work: impl FnOnce() -> R) -> R {
+    #[cfg(target_arch = "x86_64")]
+    if is_x86_feature_detected!("avx2") && is_x86_feature_detected!("popcnt") {
+        #[target_feature(enable = "avx2,popcnt")]
+        fn run<R>(work: impl FnOnce() -> R) -> R {
+            work()
+        }
+        // SAFETY: this CPU has the instructions.
+        return unsafe { run(work) };
+    }
+    work()
+}

@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use store::types::int::IntText;
 
+use super::with_vectors;
 use crate::args::Args;
 use crate::ctx::Ctx;
 use crate::effects::CommandResult;
@@ -101,18 +102,12 @@ fn count_ones(bytes: &[u8], range: Range<usize>) -> u64 {
     count_all(&bytes[first..=last]) - u64::from(outside)
 }
 
-/// The number of set bits. The first x86-64 CPUs, for which the program is built, have no instruction for it.
+/// The number of set bits.
 fn count_all(bytes: &[u8]) -> u64 {
-    #[cfg(target_arch = "x86_64")]
-    if is_x86_feature_detected!("avx2") && is_x86_feature_detected!("popcnt") {
-        #[target_feature(enable = "avx2,popcnt")]
-        fn with_vectors(bytes: &[u8]) -> u64 {
-            count_portably(bytes)
-        }
-        // SAFETY: this CPU has the instructions.
-        return unsafe { with_vectors(bytes) };
-    }
-    count_portably(bytes)
+    with_vectors(
+        #[inline(always)]
+        || count_portably(bytes),
+    )
 }
 
 /// Inlined, so that it is compiled with the instructions of its caller.

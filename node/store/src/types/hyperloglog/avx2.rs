@@ -4,6 +4,7 @@ use std::arch::x86_64::*;
 use std::mem::transmute;
 
 use super::REGISTERS;
+use super::estimate::Histogram;
 
 /// See [`super::dense::merge_into`].
 #[target_feature(enable = "avx2")]
@@ -36,6 +37,36 @@ pub fn pack(ranks: &[u8; REGISTERS], registers: &mut [u8]) {
         let packed = _mm256_permutevar8x32_epi32(_mm256_shuffle_epi8(lanes, close_gaps), join_halves);
         bytes.copy_from_slice(&bytes_of(packed)[..24]);
     }
+}
+
+/// See [`Histogram::of`]. Few different ranks occur, so comparing all registers with each is quicker than counting one by one.
+#[target_feature(enable = "avx2")]
+pub fn histogram(ranks: &[u8; REGISTERS]) -> Histogram {
+    let mut histogram = Histogram::default();
+    // A part is so short that a byte can count its steps, and that the rare high ranks are in few parts.
+    for part in ranks.as_chunks::<32>().0.chunks_exact(64) {
+        let lowest = part.iter().fold(vector([u8::MAX; 32]), |low, step| _mm256_min_epu8(low, vector(*step)));
+        let mut first = bytes_of(lowest).into_iter().fold(u8::MAX, u8::min);
+        let mut left = part.as_flattened().len();
+        while left > 0 {
+            let wanted = [0, 1, 2, 3].map(|nth| first.wrapping_add(nth));
+            let mut counts = [_mm256_setzero_si256(); 4];
+            for step in part {
+                for (count, rank) in counts.iter_mut().zip(wanted) {
+                    // An equal byte gives -1.
+                    *count = _mm256_sub_epi8(*count, _mm256_cmpeq_epi8(vector(*step), vector([rank; 32])));
+                }
+            }
+            for (count, rank) in counts.into_iter().zip(wanted) {
+                let sums = bytes_of(_mm256_sad_epu8(count, _mm256_setzero_si256()));
+                let count = sums.as_chunks().0.iter().map(|sum| usize::from_le_bytes(*sum)).sum();
+                histogram.add(rank, count);
+                left -= count;
+            }
+            first = first.wrapping_add(4);
+        }
+    }
+    histogram
 }
 
 #[inline(always)]

@@ -58,6 +58,15 @@ impl Default for Histogram {
 impl Histogram {
     /// Counts all registers.
     pub fn of(ranks: &[u8; super::REGISTERS]) -> Histogram {
+        #[cfg(target_arch = "x86_64")]
+        if is_x86_feature_detected!("avx2") {
+            // SAFETY: this CPU has the instructions.
+            return unsafe { super::avx2::histogram(ranks) };
+        }
+        Histogram::of_portably(ranks)
+    }
+
+    fn of_portably(ranks: &[u8; super::REGISTERS]) -> Histogram {
         // Neighbours often have the same rank. With counters of their own they need not wait for each other.
         let mut counts = [[0u32; 64]; 8];
         for block in ranks.as_chunks::<32>().0 {
@@ -136,6 +145,17 @@ mod tests {
         let mut top = Histogram::default();
         top.add(51, 16384);
         assert!(top.estimate() > 1 << 60);
+    }
+
+    #[test]
+    fn ranks_are_counted_the_same_on_every_cpu() {
+        let mut random = base::Random::new(1);
+        for (lowest, span) in [(0, 1), (63, 1), (0, 64), (3, 12), (59, 5)] {
+            let ranks = std::array::from_fn(|_| lowest + random.below(span) as u8);
+            let mut expected = Histogram::default();
+            ranks.iter().for_each(|rank| expected.add(*rank, 1));
+            assert_eq!([Histogram::of(&ranks).0, Histogram::of_portably(&ranks).0], [expected.0; 2]);
+        }
     }
 
     #[test]
