@@ -19,7 +19,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("node/rdb", &["base", "store"]),
     ("node/commands", &["base", "resp", "store", "rdb"]),
     ("node/acl", &["resp", "commands"]),
-    ("node/scripting", &["resp"]),
+    ("node/scripting", &["resp", "store"]),
     ("node/runtime", &["store"]),
     ("node/config", &["base", "resp", "commands", "acl", "cluster"]),
     (

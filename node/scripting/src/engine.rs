@@ -50,7 +50,7 @@ pub struct Engine {
 /// What is currently running.
 enum Running {
     /// A script, identified by its SHA-1, or a function, by its name.
-    Script(String),
+    Script(Rc<str>),
     /// The code of a library that is being loaded.
     Load,
 }
@@ -98,11 +98,6 @@ impl Engine {
     /// Whether a script is running, including one that is suspended between two steps.
     pub fn is_running(&self) -> bool {
         self.running.is_some()
-    }
-
-    /// Finds a script by its text.
-    pub fn script_of_body(&self, body: &[u8]) -> Option<Rc<Script>> {
-        self.scripts.of_body(body)
     }
 
     /// Finds a script by its SHA-1 (forty hexadecimal digits, in any case).
@@ -193,17 +188,22 @@ impl Engine {
     }
 
     /// Resumes the running script.
+    #[inline]
     pub fn resume(&mut self, answer: Answer) -> Step {
         let fiber = self.fiber.as_mut().expect("a script runs");
         let left = fiber.resume(answer);
         self.step(left)
     }
 
+    #[inline(always)]
     fn step(&mut self, left: Suspended) -> Step {
-        let (mut finished, failure) = match left {
-            Suspended::Step(step) => return step,
-            Suspended::Done(finished, failure) => (finished, failure),
-        };
+        match left {
+            Suspended::Step(step) => step,
+            Suspended::Done(finished, failure) => self.end(finished, failure),
+        }
+    }
+
+    fn end(&mut self, mut finished: Finished, failure: Option<Failure>) -> Step {
         let running = self.running.take();
         if let Some(failure) = failure {
             let text = match running {

@@ -78,11 +78,13 @@ impl Fiber {
     }
 
     /// Resumes the job with the answer to its last step.
+    #[inline(always)]
     pub fn resume(&mut self, answer: Answer) -> Suspended {
         assert!(!self.is_idle, "no script runs");
         self.enter(Input::Answer(answer))
     }
 
+    #[inline(always)]
     fn enter(&mut self, input: Input) -> Suspended {
         match self.routine.resume(input) {
             CoroutineResult::Yield(left) => {

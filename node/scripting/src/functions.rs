@@ -28,7 +28,7 @@ pub(crate) struct Registered {
 #[derive(Debug)]
 pub struct Function {
     /// Its name.
-    pub name: String,
+    pub name: Rc<str>,
     /// Its description, if the library gives one.
     pub description: Option<Vec<u8>>,
     /// Its flags.
@@ -114,7 +114,7 @@ impl Library {
     /// Creates a library from its code and the functions that it registered.
     pub(crate) fn new(name: String, code: Bytes, registered: Vec<Registered>) -> Library {
         let functions = registered.into_iter().map(|Registered { name, description, flags, callback }| {
-            Rc::new(Function { name, description, flags, callback })
+            Rc::new(Function { name: name.into(), description, flags, callback })
         });
         let mut functions: Vec<Rc<Function>> = functions.collect();
         functions.sort_by(|a, b| a.name.cmp(&b.name));

@@ -5,10 +5,10 @@
 //! never evicted.
 
 use std::cell::Cell;
-use std::collections::HashMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use foldhash::HashMap;
 use sha1_smol::Sha1;
 
 use crate::flags::{Flags, read_shebang};
@@ -24,7 +24,7 @@ type Digest = [u8; 20];
 #[derive(Debug)]
 pub struct Script {
     /// The SHA-1 of its text, in hexadecimal.
-    pub sha: String,
+    pub sha: Rc<str>,
     /// Its text.
     pub body: Bytes,
     /// Its flags. `None` for a script without a `#!` line.
@@ -37,6 +37,8 @@ pub struct Script {
 #[derive(Default)]
 pub(crate) struct Scripts {
     by_digest: HashMap<Digest, Rc<Script>>,
+    /// The same scripts for EVAL: the SHA-1 of a text costs more than most scripts take to run.
+    by_body: HashMap<Bytes, Rc<Script>>,
     /// Scripts that may be evicted.
     evaluated: Vec<Rc<Script>>,
     /// Number of script runs, used as the clock for eviction.
@@ -52,11 +54,6 @@ impl Scripts {
         Scripts { evicted, ..Scripts::default() }
     }
 
-    /// Finds a script by its text.
-    pub fn of_body(&self, body: &[u8]) -> Option<Rc<Script>> {
-        self.by_digest.get(&Sha1::from(body).digest().bytes()).cloned()
-    }
-
     /// Finds a script by its SHA-1, in hexadecimal digits of any case.
     pub fn of_sha(&self, sha: &[u8]) -> Option<Rc<Script>> {
         self.by_digest.get(&read_digest(sha)?).cloned()
@@ -67,8 +64,7 @@ impl Scripts {
     /// # Errors
     /// The compile error.
     pub fn load(&mut self, stack: &mut Stack<'_>, body: &[u8], keep: bool) -> Result<Rc<Script>, String> {
-        let digest = Sha1::from(body).digest();
-        if let Some(script) = self.by_digest.get(&digest.bytes()) {
+        if let Some(script) = self.by_body.get(body) {
             if keep {
                 self.evaluated.retain(|other| !Rc::ptr_eq(other, script));
             }
@@ -78,8 +74,9 @@ impl Scripts {
         let code = &body[shebang.map_or(0, |(_, end)| end)..];
         let compiled = stack.compile(code, c"@user_script");
         compiled.map_err(|text| format!("Error compiling script (new function): {text}"))?;
+        let digest = Sha1::from(body).digest();
         let script = Rc::new(Script {
-            sha: digest.to_string(),
+            sha: digest.to_string().into(),
             body: Bytes::copy_from_slice(body),
             flags: shebang.map(|(flags, _)| flags),
             function: stack.push_to_registry(),
@@ -91,6 +88,7 @@ impl Scripts {
         }
         self.bytes += body.len();
         self.by_digest.insert(digest.bytes(), script.clone());
+        self.by_body.insert(script.body.clone(), script.clone());
         self.mark_run(&script);
         Ok(script)
     }
@@ -110,6 +108,7 @@ impl Scripts {
         let Some(at) = oldest.map(|(at, _)| at) else { return };
         let script = self.evaluated.swap_remove(at);
         self.bytes -= script.body.len();
+        self.by_body.remove(&script.body);
         if let Some(digest) = read_digest(script.sha.as_bytes()) {
             self.by_digest.remove(&digest);
         }
@@ -129,7 +128,7 @@ impl Scripts {
 
     /// Memory of texts and tables, in bytes.
     pub fn memory(&self) -> usize {
-        self.bytes + self.len() * (size_of::<Script>() + size_of::<Digest>() + 40)
+        self.bytes + self.len() * (size_of::<Script>() + size_of::<Digest>() + size_of::<Bytes>() + 64)
     }
 
     /// Resets the number of evicted scripts.
@@ -168,7 +167,7 @@ mod tests {
         let kept = load(&mut scripts, 0, false);
         assert_eq!(load(&mut scripts, 0, true), kept);
         let first = load(&mut scripts, 1, false);
-        assert_eq!(first, "e0e1f9fabfc9d4800c877a703b823ac0578ff8db");
+        assert_eq!(&*first, "e0e1f9fabfc9d4800c877a703b823ac0578ff8db");
         let second = load(&mut scripts, 2, false);
         (3..=500).for_each(|i| drop(load(&mut scripts, i, false)));
         assert_eq!((scripts.len(), scripts.evicted()), (501, 0));
@@ -178,5 +177,7 @@ mod tests {
         assert!(scripts.of_sha(second.as_bytes()).is_none());
         assert!(scripts.of_sha(first.as_bytes()).is_some() && scripts.of_sha(kept.as_bytes()).is_some());
         assert_eq!((scripts.len(), scripts.evicted()), (501, 1));
+        assert_eq!(load(&mut scripts, 2, false), second);
+        assert!(scripts.of_sha(second.as_bytes()).is_some(), "an evicted script is compiled again");
     }
 }

@@ -75,7 +75,7 @@ fn eval_on(engine: &mut Engine, body: &str, proto: Proto) -> String {
         Err(text) => return text,
     };
     let step = engine.start_script(&script, &[b"k1", b"k2"], &[b"a1"], proto);
-    Core::default().run(engine, step).replace(&script.sha, "SHA")
+    Core::default().run(engine, step).replace(&*script.sha, "SHA")
 }
 
 fn eval(body: &str) -> String {

@@ -8,10 +8,16 @@
 use std::alloc::{Layout, alloc, dealloc, realloc};
 use std::cell::Cell;
 use std::ffi::c_void;
-use std::ptr;
+use std::ptr::{self, NonNull};
 
-/// Alignment of all blocks, sufficient for every C type.
-const ALIGN: usize = 16;
+use store::slab;
+
+/// Alignment of all blocks: that of a double or a pointer (`LUAI_USER_ALIGNMENT_T` in `luaconf.h`).
+const ALIGN: usize = 8;
+
+/// Blocks of up to this size come from the slab. It is quicker than the global allocator because it is told the size
+/// of what is freed, and most blocks of a script are small strings and tables.
+const SMALL_MAX: usize = 128;
 
 /// Bytes of garbage that may always stay after a script.
 const GARBAGE_KEPT: usize = 1 << 20;
@@ -98,26 +104,45 @@ pub(super) unsafe extern "C" fn allocate(
     // SAFETY: the state was created with a pointer to its memory accounting, which outlives it.
     let memory = unsafe { &*memory.cast::<Memory>() };
     let old = if block.is_null() { 0 } else { old };
-    let layout = |size| Layout::from_size_align(size, ALIGN);
-    let (Ok(old_layout), Ok(_)) = (layout(old), layout(new)) else { return ptr::null_mut() };
     if new > 0 && !memory.may_grow(old, new) {
         return ptr::null_mut();
     }
-    // SAFETY: `block` was allocated here with `old` bytes. Sizes are non-zero where that is required, and valid for a
-    // layout.
-    let moved = unsafe {
-        match (old, new) {
-            (0, 0) => ptr::null_mut(),
-            (0, _) => alloc(Layout::from_size_align_unchecked(new, ALIGN)),
-            (_, 0) => {
-                dealloc(block.cast(), old_layout);
-                ptr::null_mut()
-            }
-            _ => realloc(block.cast(), old_layout, new),
-        }
-    };
+    // SAFETY: `block` was allocated here with `old` bytes.
+    let moved = unsafe { resize(block.cast(), old, new) };
     if new == 0 || !moved.is_null() {
         memory.used.set(memory.used.get() - old + new);
     }
     moved.cast()
+}
+
+/// Moves the content of `block` to one of `new` bytes. Returns null if `new` is 0, or if there is no memory; `block` then
+/// stays.
+///
+/// # Safety
+/// Unless `old` is 0, this function returned `block` for `old` bytes.
+#[inline]
+unsafe fn resize(block: *mut u8, old: usize, new: usize) -> *mut u8 {
+    let layout = |size| Layout::from_size_align(size, ALIGN);
+    let (Ok(old_layout), Ok(new_layout)) = (layout(old), layout(new)) else { return ptr::null_mut() };
+    // SAFETY: the size of a block tells which allocator has it. Neither is asked for 0 bytes, and both blocks have the
+    // bytes that are copied.
+    unsafe {
+        let moved = match new {
+            0 => ptr::null_mut(),
+            1..=SMALL_MAX => slab::alloc(new).as_ptr(),
+            _ if old > SMALL_MAX => return realloc(block, old_layout, new),
+            _ => alloc(new_layout),
+        };
+        if old == 0 || new > 0 && moved.is_null() {
+            return moved;
+        }
+        if new > 0 {
+            moved.copy_from_nonoverlapping(block, old.min(new));
+        }
+        match old {
+            ..=SMALL_MAX => slab::free(NonNull::new_unchecked(block), old),
+            _ => dealloc(block, old_layout),
+        }
+        moved
+    }
 }

@@ -263,8 +263,7 @@ impl<'a> Stack<'a> {
     /// Pushes `value` as a userdata, for [`Stack::push_function_owning`].
     pub fn push_data<T: Copy + 'static>(&mut self, value: T) {
         self.reserve();
-        // SAFETY: the block is large enough. Like all blocks it is aligned for any C type, and `T` needs no more than
-        // that.
+        // SAFETY: the block is large enough. Like all blocks it is aligned to 8, and `T` needs no more than that.
         unsafe {
             const { assert!(align_of::<Data<T>>() <= 8) };
             let block = ffi::lua_newuserdata(self.raw(), size_of::<Data<T>>()).cast::<Data<T>>();

@@ -3,6 +3,7 @@
 pub mod suspended;
 
 use std::collections::VecDeque;
+use std::rc::Rc;
 
 use base::Slot;
 use bytes::Bytes;
@@ -178,7 +179,7 @@ impl Scripting {
 pub struct RunningScript {
     pub origin: ScriptKind,
     /// SHA-1 of the script, or name of the function.
-    pub name: String,
+    pub name: Rc<str>,
     pub caller: Caller,
     /// The database that it has selected. The caller's stays as it is.
     pub db: DbIndex,
@@ -205,7 +206,7 @@ impl RunningScript {
     /// A script that starts now. `flags` are those that it declares, and `slot` is that of its declared keys.
     pub fn new(
         origin: ScriptKind,
-        name: String,
+        name: Rc<str>,
         flags: Option<Flags>,
         is_read_only: bool,
         caller: Caller,

@@ -46,7 +46,7 @@ impl Code {
         }
     }
 
-    fn name(&self) -> &str {
+    fn name(&self) -> &Rc<str> {
         match self {
             Code::Script(script) => &script.sha,
             Code::Function(function) => &function.name,
@@ -111,7 +111,7 @@ impl Core {
             }
         };
         self.check_flags(code.flags(), is_read_only)?;
-        let (name, slot) = (code.name().to_owned(), (keys > 0).then(|| key_slot(args[3])));
+        let (name, slot) = (code.name().clone(), (keys > 0).then(|| key_slot(args[3])));
         let mut running = RunningScript::new(origin, name, code.flags(), is_read_only, caller, slot);
         running.in_unit = self.siblings.unit.is_open;
         let (keys, rest) = args[3..].split_at(keys);
