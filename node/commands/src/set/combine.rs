@@ -20,6 +20,9 @@ const NO_KEYS: Error = Error::new("ERR numkeys should be greater than 0");
 const TOO_MANY_KEYS: Error = Error::new("ERR Number of keys can't be greater than number of args");
 const NEGATIVE_LIMIT: Error = Error::new("ERR LIMIT can't be negative");
 
+/// Two intsets are walked side by side if one is at most this many times as long. Otherwise searching is quicker.
+const MERGE_RATIO: usize = 8;
+
 /// `SINTER key [key ...]`.
 pub(crate) fn sinter(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     check(ctx, &args[1..])?;
@@ -129,6 +132,16 @@ fn intersect<'a>(sets: &[Option<&'a Set>], mut emit: impl FnMut(Item<'a>) -> boo
     let Some(mut sets) = sets.iter().copied().collect::<Option<Vec<&Set>>>() else { return };
     sets.sort_by_key(|set| set.len());
     let Some((smallest, others)) = sets.split_first() else { return };
+    if let [Set::Ints(few), Set::Ints(many)] = sets[..]
+        && many.len() <= MERGE_RATIO * few.len()
+    {
+        let mut many = many.iter().peekable();
+        few.iter().all(|member| {
+            while many.next_if(|other| *other < member).is_some() {}
+            many.peek() != Some(&member) || emit(Item::Int(member))
+        });
+        return;
+    }
     let is_shared =
         |member| others.iter().all(|other| std::ptr::eq(*other, *smallest) || other.contains(member));
     smallest.iter().all(|member| !is_shared(member) || emit(member));

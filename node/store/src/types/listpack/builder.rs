@@ -29,7 +29,7 @@ impl<const BACK: bool> Builder<BACK> {
                     self.body.push(1 + text.len() as u8);
                 }
             }
-            Item::Int(number) => Encoded::of_int(number).append_to::<BACK>(&mut self.body),
+            Item::Int(number) => return self.push_int(number),
             Item::Str(_) => Encoded::of(value).append_to::<BACK>(&mut self.body),
         }
         self.count += 1;
@@ -54,15 +54,17 @@ impl<const BACK: bool> Builder<BACK> {
         }
     }
 
-    /// Appends an integer. A small one is its own byte, and most entries of a stream's node are such.
-    #[inline]
+    /// Appends an integer. Small ones are written directly, because most entries of a stream's node are such.
+    #[inline(always)]
     pub fn push_int(&mut self, value: i64) {
-        if BACK && (0..=127).contains(&value) {
-            self.body.extend_from_slice(&[value as u8, 1]);
-            self.count += 1;
-        } else {
-            self.push(Item::Int(value));
+        let [low, high, ..] = value.to_le_bytes();
+        match value {
+            0..=127 if BACK => self.body.extend_from_slice(&[low, 1]),
+            128..=4095 if BACK => self.body.extend_from_slice(&[0xC0 | high, low, 2]),
+            4096..=0x7FFF if BACK => self.body.extend_from_slice(&[0xF1, low, high, 3]),
+            _ => Encoded::of_int(value).append_to::<BACK>(&mut self.body),
         }
+        self.count += 1;
     }
 
     /// The sequence.

@@ -270,7 +270,20 @@ impl<const BACK: bool> Pack<BACK> {
     /// The first entry that equals `text`. Skips `skip` entries after each compared one: 0 compares all
     /// entries, 1 only the fields of field-value pairs.
     pub fn find(&self, text: &[u8], skip: usize) -> Option<Pos> {
-        self.find_from(self.first()?, text, skip)
+        let from = if skip == 0 { self.skip_equally_long(text)? } else { self.first()? };
+        self.find_from(from, text, skip)
+    }
+
+    /// The first entry that may equal `text`, behind short strings that are as long as the first. IDs mostly are, and
+    /// then the CPU need not wait for the length of each to go on to the next.
+    fn skip_equally_long(&self, text: &[u8]) -> Option<Pos> {
+        let entries = &self.0.bytes()[HEADER..self.end()];
+        let first = *entries.first()?;
+        let Some(size) = entry::short_size(first) else { return self.first() };
+        let (total, probe) = (size + tail_len::<BACK>(size), Probe::of(text));
+        let differs = |entry: &&[u8]| entry[0] == first && !probe.is(Item::Str(&entry[1..size]));
+        let skipped = entries.chunks_exact(total).take_while(differs).count() * total;
+        (skipped < entries.len()).then(|| Pos::at(HEADER + skipped))
     }
 
     /// Like [`Self::find`], starting at `pos`.

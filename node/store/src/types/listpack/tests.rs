@@ -135,6 +135,38 @@ fn finds_with_and_without_skips() {
 }
 
 #[test]
+fn finds_behind_any_run_of_equally_long_strings() {
+    let mut random = Random::new(4);
+    for _ in 0..2000 {
+        // Some of these bytes look like the start of an entry.
+        let len = [0, 1, 2, 3, 63, 64][random.below(6) as usize];
+        let text = |random: &mut Random| match random.below(10) {
+            0 => random_text(random),
+            _ => (0..len).map(|_| [b'1', b'a', 0x82, 0x83][random.below(4) as usize]).collect(),
+        };
+        let model: Vec<Vec<u8>> = (0..random.below(20)).map(|_| text(&mut random)).collect();
+        let mut listpack = Listpack::new();
+        model.iter().for_each(|text| listpack.push_back(text));
+        let forward: ForwardListpack = listpack.repack();
+        for wanted in model.iter().chain([&text(&mut random)]) {
+            let index = model.iter().position(|text| text == wanted);
+            assert_eq!(listpack.find(wanted, 0), index.and_then(|index| listpack.seek(index as isize)));
+            assert_eq!(forward.find(wanted, 0), index.and_then(|index| forward.seek(index)));
+        }
+    }
+}
+
+#[test]
+fn integers_are_built_as_they_are_pushed() {
+    let (mut builder, mut pushed) = (Builder::with_capacity(0), Listpack::new());
+    for value in (0..63).flat_map(|bits| [(1 << bits) - 1, 1 << bits, -1 << bits]) {
+        builder.push_int(value);
+        pushed.push_back_int(value);
+    }
+    assert_eq!(builder.finish(), pushed);
+}
+
+#[test]
 fn more_entries_than_the_header_counts() {
     let mut listpack = Listpack::new();
     for value in 0..65_600 {
