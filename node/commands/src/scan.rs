@@ -1,5 +1,7 @@
 //! Common parts of SCAN, HSCAN, SSCAN and ZSCAN: cursor, COUNT and MATCH.
 
+use resp::{Proto, Reply};
+
 use crate::args::Args;
 use crate::error::{Error, SYNTAX};
 use crate::glob::{Case, matches};
@@ -62,6 +64,11 @@ impl<'a> ScanOptions<'a> {
             }
         }
         Ok(options)
+    }
+
+    /// A buffer for the elements of one reply, which seldom has to grow.
+    pub(crate) fn page_buffer(&self, proto: Proto) -> Reply {
+        Reply::with_buffer(Vec::with_capacity(64 * self.count.clamp(16, 1024)), proto)
     }
 
     /// Whether the element matches the pattern.

@@ -1,7 +1,6 @@
 //! KEYS and SCAN: all keys of the core, or those of one slot if the pattern contains a hash tag.
 
 use base::{SLOT_COUNT, Slot, key_slot};
-use resp::Reply;
 use store::{EntryRef, Keyspace, Type};
 
 use crate::args::Args;
@@ -13,9 +12,6 @@ use crate::scan::{ScanOptions, parse_cursor};
 
 /// Scan steps per element that COUNT asks for. The limit ends a call in time even if most tables are empty.
 pub(super) const STEPS_PER_COUNT: usize = 10;
-
-/// Room for the keys of a SCAN without COUNT, in bytes.
-const FIRST_CAPACITY: usize = 1024;
 
 /// `KEYS pattern`.
 pub(crate) fn keys(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
@@ -50,7 +46,7 @@ pub(crate) fn scan(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
         () => Ok(0),
     })?;
     let slot = options.pattern.and_then(pattern_slot);
-    let mut found = Reply::with_buffer(Vec::with_capacity(FIRST_CAPACITY), ctx.reply.proto);
+    let mut found = options.page_buffer(ctx.reply.proto);
     let (mut found_count, mut seen, mut steps) = (0, 0, options.count.saturating_mul(STEPS_PER_COUNT));
     let mut expired = Vec::new();
     loop {

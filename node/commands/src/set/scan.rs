@@ -24,7 +24,7 @@ pub(crate) fn reply_page(
     cursor: u64,
     mut step: impl FnMut(u64, &mut Page<'_>) -> u64,
 ) {
-    let mut page = Page { options, seen: 0, len: 0, reply: Reply::new(reply.proto) };
+    let mut page = Page { options, seen: 0, len: 0, reply: options.page_buffer(reply.proto) };
     let mut at = cursor;
     for _ in 0..options.count.saturating_mul(STEPS_PER_ELEMENT) {
         at = step(at, &mut page);

@@ -1,23 +1,26 @@
 //! Key counts per slot that can find the slot of the n-th key.
 //!
-//! Choosing a uniformly random key and skipping empty slots in SCAN both need the slot that contains a given
-//! rank. Adding up 16384 counters each time is too slow, and maintaining prefix sums makes every insertion
-//! slow. A Fenwick tree (Fenwick, "A New Data Structure for Cumulative Frequency Tables", 1994) needs 14
-//! steps for either.
+//! Choosing a uniformly random key needs the slot that contains a given rank. Adding up 16384 counters each time is too
+//! slow, and maintaining prefix sums makes every insertion slow. A Fenwick tree (Fenwick, "A New Data Structure for
+//! Cumulative Frequency Tables", 1994) needs 14 steps for either.
 
 use base::{SLOT_COUNT, Slot};
+
+use super::slot_set::SlotSet;
 
 /// A counter per slot. Node `i` (from 1) holds the sum of the `lowest_bit(i)` slots that end with slot `i - 1`.
 pub(super) struct Fenwick {
     nodes: Box<[u64]>,
     total: u64,
+    /// The slots whose count is not 0, for KEYS and SCAN.
+    filled: SlotSet,
 }
 
 const _: () = assert!(SLOT_COUNT.is_power_of_two());
 
 impl Fenwick {
     pub(super) fn new() -> Fenwick {
-        Fenwick { nodes: vec![0; SLOT_COUNT + 1].into_boxed_slice(), total: 0 }
+        Fenwick { nodes: vec![0; SLOT_COUNT + 1].into_boxed_slice(), total: 0, filled: SlotSet::new() }
     }
 
     #[inline]
@@ -34,6 +37,13 @@ impl Fenwick {
             self.nodes[node] = self.nodes[node].wrapping_add_signed(delta);
             node += node & node.wrapping_neg();
         }
+        self.filled.set(slot, delta > 0 || self.count(slot) > 0);
+    }
+
+    /// The count of `slot`: its node without the nodes of the slots before it that it includes.
+    fn count(&self, slot: Slot) -> u64 {
+        let node = slot.index() + 1;
+        (0..node.trailing_zeros()).fold(self.nodes[node], |count, bit| count - self.nodes[node - (1 << bit)])
     }
 
     /// The slot that contains the key with this rank (from 0), or `None` if there are fewer keys.
@@ -52,12 +62,7 @@ impl Fenwick {
 
     /// The first slot at or after number `from` that has keys.
     pub(super) fn next_filled(&self, from: usize) -> Option<Slot> {
-        let (mut node, mut before) = (from.min(SLOT_COUNT), 0);
-        while node > 0 {
-            before += self.nodes[node];
-            node -= node & node.wrapping_neg();
-        }
-        self.slot_of(before)
+        self.filled.next(from)
     }
 }
 
@@ -73,7 +78,9 @@ mod tests {
         let (mut tree, mut counts) = (Fenwick::new(), vec![0u64; SLOT_COUNT]);
         assert_eq!((tree.slot_of(0), tree.next_filled(0)), (None, None));
         for _ in 0..3_000 {
-            let slot = Slot::new(random.below(SLOT_COUNT as u64) as u16).unwrap();
+            // Half of the changes are in few slots, so that some become empty again.
+            let slots = [SLOT_COUNT as u64, 1000][random.below(2) as usize];
+            let slot = Slot::new(random.below(slots) as u16).unwrap();
             let delta =
                 if counts[slot.index()] > 0 && random.below(2) == 0 { -1 } else { random.below(4) as i64 };
             tree.add(slot, delta);

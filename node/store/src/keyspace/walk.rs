@@ -55,9 +55,7 @@ impl Keyspace {
 
     /// The first slot at or after number `from` (0 to 16384) that has keys.
     pub fn next_filled_slot(&self, from: usize) -> Option<Slot> {
-        // On a core that is in use, the next one is near.
-        let mut near = (from..from + 8).map_while(|number| Slot::new(number as u16));
-        near.find(|slot| self.slot_len(*slot) > 0).or_else(|| self.totals.keys.next_filled(from))
+        self.totals.keys.next_filled(from)
     }
 
     /// A uniformly random key. `random` returns 64 random bits per call.
