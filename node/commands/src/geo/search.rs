@@ -60,7 +60,7 @@ fn search(ctx: &mut Ctx<'_>, args: &Args<'_>, source: usize, command: Command) -
     let zset = ctx.db.read::<Zset>(args[source])?;
     let options = Options::parse(command, args, zset)?;
     let found = match (zset, &options.shape, &options.polygon) {
-        (Some(zset), Some(shape), _) => find(zset, shape.cells(), |at| shape.distance_inside(at), &options),
+        (Some(zset), Some(shape), _) => find(zset, shape.cells(), shape.distances(), &options),
         (Some(zset), _, Some(polygon)) => {
             find(zset, polygon.cells(), |at| polygon.distance_inside(at), &options)
         }

@@ -52,8 +52,30 @@ fn latitude_distance(a: f64, b: f64) -> f64 {
 }
 
 impl Shape {
-    /// The distance of a place from the centre, or `None` if it is outside.
-    pub(super) fn distance_inside(&self, place: Point) -> Option<f64> {
+    /// A function that gives the distance of a place from the centre, or `None` if it is outside. Most places of the nine
+    /// cells are, and of a circle's most are told by their coordinates, without trigonometry.
+    pub(super) fn distances(self) -> impl Fn(Point) -> Option<f64> {
+        let (latitudes, longitudes) = self.degrees_from_center();
+        move |place| {
+            let apart = (place.longitude - self.center.longitude).abs();
+            let is_far = (place.latitude - self.center.latitude).abs() > latitudes
+                || apart.min(360.0 - apart) > longitudes;
+            if is_far { None } else { self.distance_inside(place) }
+        }
+    }
+
+    /// How much the latitude and the longitude of a place inside may differ from the centre's at most.
+    fn degrees_from_center(&self) -> (f64, f64) {
+        let Form::Circle(radius) = self.form else { return (f64::INFINITY, f64::INFINITY) };
+        // A metre more covers all rounding.
+        let angle = (radius + 1.0) / EARTH_RADIUS;
+        // The sine of the angle between the centre's meridian and one that touches the circle, if no pole is near.
+        let sine = angle.sin() / (self.center.latitude * DEGREE).cos();
+        let longitudes = if angle < 1.0 && sine < 0.99 { sine.asin() / DEGREE } else { f64::INFINITY };
+        (angle / DEGREE, longitudes)
+    }
+
+    fn distance_inside(&self, place: Point) -> Option<f64> {
         match self.form {
             Form::Circle(radius) => Some(distance(self.center, place)).filter(|found| *found <= radius),
             Form::Box { width, height } => {
@@ -170,6 +192,21 @@ mod tests {
 
     const PALERMO: Point = Point { longitude: 13.361389, latitude: 38.115556 };
     const CATANIA: Point = Point { longitude: 15.087269, latitude: 37.502669 };
+
+    #[test]
+    fn no_place_on_a_circle_is_called_far() {
+        let mut random = base::Random::new(1);
+        let mut around = |middle: f64, span: f64| middle + span * (2.0 * random.next_f64() - 1.0);
+        for round in 0..200_000 {
+            let span = 0.1f64.powi(round % 9) * 360.0;
+            let center = Point { longitude: around(0.0, 180.0), latitude: around(0.0, LATITUDE_MAX) };
+            let longitude = (around(center.longitude, span) + 180.0).rem_euclid(360.0) - 180.0;
+            let latitude = around(center.latitude, span).clamp(-LATITUDE_MAX, LATITUDE_MAX);
+            let place = Point { longitude, latitude };
+            let radius = distance(center, place);
+            assert_eq!(Shape { center, form: Form::Circle(radius) }.distances()(place), Some(radius));
+        }
+    }
 
     #[test]
     fn distances() {
