@@ -1,10 +1,8 @@
 //! Describes a connection in one line, as in CLIENT LIST and CLIENT INFO.
 
-use std::fmt::Write as _;
-
 use commands::table::CommandRef;
 use config::REPLY_BUFFER;
-use resp::Proto;
+use resp::{IntegerText, Proto, append_short};
 
 use crate::connections::client::{Client, Closing, Role};
 use crate::core::Core;
@@ -27,49 +25,63 @@ pub fn describe(client: &Client, core: &Core) -> String {
     let (input, input_memory) = client.input.as_ref().map_or((0, 0), |input| (input.len(), input.memory()));
     let sending = client.sending.as_ref().map_or(0, |sending| sending.len());
     let beyond = client.unsent().saturating_sub(REPLY_BUFFER);
-    let mut line = String::with_capacity(400);
-    // Each field is written by its own call, so that name and value are next to each other.
-    let mut field = |name: &str, value: &dyn std::fmt::Display| {
-        let gap = if line.is_empty() { "" } else { " " };
-        let _ = write!(line, "{gap}{name}={value}");
-    };
-    field("id", &client.id);
-    field("addr", &client.peer);
-    field("laddr", &client.local);
-    field("fd", &client.fd());
-    field("name", &String::from_utf8_lossy(&client.name));
-    field("age", &seconds_since(client.created_ms));
-    field("idle", &seconds_since(client.active_ms));
-    field("flags", &flags(client, core));
-    field("db", &client.db);
-    field("sub", &core.observers.pubsub.number(client.index, Kind::Channel));
-    field("psub", &core.observers.pubsub.number(client.index, Kind::Pattern));
-    field("ssub", &core.observers.pubsub.number(client.index, Kind::Shard));
-    field("multi", &queue.map_or(-1, |queue| queue.len() as i64));
-    field("watch", &core.observers.watch.count_of(session));
-    field("qbuf", &input);
-    field("qbuf-free", &input_memory.saturating_sub(input));
-    field("argv-mem", &kept);
-    field("multi-mem", &queue_bytes);
-    // A reply buffer is used for one batch of replies only, so its peak is its present content.
-    field("rbs", &client.ready().capacity());
-    field("rbp", &client.ready().len());
-    field("obl", &(client.unsent() - beyond));
-    field("oll", &beyond.div_ceil(REPLY_BUFFER));
-    field("omem", &beyond);
-    field("tot-mem", &core.client_memory(client));
-    field("events", &if sending > 0 { "rw" } else { "r" });
+    let subscriptions = |kind| core.observers.pubsub.number(client.index, kind);
     let last = client.last_row.and_then(CommandRef::by_id);
-    field("cmd", &last.map_or_else(|| "NULL".to_owned(), |found| found.full_name()));
-    field("user", &String::from_utf8_lossy(client.user.name()));
-    field("redir", &core.observers.tracking.redirection(client.index));
-    field("resp", &if client.proto() == Proto::Resp3 { 3 } else { 2 });
-    field("lib-name", &String::from_utf8_lossy(&client.lib_name));
-    field("lib-ver", &String::from_utf8_lossy(&client.lib_version));
-    field("tot-net-in", &client.bytes_in);
-    field("tot-net-out", &client.bytes_out);
-    field("tot-cmds", &client.commands);
-    line
+    let mut line = Line(Vec::with_capacity(400));
+    line.number("id", client.id);
+    line.text("addr", &*client.peer);
+    line.text("laddr", &*client.local);
+    line.number("fd", client.fd());
+    line.text("name", &client.name);
+    line.number("age", seconds_since(client.created_ms));
+    line.number("idle", seconds_since(client.active_ms));
+    line.text("flags", flags(client, core));
+    line.number("db", client.db);
+    line.number("sub", subscriptions(Kind::Channel));
+    line.number("psub", subscriptions(Kind::Pattern));
+    line.number("ssub", subscriptions(Kind::Shard));
+    line.number("multi", queue.map_or(-1, |queue| queue.len() as i64));
+    line.number("watch", core.observers.watch.count_of(session));
+    line.number("qbuf", input);
+    line.number("qbuf-free", input_memory.saturating_sub(input));
+    line.number("argv-mem", kept);
+    line.number("multi-mem", queue_bytes);
+    // A reply buffer is used for one batch of replies only, so its peak is its present content.
+    line.number("rbs", client.ready().capacity());
+    line.number("rbp", client.ready().len());
+    line.number("obl", client.unsent() - beyond);
+    line.number("oll", beyond.div_ceil(REPLY_BUFFER));
+    line.number("omem", beyond);
+    line.number("tot-mem", core.client_memory(client));
+    line.text("events", if sending > 0 { "rw" } else { "r" });
+    line.text("cmd", last.map_or_else(|| "NULL".to_owned(), |found| found.full_name()));
+    line.text("user", client.user.name());
+    line.number("redir", core.observers.tracking.redirection(client.index));
+    line.number("resp", if client.proto() == Proto::Resp3 { 3 } else { 2 });
+    line.text("lib-name", &client.lib_name);
+    line.text("lib-ver", &client.lib_version);
+    line.number("tot-net-in", client.bytes_in);
+    line.number("tot-net-out", client.bytes_out);
+    line.number("tot-cmds", client.commands);
+    String::from_utf8(line.0).unwrap_or_else(|other| String::from_utf8_lossy(other.as_bytes()).into_owned())
+}
+
+/// Fields as `name=value`. `format!` would take most of the time of a CLIENT LIST, for which all clients wait.
+struct Line(Vec<u8>);
+
+impl Line {
+    fn text(&mut self, name: &str, value: impl AsRef<[u8]>) {
+        if !self.0.is_empty() {
+            self.0.push(b' ');
+        }
+        append_short(&mut self.0, name.as_bytes());
+        self.0.push(b'=');
+        append_short(&mut self.0, value.as_ref());
+    }
+
+    fn number(&mut self, name: &str, value: impl TryInto<i64>) {
+        self.text(name, IntegerText::new(value.try_into().unwrap_or(i64::MAX)).as_bytes());
+    }
 }
 
 /// The flags of a connection, one letter each; `N` for none.

@@ -275,11 +275,7 @@ pub fn list(call: &mut Call<'_>) -> CommandResult {
         5 if args.is(2, "filterby") && args.is(3, "pattern") => Filter::Pattern(args[4]),
         _ => return Err(error::SYNTAX),
     };
-    let top = table::all().filter_map(|command| table::find(command.name.as_bytes()));
-    let found: Vec<CommandRef> = top
-        .flat_map(|found| [found].into_iter().chain(subcommands(found)))
-        .filter(|f| filter.admits(*f))
-        .collect();
+    let found: Vec<_> = (0..).map_while(CommandRef::by_id).filter(|found| filter.admits(*found)).collect();
     call.client.reply.array(found.len());
     found.iter().for_each(|found| call.client.reply.bulk(found.full_name().as_bytes()));
     Ok(())
