@@ -25,8 +25,9 @@ pub(crate) fn hmget(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     let now = ctx.field_time_ms();
     let hash = ctx.db.read::<Hash>(args[1])?;
     ctx.reply.array(args.len() - 2);
-    for field in &args[2..] {
-        reply_value(ctx.reply, hash.and_then(|hash| hash.get(field, now)));
+    match hash {
+        Some(hash) => hash.get_each(&args[2..], now, |found| reply_value(ctx.reply, found)),
+        None => args[2..].iter().for_each(|_| ctx.reply.null()),
     }
     Ok(())
 }

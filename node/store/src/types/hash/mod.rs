@@ -172,6 +172,20 @@ impl Hash {
         found.filter(|found| found.is_alive(now))
     }
 
+    /// [`Hash::get`] for each of `fields`. Programs mostly name fields in the order in which they have set them, so in a
+    /// packed hash each search begins where the one before has ended.
+    pub fn get_each(&self, fields: &[&[u8]], now: u64, mut each: impl FnMut(Option<FieldRef<'_>>)) {
+        let Form::Packed(packed) = &self.0 else {
+            return fields.iter().for_each(|field| each(self.get(field, now)));
+        };
+        let mut last = packed.entries().first();
+        for field in fields {
+            let found = last.and_then(|last| packed.find_around(last, field));
+            last = found.as_ref().map(|tuple| tuple.pos).or(last);
+            each(found.map(|tuple| tuple.field_ref()).filter(|found| found.is_alive(now)));
+        }
+    }
+
     /// Whether `field` has expired at `now` but is still stored.
     pub fn has_expired(&self, field: &[u8], now: u64) -> bool {
         self.next_expiry().is_some_and(|at| at <= now)

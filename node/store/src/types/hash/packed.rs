@@ -94,6 +94,11 @@ impl Packed {
         self.entries.find(field, self.stride() - 1).map(|pos| self.tuple(pos))
     }
 
+    /// Like [`Packed::find`], but the search begins at the field at `pos`.
+    pub(super) fn find_around(&self, pos: Pos, field: &[u8]) -> Option<Tuple<'_>> {
+        self.entries.find_around(pos, field, self.stride() - 1).map(|pos| self.tuple(pos))
+    }
+
     fn tuple(&self, pos: Pos) -> Tuple<'_> {
         let mut tuples = Tuples { entries: self.entries.iter_from(pos), expiring: self.expiring };
         tuples.next().expect("a field is followed by its value and expiry")

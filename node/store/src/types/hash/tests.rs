@@ -45,6 +45,9 @@ fn behaves_like_a_map() {
             let field = format!("{}", random.below(4 + round / 10)).into_bytes();
             let value = vec![b'v'; random.below(if round % 5 == 0 { 20 } else { 5 }) as usize];
             let before = alive(&model, now).get(&field).cloned();
+            let (asked, mut values) = ([b"3", &field[..], b"v", b"0", b"0", b"2"], Vec::new());
+            hash.get_each(&asked, now, |found| values.push(found.map(|found| found.value.to_vec())));
+            assert_eq!(values, asked.map(|field| alive(&model, now).remove(field).map(|(value, _)| value)));
             match random.below(8) {
                 0 => {
                     assert_eq!(hash.remove(&field, now), before.is_some());

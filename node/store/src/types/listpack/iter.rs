@@ -1,6 +1,6 @@
 //! Iteration over packed entries. Listpacks can also be iterated from the back.
 
-use super::{Item, Pack, Pos, entry, tail_len};
+use super::{Item, Pack, Pos, Probe, entry, tail_len};
 
 /// Iterator over the entries between two offsets.
 #[derive(Clone)]
@@ -13,6 +13,20 @@ pub struct Iter<'a, const BACK: bool = true> {
 impl<'a, const BACK: bool> Iter<'a, BACK> {
     pub(super) fn new(pack: &'a Pack<BACK>, front: usize, back: usize) -> Self {
         Iter { pack, front, back }
+    }
+
+    /// See [`Pack::find`].
+    pub(super) fn find_text(mut self, text: &[u8], skip: usize) -> Option<Pos> {
+        let probe = Probe::of(text);
+        loop {
+            let (pos, item) = self.next()?;
+            if probe.is(item) {
+                return Some(pos);
+            }
+            for _ in 0..skip {
+                self.next();
+            }
+        }
     }
 }
 

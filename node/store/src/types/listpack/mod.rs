@@ -271,7 +271,13 @@ impl<const BACK: bool> Pack<BACK> {
     /// entries, 1 only the fields of field-value pairs.
     pub fn find(&self, text: &[u8], skip: usize) -> Option<Pos> {
         let from = if skip == 0 { self.skip_equally_long(text)? } else { self.first()? };
-        self.find_from(from, text, skip)
+        self.iter_from(from).find_text(text, skip)
+    }
+
+    /// Like [`Self::find`], but from `pos` to the end, and then from the start to `pos`.
+    pub fn find_around(&self, pos: Pos, text: &[u8], skip: usize) -> Option<Pos> {
+        let before = || Iter::new(self, HEADER, pos.offset()).find_text(text, skip);
+        self.iter_from(pos).find_text(text, skip).or_else(before)
     }
 
     /// The first entry that may equal `text`, behind short strings that are as long as the first. IDs mostly are, and
@@ -284,20 +290,6 @@ impl<const BACK: bool> Pack<BACK> {
         let differs = |entry: &&[u8]| entry[0] == first && !probe.is(Item::Str(&entry[1..size]));
         let skipped = entries.chunks_exact(total).take_while(differs).count() * total;
         (skipped < entries.len()).then(|| Pos::at(HEADER + skipped))
-    }
-
-    /// Like [`Self::find`], starting at `pos`.
-    pub fn find_from(&self, pos: Pos, text: &[u8], skip: usize) -> Option<Pos> {
-        let (probe, mut entries) = (Probe::of(text), self.iter_from(pos));
-        loop {
-            let (pos, item) = entries.next()?;
-            if probe.is(item) {
-                return Some(pos);
-            }
-            for _ in 0..skip {
-                entries.next();
-            }
-        }
     }
 
     /// Appends a value.
