@@ -1,5 +1,6 @@
 //! Clocks: Unix time for expiry and monotonic time for measurements.
 
+use std::num::NonZeroU64;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -84,22 +85,23 @@ impl TscInstant {
 /// the handler.
 #[derive(Debug, Default)]
 pub struct CommandTimer {
-    start: Option<TscInstant>,
-    end: Option<TscInstant>,
+    // One word each: copying two that were just stored one by one waits for all stores of the command.
+    start: Option<NonZeroU64>,
+    end: Option<NonZeroU64>,
 }
 
 impl CommandTimer {
     /// The start time of a command that begins now.
     #[inline]
     pub fn begin(&mut self) -> TscInstant {
-        self.start.take().unwrap_or_else(TscInstant::now)
+        self.start.take().map_or_else(TscInstant::now, |start| TscInstant(start.get()))
     }
 
     /// Ends a command that began at `start`, and returns its duration in nanoseconds.
     #[inline]
     pub fn end(&mut self, start: TscInstant) -> u64 {
         let now = TscInstant::now();
-        self.end = Some(now);
+        self.end = NonZeroU64::new(now.0);
         now.ns_after(start)
     }
 

@@ -52,8 +52,8 @@ fn latitude_distance(a: f64, b: f64) -> f64 {
 }
 
 impl Shape {
-    /// A function that gives the distance of a place from the centre, or `None` if it is outside. Most places of the nine
-    /// cells are, and of a circle's most are told by their coordinates, without trigonometry.
+    /// A function that gives the distance of a place from the centre, or `None` if it is outside. Most places in the
+    /// cells around a circle are so far that their coordinates tell it, without trigonometry.
     pub(super) fn distances(self) -> impl Fn(Point) -> Option<f64> {
         let (latitudes, longitudes) = self.degrees_from_center();
         move |place| {

@@ -100,7 +100,7 @@ impl Core {
     }
 
     /// The context for commands sent by `client` itself.
-    #[inline]
+    #[inline(always)]
     pub fn exec_context(&self, client: &Client) -> ExecContext {
         let user = (client.access != Access::Everything).then(|| client.user.id());
         let session = self.session(client);

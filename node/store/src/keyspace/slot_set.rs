@@ -44,6 +44,13 @@ impl SlotSet {
         let mut bits = self.0.get(word)? & (u64::MAX << (from % 64));
         while bits == 0 {
             word += 1;
+            while self
+                .0
+                .get(word..word + 16)
+                .is_some_and(|words| words.iter().fold(0, |any, word| any | word) == 0)
+            {
+                word += 16;
+            }
             bits = *self.0.get(word)?;
         }
         Slot::new((word * 64 + bits.trailing_zeros() as usize) as u16)
