@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""What a replica costs its master: CPU for each write without replicas and with two, ours and Valkey's.
+"""What a replica costs its master: CPU for each write without replicas and with two, and a replica's own; ours and Valkey's.
 
 usage: replication.py [--requests 1000000] [--pipeline 16] [--rounds 3]
 
-The master runs on CPU 0, the generator and the replicas on CPU 1. CPU time is the master process's own.
+The master runs on CPU 0, the generator and the replicas on CPU 1. CPU time is that of each process.
 """
 import argparse, subprocess
 
@@ -41,8 +41,13 @@ def measure(name, template, options):
     own_all_slots(master)
     alone = median([cost(master, options) for _ in range(options.rounds)])
     replicas = [attach(master, template) for _ in range(2)]
+    before = replicas[0].cpu_seconds()
     with_two = median([cost(master, options) for _ in range(options.rounds)])
-    print(f"{name:8} alone {alone:.2f} us a write, with two replicas {with_two:.2f}: {with_two / alone:.2f} times", flush=True)
+    master.client.call("SET", "last", 1)
+    master.client.call("WAIT", 2, 0)
+    applied = (replicas[0].cpu_seconds() - before) * 1e6 / (options.requests * options.rounds)
+    print(f"{name:8} alone {alone:.2f} us a write, with two replicas {with_two:.2f}: {with_two / alone:.2f} times;",
+          f"a replica {applied:.2f}", flush=True)
     for server in [master, *replicas]:
         server.stop()
 
