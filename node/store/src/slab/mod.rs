@@ -1,4 +1,4 @@
-//! Memory allocator for small objects: entries, members, fields and the cells of hash tables.
+//! Memory allocator for small objects: entries, members, fields, the cells of hash tables, and values of Lua.
 //!
 //! General allocators have only a few size classes per doubling. An entry of 88 bytes takes 96 or 112 bytes,
 //! which wastes about a tenth of all memory. The size classes here are 8 bytes apart (`class`). Larger
