@@ -35,5 +35,5 @@ pub fn span(address: *const u8, len: usize) {
 /// core's cache, and loading them in parallel is faster than one after another.
 #[inline]
 pub fn bytes(bytes: &[u8]) {
-    bytes.chunks(LINE).take(AHEAD / LINE).for_each(|line| read(line.as_ptr()));
+    span(bytes.as_ptr(), bytes.len().min(AHEAD));
 }

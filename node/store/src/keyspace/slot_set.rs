@@ -42,16 +42,13 @@ impl SlotSet {
     pub fn next(&self, from: usize) -> Option<Slot> {
         let mut word = from / 64;
         let mut bits = self.0.get(word)? & (u64::MAX << (from % 64));
-        while bits == 0 {
-            word += 1;
-            while self
-                .0
-                .get(word..word + 16)
-                .is_some_and(|words| words.iter().fold(0, |any, word| any | word) == 0)
-            {
-                word += 16;
-            }
-            bits = *self.0.get(word)?;
+        if bits == 0 {
+            // Without a branch inside a block, the compiler uses vectors.
+            const BLOCK: usize = 16;
+            let is_empty = |block: &&[u64; BLOCK]| block.iter().fold(0, |any, bits| any | bits) == 0;
+            word += 1 + self.0[word + 1..].as_chunks().0.iter().take_while(is_empty).count() * BLOCK;
+            word += self.0[word..].iter().position(|bits| *bits != 0)?;
+            bits = self.0[word];
         }
         Slot::new((word * 64 + bits.trailing_zeros() as usize) as u16)
     }

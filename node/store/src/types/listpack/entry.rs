@@ -121,12 +121,6 @@ pub(super) fn size(bytes: &[u8]) -> Option<usize> {
     })
 }
 
-/// The [`size`] of an entry that begins with `first`, if it is a short string.
-#[inline]
-pub(super) fn short_size(first: u8) -> Option<usize> {
-    (first & 0xC0 == SHORT).then_some(1 + usize::from(first & 0x3F))
-}
-
 /// The value of the entry at the start of `bytes`, and its [`size`].
 #[inline(always)]
 pub(super) fn read(bytes: &[u8]) -> (Item<'_>, usize) {

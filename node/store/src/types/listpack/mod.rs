@@ -29,7 +29,7 @@ use std::{fmt, mem};
 pub(crate) use self::builder::Builder;
 pub use self::entry::Item;
 pub(crate) use self::entry::Probe;
-use self::entry::{END, Encoded};
+use self::entry::{END, Encoded, SHORT, SHORT_MAX};
 pub use self::iter::Iter;
 use super::thin::{PREFIX, ThinBytes};
 
@@ -280,12 +280,15 @@ impl<const BACK: bool> Pack<BACK> {
         self.iter_from(pos).find_text(text, skip).or_else(before)
     }
 
-    /// The first entry that may equal `text`, behind short strings that are as long as the first. IDs mostly are, and
-    /// then the CPU need not wait for the length of each to go on to the next.
+    /// Skips the leading short strings that have one length and differ from `text`; `None` if no entry is left. Sets of
+    /// IDs consist of such strings. With a fixed step, the CPU need not load each length before it goes on.
     fn skip_equally_long(&self, text: &[u8]) -> Option<Pos> {
         let entries = &self.0.bytes()[HEADER..self.end()];
         let first = *entries.first()?;
-        let Some(size) = entry::short_size(first) else { return self.first() };
+        if !(SHORT..=SHORT + SHORT_MAX as u8).contains(&first) {
+            return self.first();
+        }
+        let size = entry::size(entries)?;
         let (total, probe) = (size + tail_len::<BACK>(size), Probe::of(text));
         let differs = |entry: &&[u8]| entry[0] == first && !probe.is(Item::Str(&entry[1..size]));
         let skipped = entries.chunks_exact(total).take_while(differs).count() * total;
