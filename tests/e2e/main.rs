@@ -9,6 +9,7 @@ mod bench;
 mod clients;
 mod cluster;
 mod containers;
+mod data_stays;
 mod dataset;
 mod dump;
 mod failover;

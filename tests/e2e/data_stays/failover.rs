@@ -1,0 +1,1 @@
+//! A failover or a restart keeps the data that exists.

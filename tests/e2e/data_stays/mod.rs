@@ -1,0 +1,12 @@
+//! Acknowledged writes survive where two features meet: saves, shutdown, slot migration, failover and scripts.
+
+mod admission;
+mod checker;
+mod failover;
+mod migration;
+mod moved_slots;
+mod ordering;
+mod saves;
+mod scripts;
+mod sends;
+mod startup;

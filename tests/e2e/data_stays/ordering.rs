@@ -1,0 +1,1 @@
+//! Every request is answered, in the order in which it was sent.

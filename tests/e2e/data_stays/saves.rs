@@ -1,0 +1,1 @@
+//! An older state never replaces a newer one in any file.

@@ -1,0 +1,1 @@
+//! Nothing sees or stores half of a script that runs past `busy-reply-threshold`.

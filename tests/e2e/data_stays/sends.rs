@@ -1,0 +1,1 @@
+//! Replies arrive whole, however many are sent at once.

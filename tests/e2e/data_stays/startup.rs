@@ -1,0 +1,1 @@
+//! A start uses the files that it finds, or says why not.
