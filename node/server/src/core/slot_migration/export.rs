@@ -125,7 +125,7 @@ impl Task {
     fn enter(&self, state: &'static str) -> Result<(), MigrationError> {
         let mut core = self.core.borrow_mut();
         core.node.exports.check(self.name)?;
-        core.check_owner(self.name)?;
+        core.check_export(self.name)?;
         let now_s = core.now_ms / 1000;
         core.node.migrations.set_state(self.name, state, now_s);
         Ok(())

@@ -52,7 +52,7 @@ impl Core {
     }
 
     /// Fails if this node is no longer a master that owns all slots of the export.
-    fn check_owner(&self, name: NodeId) -> Result<(), MigrationError> {
+    fn check_export(&self, name: NodeId) -> Result<(), MigrationError> {
         let Some(slots) = self.node.exports.slots(name) else { return Err(MigrationError::Cancelled) };
         let cluster = &self.node.cluster;
         if cluster.myself().is_master() && slots.iter().all(|slot| cluster.owner(slot) == Owner::Me) {
