@@ -92,9 +92,6 @@ impl Core {
     /// Retries all held commands and blocked clients. Those that must still wait are held again.
     pub fn retry_held(&mut self) {
         self.resume_paused();
-        let held = self.node.migrate.migrating_keys.take_held();
-        self.run_held_frames(&held.frames);
-        held.sessions.into_iter().for_each(|session| self.rerun_blocked(session));
     }
 
     /// Whether a command on keys of `slot` must wait for a migration.
