@@ -165,7 +165,8 @@ impl Ring {
         let time = Timespec::from(limit);
         let args = SubmitArgs::new().timespec(&time);
         let gather_us = if gather.answers > 1 { gather.limit.as_micros() as u32 } else { SEND_WAIT_US };
-        match gather.answers + self.sends_queued {
+        // Linux 6.12 would spin for ever on a full queue if it had to wait for more than that holds.
+        match (gather.answers + self.sends_queued).min(COMPLETIONS as usize) {
             _ if ready => self.enter(0, &args),
             want @ 2.. if self.can_gather => self.enter(want, &args.min_wait_usec(gather_us)),
             _ => self.enter(1, &args),

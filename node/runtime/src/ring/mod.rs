@@ -9,8 +9,9 @@
 //! The core must wait in the ring itself. If the ring signals an event descriptor instead, Linux 6.18 does that from
 //! an RCU callback, about 15 ms late.
 //!
-//! Order of calls: [`ClientRing::enter`], then [`ClientRing::next`] until `None`, then [`ClientRing::next_sent`] until
-//! `None`. Call [`ClientRing::release`] for each completion with data. New operations may be queued at any point.
+//! Order of calls: [`ClientRing::enter`], then [`ClientRing::next_completion`] until `None`, then
+//! [`ClientRing::next_sent`] until `None`. Call [`ClientRing::release`] for each completion with data. New operations may
+//! be queued at any point.
 
 mod buffers;
 pub mod operation;
@@ -30,7 +31,7 @@ pub use token::{Op, Token};
 
 /// The size of the submission queue: how many operations can be queued without a system call.
 const SUBMISSIONS: u32 = 512;
-/// The size of the completion queue. Further completions wait in the kernel and are not lost.
+/// The size of the completion queue. Further completions wait in the kernel; see [`ClientRing::fetch_overflow`].
 const COMPLETIONS: u32 = 4096;
 
 /// A normal send waits until all bytes are sent. With `at_once`, it sends only what the socket buffer can take.
@@ -74,7 +75,9 @@ pub struct ClientRing {
     buffers: Buffers,
     /// Sends that finish when they are submitted.
     immediate_sends: Vec<Token>,
-    /// Those of them that have been submitted.
+    /// Those of them that have been submitted. Any of them may still have a completion that was not taken.
+    submitted_sends: Vec<Token>,
+    /// Those for which all completions have been taken since.
     finished_sends: Vec<Token>,
     /// Whether the kernel can wait for several completions for a while, and then for one (Linux 6.12).
     has_min_timeout: bool,
@@ -94,6 +97,7 @@ impl ClientRing {
             .setup_defer_taskrun()
             .setup_coop_taskrun()
             .setup_taskrun_flag()
+            .setup_submit_all()
             .setup_cqsize(COMPLETIONS)
             .build(SUBMISSIONS)?;
         let buffers = Buffers::register(&ring)?;
@@ -105,6 +109,7 @@ impl ClientRing {
             ring,
             buffers,
             immediate_sends: Vec::new(),
+            submitted_sends: Vec::new(),
             finished_sends: Vec::new(),
             has_min_timeout: gathers,
             wait_flags: wait_flags.bits(),
@@ -174,8 +179,8 @@ impl ClientRing {
         }
     }
 
-    /// The next finished send with `at_once`. Process the completions first, because they show which of these sends
-    /// were incomplete.
+    /// The next finished send with `at_once`. It is reported only after [`ClientRing::next_completion`] has returned
+    /// `None`. Process the completions first, because they show which of these sends were incomplete.
     pub fn next_sent(&mut self) -> Option<Token> {
         self.finished_sends.pop()
     }
@@ -199,7 +204,7 @@ impl ClientRing {
     /// Wakes up the core with the ring `peer`.
     pub fn wake(&mut self, peer: RawFd) {
         let there = Token::of(Op::Wake, 0).pack();
-        let here = Token::of(Op::WakeSent, 0).pack();
+        let here = Token::of(Op::WakeSent, peer as u32).pack();
         let entry = opcode::MsgRingData::new(Fd(peer), 0, there, None).build();
         self.push(&entry.flags(squeue::Flags::SKIP_SUCCESS).user_data(here));
     }
@@ -224,7 +229,8 @@ impl ClientRing {
                 let mut args = args.timespec(&limit);
                 let mut least = 1;
                 if wanted > 1 && self.has_min_timeout {
-                    (args, least) = (args.min_wait_usec(window), wanted as u32);
+                    // Linux 6.12 would spin for ever on a full queue if it had to wait for more than that holds.
+                    (args, least) = (args.min_wait_usec(window), wanted.min(COMPLETIONS as usize) as u32);
                 }
                 // SAFETY: `args` is what EXT_ARG announces, and lives as long as the call; `queued` is as above.
                 unsafe { self.ring.submitter().enter(queued, least, self.wait_flags, Some(&args)) }
@@ -232,7 +238,7 @@ impl ClientRing {
         };
         // Entries that the kernel has not taken yet are not sent.
         if self.ring.submission().is_empty() {
-            self.finished_sends.append(&mut self.immediate_sends);
+            self.submitted_sends.append(&mut self.immediate_sends);
         }
         match result {
             Ok(_) => Ok(()),
@@ -246,12 +252,22 @@ impl ClientRing {
     /// The next completion. Completions of task operations are passed to their tasks.
     pub fn next_completion(&mut self) -> Option<Completion> {
         loop {
-            let entry = self.ring.completion().next()?;
+            let Some(entry) = self.ring.completion().next() else {
+                if self.fetch_overflow() {
+                    continue;
+                }
+                self.finished_sends.append(&mut self.submitted_sends);
+                return None;
+            };
             let flags = entry.flags();
             let token = Token::unpack(entry.user_data()).expect("the kernel returns what was packed");
             if token.op == Op::Operation {
                 operation::complete(token.index, entry.result());
                 continue;
+            }
+            if token.op == Op::WakeSent && matches!(-entry.result(), libc::ENOMEM | libc::EOVERFLOW) {
+                // The sibling counts as woken, so nobody else would try.
+                self.wake(token.index as RawFd);
             }
             return Some(Completion {
                 token,
@@ -261,6 +277,24 @@ impl ClientRing {
                 buffer_more: cqueue::buffer_more(flags),
             });
         }
+    }
+
+    /// Moves completions that had no room in the queue into it. Returns false if there are none. Only then does a
+    /// missing completion mean that a send was complete.
+    fn fetch_overflow(&mut self) -> bool {
+        // It may have been a part of a request or the rest of a reply, of any client.
+        assert!(
+            self.ring.completion().overflow() == 0,
+            "the kernel is out of memory and has dropped a completion"
+        );
+        let has_overflow = self.ring.submission().cq_overflow();
+        if has_overflow {
+            // SAFETY: no argument is passed, and nothing is submitted. After a failure the flag is still set.
+            let _ = unsafe {
+                self.ring.submitter().enter::<libc::sigset_t>(0, 0, EnterFlags::GETEVENTS.bits(), None)
+            };
+        }
+        has_overflow
     }
 
     /// The data of a receive; empty for other operations.
@@ -352,8 +386,27 @@ mod tests {
         };
         send(&mut ring, 0);
         ring.enter(Wait::No).unwrap();
+        assert_eq!(completions(&mut ring), 0);
         send(&mut ring, 1);
         assert_eq!([(); 2].map(|()| ring.next_sent().map(|token| token.index)), [Some(0), None]);
+    }
+
+    #[test]
+    fn all_incomplete_sends_are_known_before_any_counts_as_finished() {
+        let (mut ring, (mut full, _unread)) = (ClientRing::new().unwrap(), UnixStream::pair().unwrap());
+        full.set_nonblocking(true).unwrap();
+        while full.write(b"x").is_ok() {}
+        let count = 3 * COMPLETIONS as usize + 1;
+        for index in 0..count {
+            // SAFETY: the bytes are a constant.
+            unsafe { ring.send(Token::of(Op::Send, index as u32), full.as_raw_fd(), b"x", true) };
+        }
+        ring.enter(Wait::No).unwrap();
+        assert_eq!(ring.next_sent(), None);
+        let results: Vec<i32> =
+            std::iter::from_fn(|| ring.next_completion()).map(|done| done.result).collect();
+        assert_eq!(results.iter().filter(|result| **result == -libc::EAGAIN).count(), count);
+        assert_eq!(std::iter::from_fn(|| ring.next_sent()).count(), count);
     }
 
     #[test]
