@@ -87,13 +87,14 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     wait_for_shutdown(&process);
     // Not earlier: a shutdown can be called off, and this message cannot.
     supervisor::notify("STOPPING=1\n");
+    // While it is still listened at. Afterwards the file may be that of the next process.
+    if !config.network.unixsocket.is_empty() {
+        let _ = fs::remove_file(&config.network.unixsocket);
+    }
     process.stop();
     let clean = running.into_iter().map(executor::Running::join).fold(true, |all, one| all & one);
     if !config.general.pidfile.is_empty() {
         let _ = fs::remove_file(&config.general.pidfile);
-    }
-    if !config.network.unixsocket.is_empty() {
-        let _ = fs::remove_file(&config.network.unixsocket);
     }
     notice!("Ringmaster is now ready to exit, bye bye...");
     if clean { Ok(()) } else { Err("A core did not end cleanly".to_owned()) }

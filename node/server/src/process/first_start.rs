@@ -8,10 +8,11 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
 use config::{reason, write_atomically};
+
+use crate::process::folders::lock_briefly;
 
 /// The file of an unfinished change: a JSON object of contents by their paths in `dir`.
 const PENDING: &str = "nodes.conf.pending";
@@ -21,7 +22,7 @@ const PENDING: &str = "nodes.conf.pending";
 /// # Errors
 /// A message that names the file and the reason.
 pub fn write_together(dir: &Path, files: impl Iterator<Item = (PathBuf, String)>) -> Result<(), String> {
-    let folder = lock(dir)?;
+    let folder = lock_briefly(dir)?;
     apply_pending(dir, &folder)?;
     let relative = |path: PathBuf| path.strip_prefix(dir).unwrap_or(&path).display().to_string();
     let files: serde_json::Value = files.map(|(path, content)| (relative(path), content)).collect();
@@ -34,7 +35,7 @@ pub fn write_together(dir: &Path, files: impl Iterator<Item = (PathBuf, String)>
 /// # Errors
 /// A message that names the file and the reason.
 pub fn finish_interrupted(dir: &Path) -> Result<(), String> {
-    if dir.join(PENDING).exists() { apply_pending(dir, &lock(dir)?) } else { Ok(()) }
+    if dir.join(PENDING).exists() { apply_pending(dir, &lock_briefly(dir)?) } else { Ok(()) }
 }
 
 fn apply_pending(dir: &Path, folder: &File) -> Result<(), String> {
@@ -59,14 +60,4 @@ fn apply_pending(dir: &Path, folder: &File) -> Result<(), String> {
 fn write(path: &Path, content: &str) -> Result<(), String> {
     write_atomically(path, content.as_bytes())
         .map_err(|e| format!("{} cannot be written: {}", path.display(), reason(&e)))
-}
-
-/// Opens `dir` and locks it until it is closed: processes with different ports may share it, and start together.
-fn lock(dir: &Path) -> Result<File, String> {
-    let folder =
-        File::open(dir).map_err(|e| format!("{} cannot be opened: {}", dir.display(), reason(&e)))?;
-    // SAFETY: the descriptor is open, and the call takes no pointers. A file system that cannot lock folders is no
-    // reason not to start.
-    unsafe { libc::flock(folder.as_raw_fd(), libc::LOCK_EX) };
-    Ok(folder)
 }

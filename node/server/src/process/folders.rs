@@ -7,7 +7,7 @@ use std::fs;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
-use config::Config;
+use config::{Config, reason};
 use runtime::log::{notice, warning};
 
 use crate::process::{CoreLocation, import};
@@ -68,6 +68,19 @@ pub fn lock(state: &Path) -> Result<(), String> {
     std::mem::forget(file);
     remove_unfinished(state, &name);
     Ok(())
+}
+
+/// Opens the folder `dir` and locks it until it is closed: several processes may share it, and start together.
+///
+/// # Errors
+/// A message: it cannot be opened.
+pub fn lock_briefly(dir: &Path) -> Result<fs::File, String> {
+    let folder =
+        fs::File::open(dir).map_err(|e| format!("{} cannot be opened: {}", dir.display(), reason(&e)))?;
+    // SAFETY: the descriptor is open, and the call takes no pointers. A file system that cannot lock folders is no
+    // reason not to start.
+    unsafe { libc::flock(folder.as_raw_fd(), libc::LOCK_EX) };
+    Ok(folder)
 }
 
 /// Removes what a process left that ended while it replaced the state file.

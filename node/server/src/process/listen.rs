@@ -9,10 +9,23 @@ use std::time::{Duration, Instant};
 use config::Config;
 use socket2::{Domain, Protocol, SockAddr, SockRef, Socket, TcpKeepalive, Type};
 
+use crate::process::folders;
 use crate::process::listeners::{ListenerKind, PORT_RETRY_TIME};
 
 /// The longest time that Linux takes for `TCP_KEEPIDLE`, in seconds.
 const KEEPALIVE_MAX_S: u64 = 32_767;
+
+/// How a socket shares its port. `SO_REUSEPORT` alone would also join the sockets of another process of the same user,
+/// and the kernel would deal the clients out to both.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Sharing {
+    /// It is the only one.
+    No,
+    /// It takes the port as if it were the only one, which the kernel grants to one process, and then admits others.
+    First,
+    /// It joins the first.
+    Further,
+}
 
 /// The settings of a listening socket.
 pub struct Options<'a> {
@@ -22,8 +35,8 @@ pub struct Options<'a> {
     pub backlog: i32,
     /// `tcp-keepalive`, in seconds; 0 for none.
     pub keepalive_s: u64,
-    /// Whether other sockets may listen on the same port. All cores share the ingress port.
-    pub share_port: bool,
+    /// Whether other cores listen on the same port, as they do on the ingress port.
+    pub sharing: Sharing,
     /// How long to retry if the port is in use. After a process was killed, the kernel frees its io_uring a moment
     /// later, and only then the last reference to the listening socket. A restart must not fail because of that.
     pub retry_time: Duration,
@@ -36,7 +49,7 @@ impl Options<'_> {
             bind: &config.network.bind,
             backlog: config.network.tcp_backlog as i32,
             keepalive_s: u64::from(config.network.tcp_keepalive),
-            share_port: false,
+            sharing: Sharing::No,
             retry_time: PORT_RETRY_TIME,
         }
     }
@@ -90,7 +103,7 @@ fn listen_address(name: &str, port: u16, options: &Options<'_>) -> io::Result<So
         socket.set_only_v6(true)?;
     }
     socket.set_reuse_address(true)?;
-    if options.share_port {
+    if options.sharing == Sharing::Further {
         socket.set_reuse_port(true)?;
     }
     // Accepted sockets inherit both options.
@@ -103,6 +116,9 @@ fn listen_address(name: &str, port: u16, options: &Options<'_>) -> io::Result<So
     }
     retry_while_in_use(options.retry_time, || socket.bind(&SockAddr::from(address)))?;
     retry_while_in_use(options.retry_time, || socket.listen(options.backlog))?;
+    if options.sharing == Sharing::First {
+        socket.set_reuse_port(true)?;
+    }
     Ok(socket)
 }
 
@@ -118,15 +134,19 @@ fn retry_while_in_use(patience: Duration, attempt: impl Fn() -> io::Result<()>) 
     }
 }
 
-/// Listens on a unix socket, and replaces the file that an earlier run left.
+/// Listens on a unix socket. Replaces the file that an earlier run left, but not one at which a process listens.
 ///
 /// # Errors
 /// A message with the path and the reason.
 pub fn listen_unix(path: &Path, permissions: u32, backlog: i32) -> Result<OwnedFd, String> {
     let listen = || -> io::Result<Socket> {
+        let address = SockAddr::unix(path)?;
+        // Two processes that start together must not both find the path unused.
+        let _turn = std::path::absolute(path)?.parent().map(folders::lock_briefly);
+        retry_while_in_use(PORT_RETRY_TIME, || check_unused(&address))?;
         let _ = std::fs::remove_file(path);
         let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
-        socket.bind(&SockAddr::unix(path)?)?;
+        socket.bind(&address)?;
         if permissions != 0 {
             use std::os::unix::fs::PermissionsExt;
             std::fs::set_permissions(path, std::fs::Permissions::from_mode(permissions))?;
@@ -135,6 +155,15 @@ pub fn listen_unix(path: &Path, permissions: u32, backlog: i32) -> Result<OwnedF
         Ok(socket)
     };
     listen().map(OwnedFd::from).map_err(|e| format!("Failed opening Unix socket {}: {e}", path.display()))
+}
+
+/// Fails if a process listens at the unix socket `address`, also if its backlog is full.
+fn check_unused(address: &SockAddr) -> io::Result<()> {
+    let probe = Socket::new(Domain::UNIX, Type::STREAM.nonblocking(), None)?;
+    match probe.connect(address) {
+        Err(e) if e.kind() != io::ErrorKind::WouldBlock => Ok(()),
+        _ => Err(io::Error::from_raw_os_error(libc::EADDRINUSE)),
+    }
 }
 
 /// The addresses of the peer and of this end as CLIENT LIST shows them, and whether the peer is on another host.

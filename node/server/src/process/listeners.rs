@@ -17,7 +17,7 @@ use std::time::Duration;
 use config::{Config, Ringmaster};
 use runtime::log::{notice, warning};
 
-use crate::process::listen::{Options, listen_tcp, listen_unix};
+use crate::process::listen::{Options, Sharing, listen_tcp, listen_unix};
 use crate::process::settings::nth_port;
 
 /// How long to retry a port that is in use at startup; see [`Options::retry_time`].
@@ -94,7 +94,6 @@ impl Listeners {
     pub fn open(config: &Config, cores: usize) -> Result<Listeners, String> {
         let Ringmaster { ingress_port, ingress_tls_port, .. } = config.ringmaster;
         if ingress_port != 0 && ingress_port == ingress_tls_port {
-            // The sockets would share the port, and the kernel would pick one of them at random for each client.
             return Err(format!(
                 "ingress-port and ingress-tls-port are both {ingress_port}: give each its own"
             ));
@@ -185,8 +184,12 @@ fn listen(
         let mut of_core = Vec::new();
         for port in ports {
             let Some(number) = port.of_core(config, core)? else { continue };
-            let share_port = port.kind == ListenerKind::Ingress;
-            let options = Options { share_port, retry_time: patience, ..Options::new(config) };
+            let sharing = match core {
+                _ if port.kind != ListenerKind::Ingress || cores == 1 => Sharing::No,
+                0 => Sharing::First,
+                _ => Sharing::Further,
+            };
+            let options = Options { sharing, retry_time: patience, ..Options::new(config) };
             let sockets = listen_tcp(number, &options)?.into_iter();
             of_core.extend(sockets.map(|fd| Listener { port, listener: Arc::new(fd) }));
         }
