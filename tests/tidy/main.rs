@@ -20,7 +20,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("node/commands", &["base", "resp", "store", "rdb"]),
     ("node/acl", &["resp", "commands"]),
     ("node/scripting", &["resp", "store"]),
-    ("node/runtime", &["store"]),
+    ("node/runtime", &["base", "store"]),
     ("node/config", &["base", "resp", "commands", "acl", "cluster"]),
     (
         "node/server",

@@ -5,9 +5,11 @@
 
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::io;
+use std::os::fd::AsRawFd;
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicU16, Ordering};
 
+use base::buffer_ring::{OPERATION, Request};
 use io_uring::IoUring;
 use io_uring::types::BufRingEntry;
 
@@ -48,8 +50,14 @@ impl Buffers {
             abandoned: false,
         };
         let address = buffers.entries.as_ptr() as u64;
-        // SAFETY: `entries` is page-aligned, has room for COUNT entries, and `Ring` drops the io_uring first.
-        unsafe { ring.submitter().register_buf_ring_with_flags(address, COUNT, GROUP, 0)? };
+        Request::new(address, COUNT, GROUP, 0).send(|request| {
+            // SAFETY: `entries` is page-aligned, has room for COUNT entries, and `Ring` drops the io_uring first.
+            // The request lives as long as the call.
+            let result = unsafe {
+                libc::syscall(libc::SYS_io_uring_register, ring.as_raw_fd(), OPERATION, &raw const request, 1)
+            };
+            if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+        })?;
         for id in 0..COUNT {
             buffers.give(id);
         }

@@ -7,9 +7,11 @@
 
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::io;
+use std::os::fd::AsRawFd;
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicU16, Ordering};
 
+use base::buffer_ring::{OPERATION, Request};
 use io_uring::{IoUring, types::BufRingEntry};
 
 /// The ID of a client ring's only buffer group.
@@ -68,9 +70,14 @@ impl Buffers {
             offsets: vec![0; usize::from(count)],
         };
         let address = buffers.entries.as_ptr() as u64;
-        // SAFETY: the entries are `count` zeroed, page-aligned entries that live as long as `Buffers`, which
-        // the owner keeps until after the ring is gone.
-        unsafe { ring.submitter().register_buf_ring_with_flags(address, count, GROUP, flags)? };
+        Request::new(address, count, GROUP, flags).send(|request| {
+            // SAFETY: the entries are `count` zeroed, page-aligned entries that live as long as `Buffers`, which
+            // the owner keeps until after the ring is gone. The request lives as long as the call.
+            let result = unsafe {
+                libc::syscall(libc::SYS_io_uring_register, ring.as_raw_fd(), OPERATION, &raw const request, 1)
+            };
+            if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+        })?;
         (0..count).for_each(|id| buffers.provide(id));
         Ok(buffers)
     }
