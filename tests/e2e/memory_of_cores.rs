@@ -254,6 +254,11 @@ fn what_cores_send_each_other_takes_its_memory_along() {
 #[test]
 fn slots_take_their_memory_along() {
     let cores = Cores::new();
+    // The first run of each command below would add a histogram of 24 KB, and a busy machine entries of the slow log.
+    assert_eq!(
+        cores.ingress().line("CONFIG SET latency-tracking no slowlog-log-slower-than -1").text(),
+        "OK"
+    );
     let all_is_freed =
         |core: u16| cores.core(core).line("INFO memory").text().contains("lazyfree_pending_objects:0");
     let load = || {
@@ -272,17 +277,10 @@ fn slots_take_their_memory_along() {
     let start = cores.used();
     load();
     let before = cores.used();
-    let ids = [cores.id(0), cores.id(1)];
-    let hand = |from: u16, first: u16, last: u16| {
-        let to = &ids[usize::from(1 - from)];
-        let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {first} {last} NODE {to}");
-        assert_eq!(cores.core(from).line(&line), Value::Simple("OK".into()));
-        wait_until("the slots are there", || {
-            cores.core(1 - from).line("CLUSTER NODES").text().contains("myself")
-                && cores.core(from).line("DBSIZE") == Value::Integer(0)
-        });
-    };
-    hand(0, 0, 8191);
+    let keys = cores.ingress().line("DBSIZE");
+    let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 8191 NODE {}", cores.id(1));
+    assert_eq!(cores.core(0).line(&line), Value::Simple("OK".into()));
+    wait_until("the slots are there", || cores.core(1).line("DBSIZE") == keys);
     let [first, second] = cores.used();
     assert!(first < before[0] / 2, "{before:?} became {first} and {second}");
     // After all keys are deleted, both cores must use as much memory as at the start.

@@ -13,6 +13,9 @@ use crate::table::Table;
 /// Number of collection elements to free per counted key. Hash tables free them a segment at a time, which is cheap.
 const ELEMENTS: usize = 64;
 
+/// The capacity that an empty queue keeps. A FLUSHALL needs a place for each slot, which would stay in `used_memory`.
+const KEPT_PLACES: usize = 256;
+
 /// A queue of tables and entries to free. Dropping it frees the rest at once.
 #[derive(Default)]
 pub struct LazyFreeQueue {
@@ -88,6 +91,24 @@ impl LazyFreeQueue {
                 break;
             }
         }
+        if self.is_empty() {
+            self.tables.shrink_to(KEPT_PLACES);
+            self.entries.shrink_to(KEPT_PLACES);
+        }
         self.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Value;
+
+    #[test]
+    fn an_emptied_queue_gives_its_own_memory_back() {
+        let mut queue = LazyFreeQueue::new();
+        (0..10 * KEPT_PLACES).for_each(|_| queue.push(Entry::new(b"key", Value::Int(1), None)));
+        while !queue.free_some(100) {}
+        assert!(queue.entries.capacity() < 2 * KEPT_PLACES);
     }
 }
