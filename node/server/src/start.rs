@@ -23,8 +23,10 @@ use crate::core::aof::load::load_aof;
 use crate::core::persist::load::load_rdb_file;
 use crate::core::{Core, bus, cron};
 use crate::dispatch::import::files::import_files;
+use crate::dispatch::import::functions::share_functions;
 use crate::event_loop::EventLoop;
 use crate::metrics::{probes, serve};
+use crate::process::folders::DataFiles;
 use crate::process::listeners::Listeners;
 use crate::process::shutdown::{Outcome, ShutdownRequest};
 use crate::process::{
@@ -73,6 +75,7 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     let config = descriptors::raise_limit(config, count, nodes);
     let listeners = Listeners::open(&config, count)?;
     let seeds = prepare_cores(&config, &places, clusters)?;
+    folders::unread::review(&config, &places)?;
     save_new_cores(&config, &places, &seeds)?;
     let ingress_port = config.ingress_port();
     let process =
@@ -398,21 +401,13 @@ fn core_main(
 
 /// Loads a core's data from its files. The last core to finish logs that the server is ready.
 async fn read_data(core: Rc<RefCell<Core>>) {
-    if core.borrow().config.persistence.appendonly {
-        let loaded = load_aof(&core).await;
-        loaded.unwrap_or_else(|sentence| fatal(&sentence));
-        if core.borrow_mut().open_aof().is_err() {
-            fatal("The append-only file cannot be opened: see above");
-        }
-    } else {
-        load_rdb_file(&core).await;
-    }
+    let had_files = load_files(&core).await;
     let (is_last, imports) = {
         let mut core = core.borrow_mut();
         core.check_loaded_databases().unwrap_or_else(|sentence| fatal(&sentence));
         core.update_recording();
         let imports = import::unfinished_mark(&core.config, &core.process.cores).exists();
-        if imports {
+        if imports || core.awaits_functions(had_files) {
             core.begin_loading(0)
         } else {
             core.end_loading()
@@ -429,11 +424,30 @@ async fn read_data(core: Rc<RefCell<Core>>) {
     };
     if is_last && imports {
         import_files(&core).await.unwrap_or_else(|sentence| fatal(&sentence));
+    } else if is_last {
+        share_functions(&core).await;
     }
     if is_last {
         log::process_notice("Ready to accept connections tcp");
         supervisor::notify("READY=1\nSTATUS=Ready to accept connections\n");
     }
+}
+
+/// Loads the append-only file if it is on and there is one, and otherwise the dump. Returns whether there was a file.
+async fn load_files(core: &Rc<RefCell<Core>>) -> bool {
+    let files = DataFiles::of(&core.borrow().config, &core.borrow().folder());
+    let appendonly = core.borrow().config.persistence.appendonly;
+    let reads_log = appendonly && files.log().is_some();
+    if reads_log {
+        load_aof(core).await.unwrap_or_else(|sentence| fatal(&sentence));
+    } else {
+        load_rdb_file(core).await;
+    }
+    // A new one begins with the keys of the dump.
+    if appendonly && core.borrow_mut().open_aof().is_err() {
+        fatal("The append-only file cannot be opened: see above");
+    }
+    reads_log || files.dump.exists()
 }
 
 fn build(place: &CoreLocation, mesh: &Mesh) -> io::Result<ClientRing> {

@@ -1,6 +1,6 @@
 //! The standalone server whose data the process takes over: a running one, or its files. `dispatch::import` does it.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use config::Config;
@@ -14,14 +14,6 @@ pub const UNFINISHED: &str = "import-unfinished";
 /// The path of that file.
 pub fn unfinished_mark(config: &Config, cores: &[CoreLocation]) -> PathBuf {
     folders::folder(config, &cores[0]).join(UNFINISHED)
-}
-
-/// The data files that a single server has left in `dir`: its dump, and its append-only file in the new and the old form.
-pub fn files_of_single_server(config: &Config) -> impl Iterator<Item = PathBuf> {
-    let files = &config.persistence;
-    let paths = [&files.dbfilename, &files.appenddirname, &files.appendfilename]
-        .map(|name| Path::new(&config.general.dir).join(name));
-    paths.into_iter().filter(|path| path.exists())
 }
 
 /// The state of the link to a source.

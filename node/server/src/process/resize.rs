@@ -12,7 +12,7 @@ use config::{Config, read_text};
 use runtime::clock;
 use runtime::log::{notice, warning};
 
-use crate::process::folders::{self, OWN_FOLDER_CONFIG};
+use crate::process::folders::{self, DataFiles, OWN_FOLDER_CONFIG, rename};
 
 /// Fits the folders to `count` cores. Returns the IDs of the cores that are gone, for [`forget`].
 ///
@@ -26,29 +26,27 @@ pub fn fit_folders(config: &Config, count: usize) -> Result<Vec<NodeId>, String>
     let is_shifted = idle.contains(&first) && idle.iter().any(|port| port + 1 == first);
     if is_shifted || (is_new && !idle.is_empty()) {
         let names: Vec<String> = idle.iter().map(usize::to_string).collect();
-        let beside = format!(". To start a new node beside them, make the folder {first}");
         return Err(format!(
             "{} holds the data of cores in the folders {}, but port is {first}. Folders are named by port: start with \
              port {}, or rename them so that the first is {first}{}",
             root.display(),
             names.join(", "),
             names[0],
-            if is_new { &beside } else { "" },
+            if is_new { ". A new node needs another dir" } else { "" },
         ));
     }
     let held = stored_cores(config);
-    let gone = if held > count { remove_cores(root, first, count, held)? } else { Vec::new() };
-    if count == 1 && !single.exists() && state(root, first).exists() {
-        folders::lock(&state(root, first))?;
-        move_to_root(config, root, &folder(root, first))?;
-    }
-    Ok(gone)
+    if held > count { remove_cores(root, first, count, held) } else { Ok(Vec::new()) }
 }
 
-/// The number of cores that have folders from an earlier start.
+/// The number of cores that have folders from an earlier start. One that has lost its state file counts by its data.
 pub fn stored_cores(config: &Config) -> usize {
-    let idle = idle_ports(Path::new(&config.general.dir));
-    (usize::from(config.main_port())..).take_while(|port| idle.contains(port)).count()
+    let root = Path::new(&config.general.dir);
+    let idle = idle_ports(root);
+    let has_data = |port| DataFiles::of(config, &folder(root, port)).present().next().is_some();
+    let is_stored =
+        |port: &usize| idle.contains(port) || (has_data(*port) && !folders::is_locked(&state(root, *port)));
+    (usize::from(config.main_port())..).take_while(is_stored).count()
 }
 
 /// Takes the cores that are `gone` out of the cluster. Gossip tells the other nodes.
@@ -85,6 +83,16 @@ fn idle_ports(root: &Path) -> Vec<usize> {
 
 /// Sets the folders of the cores from `count` to `held` aside, if none of these cores is needed.
 fn remove_cores(root: &Path, first: usize, count: usize, held: usize) -> Result<Vec<NodeId>, String> {
+    let idle = idle_ports(root);
+    if let Some(port) = (first..first + held).find(|port| !idle.contains(port)) {
+        return Err(format!(
+            "The folder {} holds the data of {held} cores, but cores is {count}, and {} is missing. Start once with \
+             cores {held}, or move the folders from {} on away",
+            root.display(),
+            state(root, port).display(),
+            first + count
+        ));
+    }
     let cores = (0..held).map(|i| load(&state(root, first + i))).collect::<Result<Vec<_>, _>>()?;
     if let Some((i, duty)) = (count..held).find_map(|i| Some((i, duty(&cores[i], &cores[..count])?))) {
         return Err(format!(
@@ -124,27 +132,4 @@ fn duty(core: &Cluster, stay: &[Cluster]) -> Option<&'static str> {
     stay.iter()
         .all(|sibling| sibling.my_id() != master)
         .then_some("is a replica: take it out first (redis-cli --cluster del-node)")
-}
-
-/// Moves the files of the only core from its `folder` to `root`. The state file moves last, so that an interrupted
-/// move continues at the next start.
-fn move_to_root(config: &Config, root: &Path, folder: &Path) -> Result<(), String> {
-    let (dump, log) = (config.persistence.dbfilename.as_str(), config.persistence.appenddirname.as_str());
-    let names = [(dump, dump), (log, log), (OWN_FOLDER_CONFIG, &config.cluster.config_file)];
-    let mut moves = names.map(|(from, to)| (folder.join(from), root.join(to))).to_vec();
-    moves.retain(|(from, _)| from.exists());
-    if let Some((from, to)) = moves.iter().find(|(_, to)| to.exists()) {
-        return Err(format!(
-            "With cores 1, {} becomes {}, which exists: move it away",
-            from.display(),
-            to.display()
-        ));
-    }
-    moves.iter().try_for_each(|(from, to)| rename(from, to))?;
-    notice!("The files of the first core are in {} from now on", root.display());
-    Ok(())
-}
-
-fn rename(from: &Path, to: &Path) -> Result<(), String> {
-    fs::rename(from, to).map_err(|e| format!("{} cannot be moved to {}: {e}", from.display(), to.display()))
 }

@@ -12,6 +12,7 @@ use runtime::log::{notice, warning};
 use crate::core::Core;
 use crate::dispatch::import::apply;
 use crate::dispatch::import::feed::Feed;
+use crate::process::folders::DataFiles;
 use crate::process::import::unfinished_mark;
 use crate::propagation::aof::files::Folder;
 use crate::propagation::replication::upstream::READ_BYTES;
@@ -38,6 +39,7 @@ pub async fn import_files(core: &RefCell<Core>) -> Result<(), String> {
             path.display()
         );
     }
+    warn_of_others(&core.borrow().config, &files);
     core.borrow_mut().finish_import()
 }
 
@@ -52,6 +54,17 @@ fn files_to_import(config: &Config) -> Result<Vec<PathBuf>, String> {
     let log: Vec<PathBuf> = folder.load_manifest()?.files().map(|file| folder.path(&file.name)).collect();
     let single = [folder.old_file(), dump].into_iter().find(|path| path.exists());
     Ok(if log.is_empty() { single.into_iter().collect() } else { log })
+}
+
+fn warn_of_others(config: &Config, imported: &[PathBuf]) {
+    for path in DataFiles::of(config, Path::new(&config.general.dir)).present() {
+        if !imported.iter().any(|file| file.starts_with(path)) {
+            warning!(
+                "{} is not imported: appendonly chooses between a dump and an append-only file",
+                path.display()
+            );
+        }
+    }
 }
 
 async fn read_file(core: &RefCell<Core>, path: &Path, feed: &mut Feed) -> Result<(), String> {

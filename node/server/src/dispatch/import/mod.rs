@@ -2,10 +2,13 @@
 //!
 //! Either way the data become commands (`feed`), which run as units. So each key reaches the core that owns it, and
 //! from there that core's files and replicas. The cores stay masters.
+//!
+//! A new core takes over the functions of its siblings (`functions`).
 
 pub mod feed;
 pub mod files;
 pub mod follow;
+pub mod functions;
 
 use std::cell::RefCell;
 use std::time::Duration;

@@ -2,15 +2,21 @@
 //!
 //! A process with one core keeps its files in `dir`, as Redis does. With more, each core has `dir/<port>/`, and the
 //! first such start moves the first core's files there. For fewer cores and another port, see `resize`.
+//!
+//! - `files`: the data files in a folder, and their move.
+//! - `unread`: the files that a start does not load.
+
+mod files;
+pub mod unread;
 
 use std::fs;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
 use config::{Config, reason};
-use runtime::log::{notice, warning};
 
 use crate::process::{CoreLocation, import};
+pub use files::{DataFiles, rename};
 
 /// Name of the cluster state file of a core that has its own folder.
 pub const OWN_FOLDER_CONFIG: &str = "nodes.conf";
@@ -34,15 +40,18 @@ pub fn cluster_file(config: &Config, place: &CoreLocation) -> PathBuf {
 /// A message: a folder is in use, or cannot be created.
 pub fn prepare(config: &Config, port: u16, count: usize) -> Result<Vec<Option<String>>, String> {
     let root = Path::new(&config.general.dir);
+    let first = root.join(port.to_string());
     if count == 1 {
         lock(&root.join(&config.cluster.config_file))?;
+        files::move_to_root(config, root, &first)?;
         return Ok(vec![None]);
     }
     let names: Vec<Option<String>> = (0..count).map(|i| Some((port + i as u16).to_string())).collect();
     make(root, names.iter().flatten())?;
-    plan_import(config, root, port)?;
-    move_only_core(config, root, &root.join(port.to_string()))?;
-    names.iter().flatten().try_for_each(|name| lock(&root.join(name).join(OWN_FOLDER_CONFIG)))?;
+    let homes: Vec<PathBuf> = names.iter().flatten().map(|name| root.join(name)).collect();
+    homes.iter().try_for_each(|home| lock(&home.join(OWN_FOLDER_CONFIG)))?;
+    plan_import(config, root, &homes)?;
+    files::move_to_folder(config, root, &first)?;
     Ok(names)
 }
 
@@ -118,47 +127,23 @@ pub fn is_locked(state: &Path) -> bool {
     unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_SH | libc::LOCK_NB) != 0 }
 }
 
-/// At a first start beside the files of a single server: has them imported if the process takes that server's place,
-/// and warns otherwise. Another process may use the same `dir` with other ports, so they are no error.
-fn plan_import(config: &Config, root: &Path, port: u16) -> Result<(), String> {
-    let first = root.join(port.to_string());
-    let is_new =
-        !first.join(OWN_FOLDER_CONFIG).is_file() && !root.join(&config.cluster.config_file).is_file();
-    let Some(file) = import::files_of_single_server(config).next().filter(|_| is_new) else { return Ok(()) };
-    if config.ingress_port() == 0 || !config.ringmaster.bootstrap {
-        warning!(
-            "{} is not read: with several cores, each reads its own folder. To bring it in, start once with cores 1, \
-             or let the first start have an ingress-port and bootstrap yes",
-            file.display()
-        );
+/// At a first start beside the files of a single server: has them imported if the process takes that server's place.
+/// An import replaces all data, so a start is the first only if none of the cores' `homes` has anything.
+fn plan_import(config: &Config, root: &Path, homes: &[PathBuf]) -> Result<(), String> {
+    let has_state = |home: &PathBuf| home.join(OWN_FOLDER_CONFIG).is_file();
+    let has_data = |home: &Path| DataFiles::of(config, home).present().next().is_some();
+    if has_state(&homes[0]) {
         return Ok(());
     }
-    let mark = first.join(import::UNFINISHED);
-    fs::write(&mark, "").map_err(|e| format!("The file {} cannot be written: {e}", mark.display()))
-}
-
-/// Moves the files of a former single core from `root` to its new `folder`. The cluster state file moves last, because
-/// its place decides whether there is something to move: an interrupted move continues at the next start.
-fn move_only_core(config: &Config, root: &Path, folder: &Path) -> Result<(), String> {
-    let state = root.join(&config.cluster.config_file);
-    if !state.is_file() || is_locked(&state) || folder.join(OWN_FOLDER_CONFIG).exists() {
-        return Ok(());
+    let is_first = !root.join(&config.cluster.config_file).is_file()
+        && !homes.iter().any(|home| has_state(home) || has_data(home));
+    let imports = is_first && has_data(root) && config.ingress_port() != 0 && config.ringmaster.bootstrap;
+    let mark = homes[0].join(import::UNFINISHED);
+    match (imports, mark.exists()) {
+        (true, _) => fs::write(&mark, ""),
+        // Left by a start that was refused before its cores came to be.
+        (false, true) => fs::remove_file(&mark),
+        (false, false) => Ok(()),
     }
-    let (dump, log) = (&config.persistence.dbfilename, &config.persistence.appenddirname);
-    for (from, to) in
-        [(dump.as_str(), dump.as_str()), (log, log), (&config.cluster.config_file, OWN_FOLDER_CONFIG)]
-    {
-        let from = root.join(from);
-        if from.exists() {
-            fs::rename(&from, folder.join(to)).map_err(|e| {
-                format!(
-                    "{} cannot be moved to {}, where it belongs now: {e}",
-                    from.display(),
-                    folder.display()
-                )
-            })?;
-        }
-    }
-    notice!("The files of the first core are in {} from now on", folder.display());
-    Ok(())
+    .map_err(|e| format!("The file {} cannot be written: {e}", mark.display()))
 }
