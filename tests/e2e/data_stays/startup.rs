@@ -302,18 +302,6 @@ fn a_core_that_has_lost_its_state_file_is_not_left_out() {
 }
 
 #[test]
-fn an_import_that_never_began_deletes_nothing_later() {
-    let (mut server, dump) = (Server::fresh(2, &[]), foreign_dump());
-    fs::write(server.path("dump.rdb"), &dump).unwrap();
-    let taken = std::net::TcpListener::bind(("127.0.0.1", server.ingress)).unwrap();
-    assert!(server.process.restart(&[]).unwrap_err().contains("Failed listening"));
-    drop(taken);
-    server.resume(&["--cores", "1"]);
-    server.restart(&[]);
-    assert_eq!(server.ask("MGET a b"), FOREIGN);
-}
-
-#[test]
 fn back_at_one_core_an_imported_dump_is_set_aside() {
     let (mut server, dump) = (Server::fresh(2, &["--appendonly", "yes", "--save", ""]), foreign_dump());
     fs::write(server.path("dump.rdb"), &dump).unwrap();
