@@ -33,6 +33,12 @@ impl Cluster {
             || !doubted.is_empty() && slots_of(claimed).any(|slot| doubted.contains(slot))
     }
 
+    /// The slots of `node`, without those that it has stopped claiming.
+    pub(crate) fn claims_of(&self, node: NodeIndex) -> SlotBits {
+        let (owned, given_up) = (self.nodes[node].slots.bits(), &self.slots.not_claimed);
+        if given_up.is_empty() { owned } else { without(&owned, &given_up.bits()) }
+    }
+
     /// Accepts the claims of `claimer` that are newer than the known owners.
     pub(crate) fn apply_claims(&mut self, claimer: NodeIndex, epoch: u64, claimed: &SlotBits) {
         if claimer == self.me {
@@ -41,7 +47,7 @@ impl Cluster {
         let my_master = self.my_master();
         let mut taken = Taken::default();
         // While slots move, each claim differs from the last in one slot of thousands.
-        let known = without(&self.nodes[claimer].slots.bits(), &self.slots.not_claimed.bits());
+        let known = self.claims_of(claimer);
         for slot in slots_of(&without(claimed, &known)) {
             self.apply_claim(claimer, epoch, slot, my_master, &mut taken);
         }
@@ -69,15 +75,22 @@ impl Cluster {
             self.slots.not_claimed.remove(slot);
             return;
         }
-        let unclaimed = owner.is_none() || self.slots.not_claimed.contains(slot);
-        if !unclaimed && owner.is_some_and(|owner| self.nodes[owner].config_epoch >= epoch) {
+        let wins = match owner {
+            Some(owner) if owner == self.me => self.yields(slot, claimer, epoch),
+            Some(owner) => self.slots.not_claimed.contains(slot) || epoch > self.nodes[owner].config_epoch,
+            None => true,
+        };
+        if owner == Some(self.me) && self.is_unaware_of_import(claimer, slot) {
+            // This packet does not show that all nodes know of the import.
+            let heard = self.nodes[claimer].data_received;
+            self.slots.recent_imports.entry(slot).and_modify(|(_, since)| *since = heard.max(*since));
+            taken.contested |= wins;
+            return;
+        }
+        if !wins {
             return;
         }
         if owner == Some(self.me) {
-            if self.is_unaware_of_import(claimer, slot) {
-                taken.contested = true;
-                return;
-            }
             taken.from_me.push(slot);
         }
         if owner == Some(my_master) {
@@ -238,7 +251,7 @@ impl Cluster {
         if emptied {
             let label = self.nodes[claimer].label();
             let shard = self.nodes[claimer].shard_id;
-            if same_shard || self.may_follow_slots() {
+            if same_shard || self.may_follow_slots(claimer) {
                 self.log_notice(format!(
                     "Configuration change detected. Reconfiguring myself as a replica of node {label} in shard {shard}"
                 ));
@@ -266,10 +279,11 @@ impl Cluster {
             && self.same_shard(claimer, self.me)
     }
 
-    /// Whether this node may join the shard that took its last slot. A master that imports slots by hand must not,
-    /// because the imported keys are on no other node.
-    pub(crate) fn may_follow_slots(&self) -> bool {
-        self.config.allow_replica_migration && self.slots.importing.is_empty()
+    /// Whether this node may join the shard of `taker`, which took its last slot. A master that imports slots by hand
+    /// must not, because the imported keys are on no other node. A replica of a sibling would protect nothing, and the
+    /// process would have each key twice.
+    pub(crate) fn may_follow_slots(&self, taker: NodeIndex) -> bool {
+        self.config.allow_replica_migration && self.slots.importing.is_empty() && !self.nodes[taker].sibling
     }
 
     /// The first slot that `sender` claims although another node owns it with a newer epoch, and that owner.

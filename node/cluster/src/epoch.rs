@@ -15,11 +15,16 @@ impl Cluster {
         if mine != 0 && mine == self.max_epoch() {
             return false;
         }
-        self.current_epoch = self.max_epoch() + 1;
-        self.nodes[self.me].config_epoch = self.current_epoch;
-        self.save_later(true);
+        self.renew_claims(self.max_epoch() + 1);
         self.log_notice(format!("New configEpoch set to {}", self.current_epoch));
         true
+    }
+
+    /// Makes `epoch` the current one and that of this master's claims.
+    fn renew_claims(&mut self, epoch: u64) {
+        self.stop_claiming_granted_slots();
+        (self.current_epoch, self.nodes[self.me].config_epoch) = (epoch, epoch);
+        self.save_later(true);
     }
 
     /// Advances the current epoch to the next one that leaves the remainder `place` when divided by `places`. Nodes in
@@ -47,9 +52,7 @@ impl Cluster {
             return;
         }
         let label = other.label();
-        self.current_epoch += 1;
-        self.nodes[self.me].config_epoch = self.current_epoch;
-        self.save_later(true);
+        self.renew_claims(self.current_epoch + 1);
         let epoch = self.current_epoch;
         self.log_notice(format!("configEpoch collision with node {label}. configEpoch set to {epoch}"));
     }

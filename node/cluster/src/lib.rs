@@ -31,6 +31,7 @@ mod fast_failure;
 mod formation;
 mod fsync_barrier;
 mod gossip;
+mod grants;
 mod handover;
 mod handshake;
 mod health;

@@ -58,7 +58,10 @@ impl Cluster {
         body: Body,
         change: impl FnOnce(&mut Header),
     ) -> Bytes {
-        let slots = self.nodes[self.my_master()].slots.bits();
+        let slots = match self.myself().master {
+            Some(master) => self.nodes[master].slots.bits(),
+            None => self.claims_of(self.me),
+        };
         let mut header = self.header(message_flags, &slots);
         change(&mut header);
         wire::encode(&Packet::Full(header, body)).into()
@@ -122,10 +125,7 @@ impl Cluster {
     /// Sends `to` an UPDATE with the slots of `about`. Slots that `about` stopped claiming are left out.
     pub(crate) fn send_update(&mut self, to: NodeIndex, about: NodeIndex) {
         let node = &self.nodes[about];
-        let mut slots = node.slots.bits();
-        for (byte, gone) in slots.iter_mut().zip(self.slots.not_claimed.bits()) {
-            *byte &= !gone;
-        }
+        let slots = self.claims_of(about);
         let bytes = self.packet(0, Body::Update { epoch: node.config_epoch, id: node.id, slots: &slots });
         self.send_to(to, bytes);
     }

@@ -196,7 +196,7 @@ impl Cluster {
         self.slots.rebind(&mut self.nodes, slot, owner);
         self.slots.recent_imports.extend(import);
         let emptied = was_mine && self.nodes[my_master].slots.is_empty() && owner != my_master;
-        if emptied && self.may_follow_slots() {
+        if emptied && self.may_follow_slots(owner) {
             self.log_notice(format!(
                 "Lost my last slot during slot migration. Reconfiguring myself as a replica of {label} in shard {shard}"
             ));

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use base::{SLOT_COUNT, Slot};
 
+use crate::grants::Grant;
 use crate::node::{Flags, NodeIndex};
 use crate::nodes::Nodes;
 use crate::slot_set::SlotSet;
@@ -42,6 +43,8 @@ pub(crate) struct Slots {
     /// Slots that this node or its master imported and that some nodes may not know about yet, with the source and the
     /// time.
     pub(crate) recent_imports: BTreeMap<Slot, (NodeIndex, u64)>,
+    /// Slots of this node that the target of a migration may claim at any moment.
+    pub(crate) grants: Vec<Grant>,
     /// Slots unassigned since the last report, with their previous owners.
     pub(crate) released: Vec<(Slot, NodeIndex)>,
 }
@@ -55,6 +58,7 @@ impl Slots {
             not_claimed: SlotSet::default(),
             abandoned_imports: BTreeMap::new(),
             recent_imports: BTreeMap::new(),
+            grants: Vec::new(),
             released: Vec::new(),
         }
     }

@@ -86,6 +86,8 @@ pub(crate) enum Move {
     ByHand { slot: Slot, source: usize, target: usize, step: usize },
     /// The next message between the two sides of a MIGRATESLOTS.
     Whole(Transfer, TransferStep),
+    /// The source of a MIGRATESLOTS waits for the target's claim, until this time.
+    AwaitClaim(Transfer, u64),
     /// The next message between two cores.
     Cores(Transfer, HandoverStep),
 }
@@ -93,7 +95,7 @@ pub(crate) enum Move {
 impl Move {
     fn slots(&self) -> Vec<Slot> {
         match self {
-            Move::Next => Vec::new(),
+            Move::Next | Move::AwaitClaim(..) => Vec::new(),
             Move::ByHand { slot, .. } => vec![*slot],
             Move::Whole(transfer, _) | Move::Cores(transfer, _) => transfer.slots.clone(),
         }
@@ -156,6 +158,7 @@ impl World {
             }
             Move::ByHand { slot, source, target, step } => self.by_hand(slot, source, target, step),
             Move::Whole(transfer, stage) => self.as_a_whole(transfer, stage),
+            Move::AwaitClaim(transfer, until) => self.await_claim(transfer, until),
             Move::Cores(transfer, passage) => self.between_cores(transfer, passage),
         };
         match next {
@@ -379,7 +382,12 @@ impl World {
             TransferStep::Pause => TransferStep::Paused(now),
             TransferStep::Paused(since) => TransferStep::Requested(since, now),
             TransferStep::Requested(since, _) if now - since > PAUSE_MS / 2 => return None,
-            TransferStep::Requested(_, heard) => TransferStep::Granted(heard),
+            TransferStep::Requested(since, heard) => {
+                let to = self.nodes[target].id;
+                self.with(source, |brain, _| brain.grant_slots(slots, to));
+                self.push(now + 1, Event::Move(Move::AwaitClaim(transfer.clone(), since + PAUSE_MS)));
+                TransferStep::Granted(heard)
+            }
             TransferStep::Granted(heard) if now - heard > PAUSE_MS / 4 => return None,
             TransferStep::Granted(_) => {
                 self.moves.delete(target, slots);
@@ -390,12 +398,22 @@ impl World {
                     self.moves.keys[target].extend(had);
                 }
                 self.share_keys(target);
-                self.with(target, |brain, now| brain.take_slots(slots, from, now));
+                self.with(target, |brain, now| brain.take_granted_slots(slots, from, now));
                 self.note_claims(target);
                 return None;
             }
         };
         Some((self.soon(), Move::Whole(transfer, next)))
+    }
+
+    fn await_claim(&mut self, transfer: Transfer, until: u64) -> Option<(u64, Move)> {
+        let node = &self.nodes[transfer.source];
+        let brain = node.cluster.as_ref().filter(|_| node.life == transfer.lives.0)?;
+        if node.stopped || self.now < until && transfer.slots.iter().any(|slot| brain.serves(*slot)) {
+            return Some((self.now + 5, Move::AwaitClaim(transfer, until)));
+        }
+        self.with(transfer.source, |brain, now| brain.end_grant(&transfer.slots, now));
+        None
     }
 
     fn between_cores(&mut self, mut transfer: Transfer, passage: HandoverStep) -> Option<(u64, Move)> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use base::{NodeId, Slot};
-use cluster::{Cluster, Config, Random};
+use cluster::{Cluster, Config, Effect, Random};
 
 use crate::kit::{Net, config};
 
@@ -165,4 +165,113 @@ fn a_replica_is_not_left_with_a_slot() {
     net.silent.clear();
     net.advance(4000);
     assert!(is_served_by(&net, slot, 3));
+}
+
+/// The first slot of node `i`.
+fn first_slot(net: &Net, i: usize) -> [Slot; 1] {
+    [net.nodes[i].myself().slots.iter().next().unwrap()]
+}
+
+/// Node `from` grants `slots` to node `to`, which claims them.
+fn grant_and_take(net: &mut Net, slots: &[Slot], from: usize, to: usize) {
+    let (giver, taker) = (net.id(from), net.id(to));
+    net.with(from, |node, _| node.grant_slots(slots, taker));
+    net.with(to, |node, now| node.take_granted_slots(slots, giver, now));
+}
+
+fn has_deleted(net: &Net, i: usize, slot: Slot) -> bool {
+    let deletes = |effect: &Effect| matches!(effect, Effect::DeleteKeys(slots) if slots.contains(&slot));
+    net.seen.iter().any(|(node, effect)| *node == i && deletes(effect))
+}
+
+/// Each master claims a slot of its neighbour before it hears that its own has been claimed.
+#[test]
+fn slots_that_move_in_a_ring_stay_with_their_takers() {
+    for count in [2, 3] {
+        let mut net = Net::cluster(3, 0);
+        let slots: Vec<_> = (0..count).map(|i| first_slot(&net, i)).collect();
+        let ids: Vec<_> = (0..count).map(|i| net.id(i)).collect();
+        for from in 0..count {
+            net.nodes[from].grant_slots(&slots[from], ids[(from + 1) % count]);
+        }
+        for from in 0..count {
+            net.nodes[(from + 1) % count].take_granted_slots(&slots[from], ids[from], net.now);
+        }
+        net.advance(3000);
+        for (from, [slot]) in slots.into_iter().enumerate() {
+            let to = (from + 1) % count;
+            assert!(is_served_by(&net, slot, to) && !has_deleted(&net, to, slot), "{from} of {count}");
+        }
+    }
+}
+
+/// The target does not defend the slot, as a Valkey node would not.
+#[test]
+fn a_new_epoch_does_not_cover_a_granted_slot() {
+    let mut net = Net::cluster(3, 0);
+    let (slot, a, c) = (first_slot(&net, 0), net.id(0), net.id(2));
+    net.silent.insert(0);
+    net.with(0, |node, _| node.grant_slots(&slot, c));
+    net.with(2, |node, now| node.take_slots(&slot, a, now));
+    net.command(0, "bumpepoch").unwrap();
+    let saved =
+        Cluster::load(&net.nodes[0].nodes_conf(), config(0), Random::from_number(9), net.now).unwrap();
+    assert!(!saved.serves(slot[0]), "a restart would renew the claim");
+    net.silent.clear();
+    net.advance(4000);
+    assert!(is_served_by(&net, slot[0], 2) && !has_deleted(&net, 2, slot[0]));
+}
+
+/// The source takes its new epoch before it grants the slot, and the target learns of that after its own claim.
+#[test]
+fn a_granted_slot_is_not_lost_to_an_epoch_that_the_target_had_not_heard_of() {
+    let mut net = Net::cluster(3, 0);
+    let slot = first_slot(&net, 0);
+    net.silent.insert(0);
+    net.command(0, "bumpepoch").unwrap();
+    net.silent = BTreeSet::from([2]);
+    net.advance(1200);
+    let late = net.last_sent[&0].clone();
+    grant_and_take(&mut net, &slot, 0, 2);
+    net.deliver(0, 2, &late);
+    net.silent.clear();
+    net.advance(4000);
+    assert!(is_served_by(&net, slot[0], 2) && !has_deleted(&net, 2, slot[0]));
+}
+
+#[test]
+fn a_slot_is_passed_on_before_its_first_owner_hears_of_it() {
+    let mut net = Net::cluster(3, 0);
+    let slot = first_slot(&net, 0);
+    net.silent.insert(0);
+    grant_and_take(&mut net, &slot, 0, 2);
+    grant_and_take(&mut net, &slot, 2, 1);
+    net.with(0, |node, _| node.raise_current_epoch(100));
+    net.command(0, "bumpepoch").unwrap();
+    net.silent.clear();
+    net.advance(4000);
+    assert!(is_served_by(&net, slot[0], 1) && !has_deleted(&net, 1, slot[0]));
+}
+
+#[test]
+fn a_slot_goes_back_at_once() {
+    let mut net = Net::cluster(3, 0);
+    let slot = first_slot(&net, 0);
+    grant_and_take(&mut net, &slot, 0, 1);
+    net.with(0, |node, now| node.end_grant(&slot, now));
+    grant_and_take(&mut net, &slot, 1, 0);
+    assert!(is_served_by(&net, slot[0], 0));
+}
+
+#[test]
+fn a_granted_slot_that_nobody_takes_is_claimed_again() {
+    let mut net = Net::cluster(3, 3);
+    let (slot, c) = (first_slot(&net, 0), net.id(2));
+    net.with(0, |node, _| node.grant_slots(&slot, c));
+    net.command(0, "bumpepoch").unwrap();
+    net.advance(1500);
+    net.with(0, |node, now| node.end_grant(&slot, now));
+    net.kill(0);
+    net.advance(12_000);
+    assert!(net.nodes[3].serves(slot[0]));
 }
