@@ -38,6 +38,6 @@ pub use ctx::{Ctx, Decoded, ExpiredKeys, Lfu, Origin, Settings};
 pub use db::{AccessInfo, Create, Db, Expire, free_entry, idle_seconds, lfu_counter};
 pub use effects::{Block, Class, CommandResult, DatabaseChange, Effects, KeyEvent, OwnersPart, TimeoutReply};
 pub use error::Error;
-pub use generic::{ClusterScan, decode, other_database};
+pub use generic::{ClusterScan, decode, other_database, propagate_value};
 pub use long_reply::LongReply;
 pub use sort::keys_of_patterns;

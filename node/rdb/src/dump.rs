@@ -10,7 +10,7 @@ use store::{EntryRef, Value};
 use crate::crc64;
 use crate::decode::{Decoded, Decoder, read_producers};
 use crate::encode::{Encoder, kind_of, write_producers};
-use crate::format::{FROM_REDIS_8_10, Family, PRODUCERS_FIELD, Versions, kind, op};
+use crate::format::{FROM_REDIS_8_10, Family, PRODUCERS_FIELD, VERSION, Versions, kind, op};
 use crate::modules::{ForeignType, SkippedData};
 use crate::reader::{Read, ReadError, Reader};
 use crate::writer::Writer;
@@ -155,6 +155,11 @@ pub fn check_footer(payload: &[u8], checks: Checks) -> Result<u16, DumpError> {
     let is_intact =
         checks.skip_checksum || has_none || u64::from_le_bytes(*checksum) == crc64::update(0, covered);
     if checks.versions.include(version) && is_intact { Ok(version) } else { Err(DumpError::Footer) }
+}
+
+/// Whether Redis and Valkey of all supported versions accept the version of a payload.
+pub fn is_read_by_all(payload: &[u8]) -> bool {
+    payload.last_chunk::<FOOTER>().is_some_and(|footer| u16::from_le_bytes([footer[0], footer[1]]) <= VERSION)
 }
 
 /// Decodes the value of a payload.

@@ -20,7 +20,7 @@ pub(crate) use copy::{copy, move_key};
 pub(crate) use expire::{
     Conditions, expire, expireat, expiretime, persist, pexpire, pexpireat, pexpiretime, pttl, ttl,
 };
-pub use restore::decode;
+pub use restore::{decode, propagate_value};
 pub(crate) use restore::{dump, restore};
 pub(crate) use scan::{keys, scan};
 

@@ -1,8 +1,12 @@
 //! DUMP and RESTORE: a value in serialized form, to be stored elsewhere.
 
+use std::collections::BTreeMap;
+
 use rdb::dump::{DumpError, Dumper};
-use store::Entry;
+use store::types::Hash;
+use store::types::hash::ALL;
 use store::types::int::{self, IntText};
+use store::{Entry, EntryRef};
 
 use crate::LongReply;
 use crate::args::Args;
@@ -120,7 +124,9 @@ pub(crate) fn restore(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     if let Some(used) = options.used {
         ctx.db.set_access_info(key, used);
     }
-    if ttl > 0 && !options.absolute {
+    if ctx.db.effects.recording && !rdb::dump::is_read_by_all(args[3]) {
+        propagate_in_common_form(ctx, key);
+    } else if ttl > 0 && !options.absolute {
         propagate_with_absolute_time(ctx, args, at_ms);
     }
     ctx.wrote(key, Class::Generic, "restore");
@@ -142,6 +148,37 @@ pub fn decode(payload: &[u8], settings: &Settings) -> Decoded {
             }
         }
     })
+}
+
+/// Calls `propagate` with the commands that store `entry` on any replica. Redis and Valkey each refuse the newer
+/// payloads of the other, and a replica skips a command that fails. So the payload has the version of Redis 7.0, and
+/// the expiry times of hash fields follow in commands of their own.
+pub fn propagate_value(entry: EntryRef<'_>, mut propagate: impl FnMut(&[&[u8]])) {
+    let mut fields_by_expiry = BTreeMap::<u64, Vec<Vec<u8>>>::new();
+    let lasting = entry.get::<Hash>().filter(|hash| hash.next_expiry().is_some()).map(|hash| {
+        let mut lasting = hash.clone();
+        for (at_ms, field) in hash.iter(ALL).filter_map(|field| Some((field.expiry?, field.field.to_vec()))) {
+            lasting.set_expiry(&field, None, ALL);
+            fields_by_expiry.entry(at_ms).or_default().push(field);
+        }
+        Entry::new(b"", lasting.into(), None)
+    });
+    let payload = rdb::dump::dump(lasting.as_ref().map_or(entry, Entry::view), false);
+    let (key, at_ms) = (entry.key(), entry.expire_at().unwrap_or(0).to_string());
+    propagate(&[b"RESTORE", key, at_ms.as_bytes(), &payload, b"REPLACE", b"ABSTTL"]);
+    for (at_ms, fields) in fields_by_expiry {
+        let (at_ms, count) = (at_ms.to_string(), fields.len().to_string());
+        let mut words = vec![b"HPEXPIREAT", key, at_ms.as_bytes(), b"FIELDS", count.as_bytes()];
+        words.extend(fields.iter().map(Vec::as_slice));
+        propagate(&words);
+    }
+}
+
+/// Propagates the value that RESTORE has stored in place of its payload.
+fn propagate_in_common_form(ctx: &mut Ctx<'_>, key: &[u8]) {
+    if let Some(entry) = ctx.db.keys.get(key) {
+        propagate_value(entry, |words| ctx.db.effects.propagate_as(words, None));
+    }
 }
 
 /// Propagates RESTORE with an absolute expiry time, because replicas and the append-only file apply it later.

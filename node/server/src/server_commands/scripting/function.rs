@@ -97,7 +97,9 @@ pub fn restore(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandRe
         })?;
     let loaded = core.load_function_libraries(&codes, policy);
     loaded.map_err(|text| Error::text(format!("ERR {text}")))?;
-    changed(core, args);
+    // A replica may refuse the version of the client's payload.
+    let payload = functions::dump(codes.iter().map(Vec::as_slice), false);
+    changed(core, &Args::new(&[&args[..2], &[&payload[..]], &args[3..]].concat()));
     reply.ok();
     Ok(())
 }
