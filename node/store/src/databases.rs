@@ -10,7 +10,7 @@ use std::{iter, mem};
 
 use base::Slot;
 
-use crate::{EntryRef, Keyspace, LazyFreeQueue, SlotTable};
+use crate::{EntryRef, Keyspace, LazyFreeQueue, SlotSet, SlotTable};
 
 /// The number of a database, as SELECT takes it.
 pub type DbIndex = u16;
@@ -37,6 +37,8 @@ pub struct Databases {
     last_id: u64,
     /// The slots that show another core's table, each with the table that this displaced.
     displaced: BTreeMap<Slot, SlotTable>,
+    /// The slots that are hidden in every database.
+    hidden: SlotSet,
 }
 
 impl Deref for Databases {
@@ -93,9 +95,21 @@ impl Databases {
     }
 
     fn empty_database(&mut self) -> Database {
-        let unused = self.others.iter_mut().find_map(|place| place.take_if(|other| other.keys.is_empty()));
+        let unused =
+            self.others.iter_mut().find_map(|place| place.take_if(|other| other.keys.holds_nothing()));
         self.last_id += 1;
-        Database { id: KeyspaceId(self.last_id), ..unused.unwrap_or_default() }
+        let mut keys = unused.unwrap_or_default().keys;
+        keys.hide_slots(&self.hidden);
+        Database { id: KeyspaceId(self.last_id), keys }
+    }
+
+    /// Hides exactly these slots in all databases; see [`Keyspace::hide_slots`].
+    pub fn hide_slots(&mut self, slots: impl Iterator<Item = Slot>) {
+        self.hidden = SlotSet::new();
+        slots.for_each(|slot| self.hidden.set(slot, true));
+        for database in iter::once(&mut self.selected).chain(self.others.iter_mut().flatten()) {
+            database.keys.hide_slots(&self.hidden);
+        }
     }
 
     fn numbered(&self) -> impl Iterator<Item = (DbIndex, &Database)> {
@@ -109,9 +123,9 @@ impl Databases {
         self.numbered().map(|(db, database)| (db, &database.keys))
     }
 
-    /// The numbers of the databases that have keys.
+    /// The numbers of the databases that have keys, hidden or not.
     pub fn in_use(&self) -> Vec<DbIndex> {
-        self.each().filter(|(_, keys)| !keys.is_empty()).map(|(db, _)| db).collect()
+        self.each().filter(|(_, keys)| !keys.holds_nothing()).map(|(db, _)| db).collect()
     }
 
     /// The sum of a figure over all databases.
@@ -165,7 +179,7 @@ impl Databases {
 
     /// Empties the selected database. [`Databases::by_id`] finds its keys until [`Databases::take_flushed`].
     pub fn flush_selected(&mut self) {
-        if !self.is_empty() {
+        if !self.holds_nothing() {
             let empty = self.empty_database();
             self.flushed.push(mem::replace(&mut self.selected, empty));
         }
@@ -227,6 +241,24 @@ mod tests {
             databases.select(0);
         }
         assert_eq!((databases.each().count(), databases.in_use()), (2, vec![0]));
+    }
+
+    #[test]
+    fn keys_of_hidden_slots_are_found_only_by_name_until_they_are_shown() {
+        let mut databases = with_keys(&[3]);
+        databases.hide_slots([Slot::ZERO].into_iter());
+        for db in [5, 6, 0] {
+            databases.select(db);
+            databases.set(Slot::ZERO, b"late", Value::Int(1), Some(1));
+        }
+        assert_eq!((databases.sum(Keyspace::len), databases.sum(Keyspace::expires_len)), (0, 0));
+        assert!(databases.iter().next().is_none() && databases.random_key(&mut || 0).is_none());
+        assert_eq!(databases.expire_slice(2, 64, &mut |_, _| ()).expired, 0);
+        assert!(databases.get_in(5, Slot::ZERO, b"late").is_some());
+        assert_eq!((databases.total_in_slot(Slot::ZERO), databases.in_use()), (4, vec![0, 3, 5, 6]));
+        databases.hide_slots(iter::empty());
+        assert_eq!((databases.sum(Keyspace::len), databases.sum(Keyspace::expires_len)), (4, 3));
+        assert_eq!(databases.expire_slice(2, 64, &mut |_, _| ()).expired, 1);
     }
 
     #[test]

@@ -27,6 +27,7 @@ pub(crate) fn keys(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
         }
     };
     match pattern_slot(pattern) {
+        Some(slot) if db.keys.all().is_hidden(slot) => {}
         Some(slot) => db.keys.all().slot(slot).iter().for_each(each),
         None => db.keys.all().iter().for_each(|(_, entry)| each(entry)),
     }
@@ -83,7 +84,7 @@ pub(crate) fn scan(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
 fn step(keyspace: &Keyspace, cursor: u64, only: Option<Slot>, emit: &mut impl FnMut(&store::Entry)) -> u64 {
     let Some(slot) = only else { return keyspace.scan(cursor, emit) };
     let at = cursor as usize % SLOT_COUNT;
-    if at > slot.index() || keyspace.slot_len(slot) == 0 {
+    if at > slot.index() || keyspace.next_filled_slot(slot.index()) != Some(slot) {
         return 0;
     }
     let cursor = if at < slot.index() { u64::from(slot.number()) } else { cursor };

@@ -1,15 +1,10 @@
-//! The state of a slot import: another node sends slots on a connection that it has opened.
-//!
-//! This node does not serve the slots yet, so no client sees their keys. If the connection ends too early, the keys are
-//! deleted. `core::slot_migration::import` has the steps.
-
-use base::NodeId;
-use cluster::SlotSet;
+//! The state of a connection on which another node sends slots. `core::slot_migration::import` has the steps.
 
 /// The progress of an import.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum ImportStage {
     /// The source sends a snapshot of the keys.
+    #[default]
     Snapshot,
     /// The source sends the changes since the snapshot, and was asked to pause its writes.
     Changes,
@@ -17,24 +12,15 @@ enum ImportStage {
     Requested,
 }
 
-/// An import of slots.
+/// How far the source has got.
+#[derive(Default)]
 pub struct SlotImport {
-    /// The ID of the migration.
-    pub name: NodeId,
-    /// The node that owns the slots.
-    pub source: NodeId,
-    pub slots: SlotSet,
     stage: ImportStage,
     /// When this stage began, unix ms.
     since_ms: u64,
 }
 
 impl SlotImport {
-    /// The migration `name` of `slots` from the node `source`, which sends a snapshot first.
-    pub fn new(name: NodeId, source: NodeId, slots: SlotSet) -> SlotImport {
-        SlotImport { name, source, slots, stage: ImportStage::Snapshot, since_ms: 0 }
-    }
-
     /// Whether the source grants the slots with `word`, after it was asked for them.
     pub fn is_granted_by(&self, word: &str) -> bool {
         self.stage == ImportStage::Requested && word == "failover-granted"

@@ -97,7 +97,7 @@ impl Core {
     /// Tells all who depend on keys of some databases that these are about to change.
     fn tell_observers_of(&mut self, changes: impl Fn(DbIndex) -> bool) {
         self.invalidate_all();
-        self.node.exports.fail_all();
+        self.fail_slot_migrations();
         self.break_watches(changes);
         self.observers.blocked.all_written();
     }

@@ -56,7 +56,7 @@ impl Core {
     }
 
     /// This core's memory without the buffers for replicas and the append-only file. Evicting keys would not free
-    /// these: each deletion is written to both.
+    /// these: each deletion is written to both. Nor must keys be evicted because others are on their way to a sibling.
     fn limited_memory(&self) -> i64 {
         self.used_memory() as i64 - self.not_counted_for_eviction() as i64
     }
@@ -65,5 +65,6 @@ impl Core {
     pub fn not_counted_for_eviction(&self) -> u64 {
         self.propagation.replication.excess_backlog(self.config.replication.repl_backlog_size)
             + self.propagation.aof.buffered()
+            + self.node.exports.doubled_bytes
     }
 }

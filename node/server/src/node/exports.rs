@@ -9,6 +9,8 @@ use std::collections::HashSet;
 use base::{NodeId, Slot, key_slot};
 use bytes::Bytes;
 use cluster::SlotSet;
+use commands::Args;
+use commands::table::{Command, Group};
 use store::DbIndex;
 
 /// Slots that are being migrated to another process.
@@ -29,50 +31,62 @@ pub enum MigrationError {
 
 /// All exports of a core.
 #[derive(Default)]
-pub struct Exports(Vec<Export>);
+pub struct Exports {
+    running: Vec<Export>,
+    /// Memory of the keys that the process has twice, because they are being copied to a sibling, in bytes.
+    pub doubled_bytes: u64,
+}
 
 impl Exports {
     /// Adds an export of `slots`.
     pub fn begin(&mut self, name: NodeId, slots: SlotSet) {
-        self.0.push(Export { name, slots, dirty: HashSet::new(), error: None });
+        self.running.push(Export { name, slots, dirty: HashSet::new(), error: None });
     }
 
     /// Removes an export.
     pub fn end(&mut self, name: NodeId) {
-        self.0.retain(|export| export.name != name);
+        self.running.retain(|export| export.name != name);
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.running.is_empty()
     }
 
     /// Whether `slot` is being exported.
     pub fn holds_slot(&self, slot: Slot) -> bool {
-        self.0.iter().any(|export| export.slots.contains(slot))
+        self.running.iter().any(|export| export.slots.contains(slot))
     }
 
     /// Records that `key` was written or deleted.
     pub fn key_changed(&mut self, db: DbIndex, key: &Bytes) {
-        if self.0.is_empty() {
+        if self.running.is_empty() {
             return;
         }
         let slot = key_slot(key);
-        for export in self.0.iter_mut().filter(|export| export.slots.contains(slot)) {
+        for export in self.running.iter_mut().filter(|export| export.slots.contains(slot)) {
             export.dirty.insert((db, key.clone()));
         }
     }
 
-    /// Fails all exports, because all keys of the core were deleted.
-    pub fn fail_all(&mut self) {
-        self.0.iter_mut().for_each(|export| {
-            export.error.get_or_insert(MigrationError::Failed("Data was flushed".into()));
+    /// Records the keys of a command that has changed something. Changes of consumer groups, such as that of XACK,
+    /// report no key: they do not count for WATCH.
+    pub fn command_wrote(&mut self, db: DbIndex, command: &Command, args: &Args<'_>) {
+        if !self.running.is_empty() && command.group == Group::Stream {
+            let _ = command.each_key(args, &mut |i| self.key_changed(db, &Bytes::copy_from_slice(args[i])));
+        }
+    }
+
+    /// Fails all exports.
+    pub fn fail_all(&mut self, why: &str) {
+        self.running.iter_mut().for_each(|export| {
+            export.error.get_or_insert(MigrationError::Failed(why.into()));
         });
     }
 
     /// Makes all exports stop. Returns whether there were any.
     pub fn cancel_all(&mut self) -> bool {
-        self.0.iter_mut().for_each(|export| export.error = Some(MigrationError::Cancelled));
-        !self.0.is_empty()
+        self.running.iter_mut().for_each(|export| export.error = Some(MigrationError::Cancelled));
+        !self.running.is_empty()
     }
 
     /// Cancels one export. Returns whether it exists.
@@ -91,7 +105,7 @@ impl Exports {
 
     /// The slots of an export.
     pub fn slots(&self, name: NodeId) -> Option<&SlotSet> {
-        self.0.iter().find(|export| export.name == name).map(|export| &export.slots)
+        self.running.iter().find(|export| export.name == name).map(|export| &export.slots)
     }
 
     /// Takes the keys that were written since the last call.
@@ -100,6 +114,6 @@ impl Exports {
     }
 
     fn get(&mut self, name: NodeId) -> Option<&mut Export> {
-        self.0.iter_mut().find(|export| export.name == name)
+        self.running.iter_mut().find(|export| export.name == name)
     }
 }

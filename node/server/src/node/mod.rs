@@ -5,22 +5,24 @@
 //! - `route`: decides whether a command runs on this node.
 //! - `slots_reply`: the last reply to CLUSTER SLOTS.
 //! - `migrate`: keys that MIGRATE is sending, and its connections.
-//! - `exports`, `migrations`: atomic slot migrations, and the log of all migrations.
+//! - `exports`, `imports`, `migrations`: atomic slot migrations, and the log of all migrations.
 //!
 //! The code that does the work is in `core`.
 
 pub mod bus;
 pub mod exports;
+pub mod imports;
 pub mod migrate;
 pub mod migrations;
 pub mod nodes_file;
 pub mod route;
 pub mod slots_reply;
 
-use cluster::{Cluster, SlotSet};
+use cluster::Cluster;
 
 use crate::node::bus::Bus;
 use crate::node::exports::Exports;
+use crate::node::imports::Imports;
 use crate::node::migrate::Migrate;
 use crate::node::migrations::Migrations;
 use crate::node::nodes_file::NodesFile;
@@ -40,7 +42,7 @@ pub struct ClusterNode {
     /// Slots that are being migrated to other processes.
     pub exports: Exports,
     /// Slots that are being migrated to this node.
-    pub importing: SlotSet,
+    pub importing: Imports,
     /// When this replica was promoted, in bus time (ms). Reset to `None` once all keys in slots that this node does not
     /// own are accounted for.
     pub replaced_at: Option<u64>,
@@ -63,7 +65,7 @@ impl ClusterNode {
             bus: Bus::default(),
             migrate: Migrate::default(),
             exports: Exports::default(),
-            importing: SlotSet::default(),
+            importing: Imports::default(),
             replaced_at: None,
             migrations: Migrations::default(),
             balance: Balance::default(),

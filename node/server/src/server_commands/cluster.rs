@@ -12,6 +12,7 @@ use store::{Databases, Keyspace};
 
 use crate::connections::client::Role;
 use crate::core::Core;
+use crate::node::ClusterNode;
 use crate::node::nodes_file::HeldMessage;
 use crate::node::route;
 use crate::process::listeners::ListenerKind;
@@ -94,6 +95,11 @@ fn run_change(call: &mut Call<'_>) -> CommandResult {
     let description = call.client.peer.to_string();
     let is_master = call.client.role == Role::Master;
     let client = cluster::Client { description: &description, is_master };
+    if matches!(call.command, ServerCommand::ClusterSetslot)
+        && let Ok(slot) = slot_argument(call, 2)
+    {
+        check_not_migrating(&call.core.node, slot)?;
+    }
     if let Some((slot, to)) = handover_target(call) {
         call.core.hand_over(&[slot], to)?;
         call.client.reply.ok();
@@ -117,6 +123,15 @@ fn run_change(call: &mut Call<'_>) -> CommandResult {
         None => return Err(error::wrong_arity(&call.found.full_name())),
     }
     Ok(())
+}
+
+/// Refuses SETSLOT for a slot that is being migrated as a whole. The target would serve a part of its keys, or delete
+/// those that MIGRATE has brought.
+fn check_not_migrating(node: &ClusterNode, slot: Slot) -> CommandResult {
+    if node.importing.contains(slot) {
+        return Err(Error::new("ERR Slot import in progress."));
+    }
+    if node.exports.holds_slot(slot) { Err(Error::new("ERR Slot export in progress.")) } else { Ok(()) }
 }
 
 /// Sends SETSLOT to the replicas first, so that the change is not lost if this master fails right after it. Returns
@@ -215,10 +230,19 @@ pub fn slot_argument(call: &Call<'_>, index: usize) -> Result<Slot, Error> {
     u16::try_from(number).ok().and_then(Slot::new).ok_or(BAD_SLOT)
 }
 
+/// The number of keys of `slot` that the client may see. As in Valkey, a node's own port shows how far an import has
+/// got. For the ingress these keys are still at the source.
+fn visible_keys(call: &Call<'_>, slot: Slot) -> usize {
+    let (keys, for_ingress) =
+        (&call.core.data.keys, call.part.is_some() || call.client.listener == ListenerKind::Ingress);
+    if for_ingress && keys.is_hidden(slot) { 0 } else { keys.slot_len(slot) }
+}
+
 /// CLUSTER COUNTKEYSINSLOT slot
 pub fn countkeysinslot(call: &mut Call<'_>) -> CommandResult {
     let slot = slot_argument(call, 2).map_err(|_| Error::new("ERR Invalid slot"))?;
-    call.client.reply.integer(call.core.data.keys.slot_len(slot) as i64);
+    let count = visible_keys(call, slot);
+    call.client.reply.integer(count as i64);
     Ok(())
 }
 
@@ -227,9 +251,10 @@ pub fn getkeysinslot(call: &mut Call<'_>) -> CommandResult {
     let invalid = Error::new("ERR Invalid slot or number of keys");
     let slot = slot_argument(call, 2).map_err(|_| invalid.clone())?;
     let count = parse_integer(call.args[3]).and_then(|n| usize::try_from(n).ok()).ok_or(invalid)?;
-    call.client.reply.array(count.min(call.core.data.keys.slot_len(slot)));
+    let listed = count.min(visible_keys(call, slot));
+    call.client.reply.array(listed);
     let reply = &mut call.client.reply;
-    call.core.data.keys.keys_in_slot(slot, count, |entry| reply.bulk(entry.key()));
+    call.core.data.keys.keys_in_slot(slot, listed, |entry| reply.bulk(entry.key()));
     let session = call.part.map_or_else(|| call.core.session(call.client), |(session, _)| session);
     call.core.note_listed_keys(session, slot, count);
     Ok(())
@@ -324,6 +349,9 @@ impl Core {
     /// The cluster has changed meanwhile and does not allow it any more.
     pub fn set_slot(&mut self, words: &[String], session: SessionId) -> Result<(), Error> {
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
+        if let Some(slot) = words.get(1).and_then(|word| word.parse().ok()).and_then(Slot::new) {
+            check_not_migrating(&self.node, slot)?;
+        }
         let client = cluster::Client { description: "", is_master: false };
         let now = self.process.clock.now_ms();
         let answer = self.node.cluster.command(&words, &CoreKeys(&self.data.keys), client, now);

@@ -32,7 +32,7 @@ use crate::entry::{Entry, EntryRef};
 use crate::table::{Lookup, Prefetch};
 use crate::value::Value;
 use expire::Sweep;
-use slot_table::{CounterUpdate, Totals};
+use slot_table::{CounterUpdate, Hidden, Totals};
 
 /// The keys of one database of a core. The tables of other cores' slots are empty.
 pub struct Keyspace {
@@ -91,6 +91,33 @@ impl Keyspace {
         self.len() == 0
     }
 
+    /// Whether there is no key in hidden slots either.
+    pub fn holds_nothing(&self) -> bool {
+        self.is_empty() && self.totals.hidden.as_ref().is_none_or(|hidden| hidden.totals.keys.total() == 0)
+    }
+
+    /// Hides exactly these slots. Their keys are found by name and by slot, and by nothing that is about all keys:
+    /// counts, scans, random picks and active expiry.
+    pub fn hide_slots(&mut self, slots: &SlotSet) {
+        let before = self.totals.hidden.iter().flat_map(|hidden| hidden.slots.iter());
+        let shown = before.filter(|slot| !slots.contains(*slot));
+        let changed: Vec<Slot> = slots.iter().filter(|slot| !self.totals.hides(*slot)).chain(shown).collect();
+        for slot in changed {
+            let table = (self.slot_len(slot) > 0).then(|| self.take_slot(slot));
+            let none = || Box::new(Hidden { slots: SlotSet::new(), totals: Totals::new() });
+            self.totals.hidden.get_or_insert_with(none).slots.set(slot, slots.contains(slot));
+            if let Some(table) = table {
+                self.put_slot(slot, table);
+            }
+        }
+        self.totals.hidden.take_if(|_| slots.next(0).is_none());
+    }
+
+    /// Whether [`Keyspace::hide_slots`] has hidden `slot`.
+    pub fn is_hidden(&self, slot: Slot) -> bool {
+        self.totals.hides(slot)
+    }
+
     /// Number of keys that have an expiry.
     pub fn expires_len(&self) -> usize {
         self.totals.expires
@@ -121,9 +148,10 @@ impl Keyspace {
         &self.slots[slot.index()]
     }
 
-    /// Whether any hash may have fields that expire.
+    /// Whether any hash may have fields that expire, also in a hidden slot.
     pub fn may_have_field_expiry(&self) -> bool {
-        self.totals.slots_with_field_expiry.next(0).is_some()
+        let has_some = |totals: &Totals| totals.slots_with_field_expiry.next(0).is_some();
+        has_some(&self.totals) || self.totals.hidden.as_ref().is_some_and(|hidden| has_some(&hidden.totals))
     }
 
     /// Bytes of the hash tables and counters, without the entries. Every INFO asks, so the tables are added up again only
@@ -232,7 +260,7 @@ impl Keyspace {
     }
 
     fn swap_slot(&mut self, slot: Slot, new: SlotTable) -> SlotTable {
-        let totals = &mut self.totals;
+        let totals = self.totals.of(slot);
         let mut old = mem::replace(&mut self.slots[slot.index()], new);
         old.counts.had_field_expiry = totals.slots_with_field_expiry.contains(slot);
         let new = &self.slots[slot.index()];

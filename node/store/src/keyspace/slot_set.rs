@@ -33,6 +33,11 @@ impl SlotSet {
         self.0[slot.index() / 64] >> (slot.index() % 64) & 1 == 1
     }
 
+    /// The members, ascending.
+    pub(super) fn iter(&self) -> impl Iterator<Item = Slot> {
+        std::iter::successors(self.next(0), |slot| self.next(slot.index() + 1))
+    }
+
     /// The first member at or after number `from`; after the last slot, the search continues at slot 0.
     pub(super) fn next_around(&self, from: usize) -> Option<Slot> {
         self.next(from).or_else(|| self.next(0))

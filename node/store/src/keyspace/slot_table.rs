@@ -59,7 +59,13 @@ impl SlotTable {
     }
 }
 
-/// Totals over all slots.
+/// Slots that have totals of their own; see [`super::Keyspace::hide_slots`].
+pub(super) struct Hidden {
+    pub(super) slots: SlotSet,
+    pub(super) totals: Totals,
+}
+
+/// Totals over all slots that are not hidden.
 pub(super) struct Totals {
     pub(super) keys: Fenwick,
     /// Slots that have keys with an expiry.
@@ -73,6 +79,7 @@ pub(super) struct Totals {
     /// Whether that slot changed since its scan began: keys were added or removed, or a hash got expiring
     /// fields. The scan may then miss some.
     pub(super) changed_during_sweep: bool,
+    pub(super) hidden: Option<Box<Hidden>>,
 }
 
 /// The earliest expiry time of the fields of a hash, if any field expires.
@@ -90,7 +97,19 @@ impl Totals {
             bytes: 0,
             swept_slot: Slot::ZERO,
             changed_during_sweep: false,
+            hidden: None,
         }
+    }
+
+    #[inline]
+    pub(super) fn hides(&self, slot: Slot) -> bool {
+        self.hidden.as_ref().is_some_and(|hidden| hidden.slots.contains(slot))
+    }
+
+    /// The totals in which `slot` counts.
+    #[inline]
+    pub(super) fn of(&mut self, slot: Slot) -> &mut Totals {
+        if self.hides(slot) { &mut self.hidden.as_mut().expect("it hides the slot").totals } else { self }
     }
 
     /// Records that keys moved in `slot`, or that a hash in it got expiring fields.
@@ -126,21 +145,20 @@ impl CounterUpdate<'_> {
     pub(super) fn must_mark(&mut self, entry: &Entry) -> bool {
         let timed = field_expiry(entry).is_some();
         if timed {
-            self.totals.slots_with_field_expiry.set(self.slot, true);
-            self.totals.note_change(self.slot);
+            let totals = self.totals.of(self.slot);
+            totals.slots_with_field_expiry.set(self.slot, true);
+            totals.note_change(self.slot);
         }
         timed || entry.expire_at().is_some()
     }
 
     pub(super) fn added(&mut self, entry: EntryStats) {
-        self.totals.keys.add(self.slot, 1);
-        self.totals.note_change(self.slot);
+        self.count_keys(1);
         self.count_in(entry);
     }
 
     pub(super) fn removed(&mut self, entry: EntryStats) {
-        self.totals.keys.add(self.slot, -1);
-        self.totals.note_change(self.slot);
+        self.count_keys(-1);
         self.count_out(entry);
     }
 
@@ -152,23 +170,32 @@ impl CounterUpdate<'_> {
         }
     }
 
+    #[inline]
+    fn count_keys(&mut self, delta: i64) {
+        let totals = self.totals.of(self.slot);
+        totals.keys.add(self.slot, delta);
+        totals.note_change(self.slot);
+    }
+
     fn count_in(&mut self, entry: EntryStats) {
+        let totals = self.totals.of(self.slot);
         self.counts.bytes += entry.bytes;
-        self.totals.bytes += entry.bytes;
+        totals.bytes += entry.bytes;
         if entry.expires {
             self.counts.expires += 1;
-            self.totals.expires += 1;
-            self.totals.expiring.set(self.slot, true);
+            totals.expires += 1;
+            totals.expiring.set(self.slot, true);
         }
     }
 
     fn count_out(&mut self, entry: EntryStats) {
+        let totals = self.totals.of(self.slot);
         self.counts.bytes -= entry.bytes;
-        self.totals.bytes -= entry.bytes;
+        totals.bytes -= entry.bytes;
         if entry.expires {
             self.counts.expires -= 1;
-            self.totals.expires -= 1;
-            self.totals.expiring.set(self.slot, self.counts.expires > 0);
+            totals.expires -= 1;
+            totals.expiring.set(self.slot, self.counts.expires > 0);
         }
     }
 }

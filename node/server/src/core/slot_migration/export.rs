@@ -25,6 +25,9 @@ use crate::turn::BACKGROUND_SLICE;
 /// Minimum number of keys to collect from a slot before they are sent.
 const BATCH_KEYS: usize = 256;
 
+/// About what a key takes in the table of its slot.
+const TABLE_BYTES_PER_KEY: usize = 16;
+
 /// Writes are paused once a batch of changed keys is at most this large.
 const PAUSE_BELOW: usize = 64;
 
@@ -33,6 +36,9 @@ const BATCHES_MAX: usize = 20;
 
 /// How often to check whether the target owns the slots. Writes are paused meanwhile.
 const OWNER_POLL: Duration = Duration::from_micros(200);
+
+/// How often to check whether the keys that have left are freed.
+const FREED_POLL: Duration = Duration::from_millis(10);
 
 /// Moves `slots` to `target` and completes the export `name`.
 pub async fn run(core: Rc<RefCell<Core>>, name: NodeId, slots: Vec<Slot>, target: NodeId) {
@@ -43,9 +49,11 @@ pub async fn run(core: Rc<RefCell<Core>>, name: NodeId, slots: Vec<Slot>, target
         target,
         slice: Cell::new(Instant::now()),
         selected: Cell::new(0),
+        doubled_bytes: Cell::new(0),
     };
     let outcome = task.run().await;
     core.borrow_mut().end_export(task.name, &task.slots, outcome);
+    task.await_freeing().await;
 }
 
 struct Task {
@@ -57,6 +65,8 @@ struct Task {
     slice: Cell<Instant>,
     /// The database that is selected at the target.
     selected: Cell<DbIndex>,
+    /// This task's part of `Exports::doubled_bytes`.
+    doubled_bytes: Cell<u64>,
 }
 
 impl From<io::Error> for MigrationError {
@@ -116,8 +126,11 @@ impl Task {
             return Err(MigrationError::Failed("Target asked for the slots too late".into()));
         }
         self.enter("failover-granted")?;
-        link.send_word("FAILOVER-GRANTED").await?;
-        self.wait_for_claim().await;
+        self.core.borrow_mut().node.cluster.grant_slots(&self.slots, self.target);
+        let shard = self.core.borrow().node.cluster.my_shard_id();
+        // A write that fails may have arrived all the same, so writes stay paused.
+        let _ = link.send_word("FAILOVER-GRANTED").await;
+        self.wait_for_claim(shard).await;
         Ok(())
     }
 
@@ -154,18 +167,25 @@ impl Task {
             return Ok(());
         }
         loop {
-            let mut keys = Vec::new();
+            let (mut keys, mut bytes) = (Vec::new(), 0);
             {
                 let mut core = self.core.borrow_mut();
                 core.node.exports.check(self.name)?;
+                let to_sibling = core.siblings.node_ids.contains(&self.target);
                 loop {
-                    let emit =
-                        &mut |entry: &store::Entry| keys.push((db, Bytes::copy_from_slice(entry.key())));
+                    let emit = &mut |entry: &store::Entry| {
+                        keys.push((db, Bytes::copy_from_slice(entry.key())));
+                        bytes +=
+                            if to_sibling { (entry.memory_usage() + TABLE_BYTES_PER_KEY) as u64 } else { 0 };
+                    };
                     cursor = core.data.keys.of(db).map_or(0, |keys| keys.scan_slot(slot, cursor, emit));
                     if cursor == 0 || keys.len() >= BATCH_KEYS {
                         break;
                     }
                 }
+                self.doubled_bytes.set(self.doubled_bytes.get() + bytes);
+                core.node.exports.doubled_bytes += bytes;
+                core.publish_memory();
             }
             self.send_keys(link, keys).await?;
             if cursor == 0 {
@@ -212,15 +232,26 @@ impl Task {
         Ok(())
     }
 
-    /// Waits until the target's claim of the slots has arrived over the bus.
-    async fn wait_for_claim(&self) {
+    /// Counts the keys that were copied to a sibling towards `maxmemory` again, when one of the copies is freed.
+    async fn await_freeing(&self) {
+        while self.doubled_bytes.get() > 0 && !self.core.borrow().data.garbage.is_empty() {
+            executor::sleep(FREED_POLL).await;
+        }
+        self.core.borrow_mut().node.exports.doubled_bytes -= self.doubled_bytes.get();
+    }
+
+    /// Waits until the slots have left `shard`: the target's claim has arrived over the bus, or that of a node to which
+    /// it has passed them on.
+    async fn wait_for_claim(&self, shard: NodeId) {
         loop {
             {
                 let core = self.core.borrow();
                 let theirs = |slot: &Slot| match core.node.cluster.owner(*slot) {
-                    Owner::Node(node) => {
-                        core.node.cluster.node(node).is_some_and(|node| node.id == self.target)
-                    }
+                    Owner::Node(node) => core
+                        .node
+                        .cluster
+                        .node(node)
+                        .is_some_and(|node| node.id == self.target || node.shard_id != shard),
                     _ => false,
                 };
                 if self.slots.iter().all(theirs) {

@@ -1,17 +1,19 @@
 //! The target's side of an atomic slot migration: stores the keys that the source sends, then claims the slots.
 //!
-//! Clients cannot see the keys until then, because this node does not serve their slots. If the connection ends early,
-//! the keys are deleted.
+//! Until then the keys are a copy that must stay complete, and that is nobody's to see. This node does not serve their
+//! slots, and hides them from what is about all keys: DBSIZE, SCAN, eviction, expiry. Whatever else would change them
+//! fails the import. Its keys are deleted then, and the source keeps the slots.
 
 use base::NodeId;
-use cluster::{Owner, SlotSet};
-use commands::table::{CommandRef, Run, ServerCommand};
-use commands::{Args, CommandResult, Error};
+use cluster::{Cluster, SlotSet};
+use commands::table::{CommandRef, DENYOOM, Run, ServerCommand};
+use commands::{Args, CommandResult, Error, ExpiredKeys};
 use runtime::log::{notice, warning};
 
 use crate::connections::client::Client;
-use crate::connections::slot_import::SlotImport;
 use crate::core::Core;
+use crate::core::slot_migration::role_forbids_migration;
+use crate::node::imports::Import;
 use crate::node::migrations::{Direction, Migration};
 use crate::node::route::KeySlots;
 use crate::process::session::SessionId;
@@ -42,10 +44,13 @@ impl Core {
         if !self.node.cluster.myself().is_master() {
             return Err(NOT_A_MASTER);
         }
+        if let Some(why) = role_forbids_migration(&self.node.cluster) {
+            return Err(Error::text(format!("ERR {why}")));
+        }
         if self.node.cluster.find_node(source).is_none() {
             return Err(UNKNOWN_SOURCE);
         }
-        if !self.owns_all(source, &slots) {
+        if !owns_all(&self.node.cluster, source, &slots) {
             return Err(NOT_THE_SOURCES);
         }
         if slots.iter().any(|slot| self.node.cluster.importing_from(slot).is_some()) {
@@ -55,7 +60,6 @@ impl Core {
             return Err(BUSY);
         }
         self.delete_slots(&slots);
-        slots.ranges().into_iter().for_each(|(first, last)| self.node.importing.extend(first, last));
         let numbers: Vec<_> = slots.iter().collect();
         let me = self.node.cluster.my_id();
         // An import that this node asked for keeps the name that its client was given.
@@ -63,29 +67,30 @@ impl Core {
         let job = Migration::new(name, Direction::Import, &numbers, source, me, self.now_ms / 1000);
         self.node.migrations.begin(job, "receiving-snapshot", self.config.cluster.slot_migration_log_max_len);
         notice!("Slot migration {name} begins: {} slots from node {source}", numbers.len());
-        client.import = Some(Box::new(SlotImport::new(name, source, slots)));
+        self.node.importing.add(Import { name, source, slots, sender: self.session(client) });
+        self.hide_imported_keys();
+        client.import = Some(Box::default());
         client.reply.ok();
         Ok(())
     }
 
-    fn owns_all(&self, node: NodeId, slots: &SlotSet) -> bool {
-        slots.iter().all(|slot| match self.node.cluster.owner(slot) {
-            Owner::Node(owner) => self.node.cluster.node(owner).is_some_and(|owner| owner.id == node),
-            _ => false,
-        })
-    }
-
     /// Handles the CLUSTER SYNCSLOTS subcommands that follow ESTABLISH.
     pub fn advance_import(&mut self, client: &mut Client, word: &str) {
-        let Some(import) = &mut client.import else { return };
-        if import.is_granted_by(word) {
+        let name = self.node.importing.of(self.session(client)).map(|import| import.name);
+        let (Some(name), Some(progress)) = (name, &mut client.import) else { return client.shut() };
+        if progress.is_granted_by(word) {
+            // The source grants the slots in the first half of its pause. This check uses up at most another quarter,
+            // which leaves a quarter for the claim to reach the source.
+            if progress.waited_ms(self.now_ms) > self.config.cluster.manual_failover_timeout / 4 {
+                return self.fail_import(client, "Slots were granted too late");
+            }
             return self.claim_import(client);
         }
-        let Some((state, answer)) = import.advance(word, self.now_ms) else {
+        let Some((state, answer)) = progress.advance(word, self.now_ms) else {
             return self.fail_import(client, "Unexpected state machine transition");
         };
         if let Some(state) = state {
-            self.node.migrations.set_state(import.name, state, self.now_ms / 1000);
+            self.node.migrations.set_state(name, state, self.now_ms / 1000);
         }
         // The source expects commands, not replies. Its keepalives (ACK) are answered with an ACK.
         client.reply.array(3);
@@ -94,36 +99,38 @@ impl Core {
 
     /// Claims the slots, which the source has granted while its writes are paused.
     fn claim_import(&mut self, client: &mut Client) {
-        let Some(import) = client.import.take() else { return };
-        if !self.node.cluster.myself().is_master() || !self.owns_all(import.source, &import.slots) {
-            return self.drop_import(client, *import, "Slots are no longer owned by source node");
-        }
-        // The source grants the slots in the first half of its pause. This check uses up at most another quarter, which
-        // leaves a quarter for the claim to reach the source.
-        let waited_ms = import.waited_ms(self.now_ms);
-        if waited_ms > self.config.cluster.manual_failover_timeout / 4 {
-            return self.drop_import(client, *import, "Slots were granted too late");
-        }
-        let slots: Vec<_> = import.slots.iter().collect();
-        for slot in &slots {
-            self.node.importing.remove(*slot);
-        }
-        let now = self.bus_now();
-        self.node.cluster.take_slots(&slots, import.source, now);
+        self.fail_hopeless_imports();
+        let sender = self.session(client);
+        let Some(import) = self.node.importing.take(|import| import.sender == sender) else {
+            return client.shut();
+        };
+        client.import = None;
+        self.hide_imported_keys();
+        let (slots, now) = (import.slots.iter().collect::<Vec<_>>(), self.bus_now());
+        self.node.cluster.take_granted_slots(&slots, import.source, now);
         self.cluster_changed();
         self.node.nodes_file.hold_replies();
         notice!("Slot migration {} completed: this node serves the slots now", import.name);
         self.node.migrations.end(import.name, "success", "", self.now_ms / 1000);
     }
 
+    fn hide_imported_keys(&mut self) {
+        self.data.keys.hide_slots(self.node.importing.slots());
+    }
+
     /// Runs a command of the source other than SYNCSLOTS.
     pub fn run_import(&mut self, client: &mut Client, found: CommandRef, keys: KeySlots, args: &Args<'_>) {
+        let Some(import) = self.node.importing.of(self.session(client)) else { return client.shut() };
+        // The keys of a sibling are in this process already.
+        let needs_memory = found.command.has(DENYOOM) && !self.siblings.node_ids.contains(&import.source);
+        if needs_memory && self.data.out_of_memory {
+            return self.fail_import(client, "Ran out of memory (OOM) during slot import");
+        }
         let mark = client.reply.mark();
         let outcome = match (keys, found.command.run) {
-            (KeySlots::In(slot), Run::Data(_))
-                if client.import.as_ref().is_some_and(|import| import.slots.contains(slot)) =>
-            {
-                self.call(client, found, args, Some(slot))
+            // As on a replica, only the source decides that a key has expired: it may have extended its life.
+            (KeySlots::In(slot), Run::Data(_)) if import.slots.contains(slot) => {
+                self.with_expired_keys(ExpiredKeys::Keep, |core| core.call(client, found, args, Some(slot)))
             }
             (_, Run::Server(ServerCommand::Select)) => self.call(client, found, args, None),
             // Clients cannot see these slots yet, so transactions need not be atomic.
@@ -146,34 +153,62 @@ impl Core {
 
     /// Fails the import of `session`, if it has one, because a command that it had to wait for failed.
     pub fn fail_import_of(&mut self, session: SessionId, error: &Error) {
-        if session.core != self.index {
-            return;
-        }
-        let Some(mut client) = self.connections.clients.take(session.index, session.generation) else {
-            return;
-        };
-        if client.import.is_some() {
+        if let Some(import) = self.node.importing.take(|import| import.sender == session) {
             warning!("Slot migration command failed: {error}");
-            self.fail_import(&mut client, COMMAND_FAILED);
+            self.drop_import(&import, COMMAND_FAILED);
         }
-        self.connections.clients.put(client);
     }
 
-    /// Fails the import of `client`, if it has one, and deletes the imported keys.
+    /// Fails the import of `client`, if it has one.
     pub fn fail_import(&mut self, client: &mut Client, why: &str) {
-        if let Some(import) = client.import.take() {
-            self.drop_import(client, *import, why);
+        let sender = self.session(client);
+        if let Some(import) = self.node.importing.take(|import| import.sender == sender) {
+            self.drop_import(&import, why);
+            client.shut();
         }
     }
 
-    fn drop_import(&mut self, client: &mut Client, import: SlotImport, why: &str) {
-        warning!("Slot migration {} failed: {why}", import.name);
-        for slot in import.slots.iter() {
-            self.node.importing.remove(slot);
+    /// Fails all imports.
+    pub fn fail_imports(&mut self, why: &str) {
+        while let Some(import) = self.node.importing.take(|_| true) {
+            self.drop_import(&import, why);
         }
-        let foreign = import.slots.iter().filter(|slot| self.node.cluster.owner(*slot) != Owner::Me);
-        self.delete_slots(&foreign.collect());
-        self.node.migrations.end(import.name, "failed", why, self.now_ms / 1000);
-        client.shut();
     }
+
+    /// Fails the imports that the state of the cluster rules out. Call this before the effects of a change are
+    /// applied: a master must write nothing during the pause of a failover, and a replica nothing of its own.
+    pub fn fail_hopeless_imports(&mut self) {
+        if let Some(why) = role_forbids_migration(&self.node.cluster) {
+            return self.fail_imports(why);
+        }
+        while let Some(import) =
+            self.node.importing.take(|import| !owns_all(&self.node.cluster, import.source, &import.slots))
+        {
+            self.drop_import(&import, "Slots are no longer owned by source node");
+        }
+    }
+
+    /// Deletes the keys of an import that has been removed, and closes its connection.
+    pub(super) fn drop_import(&mut self, import: &Import, why: &str) {
+        warning!("Slot migration {} failed: {why}", import.name);
+        // A replica leaves that to its master, which may be the source.
+        if self.node.cluster.myself().is_master() {
+            let foreign = import.slots.iter().filter(|slot| !self.node.cluster.serves(*slot));
+            self.delete_slots(&foreign.collect());
+        }
+        self.hide_imported_keys();
+        self.node.migrations.end(import.name, "failed", why, self.now_ms / 1000);
+        if let Some(mut sender) = self.connections.clients.take(import.sender.index, import.sender.generation)
+        {
+            sender.shut();
+            self.connections.clients.put(sender);
+            self.queue_flush(import.sender.index);
+        }
+    }
+}
+
+fn owns_all(cluster: &Cluster, node: NodeId, slots: &SlotSet) -> bool {
+    cluster
+        .find_node(node)
+        .is_some_and(|node| !node.is_myself() && slots.iter().all(|slot| node.slots.contains(slot)))
 }

@@ -24,12 +24,21 @@ pub mod link;
 mod request;
 
 use base::{NodeId, Slot};
-use cluster::{Owner, SlotSet};
+use cluster::{Cluster, SlotSet};
 use runtime::log::{notice, warning};
 
 use crate::core::Core;
 use crate::node::exports::MigrationError;
 use crate::node::migrations::{Direction, Migration};
+
+/// Why this node can neither send nor receive slots. The replica that takes over in a manual failover would not know
+/// how the migration has ended.
+fn role_forbids_migration(cluster: &Cluster) -> Option<&'static str> {
+    if !cluster.myself().is_master() {
+        return Some("I was demoted to a replica");
+    }
+    cluster.is_failing_over().then_some("A manual failover is in progress")
+}
 
 impl Core {
     /// Starts moving `slots` to the node `target`, which is in another process or cannot take over tables.
@@ -55,14 +64,24 @@ impl Core {
     fn check_export(&self, name: NodeId) -> Result<(), MigrationError> {
         let Some(slots) = self.node.exports.slots(name) else { return Err(MigrationError::Cancelled) };
         let cluster = &self.node.cluster;
-        if cluster.myself().is_master() && slots.iter().all(|slot| cluster.owner(slot) == Owner::Me) {
-            return Ok(());
+        if !slots.iter().all(|slot| cluster.serves(slot)) {
+            return Err(MigrationError::Failed("Slots are no longer owned by myself".into()));
         }
-        Err(MigrationError::Failed("Slots are no longer owned by myself".into()))
+        role_forbids_migration(cluster).map_or(Ok(()), |why| Err(MigrationError::Failed(why.into())))
+    }
+
+    /// Fails all exports and imports. Call this before whole databases change: source and target would differ.
+    pub fn fail_slot_migrations(&mut self) {
+        const WHY: &str = "Data was flushed";
+        self.node.exports.fail_all(WHY);
+        self.fail_imports(WHY);
     }
 
     fn end_export(&mut self, name: NodeId, slots: &[Slot], outcome: Result<(), MigrationError>) {
         self.node.exports.end(name);
+        let now = self.bus_now();
+        self.node.cluster.end_grant(slots, now);
+        self.cluster_changed();
         self.update_event_recording();
         slots.iter().for_each(|slot| self.node.migrate.migrating_keys.allow_writes(*slot));
         self.retry_held();

@@ -39,22 +39,11 @@ impl Core {
 
     /// Cancels an export or an import. Returns false if its keys are not on their way.
     pub fn cancel_migration(&mut self, name: NodeId) -> bool {
-        let sender = self
-            .connections
-            .clients
-            .iter()
-            .find(|client| client.import.as_ref().is_some_and(|import| import.name == name));
-        let sender = sender.map(|client| (client.index, client.generation));
-        let Some(mut sender) =
-            sender.and_then(|(index, generation)| self.connections.clients.take(index, generation))
-        else {
+        let Some(import) = self.node.importing.take(|import| import.name == name) else {
             return self.node.exports.cancel(name);
         };
-        self.fail_import(&mut sender, "Cancelled");
+        self.drop_import(&import, "Cancelled");
         self.node.migrations.end(name, "cancelled", "", self.now_ms / 1000);
-        let index = sender.index;
-        self.connections.clients.put(sender);
-        self.queue_flush(index);
         true
     }
 }

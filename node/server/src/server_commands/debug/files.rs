@@ -30,6 +30,7 @@ pub fn reload(call: &mut Call<'_>) -> CommandResult {
         (false, true) => ExistingKeys::Merged,
         (false, false) => ExistingKeys::Kept,
     };
+    call.core.fail_slot_migrations();
     if save {
         call.core.save_despite_running()?;
     }
@@ -44,6 +45,7 @@ pub fn reload(call: &mut Call<'_>) -> CommandResult {
 
 /// DEBUG LOADAOF
 pub fn load_aof(call: &mut Call<'_>) -> CommandResult {
+    call.core.fail_slot_migrations();
     call.core.reload_aof().map_err(|sentence| {
         warning!("{sentence}");
         NOT_LOADED
