@@ -227,10 +227,9 @@ fn a_new_epoch_does_not_cover_a_granted_slot() {
 fn a_granted_slot_is_not_lost_to_an_epoch_that_the_target_had_not_heard_of() {
     let mut net = Net::cluster(3, 0);
     let slot = first_slot(&net, 0);
-    net.silent.insert(0);
-    net.command(0, "bumpepoch").unwrap();
-    net.silent = BTreeSet::from([2]);
-    net.advance(1200);
+    let other = first_slot(&net, 1);
+    net.silent.insert(2);
+    grant_and_take(&mut net, &other, 1, 0);
     let late = net.last_sent[&0].clone();
     grant_and_take(&mut net, &slot, 0, 2);
     net.deliver(0, 2, &late);
