@@ -288,6 +288,11 @@ impl Client {
         self.closing <= Closing::AfterRequests
     }
 
+    /// Whether one of its earlier commands may still have to run on another core.
+    pub fn awaits_commands(&self) -> bool {
+        self.reply_queue.as_ref().is_some_and(|queue| queue.awaits_commands())
+    }
+
     /// Whether it is between MULTI and EXEC.
     pub fn in_multi(&self) -> bool {
         self.transaction.as_ref().is_some_and(|t| t.queueing)

@@ -4,7 +4,7 @@
 //! - `input`: received bytes of incomplete or waiting requests.
 //! - `output`, `replies`, `pushes`: replies on their way to the socket, replies that wait for other cores, and messages
 //!   that answer no request.
-//! - `access`, `subscriber_rules`, `pause`: which commands a client may run, and when.
+//! - `access`, `subscriber_rules`, `pause`, `held`: which commands a client may run, and when.
 //! - `exec_context`: on whose behalf a data command runs.
 //! - `slot_import`: a connection on which another node sends slots.
 
@@ -12,6 +12,7 @@ pub mod access;
 pub mod client;
 pub mod clients;
 pub mod exec_context;
+pub mod held;
 pub mod input;
 pub mod output;
 pub mod pause;
@@ -25,6 +26,7 @@ use std::sync::Arc;
 use acl::Users;
 
 use crate::connections::clients::Clients;
+use crate::connections::held::HeldQueue;
 use crate::connections::pause::Pause;
 use crate::connections::pushes::{DeferredPushes, ResumedPushes};
 use crate::ingress::reply_queue::SpareQueues;
@@ -44,6 +46,8 @@ pub struct Connections {
     pub tls: tls::Settings,
     /// The pause in force: CLIENT PAUSE, a failover or a shutdown.
     pub pause: Pause,
+    /// What a pause or a migration holds back.
+    pub held: HeldQueue,
     /// Empty reply buffers for reuse.
     pub spare_buffers: Vec<Vec<u8>>,
     /// Empty reply queues for reuse.
@@ -73,6 +77,7 @@ impl Connections {
             acl_log: acl::Log::default(),
             tls: tls::Settings::default(),
             pause: Pause::default(),
+            held: HeldQueue::default(),
             spare_buffers: Vec::new(),
             spare_queues: SpareQueues::default(),
             recv_rearm: Vec::new(),

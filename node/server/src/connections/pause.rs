@@ -1,17 +1,11 @@
 //! Pauses, during which a core holds back writes or all commands.
 //!
 //! CLIENT PAUSE starts one; so do a manual failover and a shutdown. A client of this core stops at the command that is
-//! held back (`Client::paused`), and runs it after the pause. Commands that other cores have forwarded are kept here as
-//! they came. After one of a client's forwarded commands, all its later ones are held back too, so that they run in
-//! order.
-
-use std::collections::HashSet;
+//! held back (`Client::paused`), and runs it after the pause. Commands that other cores have forwarded are kept in
+//! `connections::held`.
 
 use commands::table;
-use commands::table::{CommandRef, Flags, Run, ServerCommand};
-
-use crate::connections::client::{Client, Role};
-use crate::process::session::SessionId;
+use commands::table::Flags;
 
 /// The flags of commands that may write keys. Scripts are included, because they need not declare that they write.
 pub const MAY_WRITE: Flags = table::WRITE | table::MAY_REPLICATE;
@@ -52,10 +46,6 @@ pub struct Pause {
     periods: [Period; 3],
     /// When the last of them ends, unix ms; 0 if there is none.
     until_ms: u64,
-    /// Commands that other cores have forwarded, in the format of [`crate::ingress::frame`].
-    frames: Vec<u8>,
-    /// The clients that sent them.
-    sessions: HashSet<SessionId>,
 }
 
 impl Pause {
@@ -81,11 +71,9 @@ impl Pause {
         (self.until_ms > now_ms).then_some(self.until_ms)
     }
 
-    /// Whether a write would be lost, because a failover or a shutdown counts on there being no more.
-    pub fn protects_data(&self, now_ms: u64) -> bool {
-        [PauseReason::Failover, PauseReason::Shutdown]
-            .iter()
-            .any(|reason| self.periods[*reason as usize].until_ms > now_ms)
+    /// Whether a write would be lost, because a replica is about to take over at the present offset.
+    pub fn is_for_failover(&self, now_ms: u64) -> bool {
+        self.periods[PauseReason::Failover as usize].until_ms > now_ms
     }
 
     /// Whether a pause has expired since the last call.
@@ -106,49 +94,11 @@ impl Pause {
         self.periods.iter().any(|period| period.until_ms > now_ms && period.scope == PauseScope::All)
     }
 
-    /// Whether a pause holds back the command `found` with these flags, sent by `client`. Replicas are never held back:
-    /// a failover and a shutdown wait for what they acknowledge.
+    /// Whether a pause holds back a command with these flags. A pause of all commands includes CLIENT UNPAUSE, as in
+    /// Redis and Valkey.
     #[inline]
-    pub fn holds(&self, found: CommandRef, flags: Flags, client: &Client, now_ms: u64) -> bool {
-        self.until_ms > now_ms
-            && client.role != Role::Replica
-            && self.holds_kind(found, flags, client, now_ms)
-    }
-
-    /// Whether it holds back a command with these flags that another core has forwarded. It does if it has held back an
-    /// earlier command of the same client.
-    #[inline]
-    pub fn holds_session(&self, session: SessionId, flags: Flags, now_ms: u64) -> bool {
-        self.until_ms > now_ms
-            && (self.holds_all(now_ms) || flags & MAY_WRITE != 0 || self.sessions.contains(&session))
-    }
-
-    /// Keeps a forwarded command until the pause ends.
-    pub fn hold(&mut self, session: SessionId, frames: &[u8]) {
-        self.frames.extend_from_slice(frames);
-        self.sessions.insert(session);
-    }
-
-    /// Takes the forwarded commands, to run them.
-    pub fn take_frames(&mut self) -> Vec<u8> {
-        self.sessions.clear();
-        std::mem::take(&mut self.frames)
-    }
-
-    /// The number of clients of other cores whose commands are held back.
-    pub fn sessions(&self) -> usize {
-        self.sessions.len()
-    }
-
-    fn holds_kind(&self, found: CommandRef, flags: Flags, client: &Client, now_ms: u64) -> bool {
-        // Includes CLIENT UNPAUSE and another CLIENT PAUSE, as in Redis and Valkey.
-        if self.holds_all(now_ms) {
-            return true;
-        }
-        let writes = |flags: Flags| flags & MAY_WRITE != 0;
-        let exec = matches!(found.command.run, Run::Server(ServerCommand::Exec));
-        let queued = client.transaction.as_ref().is_some_and(|t| t.queue.iter().any(|q| writes(q.flags)));
-        writes(flags) || (exec && queued)
+    pub fn holds(&self, flags: Flags, now_ms: u64) -> bool {
+        self.until_ms > now_ms && (flags & MAY_WRITE != 0 || self.holds_all(now_ms))
     }
 }
 

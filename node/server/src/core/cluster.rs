@@ -96,17 +96,9 @@ impl Core {
                 self.delete_slots(&slots.into_iter().collect());
             }
             Effect::FlushData => self.flush_all(),
-            Effect::PauseClients { until } => {
-                self.notify_of_failover(true);
-                // Pauses count by the wall clock, which may have stepped away from the clock of the bus.
-                let until = self.now_ms + until.saturating_sub(self.bus_now());
-                self.connections.pause.start(PauseReason::Failover, until, PauseScope::Writes, self.now_ms);
-                self.update_expired_keys_mode();
-                let now = self.bus_now();
-                let facts = self.replication_facts();
-                self.node.cluster.clients_paused(facts, now);
-            }
+            Effect::PauseClients { until } => self.pause_for_failover(until),
             Effect::ResumeClients => {
+                self.scripting.postponed_pause = None;
                 self.notify_of_failover(false);
                 self.connections.pause.stop(PauseReason::Failover);
                 self.update_expired_keys_mode();
@@ -114,10 +106,16 @@ impl Core {
             }
             Effect::BecomeReplicaOf { ip, port, full_sync, .. } => {
                 self.node.replaced_at = None;
-                self.follow(ip, port, full_sync);
+                // What a suspended script has written is in no stream, so the offset does not describe the data.
+                let has_diverged = self.scripting.is_busy() && self.propagation.batch.has_commands();
+                if !self.propagation.replication.is_replica() {
+                    self.scripting.note_demotion(has_diverged);
+                }
+                self.follow(ip, port, full_sync || has_diverged);
                 self.shard_changed();
             }
             Effect::BecomeMaster => {
+                self.finish_kept_stream();
                 self.unfollow();
                 self.node.nodes_file.hold_replies();
                 self.node.replaced_at = Some(self.bus_now());
@@ -138,6 +136,23 @@ impl Core {
                 }
             }
         }
+    }
+
+    /// Pauses writes for a manual failover, and reports the offset at which the replica may take over. That offset has
+    /// to include a suspended script, so the pause begins when the script has ended.
+    pub fn pause_for_failover(&mut self, until: u64) {
+        if self.scripting.is_busy() && !self.connections.pause.is_for_failover(self.now_ms) {
+            self.scripting.postponed_pause = Some(until);
+            return;
+        }
+        self.notify_of_failover(true);
+        // Pauses count by the wall clock, which may have stepped away from the clock of the bus.
+        let now = self.bus_now();
+        let until = self.now_ms + until.saturating_sub(now);
+        self.connections.pause.start(PauseReason::Failover, until, PauseScope::Writes, self.now_ms);
+        self.update_expired_keys_mode();
+        let facts = self.replication_facts();
+        self.node.cluster.clients_paused(facts, now);
     }
 
     /// Tells the cluster state machine which nodes are cores of this process.

@@ -37,11 +37,8 @@ pub async fn run(core: Rc<RefCell<Core>>) {
         let round = Instant::now();
         if !core.borrow().turn.cron_paused {
             core.borrow_mut().run_short_tasks(last.elapsed());
-            // The keyspace must not change while a script is suspended.
-            if !core.borrow().scripting.is_busy() {
-                expire(&core, round).await;
-                evict(&core).await;
-            }
+            expire(&core, round).await;
+            evict(&core).await;
             free(&core).await;
         }
         last = round;
@@ -77,7 +74,9 @@ async fn expire(core: &Rc<RefCell<Core>>, round: Instant) {
 
 /// Evicts keys in slices until memory is below the limit.
 async fn evict(core: &Rc<RefCell<Core>>) {
-    while core.borrow_mut().evict(SLICE) == EvictionResult::MoreToEvict {
+    // The keyspace must not change while a script is suspended.
+    while !core.borrow().scripting.is_busy() && core.borrow_mut().evict(SLICE) == EvictionResult::MoreToEvict
+    {
         executor::yield_now().await;
     }
 }
@@ -155,7 +154,9 @@ impl Core {
         self.run_cluster_timers();
         self.abort_lost_full_sync();
         self.reload_tls_if_due();
-        if self.data.loading.is_none() {
+        // A suspended script is half a transaction, which nothing may save or move.
+        let is_whole = !self.scripting.is_busy();
+        if self.data.loading.is_none() && is_whole {
             self.save_if_due();
             self.begin_due_aof_rewrite();
         }
@@ -173,8 +174,10 @@ impl Core {
             }
             self.close_idle_clients();
             self.close_idle_targets();
-            self.delete_unowned_keys();
-            self.balance_slots();
+            if is_whole {
+                self.delete_unowned_keys();
+                self.balance_slots();
+            }
             self.replication_cron();
         }
         self.telemetry.stats.loop_stats.count_cron_run(start.elapsed_ns());
@@ -212,7 +215,7 @@ impl Core {
         }
     }
 
-    /// Resumes all clients that were held back, by a pause or because their slot or key was moving, and runs the
+    /// Resumes all clients that were held back, by a pause or because their slot or key was moving, and the
     /// requests that siblings forwarded meanwhile. Those that must still wait are held back again.
     pub fn resume_paused(&mut self) {
         let mut held = Vec::new();
@@ -222,7 +225,6 @@ impl Core {
         }
         held.into_iter().for_each(|index| self.queue_flush(index));
         self.retry_postponed_units();
-        let frames = self.connections.pause.take_frames();
-        self.run_held_frames(&frames);
+        self.connections.held.retry();
     }
 }

@@ -206,6 +206,7 @@ impl Core {
     /// Whether replies, messages or replication data are waiting to be sent.
     pub fn has_work_for_clients(&self) -> bool {
         !self.connections.flush_queue.is_empty()
+            || self.connections.held.is_due()
             || !self.connections.recv_rearm.is_empty()
             || self.siblings.mesh.has_outgoing()
             || self.process.lead.is_wanted(self.index)

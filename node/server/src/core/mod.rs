@@ -8,6 +8,7 @@
 //! `dispatch` call it.
 
 pub mod access;
+pub mod admission;
 pub mod aof;
 pub mod balance;
 pub mod bus;
@@ -51,10 +52,12 @@ pub mod unblock;
 pub mod unit;
 
 use std::cell::RefCell;
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::path::PathBuf;
+use std::pin::pin;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
+use std::task::Poll;
 
 use base::Random;
 use config::Config;
@@ -134,6 +137,25 @@ impl Core {
         if let Some(core) = self.own.upgrade() {
             executor::spawn_local(task(core));
         }
+    }
+
+    /// Starts a task that reads or changes keys as they are now. It stands still while a script is suspended, whose
+    /// changes are incomplete.
+    pub fn spawn_between_scripts<T>(&self, task: impl FnOnce(Rc<RefCell<Core>>) -> T + 'static)
+    where
+        T: Future<Output = ()> + 'static,
+    {
+        self.spawn(|core| async move {
+            let mut task = pin!(task(core.clone()));
+            poll_fn(|context| {
+                if core.borrow().scripting.is_busy() {
+                    core.borrow_mut().scripting.wake_after_script(context.waker());
+                    return Poll::Pending;
+                }
+                task.as_mut().poll(context)
+            })
+            .await;
+        });
     }
 
     /// Ports, folder and CPU of this core.

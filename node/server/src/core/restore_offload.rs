@@ -74,13 +74,9 @@ impl Core {
             || (input >= READ_AHEAD_MAX && (client.blocked && waits_for_value() || waits_at_sibling()))
     }
 
-    /// Whether the value must not be stored yet: its slot is being migrated, writes are paused, or a script is
-    /// suspended.
+    /// Whether the value must not be stored yet.
     fn must_delay_restore(&self, session: SessionId) -> bool {
-        let Some(blocked) = self.observers.blocked.get(session) else { return false };
-        self.node.migrate.migrating_keys.holds_slot(blocked.slot)
-            || self.connections.pause.until_ms(clock::unix_ms()).is_some()
-            || self.scripting.is_busy()
+        self.observers.blocked.get(session).is_some_and(|blocked| self.holds_back(blocked))
     }
 
     /// Runs the command of `session` again, if it still waits for the value in `payload`.

@@ -55,6 +55,10 @@ impl Core {
         // Running them may add further clients.
         while let Some(index) = self.connections.flush_queue.get(at).copied() {
             at += 1;
+            // If a later client unblocks this one again, it comes up a second time.
+            if let Some(client) = self.connections.clients.get(index) {
+                client.queued = false;
+            }
             self.resume_client(index);
             while self.close_half_closed(index) {
                 self.resume_client(index);
@@ -82,6 +86,7 @@ impl Core {
         }
         self.count_client(&mut client);
         self.connections.clients.put(client);
+        self.serve_blocked();
     }
 
     /// The peer of `client` has closed its side of the connection.

@@ -7,7 +7,9 @@ use runtime::clock;
 use smallvec::SmallVec;
 
 use crate::connections::exec_context::ExecContext;
+use crate::connections::held::Held;
 use crate::core::Core;
+use crate::core::admission::Demand;
 use crate::observers::blocked::{Blocked, Spread};
 use crate::process::session::SessionId;
 use crate::siblings::message::Message;
@@ -87,6 +89,12 @@ impl Core {
         blocked.accepts_type(kind)
     }
 
+    /// Whether a blocked command must not run now: its slot is being migrated, it is paused, or a script is suspended.
+    pub fn holds_back(&self, blocked: &Blocked) -> bool {
+        let is_migrating = self.node.migrate.migrating_keys.holds_slot(blocked.slot);
+        self.check_owner(Demand::resumed(blocked.found), is_migrating).is_err()
+    }
+
     /// Runs the command of a blocked client again. The client gets its reply, or stays blocked and keeps its place.
     pub fn rerun_blocked(&mut self, session: SessionId) {
         let Some(blocked) =
@@ -94,8 +102,8 @@ impl Core {
         else {
             return;
         };
-        if self.node.migrate.migrating_keys.holds_slot(blocked.slot) {
-            return self.node.migrate.migrating_keys.hold_session(session);
+        if self.holds_back(blocked) {
+            return self.connections.held.push(Held::Wait(session));
         }
         let (found, slot, proto, context) = (blocked.found, blocked.slot, blocked.proto, blocked.context);
         let args: Vec<bytes::Bytes> = blocked.args.clone();
@@ -226,6 +234,7 @@ impl Core {
         };
 
         client.commands += u64::from(counts);
+        client.write_offset = self.propagation.replication.offset();
         if std::mem::take(&mut client.recv_paused) && !client.receiving {
             self.connections.recv_rearm.push(session.index);
         }
@@ -246,7 +255,7 @@ impl Core {
 
     /// Ends the waits that the passing of time ends: claims that became due, and timeouts.
     pub fn time_out_blocked(&mut self) {
-        if self.connections.pause.until_ms(self.now_ms).is_none() && !self.scripting.is_suspended() {
+        if self.connections.pause.until_ms(self.now_ms).is_none() && !self.scripting.is_busy() {
             let claimers: Vec<SessionId> = self.observers.blocked.claimers().collect();
             claimers.into_iter().for_each(|session| self.rerun_blocked(session));
         }

@@ -8,7 +8,6 @@
 //! While a script of a unit is suspended, the siblings run their event loops and answer BUSY.
 
 use std::mem;
-use std::sync::atomic::Ordering;
 use std::sync::{Mutex, PoisonError};
 
 use commands::{Error, ExpiredKeys};
@@ -123,7 +122,9 @@ impl Core {
                 core.update_users();
                 core.make_room();
             }
-            if in_batch && !mem::replace(&mut core.siblings.unit.has_batch, true) {
+            // A replica gets no writes from a unit, and goes on with those of its master while a script is suspended.
+            let joins_batch = in_batch && !core.propagation.replication.is_replica();
+            if joins_batch && !mem::replace(&mut core.siblings.unit.has_batch, true) {
                 core.begin_batch();
             }
             let own = mem::replace(&mut core.propagation.propagate_to, propagate_to);
@@ -203,23 +204,7 @@ impl Core {
     /// Tells the siblings that a script of this core's unit is suspended, or has ended.
     pub fn set_siblings_busy(&mut self, script: Option<ScriptKind>) {
         let siblings: Cores = self.siblings.mesh.siblings().collect();
-        self.on_cores(&siblings, |core| core.scripting.suspended_at_sibling = script);
-    }
-
-    /// Lets the process know whether this core holds back writes or is about to. A script cannot wait once it has
-    /// begun, so it asks all cores beforehand as long as there is such a core.
-    #[inline]
-    pub fn publish_write_holds(&mut self) {
-        let migrate = &self.node.migrate;
-        let holds = self.connections.pause.until_ms(self.now_ms).is_some()
-            || !self.node.exports.is_empty()
-            || migrate.migrating_keys.holds_any()
-            || migrate.idle_connections.len() > 0;
-        match (mem::replace(&mut self.siblings.unit.holds_writes, holds), holds) {
-            (false, true) => self.process.cores_holding_writes.fetch_add(1, Ordering::Relaxed),
-            (true, false) => self.process.cores_holding_writes.fetch_sub(1, Ordering::Relaxed),
-            _ => 0,
-        };
+        self.on_cores(&siblings, |core| core.scripting.set_suspended_at_sibling(script));
     }
 
     /// Has the units tried again that this core held back.

@@ -3,14 +3,13 @@
 //! `run_request` runs one parsed request. The order of its checks is visible to clients:
 //!
 //! - command name and number of arguments
-//! - authentication and ACL rules
-//! - slot of the keys: forwarded to a sibling core, or redirected with MOVED or ASK. For a unit of the ingress, the owners
-//!   of its keys check this and their own state last (`unit::locate`).
-//! - server state: loading, out of memory, failed saves, replica, busy script
-//! - restrictions of subscribers, monitors and replicas
+//! - the client: authentication, ACL rules, and the restrictions of subscribers, monitors and replicas
+//! - slot of the keys: forwarded to a sibling core, or redirected with MOVED or ASK
+//! - the core that has the keys: loading, out of memory, failed saves, replica, busy script
 //! - MULTI, which queues the command
 //! - CLIENT PAUSE and slot migrations, which postpone it
 //!
+//! The checks themselves are in `core::admission`.
 //! A command refused between MULTI and EXEC makes EXEC fail.
 
 pub mod data;
@@ -19,6 +18,7 @@ pub mod ingress;
 pub mod long_reply;
 pub mod request;
 pub mod script;
+pub mod transaction;
 pub mod unit;
 
 use std::time::Duration;
@@ -30,28 +30,39 @@ use resp::Reply;
 use runtime::clock::TscInstant;
 use store::DbIndex;
 
-use crate::connections::access::Access;
 use crate::connections::client::{Client, ReplyMode, Role};
 use crate::connections::exec_context::ExecContext;
-use crate::connections::subscriber_rules::subscriber_forbids;
 use crate::core::Core;
+use crate::core::admission::{Demand, Obstacle};
 use crate::dispatch::request::ResolvedRequest;
+use crate::dispatch::transaction::{exec_flags, is_exec, passes_multi};
 use crate::node::route;
 use crate::node::route::{CROSS_SLOT, KeySlots, KeysPresent, Route, RouteFlags};
 use crate::process::listeners::ListenerKind;
 use crate::process::session::SessionId;
 use crate::server_commands;
 use crate::telemetry::commandlog::LogReason;
-use crate::transaction::Queued;
 
-const OUT_OF_MEMORY: Error = Error::new("OOM command not allowed when used memory > 'maxmemory'.");
+/// Where a request runs.
+#[derive(Clone, Copy)]
+enum Place {
+    /// On this core, with its keys in this slot.
+    Here(Option<Slot>),
+    /// On the sibling that owns its slot, or with `asking` on the one that imports it.
+    Sibling { core: u16, slot: Slot, asking: bool },
+    /// On whichever cores have its keys.
+    AnyCore,
+}
 
-const SAVING_FAILS: Error = Error::new(
-    "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. Commands that \
-     may modify the data set are disabled, because this instance is configured to report errors during writes if \
-     RDB snapshotting fails (stop-writes-on-bgsave-error option). Please check the Redis logs for details about the \
-     RDB error.",
-);
+impl Place {
+    fn slot(self) -> Option<Slot> {
+        match self {
+            Place::Here(slot) => slot,
+            Place::Sibling { slot, .. } => Some(slot),
+            Place::AnyCore => None,
+        }
+    }
+}
 
 impl Core {
     /// Runs one request of `client`, or queues, forwards, refuses or postpones it.
@@ -115,82 +126,149 @@ impl Core {
         let Some((found, keys)) = read else {
             return self.reject_unknown(client, args);
         };
-        let command = found.command;
         client.last_row = Some(found.id);
-        if client.access != Access::Everything || command.flags & (table::PROTECTED | table::NO_MULTI) != 0 {
-            self.check_permissions(client, found, args)?;
-        }
-        if client.import.is_some() && !matches!(command.run, Run::Server(ServerCommand::ClusterSyncslots)) {
-            self.run_import(client, found, keys, args);
-            return Ok(());
-        }
-        let any_core = client.listener == ListenerKind::Ingress && self.may_use_any_core(found, args, keys);
-        let slot = match keys {
-            _ if any_core => None,
-            KeySlots::None => None,
-            KeySlots::In(slot) => {
-                // Fast path: a slot that is not served here nearly always belongs to a sibling core.
-                if client.listener == ListenerKind::Ingress
-                    && !self.node.cluster.serves(slot)
-                    && !command.has(table::PUBSUB)
-                    && let Some(core) = self.node.cluster.serving_sibling(slot)
-                {
-                    return self.forward(client, found, args, slot, core, false);
-                }
-                // READONLY does not let a replica run a script that may write: it goes to the master.
-                let readonly = client.readonly && self.flags_of(found, args) & table::WRITE == 0;
-                let route_flags = RouteFlags { asking, readonly, transport: client.transport() };
-                match self.route(found, args, client.db, slot, route_flags) {
-                    Route::Here if self.siblings.slot_moves.holds(slot) && client.reply_queue.is_some() => {
-                        client.paused = true;
-                        return Ok(());
-                    }
-                    Route::Here => {}
-                    Route::Refuse(error) => return self.reject_command(found, error),
-                    elsewhere => match self.sibling_of(client, &elsewhere) {
-                        // Subscriptions stay on the core that accepted the connection.
-                        Some(_) if command.has(table::PUBSUB) => {}
-                        Some(core) => {
-                            let asking = matches!(elsewhere, Route::Ask(_));
-                            return self.forward(client, found, args, slot, core, asking);
-                        }
-                        None => {
-                            let error =
-                                route::refusal(elsewhere, &self.node.cluster, slot, route_flags.transport);
-                            return self.reject_command(found, error);
-                        }
-                    },
-                }
-                self.telemetry.slot_stats.bill(slot);
-                Some(slot)
+        self.check_client(client, found, args)?;
+        if client.import.is_some() {
+            // The keys would be logged with the script, and be lost with it after the source has deleted them.
+            if self.scripting.is_busy() {
+                return self.turn_away(client, found, Obstacle::Later);
             }
-            KeySlots::Across => return self.reject_command(found, CROSS_SLOT),
-        };
-        let flags = self.flags_of(found, args);
-        let own_flags = if any_core { flags & !table::WRITE } else { flags };
-        if let Some(error) = self.state_forbids(found, own_flags) {
-            return self.refuse_by_state(client, found, error);
+            if !matches!(found.command.run, Run::Server(ServerCommand::ClusterSyncslots)) {
+                self.run_import(client, found, keys, args);
+                return Ok(());
+            }
         }
-        if (client.subscriber || client.monitor || client.role == Role::Replica)
-            && let Some(error) = subscriber_forbids(client, found)
+        let place = match self.place(client, found, args, keys, asking) {
+            Ok(place) => place,
+            Err(error) => return self.reject_command(found, error),
+        };
+        let mut demand = Demand::request(found, self.flags_of(found, args));
+        if client.in_multi() {
+            if !passes_multi(found) {
+                return self.queue(client, demand, args, place);
+            }
+            demand.flags |= if is_exec(found) { exec_flags(client) } else { 0 };
+        }
+        match self.check_place(client, demand, args, place) {
+            Ok(()) => {}
+            // A failover and a shutdown wait for what replicas acknowledge.
+            Err(Obstacle::Later) if client.role == Role::Replica => {}
+            Err(obstacle) => return self.turn_away(client, found, obstacle),
+        }
+        match (place, found.command.run) {
+            (Place::Here(slot), Run::Data(_)) => self.call(client, found, args, slot),
+            (Place::Sibling { core, slot, asking }, _) => {
+                self.forward(client, found, args, slot, core, asking)
+            }
+            _ if client.listener == ListenerKind::Ingress => {
+                self.run_for_ingress(client, found, args, place.slot())
+            }
+            _ => self.run_here(client, found, args, place.slot()),
+        }
+    }
+
+    /// Decides where a request runs. The error is a redirection, or says why no node can run it.
+    #[inline(always)]
+    fn place(
+        &mut self,
+        client: &Client,
+        found: CommandRef,
+        args: &Args<'_>,
+        keys: KeySlots,
+        asking: bool,
+    ) -> Result<Place, Error> {
+        let is_ingress = client.listener == ListenerKind::Ingress;
+        let slot = match keys {
+            _ if is_ingress && self.may_use_any_core(found, args, keys) => return Ok(Place::AnyCore),
+            KeySlots::None => return Ok(Place::Here(None)),
+            KeySlots::Across => return Err(CROSS_SLOT),
+            KeySlots::In(slot) => slot,
+        };
+        // Subscriptions stay on the core that accepted the connection.
+        let stays = found.command.has(table::PUBSUB);
+        // Fast path: a slot that is not served here nearly always belongs to a sibling core.
+        if is_ingress
+            && !self.node.cluster.serves(slot)
+            && !stays
+            && let Some(core) = self.node.cluster.serving_sibling(slot)
         {
+            return Ok(Place::Sibling { core, slot, asking: false });
+        }
+        // READONLY does not let a replica run a script that may write: it goes to the master.
+        let readonly = client.readonly && self.flags_of(found, args) & table::WRITE == 0;
+        let route_flags = RouteFlags { asking, readonly, transport: client.transport() };
+        match self.route(found, args, client.db, slot, route_flags) {
+            Route::Here => {}
+            elsewhere => match self.sibling_of(client, &elsewhere) {
+                Some(_) if stays => {}
+                Some(core) => {
+                    return Ok(Place::Sibling { core, slot, asking: matches!(elsewhere, Route::Ask(_)) });
+                }
+                None => {
+                    return Err(route::refusal(elsewhere, &self.node.cluster, slot, route_flags.transport));
+                }
+            },
+        }
+        self.telemetry.slot_stats.bill(slot);
+        Ok(Place::Here(Some(slot)))
+    }
+
+    /// Whether this core may run a request now, or pass it on.
+    #[inline(always)]
+    fn check_place(
+        &self,
+        client: &Client,
+        demand: Demand,
+        args: &Args<'_>,
+        place: Place,
+    ) -> Result<(), Obstacle> {
+        // Earlier commands of the client may still be following the slot.
+        let is_moving = |slot| self.siblings.slot_moves.holds(slot) && client.reply_queue.is_some();
+        match place {
+            Place::Here(slot) => self.check_owner(
+                demand,
+                slot.is_some_and(|slot| is_moving(slot) || self.migration_holds(slot, demand.found, args)),
+            ),
+            // The owners of the keys do their own checks. A pause of this core holds its clients, wherever their keys are.
+            _ => match self.loading_forbids(demand.flags) {
+                Some(error) => Err(Obstacle::State(error)),
+                None if self.connections.pause.holds(demand.flags, self.now_ms) => Err(Obstacle::Later),
+                None if place.slot().is_some_and(is_moving) => Err(Obstacle::Later),
+                None => Ok(()),
+            },
+        }
+    }
+
+    /// Runs an admitted request that needs no more than one core.
+    fn run_here(
+        &mut self,
+        client: &mut Client,
+        found: CommandRef,
+        args: &Args<'_>,
+        slot: Option<Slot>,
+    ) -> CommandResult {
+        match is_exec(found) {
+            true => self.run_exec(client, found, args),
+            false => self.call(client, found, args, slot),
+        }
+    }
+
+    /// Postpones or rejects a request. A rejected EXEC discards its transaction.
+    #[cold]
+    fn turn_away(&mut self, client: &mut Client, found: CommandRef, obstacle: Obstacle) -> CommandResult {
+        let (error, is_redirection) = match obstacle {
+            Obstacle::Later => {
+                client.paused = true;
+                return Ok(());
+            }
+            Obstacle::State(error) => (error, false),
+            Obstacle::Route(error) => (error, true),
+        };
+        if !is_exec(found) || !client.in_multi() {
             return self.reject_command(found, error);
         }
-        if client.in_multi() && !passes_multi(found) {
-            return self.queue(client, found, flags, args, slot);
-        }
-        if self.connections.pause.holds(found, flags, client, self.now_ms) {
-            client.paused = true;
-            return Ok(());
-        }
-        if slot.is_some_and(|slot| self.migration_holds(slot, found, args)) {
-            client.paused = true;
-            return Ok(());
-        }
-        if client.listener == ListenerKind::Ingress && (any_core || matches!(command.run, Run::Server(_))) {
-            return self.run_for_ingress(client, found, args, slot);
-        }
-        self.call(client, found, args, slot)
+        let aborted = server_commands::abort_exec(self, client, found, &error);
+        self.reject_command(found, if is_redirection { error } else { aborted })
     }
 
     /// The flags of a command that runs now: those of its table row, or those that a script declares.
@@ -233,48 +311,6 @@ impl Core {
         }
     }
 
-    /// The error for a command with these `flags` if the server's state does not allow it.
-    #[inline(always)]
-    pub fn state_forbids(&self, found: CommandRef, flags: Flags) -> Option<Error> {
-        let is_ping = matches!(found.command.run, Run::Server(ServerCommand::Ping));
-        self.flags_forbidden(flags, flags & table::WRITE != 0 || is_ping)
-    }
-
-    /// The same for any command. One that `needs_disk` is refused while files cannot be written.
-    #[inline(always)]
-    fn flags_forbidden(&self, flags: Flags, needs_disk: bool) -> Option<Error> {
-        if let Some(error) = self.loading_forbids(flags) {
-            return Some(error);
-        }
-        if self.data.out_of_memory && flags & table::DENYOOM != 0 {
-            return Some(OUT_OF_MEMORY);
-        }
-        if needs_disk {
-            if self.save_error_blocks_writes() {
-                return Some(SAVING_FAILS);
-            }
-            if let Some(error) = self.aof_error() {
-                return Some(error);
-            }
-        }
-        self.role_forbids(flags).or_else(|| self.busy_forbids(flags))
-    }
-
-    /// Counts a command that is rejected before it runs, and returns the error.
-    pub fn reject_command(&mut self, found: CommandRef, error: Error) -> CommandResult {
-        self.telemetry.stats.command(&found).rejected += 1;
-        Err(error)
-    }
-
-    /// Rejects a command because of the server's state. A rejected EXEC discards its transaction.
-    fn refuse_by_state(&mut self, client: &mut Client, found: CommandRef, error: Error) -> CommandResult {
-        if matches!(found.command.run, Run::Server(ServerCommand::Exec)) && client.in_multi() {
-            let error = server_commands::abort_exec(self, client, found, &error);
-            return self.reject_command(found, error);
-        }
-        self.reject_command(found, error)
-    }
-
     /// Handles a request without a table row: an unknown command or a wrong number of arguments. Closes the connection
     /// on POST and `Host:`, which are signs of cross-protocol scripting.
     fn reject_unknown(&mut self, client: &mut Client, args: &Args<'_>) -> CommandResult {
@@ -300,27 +336,6 @@ impl Core {
         if let Some(transaction) = &mut client.transaction {
             transaction.has_errors |= transaction.queueing;
         }
-    }
-
-    /// Queues a command between MULTI and EXEC.
-    pub fn queue(
-        &mut self,
-        client: &mut Client,
-        found: CommandRef,
-        flags: Flags,
-        args: &Args<'_>,
-        slot: Option<Slot>,
-    ) -> CommandResult {
-        if self.data.out_of_memory {
-            return self.reject_command(found, OUT_OF_MEMORY);
-        }
-        let Some(transaction) = &mut client.transaction else { return Ok(()) };
-        if slot.is_some_and(|slot| *transaction.slot.get_or_insert(slot) != slot) {
-            transaction.cross_slot = true;
-        }
-        transaction.queue.push(Queued::new(found, flags, args));
-        client.reply.simple("QUEUED");
-        Ok(())
     }
 
     /// Runs a command that passed all checks, then the blocked clients that it unblocked.
@@ -454,19 +469,4 @@ impl Core {
     pub fn session(&self, client: &Client) -> SessionId {
         SessionId { core: self.index, index: client.index, generation: client.generation }
     }
-}
-
-/// Whether a command runs at once even between MULTI and EXEC.
-fn passes_multi(found: CommandRef) -> bool {
-    matches!(
-        found.command.run,
-        Run::Server(
-            ServerCommand::Exec
-                | ServerCommand::Discard
-                | ServerCommand::Multi
-                | ServerCommand::Watch
-                | ServerCommand::Quit
-                | ServerCommand::Reset
-        )
-    )
 }

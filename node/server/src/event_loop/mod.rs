@@ -116,6 +116,7 @@ impl EventLoop {
             // No command may run between a decision of the cluster state machine and its consequences.
             core.cluster_changed();
         }
+        core.run_held();
         self.listeners.update_listeners(&core.process.listeners, core.index, &mut self.ring);
         let mut completions = std::mem::take(&mut self.completions);
         completions.extend(iter::from_fn(|| self.ring.next_completion()));
@@ -136,6 +137,7 @@ impl EventLoop {
         }
         core.attend_to_leader();
         core.resume_script();
+        core.run_held();
         core.serve_blocked();
         core.resume_clients();
         if core.observers.tracking.has_news() {
@@ -146,11 +148,12 @@ impl EventLoop {
         core.fsync_nodes_conf(&mut self.ring);
         let gate = core.commit(&mut self.ring);
         let gate = core.node.nodes_file.restrict_replies(gate);
+        // Before the replies: a client that knows of a change must find it on every core.
+        core.publish_obstacles();
         self.flush(&mut core, gate, start);
         self.release_delayed_replies(&mut core, gate, events == 0 && !messages);
         core.send_messages(&mut self.ring, gate);
         core.advance_shutdown();
-        core.publish_write_holds();
         // Clients that yielded continue in the next iteration, so the loop must not sleep.
         core.turn.has_background_work |=
             !core.connections.yielded.is_empty() && !core.turn.serve_clients_next;
@@ -321,7 +324,10 @@ impl EventLoop {
         let mut outbox = std::mem::take(&mut core.connections.flush_queue);
         for index in outbox.drain(..) {
             let Some(client) = core.connections.clients.get(index) else { continue };
-            client.queued = false;
+            // It was queued after `resume_clients`, and its requests may have been waiting for that.
+            if std::mem::take(&mut client.queued) && client.input.is_some() {
+                core.queue_flush(index);
+            }
             core.check_output(index);
             let Some(client) = core.connections.clients.get(index) else { continue };
             // The replication stream acknowledges nothing, so it need not wait for fsync.
@@ -350,6 +356,9 @@ impl EventLoop {
                     continue;
                 }
                 let generation = client.generation;
+                if client.role == Role::Master {
+                    core.finish_kept_stream();
+                }
                 if let Some(client) = core.connections.clients.take(index, generation) {
                     core.forget_client(client);
                 }

@@ -18,6 +18,7 @@ use acl::UserId;
 use base::Slot;
 use bytes::Bytes;
 use commands::Args;
+use commands::table::CommandRef;
 use resp::{Proto, append_short};
 use smallvec::SmallVec;
 use store::DbIndex;
@@ -69,10 +70,20 @@ pub struct Header {
     pub tracks: bool,
     /// Whether the command counts in the statistics. False for parts of a command that is counted by the sender.
     pub counts: bool,
+    /// Whether it is a part of a command that was admitted as a whole, and must not be refused.
+    pub is_admitted: bool,
     /// Whether it leaves the access times of keys unchanged (CLIENT NO-TOUCH).
     pub no_touch: bool,
     /// How often the command was forwarded because its slot had moved.
     pub hops: u8,
+}
+
+impl Header {
+    /// The row of the command.
+    #[inline]
+    pub fn found(&self) -> CommandRef {
+        CommandRef::by_id(self.command).expect("a sibling has the same table")
+    }
 }
 
 /// Why a client receives an invalidation.
@@ -97,6 +108,9 @@ const COUNTS: u8 = 4;
 
 /// Flag for [`Header::no_touch`].
 const NO_TOUCH: u8 = 8;
+
+/// Flag for [`Header::is_admitted`].
+const ADMITTED: u8 = 16;
 
 /// Marks a news frame. The bit is free because generations of sessions have 24 bits.
 const IS_INVALIDATION: u32 = 1 << 31;
@@ -128,6 +142,7 @@ pub fn write_request(out: &mut Vec<u8>, header: &Header, args: &Args<'_>) {
         (header.tracks, TRACKS),
         (header.counts, COUNTS),
         (header.no_touch, NO_TOUCH),
+        (header.is_admitted, ADMITTED),
     ];
     fixed[1] = flags.into_iter().map(|(is_set, flag)| u8::from(is_set) * flag).sum();
     fixed[2..4].copy_from_slice(&header.command.to_le_bytes());
@@ -208,6 +223,7 @@ pub fn read_request_into<'a>(rest: &mut &'a [u8], words: &mut Words<'a>) -> Head
         user: UserId::new(u32::from_le_bytes(number(fixed, 22))).expect("a sibling sends users"),
         tracks: flags & TRACKS != 0,
         counts: flags & COUNTS != 0,
+        is_admitted: flags & ADMITTED != 0,
         no_touch: flags & NO_TOUCH != 0,
         hops: fixed[28],
         db: u16::from_le_bytes(number(fixed, 29)),
@@ -316,6 +332,7 @@ mod tests {
             user,
             tracks: true,
             counts: false,
+            is_admitted: true,
             no_touch: false,
             db: 3,
             hops: 2,
@@ -340,7 +357,7 @@ mod tests {
             (kind, proto, 12, session, 5, user, true, false)
         );
         assert_eq!(&words[..], [&b"get"[..], b""]);
-        assert_eq!(read.hops, 2);
+        assert_eq!((read.hops, read.is_admitted), (2, true));
         assert_eq!(read_request(&mut rest).0.kind, Kind::Watch);
         assert!(rest.is_empty());
 

@@ -86,8 +86,10 @@ pub struct Process {
     pub import: Import,
     /// Which core may hold others, for a unit over several cores.
     pub lead: Lead,
-    /// The number of cores that hold back writes or may do so soon; see `Core::publish_write_holds`.
+    /// The number of cores that hold back writes or may do so soon; see `Core::publish_obstacles`.
     pub cores_holding_writes: AtomicUsize,
+    /// The number of cores with slots whose state forbids some commands.
+    pub cores_refusing: AtomicUsize,
     /// The sum of what the cores last reported of their memory.
     held_bytes: AtomicI64,
     stopping: AtomicBool,
@@ -147,6 +149,7 @@ impl Process {
             import: Import::default(),
             lead: Lead::new(cores.len(), threads),
             cores_holding_writes: AtomicUsize::new(0),
+            cores_refusing: AtomicUsize::new(0),
             held_bytes: AtomicI64::new(0),
             run_id,
             executable,

@@ -153,6 +153,11 @@ impl PropagationBatch {
         self.depth
     }
 
+    /// Whether there are commands that were not delivered yet.
+    pub fn has_commands(&self) -> bool {
+        self.commands > 0
+    }
+
     /// Whether a batch is open.
     pub fn is_open(&self) -> bool {
         self.depth > 0

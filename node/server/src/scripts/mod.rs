@@ -3,7 +3,9 @@
 pub mod suspended;
 
 use std::collections::VecDeque;
+use std::mem;
 use std::rc::Rc;
+use std::task::Waker;
 
 use base::Slot;
 use bytes::Bytes;
@@ -47,7 +49,15 @@ pub struct Scripting {
     /// How to resume the current script; `None` unless it is suspended.
     suspended: Option<Box<SuspendedScript>>,
     /// A script of the ingress is suspended on another core. It keeps all cores busy.
-    pub suspended_at_sibling: Option<ScriptKind>,
+    suspended_at_sibling: Option<ScriptKind>,
+    /// This core has been busy, and what waits for the end of that has not been resumed.
+    was_busy: bool,
+    /// The tasks among them.
+    waiting_tasks: Vec<Waker>,
+    /// The end of a pause for a manual failover that waits too, by the clock of the bus.
+    pub postponed_pause: Option<u64>,
+    /// This core has become a replica under the suspended script, whose writes here will be overwritten.
+    is_demoted: bool,
     /// A client without a connection, for server commands called by scripts.
     pub internal_client: Option<Box<Client>>,
     /// Set by DEBUG SET-DISABLE-DENY-SCRIPTS: scripts may call commands that are otherwise denied.
@@ -67,6 +77,10 @@ impl Scripting {
             running: None,
             suspended: None,
             suspended_at_sibling: None,
+            was_busy: false,
+            waiting_tasks: Vec::new(),
+            postponed_pause: None,
+            is_demoted: false,
             internal_client: None,
             allows_denied_commands: false,
             frozen_us: None,
@@ -118,6 +132,40 @@ impl Scripting {
     pub fn suspend(&mut self, suspended: SuspendedScript) {
         self.suspended = Some(Box::new(suspended));
         self.frozen_us = None;
+        self.was_busy = true;
+    }
+
+    /// Notes that a script of the ingress is suspended on another core, or has ended.
+    pub fn set_suspended_at_sibling(&mut self, script: Option<ScriptKind>) {
+        self.suspended_at_sibling = script;
+        self.was_busy = true;
+    }
+
+    /// Wakes up a task when this core is no longer busy.
+    pub fn wake_after_script(&mut self, task: &Waker) {
+        self.waiting_tasks.push(task.clone());
+    }
+
+    /// Whether this core has just ceased to be busy. If so, wakes up the tasks that wait for that.
+    #[inline]
+    pub fn take_end(&mut self) -> bool {
+        if !self.was_busy || self.is_busy() {
+            return false;
+        }
+        (self.was_busy, self.is_demoted) = (false, false);
+        self.waiting_tasks.drain(..).for_each(Waker::wake);
+        true
+    }
+
+    /// Notes that this core has become a replica. That concerns a script on this core alone, and one that `has_written`
+    /// here.
+    pub fn note_demotion(&mut self, has_written: bool) {
+        self.is_demoted |= has_written || self.running.as_ref().is_some_and(|running| !running.in_unit);
+    }
+
+    /// Whether [`Scripting::note_demotion`] has concerned the script that ends now.
+    pub fn take_demotion(&mut self) -> bool {
+        mem::take(&mut self.is_demoted)
     }
 
     /// Takes the suspended script, if there is one, to resume it. Freezes its clock again.
@@ -158,6 +206,11 @@ impl Scripting {
         }
         running.is_killed = true;
         Ok(())
+    }
+
+    /// Marks the suspended script to be killed, whatever started it. Returns false if there is none, or it has written.
+    pub fn abort(&mut self) -> bool {
+        self.kill(false).or_else(|_| self.kill(true)).is_ok()
     }
 
     /// The arguments of the command that started the suspended script, the script's name, and its run time in ms.

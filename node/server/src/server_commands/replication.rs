@@ -23,6 +23,12 @@ const MAY_BE_STALE: Error = Error::new("LOADING Can't SYNC while a replica may h
 
 const NO_MASTER_LINK: Error = Error::new("NOMASTERLINK Can't SYNC while not connected with my master");
 
+const ONE_CORE_ONLY: Error = Error::new(
+    "ERR SYNC and PSYNC are not supported on the ingress port of several cores. For a backup, send BGSAVE here and \
+     copy the data directory, or run redis-cli --rdb on the port of each core. For a replica, use CLUSTER REPLICATE \
+     for each core",
+);
+
 const PENDING_OUTPUT: Error = Error::new("ERR SYNC and PSYNC are invalid with pending output");
 
 const FILTER_NEEDS_EOF: Error = Error::new("ERR Filtered replica requires EOF capability");
@@ -111,6 +117,12 @@ pub fn psync(call: &mut Call<'_>) -> CommandResult {
 }
 
 fn check_sync(call: &mut Call<'_>) -> CommandResult {
+    // Each core has all functions, but only its own keys.
+    let known = call.core.propagation.replication.replicas.get(call.client.index);
+    let wants_keys = !known.is_some_and(|replica| replica.filter.no_keys && replica.snapshot_only);
+    if wants_keys && call.client.origin() == Origin::Ingress && call.core.siblings.mesh.cores() > 1 {
+        return Err(ONE_CORE_ONLY);
+    }
     if call.core.propagation.replication.upstream.as_ref().is_some_and(|upstream| !upstream.is_up()) {
         return Err(NO_MASTER_LINK);
     }
@@ -376,12 +388,12 @@ pub fn waitaof(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Replies at once if enough replicas have the client's writes, otherwise blocks the client. For a client of a sibling
-/// the offset of its last write is not known here, so it waits for all writes of this core so far.
+/// Replies at once if enough replicas have the client's writes, otherwise blocks the client. A write of an ingress
+/// client may have come to this core through any other, or with its slot, so it waits for all writes of this core so far.
 fn wait_for(call: &mut Call<'_>, replicas: usize, then: WaitKind, timeout_ms: u64) {
     let own = (call.core.session(call.client), None);
     let (session, reply_seq) = call.part.map_or(own, |(session, reply_seq)| (session, Some(reply_seq)));
-    let offset = match call.client.is_internal() {
+    let offset = match call.client.is_internal() || call.client.origin() == Origin::Ingress {
         true => call.core.propagation.replication.offset(),
         false => call.client.write_offset,
     };

@@ -5,17 +5,11 @@
 
 use std::collections::VecDeque;
 
-use base::{Slot, key_slot};
+use base::key_slot;
 use commands::{Args, CommandResult, Error};
 use resp::Reply;
 
-use store::DbIndex;
-
 use crate::connections::exec_context::ExecContext;
-use crate::connections::pause::MAY_WRITE;
-use crate::core::Core;
-use crate::node::route;
-use crate::node::route::{CROSS_SLOT, KeysPresent, Route, RouteFlags};
 use crate::process::listeners::ListenerKind;
 use crate::scripts::RemainingExec;
 use crate::server_commands::Call;
@@ -97,7 +91,7 @@ fn forget_watches(call: &mut Call<'_>) {
     }
 }
 
-/// EXEC
+/// EXEC, which has been admitted (`dispatch::transaction`).
 pub fn exec(call: &mut Call<'_>) -> CommandResult {
     if !call.client.in_multi() {
         return Err(EXEC_WITHOUT_MULTI);
@@ -105,28 +99,6 @@ pub fn exec(call: &mut Call<'_>) -> CommandResult {
     if call.client.transaction.as_ref().is_some_and(|t| t.has_errors) {
         drop_transaction(call);
         return Err(EXEC_ABORT);
-    }
-    // The owners of the keys have already admitted a unit.
-    if !call.core.siblings.unit.is_open {
-        match exec_placement(call) {
-            ExecPlacement::Here => {}
-            ExecPlacement::Sibling(core, slot) => {
-                call.core.forward_transaction(call.client, core, slot);
-                return Ok(());
-            }
-            ExecPlacement::Later => {
-                call.client.paused = true;
-                return Ok(());
-            }
-            ExecPlacement::Refused(error) => {
-                drop_transaction(call);
-                return Err(error);
-            }
-        }
-        let mut queue = call.client.transaction.iter().flat_map(|t| &t.queue);
-        if let Some(reason) = queue.find_map(|queued| call.core.state_forbids(queued.found, queued.flags)) {
-            return Err(abort_exec(call, &reason));
-        }
     }
     let Some(transaction) = call.client.transaction.take() else { return Ok(()) };
     let changed_here = transaction.watches && call.core.end_watches(call.core.session(call.client));
@@ -136,64 +108,6 @@ pub fn exec(call: &mut Call<'_>) -> CommandResult {
     }
     run_queue(call, *transaction);
     Ok(())
-}
-
-/// Where EXEC runs the queue.
-enum ExecPlacement {
-    Here,
-    /// On this sibling, which serves the slot.
-    Sibling(u16, Slot),
-    /// Not yet: the slot is moving between cores, or keys of it are being migrated. EXEC is retried afterwards.
-    Later,
-    Refused(Error),
-}
-
-fn exec_placement(call: &Call<'_>) -> ExecPlacement {
-    let Some(transaction) = &call.client.transaction else { return ExecPlacement::Here };
-    if transaction.cross_slot {
-        return ExecPlacement::Refused(CROSS_SLOT);
-    }
-    let Some(slot) = transaction.slot else {
-        return ExecPlacement::Here;
-    };
-    let writes = transaction.queue.iter().find(|q| q.found.command.has(commands::table::WRITE));
-    let sample = writes.or(transaction.queue.first()).map_or(call.found, |queued| queued.found);
-    let route_flags = RouteFlags {
-        asking: call.client.asking,
-        readonly: call.client.readonly,
-        transport: call.client.transport(),
-    };
-    let presence = || present_keys(call.core, call.client.db, transaction, slot);
-    let core = match route::route(&call.core.node.cluster, sample.command, slot, route_flags, presence) {
-        Route::Here => None,
-        elsewhere => match call.core.sibling_of(call.client, &elsewhere) {
-            Some(core) => Some(core),
-            None => {
-                let error = route::refusal(elsewhere, &call.core.node.cluster, slot, route_flags.transport);
-                return ExecPlacement::Refused(error);
-            }
-        },
-    };
-    let writes = transaction.queue.iter().any(|queued| queued.flags & MAY_WRITE != 0);
-    if call.client.listener == ListenerKind::Ingress && call.core.siblings.slot_moves.holds(slot)
-        || writes && call.core.node.migrate.migrating_keys.holds_slot(slot)
-    {
-        return ExecPlacement::Later;
-    }
-    core.map_or(ExecPlacement::Here, |core| ExecPlacement::Sibling(core, slot))
-}
-
-/// Which keys of the queued commands exist on this core.
-fn present_keys<'a>(core: &Core, db: DbIndex, transaction: &'a Transaction, slot: Slot) -> KeysPresent<'a> {
-    let mut presence = KeysPresent::default();
-    for queued in &transaction.queue {
-        let words = queued.words();
-        // A command with malformed key arguments is refused when it runs.
-        let _ = queued.found.command.each_key(&Args::new(&words), &mut |i| {
-            presence.add(words[i], core.data.keys.get_in(db, slot, words[i]).is_some());
-        });
-    }
-    presence
 }
 
 fn run_queue(call: &mut Call<'_>, transaction: Transaction) {

@@ -40,4 +40,6 @@ pub struct Unit {
     pub postponed: BTreeSet<u16>,
     /// Whether it is counted in `Process::cores_holding_writes`.
     pub holds_writes: bool,
+    /// Whether it is counted in `Process::cores_refusing`.
+    pub refuses: bool,
 }

@@ -87,9 +87,23 @@ impl Core {
             && !self.propagation.replication.inbound.input.is_empty()
             && let Some(mut client) = self.connections.clients.take(index, generation)
         {
+            // It counts even if the master has disconnected since.
+            let closing = std::mem::take(&mut client.closing);
             self.receive_stream(&mut client, &[]);
+            client.closing = client.closing.max(closing);
             self.connections.clients.put(client);
             self.queue_flush(index);
+        }
+    }
+
+    /// Applies the kept stream before the link ends, since the master may be gone for good. That kills the script.
+    pub fn finish_kept_stream(&mut self) {
+        while !self.propagation.replication.inbound.input.is_empty() && self.scripting.abort() {
+            warning!(
+                "The link with the primary ends: killing the script that keeps its last writes from being applied."
+            );
+            self.end_killed_script();
+            self.apply_kept_stream();
         }
     }
 

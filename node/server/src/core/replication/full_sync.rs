@@ -73,7 +73,8 @@ impl Core {
         let config = &self.config.replication;
         let (diskless, delay_s) = (config.repl_diskless_sync, config.repl_diskless_sync_delay);
         let enough = config.repl_diskless_sync_max_replicas as usize;
-        if self.propagation.replication.full_sync.is_busy() {
+        // The writes of a suspended script would be in the snapshot, and again in the stream behind it.
+        if self.propagation.replication.full_sync.is_busy() || self.scripting.is_busy() {
             return;
         }
         let waiting = |replica: &&Replica| matches!(replica.stage, ReplicaState::Waiting(_));

@@ -61,12 +61,12 @@ pub async fn receive_snapshot(
     }
 }
 
-/// Waits until no script is suspended, because the snapshot replaces its keys and its code.
+/// Waits until no suspended script has this core in its batch, because the snapshot replaces its keys and its code.
 async fn wait_for_script(core: &RefCell<Core>, attempt: u64) -> Result<(), LinkError> {
-    if core.borrow().scripting.is_suspended() {
+    if core.borrow().in_batch() {
         notice!("PRIMARY <-> REPLICA sync: Waiting for the running script");
     }
-    while core.borrow().scripting.is_suspended() {
+    while core.borrow().in_batch() {
         executor::yield_now().await;
         core.borrow_mut().upstream_of(attempt)?;
     }

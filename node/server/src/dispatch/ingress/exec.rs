@@ -2,7 +2,7 @@
 
 use base::{Slot, key_slot};
 use commands::table::CommandRef;
-use commands::{Args, CommandResult, table};
+use commands::{Args, CommandResult};
 use resp::IntegerText;
 
 use crate::connections::client::Client;
@@ -55,10 +55,10 @@ impl Core {
     }
 
     /// Sends a transaction to `core`, which owns its slot.
-    pub fn forward_transaction(&mut self, client: &mut Client, core: u16, slot: Slot) {
+    pub fn forward_transaction(&mut self, client: &mut Client, exec: CommandRef, core: u16, slot: Slot) {
         let Some(transaction) = client.transaction.take() else { return };
         let reply_seq = client.reserve_reply(ReplyEntry::Pending, &mut self.connections.spare_queues);
-        let exec = table::find(b"exec").expect("the table has EXEC");
+        client.commands += 1;
         let count = IntegerText::new(transaction.queue.len() as i64);
         self.send_frame(client, Kind::Exec, exec, &Args::new(&[count.as_bytes()]), slot, core, reply_seq);
         for queued in &transaction.queue {

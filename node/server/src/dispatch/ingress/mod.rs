@@ -11,6 +11,7 @@
 
 pub mod exec;
 pub mod fan_out;
+pub mod forwarded;
 pub mod remote;
 
 use base::{Slot, key_slot};
@@ -20,6 +21,7 @@ use commands::{Args, CommandResult, Error, table};
 
 use crate::connections::client::Client;
 use crate::core::Core;
+use crate::core::admission::Demand;
 use crate::core::restore_offload::is_restore;
 use crate::ingress::frame::{Header, Kind};
 use crate::ingress::gather::{PartialReply, ReplyMerge};
@@ -49,24 +51,8 @@ impl Core {
         core: u16,
         asking: bool,
     ) -> CommandResult {
-        if client.in_multi() {
-            let flags = self.flags_of(found, args);
-            if let Some(error) = self.busy_forbids(flags) {
-                return self.reject_command(found, error);
-            }
-            return self.queue(client, found, flags, args, Some(slot));
-        }
-        if self.siblings.slot_moves.holds(slot) {
-            client.paused = true;
-            return Ok(());
-        }
         if !matches!(found.command.run, Run::Data(_)) && !is_script(found) {
-            return Err(NOT_FORWARDED);
-        }
-        let flags = self.flags_of(found, args);
-        if self.connections.pause.holds(found, flags, client, self.now_ms) {
-            client.paused = true;
-            return Ok(());
+            return self.reject_command(found, NOT_FORWARDED);
         }
         let is_large = args.was_received_apart(LARGE_REQUEST);
         let may_block = found.command.has(table::BLOCKING) || is_large && is_restore(found);
@@ -146,6 +132,7 @@ impl Core {
             user,
             tracks,
             counts,
+            is_admitted: false,
             no_touch: client.no_touch,
             hops: 0,
         }
@@ -164,7 +151,7 @@ impl Core {
     }
 
     /// Runs a command whose keys are in several slots, in one part per key, which do not wait for one another
-    /// (`ingress-split-commands`).
+    /// (`ingress-split-commands`). No part is refused, so the command is a unit while any core may refuse it.
     pub fn scatter(&mut self, client: &mut Client, found: CommandRef, args: &Args<'_>) -> CommandResult {
         // The number of arguments per part: a key, for MSET with its value.
         let width = part_width(found).ok_or(CROSS_SLOT)?;
@@ -177,11 +164,18 @@ impl Core {
         if !words.len().is_multiple_of(width) {
             return Err(commands::error::wrong_arity(found.command.name));
         }
-        let mut parts = Vec::with_capacity(words.len() / width);
-        for part in words.chunks_exact(width) {
-            let slot = key_slot(part[0]);
-            parts.push((slot, self.core_of_slot(client, slot)?, part));
-        }
+        let demand = Demand::request(found, found.command.flags);
+        let place = |part| {
+            let slot = key_slot(<[&[u8]]>::first(part)?);
+            let core = self.node.cluster.serving_sibling(slot);
+            let is_migrating = self.node.migrate.migrating_keys.holds_slot(slot);
+            let runs_here = || self.serves_settled(slot) && self.check_owner(demand, is_migrating).is_ok();
+            (core.is_some() || runs_here()).then_some((slot, core, part))
+        };
+        let parts: Option<Vec<_>> = words.chunks_exact(width).map(place).collect();
+        let Some(parts) = parts.filter(|_| !self.process_refuses_commands()) else {
+            return self.run_unit(client, found, args);
+        };
         if parts.iter().any(|(slot, ..)| self.siblings.slot_moves.holds(*slot)) {
             client.paused = true;
             return Ok(());
@@ -204,7 +198,7 @@ impl Core {
             match core {
                 Some(core) => {
                     let header = self.header(client, Kind::Run, found, slot, reply_seq);
-                    self.send(&Header { counts: false, ..header }, args, core);
+                    self.send(&Header { counts: false, is_admitted: true, ..header }, args, core);
                 }
                 None => self.run_part(client, found, args, Some(slot), reply_seq, false),
             }

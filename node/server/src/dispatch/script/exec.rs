@@ -6,6 +6,7 @@ use resp::Reply;
 use crate::connections::client::Client;
 use crate::connections::exec_context::ExecContext;
 use crate::core::Core;
+use crate::dispatch::script::suspended::DEMOTED;
 use crate::scripts::{Caller, RemainingExec};
 
 impl Core {
@@ -14,9 +15,21 @@ impl Core {
         self.scripting.keep_exec(rest);
     }
 
-    /// Continues a transaction whose script has completed, and delivers its reply.
-    pub(super) fn resume_exec(&mut self, caller: Caller, mut rest: RemainingExec, reply: &Reply) {
+    /// Continues a transaction whose script has completed, and delivers its reply. If a core `is_demoted`, the rest fails.
+    pub(super) fn resume_exec(
+        &mut self,
+        caller: Caller,
+        mut rest: RemainingExec,
+        reply: &Reply,
+        is_demoted: bool,
+    ) {
         rest.reply.append(reply);
+        if is_demoted {
+            for _ in rest.queue.drain(..) {
+                let mark = rest.reply.mark();
+                self.fail(&mut rest.reply, mark, &DEMOTED);
+            }
+        }
         let session = caller.context.session;
         let own = session.core == self.index;
         let client = own.then(|| self.connections.clients.take(session.index, session.generation)).flatten();
@@ -60,7 +73,10 @@ impl Core {
             let words = queued.words();
             let mark = client.reply.mark();
             let context = ExecContext { may_block: false, db: client.db, ..caller.context };
-            let outcome = self.call_once(client, queued.found, &Args::new(&words), rest.slot, context);
+            let args = &Args::new(&words);
+            let permitted = self.permit_in_exec(client, queued.found, args);
+            let outcome =
+                permitted.and_then(|()| self.call_once(client, queued.found, args, rest.slot, context));
             if let Err(error) = outcome {
                 self.fail(&mut client.reply, mark, &error);
             }

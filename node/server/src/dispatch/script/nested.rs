@@ -12,7 +12,7 @@ use crate::connections::access::Access;
 use crate::connections::client::{Client, NO_INDEX};
 use crate::connections::exec_context::ExecContext;
 use crate::core::Core;
-use crate::dispatch::unit::locate::Obstacle;
+use crate::core::admission::{Demand, Obstacle};
 use crate::node::route;
 use crate::node::route::{KeySlots, Route};
 use crate::process::listeners::ListenerKind;
@@ -109,18 +109,14 @@ impl Core {
         }
         // A script that has written is not interrupted halfway, even if the server's state has changed since.
         let flags = command.flags & !if running.allows_oom { table::DENYOOM } else { 0 };
-        let (checks_state, in_unit) = (!running.is_dirty(), running.in_unit);
-        if in_unit {
-            let context = ExecContext { db: running.db, ..running.caller.context };
-            self.admit(found, args, checks_state.then_some(flags), context).map_err(
-                |obstacle| match obstacle {
-                    Obstacle::Route(error) => route_error(found, &error),
-                    other => other.into_error(),
-                },
-            )?;
-        } else if let Some(error) = self.state_forbids(found, flags).filter(|_| checks_state) {
-            return Err(error);
-        }
+        let demand = Demand { flags, may_refuse: !running.is_dirty(), ..Demand::step(found) };
+        let (context, in_unit) = (ExecContext { db: running.db, ..running.caller.context }, running.in_unit);
+        let admitted =
+            if in_unit { self.admit(demand, args, context) } else { self.check_owner(demand, false) };
+        admitted.map_err(|obstacle| match obstacle {
+            Obstacle::Route(error) => route_error(found, &error),
+            other => other.into_error(),
+        })?;
         if let Some(running) = self.scripting.running_mut().filter(|_| command.has(table::WRITE)) {
             running.mark_dirty();
         }

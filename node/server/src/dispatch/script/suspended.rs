@@ -2,30 +2,54 @@
 
 use std::time::Duration;
 
-use commands::Args;
+use commands::{Args, Error};
 use resp::Reply;
 use smallvec::SmallVec;
 
 use crate::core::Core;
 use crate::dispatch::script::drive::TimeLimit;
-use crate::scripts::Caller;
+use crate::process::shutdown::Step;
 use crate::scripts::suspended::{AfterScript, SuspendedScript};
+use crate::scripts::{Caller, RunningScript};
 
 /// Time slice of a suspended script per event loop iteration.
 const SLICE: Duration = Duration::from_millis(1);
 
+/// The reply of a script whose core has become a replica under it, and of the rest of its transaction.
+pub const DEMOTED: Error = Error::new(
+    "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)",
+);
+
 impl Core {
-    /// Runs the suspended script, if any, for one time slice.
+    /// Runs the suspended script, if any, for one time slice. After its end, resumes what has waited for that.
     #[inline]
     pub fn resume_script(&mut self) {
-        if let Some(suspended) = self.scripting.take_suspended() {
-            self.run_slice(*suspended);
+        // After the last step of a shutdown, its writes would not reach the replicas.
+        if self.scripting.is_suspended() && !matches!(self.shutdown.step(), Step::Ready { .. }) {
+            self.run_slice();
             self.turn.has_background_work |= self.scripting.is_suspended();
+        }
+        if self.scripting.take_end() {
+            self.apply_kept_stream();
+            self.serve_blocked();
+            if let Some(until) = self.scripting.postponed_pause.take() {
+                self.pause_for_failover(until);
+                self.cluster_changed();
+            }
+            self.resume_paused();
         }
     }
 
-    fn run_slice(&mut self, suspended: SuspendedScript) {
-        let SuspendedScript { answer, found, args, proto, then } = suspended;
+    /// Runs a script that was marked to be killed until it has ended.
+    pub fn end_killed_script(&mut self) {
+        while self.scripting.running().is_some_and(RunningScript::is_killed) {
+            self.run_slice();
+        }
+    }
+
+    fn run_slice(&mut self) {
+        let Some(suspended) = self.scripting.take_suspended() else { return };
+        let SuspendedScript { answer, found, args, proto, then } = *suspended;
         let Some(running) = self.scripting.running() else { return };
         let (caller, started, in_unit) = (running.caller, running.started, running.in_unit);
         self.siblings.unit.is_open = in_unit;
@@ -39,6 +63,11 @@ impl Core {
             Ok(finished) => {
                 let mut reply = Reply::new(proto);
                 self.end_script(finished, &mut reply);
+                let cores = if in_unit { self.all_cores() } else { [self.index].into_iter().collect() };
+                let is_demoted = self.on_cores(&cores, |core| core.scripting.take_demotion()).contains(&true);
+                if is_demoted {
+                    self.fail(&mut reply, (0, 0), &DEMOTED);
+                }
                 let words: SmallVec<[&[u8]; 12]> = args.iter().map(|arg| &arg[..]).collect();
                 let failed = std::mem::take(&mut self.telemetry.error_counted);
                 let noted = self.telemetry.commandlog.mark();
@@ -47,7 +76,7 @@ impl Core {
                 self.set_log_client(caller.context.session, noted);
                 match then {
                     AfterScript::Reply => self.deliver_script_reply(caller, &reply),
-                    AfterScript::Exec(rest) => self.resume_exec(caller, rest, &reply),
+                    AfterScript::Exec(rest) => self.resume_exec(caller, rest, &reply, is_demoted),
                 }
             }
         }
@@ -56,10 +85,6 @@ impl Core {
             (true, true) => self.release_siblings(),
             (true, false) => self.end_suspended_unit(),
             (false, _) => {}
-        }
-        if !self.scripting.is_suspended() {
-            self.apply_kept_stream();
-            self.serve_blocked();
         }
     }
 

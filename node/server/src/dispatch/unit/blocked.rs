@@ -9,9 +9,9 @@ use commands::{Args, Block, CommandResult};
 use resp::Reply;
 
 use crate::core::Core;
+use crate::core::admission::{Demand, Obstacle};
 use crate::core::unblock::WaitResult;
 use crate::dispatch::unit::keys::{Request, copies};
-use crate::dispatch::unit::locate::Obstacle;
 use crate::ingress::frame::Words;
 use crate::ingress::reply_queue::ReplyEntry;
 use crate::ingress::to_bytes;
@@ -26,7 +26,7 @@ impl Core {
         let Request { found, words, proto, context } = request;
         let (session, keys): (_, Words<'_>) =
             (context.session, block.keys.iter().map(|key| &key[..]).collect());
-        let owners = self.locate(found, &keys, None, context).map_err(Obstacle::into_error)?;
+        let owners = self.locate(Demand::step(found), &keys, context).map_err(Obstacle::into_error)?;
         let (number, earlier) =
             self.on_core(session.core, |home| match home.observers.blocked.get(session) {
                 Some(Blocked { spread: Spread::Home(number, cores), .. }) => {
@@ -63,7 +63,7 @@ impl Core {
         let (args, mut reply) = (&Args::new(&words), Reply::new(proto));
         // As with a wait in one slot, a lack of memory does not end it.
         let flags = found.command.flags & !commands::table::DENYOOM;
-        let admitted = match self.admit(found, args, Some(flags), context) {
+        let admitted = match self.admit(Demand::request(found, flags), args, context) {
             Err(Obstacle::Later | Obstacle::State(_)) => return self.observers.blocked.postpone(session),
             Err(Obstacle::Route(error)) => Err(error),
             Ok(()) => self

@@ -11,9 +11,9 @@ use resp::{IntegerText, Proto, Reply};
 
 use crate::connections::exec_context::ExecContext;
 use crate::core::Core;
+use crate::core::admission::{Demand, Obstacle};
 use crate::dispatch::unit::all_cores::is_on_all_keys;
 use crate::dispatch::unit::lend::has_patterns;
-use crate::dispatch::unit::locate::Obstacle;
 use crate::ingress::frame::Words;
 use crate::ingress::gather::{array, line_number};
 use crate::ingress::to_bytes;
@@ -89,7 +89,7 @@ impl Core {
     ) -> CommandResult {
         let request = Request { found, words: args, proto: reply.proto, context };
         let keys = keys_of(found, args);
-        let owners = self.locate(found, &keys, None, context).map_err(Obstacle::into_error)?;
+        let owners = self.locate(Demand::step(found), &keys, context).map_err(Obstacle::into_error)?;
         let first = owners.first().copied().unwrap_or(self.index);
         let on_one_core =
             owners.iter().all(|core| *core == first) && !has_patterns(found, args) && !is_on_all_keys(found);

@@ -18,8 +18,8 @@ use store::SlotTable;
 
 use crate::connections::exec_context::ExecContext;
 use crate::core::Core;
+use crate::core::admission::{Demand, Obstacle};
 use crate::dispatch::unit::keys::{Outcome, Request};
-use crate::dispatch::unit::locate::Obstacle;
 use crate::ingress::frame::Words;
 use crate::ingress::gather::line_number;
 use crate::node::route::{CROSS_SLOT, TRY_AGAIN};
@@ -73,7 +73,7 @@ impl Core {
         let Request { found, context, .. } = request;
         let unnamed = self.keys_of_patterns(request, owners[0]);
         let keys: Vec<&[u8]> = named.iter().copied().chain(unnamed.iter().map(Vec::as_slice)).collect();
-        let owners = self.locate(found, &keys, None, context).map_err(Obstacle::into_error)?;
+        let owners = self.locate(Demand::step(found), &keys, context).map_err(Obstacle::into_error)?;
         let (loans, mut lenders) = (Loans::new(&keys, &owners)?, distinct(owners.iter().copied()));
         let existing = self.on_cores(&lenders, |core| core.prepare_keys(request, &keys, &owners));
         let written = written_key(found, request.words)?;

@@ -7,13 +7,13 @@
 use std::sync::atomic::Ordering;
 
 use base::{Slot, key_slot};
-use commands::table::{CommandRef, Flags};
-use commands::{Args, Error, table};
+use commands::{Args, table};
 use smallvec::SmallVec;
 
 use crate::connections::exec_context::ExecContext;
 use crate::connections::pause::MAY_WRITE;
 use crate::core::Core;
+use crate::core::admission::{Demand, Obstacle};
 use crate::dispatch::ingress::is_script;
 use crate::dispatch::unit::all_cores::is_on_all_keys;
 use crate::dispatch::unit::keys::keys_of;
@@ -25,36 +25,11 @@ use crate::siblings::unit::{Cores, distinct};
 /// How many cores are asked for one key. The limit breaks a loop of cores that each take the other for the owner.
 const HOPS_MAX: usize = 64;
 
-const HELD_BACK: Error = Error::new("TRYAGAIN The key is being migrated, or writes to it are paused");
-
-/// Why a command cannot run.
-#[derive(Clone)]
-pub enum Obstacle {
-    /// A pause or a migration holds it back. The core that does will say when to try again.
-    Later,
-    /// The state of a core forbids it.
-    State(Error),
-    /// No core of this process serves a key.
-    Route(Error),
-}
-
-impl Obstacle {
-    /// The error for a command in the middle of a unit, which cannot wait.
-    pub fn into_error(self) -> Error {
-        match self {
-            Obstacle::Later => HELD_BACK,
-            Obstacle::State(error) | Obstacle::Route(error) => error,
-        }
-    }
-}
-
 /// What a core is asked about.
 #[derive(Clone, Copy)]
 struct Question {
     leader: u16,
-    found: CommandRef,
-    /// The flags to check the state of the core with; `None` for a command of a unit that must go on.
-    flags: Option<Flags>,
+    demand: Demand,
     context: ExecContext,
 }
 
@@ -64,16 +39,11 @@ impl Core {
         self.node.cluster.serves(slot) && self.node.cluster.migrating_to(slot).is_none()
     }
 
-    /// Asks the cores that a command needs whether it may run; see [`Question::flags`].
-    pub fn admit(
-        &mut self,
-        found: CommandRef,
-        args: &Args<'_>,
-        flags: Option<Flags>,
-        context: ExecContext,
-    ) -> Result<(), Obstacle> {
-        let question = Question { leader: self.index, found, flags, context };
-        if is_on_all_keys(found) {
+    /// Asks the cores that a command needs whether it may run.
+    pub fn admit(&mut self, demand: Demand, args: &Args<'_>, context: ExecContext) -> Result<(), Obstacle> {
+        let (found, question) = (demand.found, Question { leader: self.index, demand, context });
+        // A message touches no data, and scripts send many.
+        if is_on_all_keys(found) || self.spans_process(found, args) && !found.command.has(table::PUBSUB) {
             return self.ask_all_cores(question);
         }
         if is_script(found)
@@ -83,20 +53,18 @@ impl Core {
             self.ask_all_cores(question)?;
         }
         match &keys_of(found, args)[..] {
-            [] => flags
-                .and_then(|flags| self.state_forbids(found, flags))
-                .map_or(Ok(()), |error| Err(Obstacle::State(error))),
-            keys => self.locate(found, keys, flags, context).map(drop),
+            [] => self.check_owner(demand, false),
+            keys => self.locate(demand, keys, context).map(drop),
         }
     }
 
     fn ask_all_cores(&mut self, question: Question) -> Result<(), Obstacle> {
         let answers = self.on_cores(&self.all_cores(), |core| {
-            let writes = question.found.command.flags & MAY_WRITE != 0;
+            let writes = question.demand.found.command.flags & MAY_WRITE != 0;
             let answer = match core.obstacle(question, writes && core.node.migrate.migrating_keys.holds_any())
             {
                 // The script may never come to this core.
-                Err(Obstacle::State(_)) if is_script(question.found) => Ok(()),
+                Err(Obstacle::State(_)) if is_script(question.demand.found) => Ok(()),
                 answer => answer,
             };
             Parcel::new(|| answer.clone())
@@ -105,17 +73,16 @@ impl Core {
         answers.into_iter().collect()
     }
 
-    /// The core of each of `keys`, if all of them admit the command; see [`Question::flags`].
+    /// The core of each of `keys`, if all of them admit the command.
     pub fn locate(
         &mut self,
-        found: CommandRef,
+        demand: Demand,
         keys: &[&[u8]],
-        flags: Option<Flags>,
         context: ExecContext,
     ) -> Result<Cores, Obstacle> {
         let slots: SmallVec<[Slot; 12]> = keys.iter().map(|key| key_slot(key)).collect();
         self.confirm_owners(&slots);
-        let question = Question { leader: self.index, found, flags, context };
+        let question = Question { leader: self.index, demand, context };
         let owner = |(key, slot): (&&[u8], Slot)| match self.siblings.unit.owners.get(&slot) {
             Some(core) => Ok(*core),
             None => self.follow_key(question, key),
@@ -131,7 +98,7 @@ impl Core {
         let cores = distinct(guesses.iter().map(|(_, core)| *core));
         let confirmed = self.on_cores(&cores, |core| {
             core.holds_nothing_back()
-                && core.flags_forbidden(table::WRITE | table::DENYOOM, true).is_none()
+                && !core.refuses_commands()
                 && guesses.iter().all(|(slot, owner)| *owner != core.index || core.serves_settled(*slot))
         });
         let is_confirmed =
@@ -170,12 +137,13 @@ impl Core {
         self.take_arrived_slots();
         self.siblings.mesh.send_early();
         let (slot, route_flags) = (key_slot(key), RouteFlags { asking, ..RouteFlags::default() });
-        let route = route::route(&self.node.cluster, question.found.command, slot, route_flags, || {
-            let (mut presence, entry) =
-                (KeysPresent::default(), self.data.keys.get_in(question.context.db, slot, key));
-            presence.add(key, entry.is_some_and(|entry| !entry.is_expired(self.now_ms)));
-            presence
-        });
+        let route =
+            route::route(&self.node.cluster, question.demand.found.command, slot, route_flags, || {
+                let (mut presence, entry) =
+                    (KeysPresent::default(), self.data.keys.get_in(question.context.db, slot, key));
+                presence.add(key, entry.is_some_and(|entry| !entry.is_expired(self.now_ms)));
+                presence
+            });
         if let Route::Node(node) | Route::Ask(node) = route
             && let Some(core) = self.core_of_node(node)
         {
@@ -193,26 +161,12 @@ impl Core {
         self.obstacle(question, self.node.migrate.migrating_keys.holds_slot(slot)).map(|()| None)
     }
 
-    /// What keeps a command from running on this core. `is_migrating`: keys that it may use are being sent away.
+    /// Checks a command on this core. If it has to wait, its leader is told when to try again.
     fn obstacle(&mut self, question: Question, is_migrating: bool) -> Result<(), Obstacle> {
-        let Question { leader, found, flags, context } = question;
-        // Even a unit that must go on stays away from keys that are not loaded, or that another script is changing.
-        let error = flags.map_or_else(
-            || self.flags_forbidden(table::STALE, false),
-            |flags| self.state_forbids(found, flags),
-        );
-        if let Some(error) = error {
-            return Err(Obstacle::State(error));
+        let admitted = self.check_owner(question.demand, is_migrating);
+        if let Err(Obstacle::Later) = admitted {
+            self.siblings.unit.postponed.insert(question.leader);
         }
-        let pause = &self.connections.pause;
-        let is_paused = match flags {
-            Some(flags) => pause.holds_session(context.session, flags, self.now_ms),
-            None => found.command.has(table::WRITE) && pause.protects_data(self.now_ms),
-        };
-        if is_migrating || is_paused {
-            self.siblings.unit.postponed.insert(leader);
-            return Err(Obstacle::Later);
-        }
-        Ok(())
+        admitted
     }
 }

@@ -15,20 +15,19 @@ pub mod locate;
 
 use base::{Slot, key_slot};
 use commands::table::{CommandRef, Run, ServerCommand};
-use commands::{Args, CommandResult, Error};
+use commands::{Args, CommandResult};
 
 use crate::connections::client::Client;
 use crate::core::Core;
+use crate::core::admission::{Demand, Obstacle};
 use crate::dispatch::ingress::is_script;
 use crate::dispatch::unit::all_cores::is_on_all_keys;
 use crate::dispatch::unit::keys::keys_of;
 use crate::dispatch::unit::lend::has_patterns;
-use crate::dispatch::unit::locate::Obstacle;
 use crate::ingress::part_width;
 use crate::ingress::reply_queue::ReplyEntry;
 use crate::node::route;
 use crate::node::route::KeySlots;
-use crate::server_commands;
 use crate::transaction::Transaction;
 
 impl Core {
@@ -64,8 +63,12 @@ impl Core {
         let outcome = match () {
             () if is_unit => return self.run_unit(client, found, args),
             () if splits => self.scatter(client, found, args),
+            // It must not confirm writes that are still on their way to their cores.
+            () if is_wait(found) && client.awaits_commands() => {
+                self.turn_away(client, found, Obstacle::Later)
+            }
             () if self.spans_process(found, args) => self.run_on_process(client, found, args),
-            () => return self.call(client, found, args, slot),
+            () => return self.run_here(client, found, args, slot),
         };
         client.release_ready(&mut self.connections.spare_queues);
         outcome
@@ -101,11 +104,16 @@ impl Core {
             || keys_of(found, args).iter().any(|key| !self.serves_settled(key_slot(key)))
     }
 
-    fn run_unit(&mut self, client: &mut Client, found: CommandRef, args: &Args<'_>) -> CommandResult {
+    /// Runs a request as a unit.
+    pub(super) fn run_unit(
+        &mut self,
+        client: &mut Client,
+        found: CommandRef,
+        args: &Args<'_>,
+    ) -> CommandResult {
         // Jobs would overtake the client's commands that are still on their way to siblings.
-        if client.reply_queue.as_ref().is_some_and(|queue| queue.awaits_commands()) {
-            client.paused = true;
-            return Ok(());
+        if client.awaits_commands() {
+            return self.turn_away(client, found, Obstacle::Later);
         }
         let needs_siblings = match client.transaction.as_deref().filter(|transaction| transaction.queueing) {
             None => self.needs_siblings(found, args),
@@ -117,7 +125,7 @@ impl Core {
             }
         };
         if let Err(error) = self.begin_unit(needs_siblings) {
-            return self.refuse_by_state(client, found, error);
+            return self.turn_away(client, found, Obstacle::State(error));
         }
         if let Err(obstacle) = self.admit_request(client, found, args) {
             self.end_unit(true);
@@ -172,7 +180,7 @@ impl Core {
         let context = self.exec_context(client);
         let Some(transaction) = client.transaction.as_deref_mut().filter(|transaction| transaction.queueing)
         else {
-            return self.admit(found, args, Some(self.flags_of(found, args)), context);
+            return self.admit(Demand::request(found, self.flags_of(found, args)), args, context);
         };
         let mut slots = Vec::new();
         for queued in &transaction.queue {
@@ -180,28 +188,12 @@ impl Core {
         }
         self.confirm_owners(&slots);
         for queued in &transaction.queue {
-            self.admit(queued.found, &Args::new(&queued.words()), Some(queued.flags), context)?;
+            self.admit(Demand::request(queued.found, queued.flags), &Args::new(&queued.words()), context)?;
         }
         let watched = std::mem::take(&mut transaction.watched_siblings);
         transaction.changed_at_sibling =
             self.on_cores(&watched, |core| core.end_watches(context.session)).contains(&true);
         Ok(())
-    }
-
-    fn turn_away(&mut self, client: &mut Client, found: CommandRef, obstacle: Obstacle) -> Result<(), Error> {
-        match obstacle {
-            Obstacle::Later => {
-                client.paused = true;
-                Ok(())
-            }
-            Obstacle::State(error) => self.refuse_by_state(client, found, error),
-            Obstacle::Route(error) => {
-                if client.in_multi() {
-                    server_commands::abort_exec(self, client, found, &error);
-                }
-                self.reject_command(found, error)
-            }
-        }
     }
 }
 
@@ -212,6 +204,18 @@ fn holds_all_cores(found: CommandRef, args: &Args<'_>) -> bool {
             ServerCommand::Save | ServerCommand::Bgsave | ServerCommand::Replicaof | ServerCommand::Slaveof,
         ) => true,
         Run::Server(ServerCommand::ClientTracking) => (3..args.len()).any(|at| args.is(at, "redirect")),
+        // They write on all cores, or are refused on all.
+        Run::Server(
+            ServerCommand::FunctionDelete
+            | ServerCommand::FunctionFlush
+            | ServerCommand::FunctionLoad
+            | ServerCommand::FunctionRestore
+            | ServerCommand::ClusterFlushslot,
+        ) => true,
         _ => false,
     }
+}
+
+fn is_wait(found: CommandRef) -> bool {
+    matches!(found.command.run, Run::Server(ServerCommand::Wait | ServerCommand::Waitaof))
 }

@@ -3,7 +3,7 @@
 //! A value must not change while it is sent. What is held back depends on where the command comes from:
 //!
 //! - A client of this core pauses at its command (`Client::paused`) and runs it again afterwards.
-//! - Commands forwarded by siblings are held for the whole slot, including reads, so that they run in order.
+//! - Commands forwarded by siblings are held for the whole slot, including reads (`connections::held`).
 //! - A client blocked on a key of the slot is not served.
 //!
 //! When no keys are being sent, the checks cost one branch.
@@ -16,16 +16,6 @@ use commands::table::{CommandRef, Flags};
 use commands::{Args, table};
 
 use crate::connections::pause::MAY_WRITE;
-use crate::process::session::SessionId;
-
-/// What was held back, other than paused clients.
-#[derive(Default)]
-pub struct Held {
-    /// Frames of forwarded commands, unchanged.
-    pub frames: Vec<u8>,
-    /// Blocked sessions whose key was written, but that were not served.
-    pub sessions: Vec<SessionId>,
-}
 
 /// The keys and slots that must not be written now.
 #[derive(Default)]
@@ -35,7 +25,6 @@ pub struct MigratingKeys {
     slots: HashMap<Slot, usize>,
     /// Slots in which no key may be written.
     blocked_slots: HashSet<Slot>,
-    held: Held,
 }
 
 impl MigratingKeys {
@@ -95,21 +84,6 @@ impl MigratingKeys {
         let mut holds = found.command.has(table::NO_MANDATORY_KEYS) || self.blocked_slots.contains(&slot);
         let _ = found.command.each_written_key(args, &mut |i| holds |= self.holds_key(args[i]));
         holds
-    }
-
-    /// Holds frames of forwarded commands.
-    pub fn hold_frames(&mut self, frames: &[u8]) {
-        self.held.frames.extend_from_slice(frames);
-    }
-
-    /// Remembers a blocked session whose key was written.
-    pub fn hold_session(&mut self, session: SessionId) {
-        self.held.sessions.push(session);
-    }
-
-    /// Takes everything that was held back.
-    pub fn take_held(&mut self) -> Held {
-        std::mem::take(&mut self.held)
     }
 }
 

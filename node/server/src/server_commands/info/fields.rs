@@ -86,7 +86,7 @@ pub const CLIENTS: &[Field] = &[
             + g.core.propagation.replication.waits.len()
             + g.core.shutdown_waiters()) as u64
             + g.clients.paused
-            + g.core.connections.pause.sessions() as u64)
+            + g.core.connections.held.sessions() as u64)
             .into()
     }),
     ("tracking_clients", Sum, |g| g.core.observers.tracking.clients().into()),
