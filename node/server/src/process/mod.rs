@@ -7,6 +7,7 @@
 //! - `users`, `settings`: the users, and the configuration in the form that each part needs.
 //! - `folders`, `descriptors`, `host_warnings`: folders of the cores, the limit of open files, warnings about host
 //!   settings.
+//! - `dumps`: the RDB files of all cores, and which is the newest for a slot.
 //! - `first_start`: the files of new cores, written all or none.
 //! - `shutdown`: the steps of a shutdown, which all cores take together.
 //! - `resize`: a start with another port or fewer cores.
@@ -16,6 +17,7 @@
 //! - `session`: how cores refer to one another's clients.
 
 pub mod descriptors;
+pub mod dumps;
 pub mod first_start;
 pub mod folders;
 pub mod host_warnings;
@@ -44,6 +46,7 @@ use runtime::lead::{CoreThreads, Lead};
 use runtime::log::{self, Level, warning};
 use runtime::{clock, executor};
 
+use crate::process::dumps::Dumps;
 use crate::process::import::Import;
 use crate::process::listeners::Listeners;
 use crate::process::reload::Reload;
@@ -80,6 +83,8 @@ pub struct Process {
     pub cores: Vec<CoreLocation>,
     /// The state of a requested shutdown.
     pub shutdown: Shutdown,
+    /// What the cores share about their RDB files.
+    pub dumps: Dumps,
     /// The state of a requested reload.
     pub reload: Reload,
     /// The standalone server that the process follows.
@@ -146,6 +151,7 @@ impl Process {
             cores.iter().all(|core| core.cpu.is_some()),
         );
         Process {
+            dumps: Dumps::default(),
             import: Import::default(),
             lead: Lead::new(cores.len(), threads),
             cores_holding_writes: AtomicUsize::new(0),
