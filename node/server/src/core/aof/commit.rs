@@ -37,7 +37,7 @@ impl Core {
         // During an fsync nothing is written: the bytes would belong to the next fsync anyway.
         let grouped = policy == AppendFsync::Always && writer.is_syncing();
         if !grouped
-            && let WriteOutcome::Failed = writer.write(policy, false)
+            && let WriteOutcome::Failed = writer.write()
             && policy == AppendFsync::Always
         {
             fatal("Can't recover from AOF write error when the AOF fsync policy is 'always'. Exiting...");

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 
 use ::aof::{Found, Reader};
 use commands::ExpiredKeys;
-use config::{AppendFsync, reason};
+use config::reason;
 use runtime::executor;
 use runtime::log::{notice, warning};
 
@@ -77,7 +77,7 @@ impl Core {
         }
         if let Some(writer) = self.propagation.aof.writer_mut() {
             // The keys are deleted next: commands that are not in the file would be lost.
-            if let WriteOutcome::Failed = writer.write(AppendFsync::No, true) {
+            if let WriteOutcome::Failed = writer.write() {
                 return Err("The append only file cannot be written".into());
             }
         }

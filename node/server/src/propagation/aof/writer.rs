@@ -5,8 +5,8 @@
 //!
 //! - `always`: at once, and replies wait for it (`core::aof::commit`). The fsync goes through the core's ring, so the
 //!   core continues to serve clients; what they append belongs to the next fsync.
-//! - `everysec`: once a second, through the ring. The kernel may block a write during an fsync, so the write is
-//!   postponed until the fsync completes, for up to two seconds.
+//! - `everysec`: once a second, through the ring. Writes go on meanwhile, even though the kernel may make them wait:
+//!   replies leave right after them, and a killed process must not lose what it has acknowledged.
 //! - `no`: never; the kernel decides when to write to disk.
 //!
 //! Bytes that could not be written stay in the buffer, and the next iteration tries again. So nothing is lost, and no
@@ -34,8 +34,8 @@ use runtime::log::{notice, warning};
 /// Interval between fsyncs under `everysec`.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a write is postponed because of an fsync in progress.
-const POSTPONE_MAX: Duration = Duration::from_secs(2);
+/// An fsync that takes longer counts as delayed.
+const SLOW_SYNC: Duration = Duration::from_secs(2);
 
 /// Minimum interval between log lines about failed writes.
 const COMPLAINT_INTERVAL: Duration = Duration::from_secs(30);
@@ -72,8 +72,6 @@ pub enum WriteOutcome {
     Nothing,
     /// Everything was written.
     All,
-    /// The write is postponed because an fsync is in progress.
-    Postponed,
     /// The write failed; bytes that were not written stay in the buffer.
     Failed,
 }
@@ -94,12 +92,11 @@ pub struct Writer {
     sync: Option<Sync>,
     syncs: u32,
     last_sync: Instant,
-    postponed_since: Option<Instant>,
     error_logged: Option<Instant>,
     /// The `errno` of the last write if it failed.
     write_error: Option<i32>,
     sync_failure: Option<SyncFailure>,
-    /// Writes that stopped waiting for a slow fsync (`aof_delayed_fsync`).
+    /// Fsyncs that were slow (`aof_delayed_fsync`).
     delayed: u64,
 }
 
@@ -118,7 +115,6 @@ impl Writer {
             sync: None,
             syncs,
             last_sync: Instant::now(),
-            postponed_since: None,
             error_logged: None,
             write_error: None,
             sync_failure: None,
@@ -213,7 +209,7 @@ impl Writer {
         self.sync.as_ref().is_some_and(|sync| sync.position == self.appended)
     }
 
-    /// Number of writes that stopped waiting for a slow fsync.
+    /// Number of fsyncs that were slow.
     pub fn delayed(&self) -> u64 {
         self.delayed
     }
@@ -228,15 +224,11 @@ impl Writer {
         self.write_error.or(self.sync_failure.as_ref().map(|failure| failure.errno))
     }
 
-    /// Writes the buffer to the file. Under `everysec` the write may be postponed, unless `force` is set.
-    pub fn write(&mut self, policy: AppendFsync, force: bool) -> WriteOutcome {
+    /// Writes the buffer to the file.
+    pub fn write(&mut self) -> WriteOutcome {
         if self.buffer.is_empty() {
             return WriteOutcome::Nothing;
         }
-        if policy == AppendFsync::EverySec && self.sync.is_some() && !force && self.postpone() {
-            return WriteOutcome::Postponed;
-        }
-        self.postponed_since = None;
         let (taken, error) = write_some(&mut self.file, &self.buffer);
         let whole = match &error {
             Some(error) => self.undo_partial_write(taken, error),
@@ -259,19 +251,6 @@ impl Writer {
             notice!("AOF write error looks solved. The server can write again.");
         }
         WriteOutcome::All
-    }
-
-    /// Whether the write is postponed further because of the fsync in progress.
-    fn postpone(&mut self) -> bool {
-        if self.postponed_since.get_or_insert_with(Instant::now).elapsed() < POSTPONE_MAX {
-            return true;
-        }
-        self.delayed += 1;
-        notice!(
-            "Asynchronous AOF fsync is taking too long (disk is busy?). Writing the AOF buffer without waiting for \
-             fsync to complete, this may slow down the server."
-        );
-        false
     }
 
     /// Handles a write that stopped after `taken` bytes: truncates the file to its last complete command. Returns how
@@ -327,6 +306,12 @@ impl Writer {
     pub fn finish_sync(&mut self, serial: u32, result: i32) -> bool {
         let Some(sync) = self.sync.take_if(|sync| sync.serial == serial) else { return false };
         self.previous_file = None;
+        if self.last_sync.elapsed() >= SLOW_SYNC {
+            self.delayed += 1;
+            notice!(
+                "Asynchronous AOF fsync is taking too long (disk is busy?). This may slow down the server."
+            );
+        }
         if result != 0 {
             self.note_sync_error(&io::Error::from_raw_os_error(-result));
         } else if !self.needs_rewrite() {
@@ -352,7 +337,7 @@ impl Writer {
     /// # Errors
     /// The system's error. What was not written stays in the buffer.
     pub fn flush(&mut self) -> io::Result<()> {
-        if let (WriteOutcome::Failed, Some(errno)) = (self.write(AppendFsync::No, true), self.write_error) {
+        if let (WriteOutcome::Failed, Some(errno)) = (self.write(), self.write_error) {
             return Err(io::Error::from_raw_os_error(errno));
         }
         self.file.sync_data().inspect_err(|e| self.note_sync_error(e))?;
@@ -395,7 +380,7 @@ mod tests {
 
     fn append_and_sync(writer: &mut Writer, result: i32) {
         writer.append(&[Segment::Bytes(b"x")]);
-        writer.write(AppendFsync::EverySec, false);
+        writer.write();
         let (serial, _) = writer.begin_sync();
         assert!(writer.finish_sync(serial, result));
     }
