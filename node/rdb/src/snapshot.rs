@@ -90,6 +90,9 @@ pub trait SnapshotOps {
     /// such a key but must not contain an incomplete record.
     fn removed(&mut self, keys: &Databases, slot: Slot, entry: EntryRef<'_>);
 
+    /// Writes at once what is left to write of `slot`.
+    fn write_slot(&mut self, keys: &Databases, slot: Slot);
+
     /// Must be called before all keys of `slot` are replaced or removed at once. The snapshot omits those
     /// that are not written yet.
     fn skip_slot(&mut self, keys: &Databases, slot: Slot);
@@ -262,6 +265,23 @@ impl<F: Format> SnapshotOps for Snapshot<F> {
         }
     }
 
+    fn write_slot(&mut self, keys: &Databases, slot: Slot) {
+        while self.walk.as_ref().is_some_and(|walk| walk.slot == slot) {
+            self.write_next(keys, usize::MAX);
+        }
+        for index in 0..self.parts.len() {
+            let part = &mut self.parts[index];
+            let Some(keys) = keys.by_id(part.id).filter(|_| part.slots_left.contains(slot)) else { continue };
+            part.slots_left.set(slot, false);
+            let noted = part.keys_to_skip.remove(&slot);
+            for entry in keys.slot(slot).iter() {
+                if noted.as_ref().is_none_or(|noted| !noted.contains(entry.key())) {
+                    self.write_whole(index, entry);
+                }
+            }
+        }
+    }
+
     fn skip_slot(&mut self, keys: &Databases, slot: Slot) {
         for part in &mut self.parts {
             part.slots_left.set(slot, false);
@@ -346,7 +366,13 @@ impl<F: Format> Snapshot<F> {
 
     /// Writes the record of a key out of order.
     fn write_out_of_order(&mut self, keys: &Databases, part: usize, slot: Slot, key: &[u8]) {
-        let Some(entry) = keys.get(slot, key) else { return };
+        if let Some(entry) = keys.get(slot, key) {
+            self.write_whole(part, entry);
+        }
+    }
+
+    /// Writes a record at once, behind the open one.
+    fn write_whole(&mut self, part: usize, entry: EntryRef<'_>) {
         let out = if self.open_key().is_some() { &mut self.deferred } else { &mut self.out };
         let db = self.parts[part].db;
         if mem::replace(&mut self.selected, db) != db {

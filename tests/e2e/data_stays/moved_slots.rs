@@ -1,1 +1,257 @@
 //! The keys of a slot that changes cores are always in the files of one of them.
+
+use std::fs;
+use std::path::PathBuf;
+
+use kit::{Client, Process, Value, ringmaster, standalone_peer, wait_until};
+
+use crate::nodes::{ask, info};
+
+/// The slots of `{b}`, `{c}` and `{a}`. Of three cores, the first, the second and the third begin with them.
+const B: u16 = 3300;
+const C: u16 = 7365;
+const A: u16 = 15495;
+
+/// A process of three cores that saves only when it is told to.
+struct Cores(Process);
+
+impl Cores {
+    fn start(more: &[&str]) -> Cores {
+        let own = ["--bootstrap", "yes", "--save", "", "--cluster-databases", "4"];
+        let cores = Cores(ringmaster(3, &[&own, more].concat()));
+        cores.wait_until_up();
+        cores
+    }
+
+    fn wait_until_up(&self) {
+        let is_up =
+            |core| self.ask(core, "PING") == "PONG" && self.ask(core, "CLUSTER INFO").contains("state:ok");
+        wait_until("all cores serve", || (0..3).all(is_up));
+    }
+
+    fn client(&self, core: u16) -> Client {
+        Client::connect(self.0.port + core)
+    }
+
+    fn ask(&self, core: u16, line: &str) -> String {
+        self.client(core).line(line).text()
+    }
+
+    /// Runs commands on one connection. None may fail. Returns the last reply.
+    fn run(&self, core: u16, lines: &[&str]) -> String {
+        let mut client = self.client(core);
+        let replies: Vec<Value> = lines.iter().map(|line| client.line(line)).collect();
+        assert!(!replies.iter().any(|reply| matches!(reply, Value::Error(_))), "{lines:?}: {replies:?}");
+        replies.last().expect("a command").to_string()
+    }
+
+    fn migrate(&self, slot: u16, from: u16, to: u16) -> String {
+        self.ask(
+            from,
+            &format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {}", self.ask(to, "CLUSTER MYID")),
+        )
+    }
+
+    fn move_slot(&self, slot: u16, from: u16, to: u16) {
+        assert_eq!(self.migrate(slot, from, to), "OK");
+        wait_until("the slot has moved", || last_migration(&mut self.client(from)) == "success");
+        let agrees = |core| self.client(core).line("CLUSTER SLOTS") == self.client(to).line("CLUSTER SLOTS");
+        wait_until("all know that", || (0..3).all(agrees));
+    }
+
+    fn crash(&mut self) {
+        self.0.kill();
+        self.restart();
+    }
+
+    fn restart(&mut self) {
+        self.0.restart(&[]).unwrap();
+        self.wait_until_up();
+    }
+
+    fn folder(&self, core: u16) -> PathBuf {
+        self.0.folder.join((self.0.port + core).to_string())
+    }
+
+    /// The files of all cores whose names contain `part`.
+    fn files(&self, part: &str) -> Vec<PathBuf> {
+        let entries = (0..3).flat_map(|core| fs::read_dir(self.folder(core)).unwrap().flatten());
+        entries
+            .filter(|entry| entry.file_name().to_string_lossy().contains(part))
+            .map(|entry| entry.path())
+            .collect()
+    }
+
+    /// Ends the process, and gives its first core a file of Valkey with what `command` writes.
+    fn start_from_valkey(&mut self, command: &str) {
+        let valkey = standalone_peer("VALKEY_SERVER", &[]);
+        assert_eq!([ask(&valkey, command), ask(&valkey, "SAVE")], ["OK", "OK"]);
+        self.0.kill();
+        fs::copy(valkey.folder.join("dump.rdb"), self.folder(0).join("dump.rdb")).unwrap();
+        self.restart();
+    }
+
+    /// Begins a shutdown that lasts until it is aborted, because the last core waits for a replica that never answers.
+    /// Returns that replica when the first core has saved.
+    fn begin_endless_shutdown(&self) -> Client {
+        let mut replica = self.client(2);
+        replica.send(b"PSYNC ? -1\r\n");
+        wait_until("there is a replica", || self.ask(2, "INFO replication").contains("connected_slaves:1"));
+        self.run(2, &["CONFIG SET shutdown-timeout 1000", "SET a unconfirmed"]);
+        wait_until("all have the timeout", || self.run(0, &["CONFIG GET shutdown-timeout"]).contains("1000"));
+        self.client(1).send(b"SHUTDOWN SAVE\r\n");
+        wait_until("the first core has saved", || self.folder(0).join("dump.rdb").exists());
+        replica
+    }
+}
+
+/// The state of a node's newest migration.
+fn last_migration(client: &mut Client) -> String {
+    let Value::Array(jobs) = client.line("CLUSTER GETSLOTMIGRATIONS") else { panic!("a list") };
+    let Some(Value::Array(fields)) = jobs.first() else { return String::new() };
+    fields.iter().skip_while(|field| field.text() != "state").nth(1).expect("a state").text()
+}
+
+#[test]
+fn saved_keys_survive_when_only_their_old_owner_has_saved_again() {
+    let mut cores = Cores::start(&[]);
+    cores.run(0, &["SET b zero", "SELECT 3", "SET b three", "SAVE"]);
+    cores.move_slot(B, 0, 1);
+    // Each round begins with what the one before has left, in which the new owner has not saved either.
+    for _ in 0..2 {
+        cores.run(0, &["SAVE", "SAVE"]);
+        cores.crash();
+        assert_eq!(
+            [cores.run(1, &["GET b"]), cores.run(1, &["SELECT 3", "GET b"])],
+            ["\"zero\"", "\"three\""]
+        );
+        assert_eq!(cores.run(0, &["DBSIZE"]), ":0");
+    }
+    cores.run(1, &["SAVE"]);
+    assert_eq!(cores.files(".rdb."), Vec::<PathBuf>::new(), "no file is kept longer than it is needed");
+}
+
+#[test]
+fn slots_that_change_places_and_move_on_keep_their_saved_keys() {
+    let mut cores = Cores::start(&[]);
+    cores.run(0, &["SET b 1", "SAVE"]);
+    cores.run(1, &["SET c 2", "SAVE"]);
+    cores.move_slot(B, 0, 1);
+    cores.move_slot(C, 1, 0);
+    cores.run(0, &["SAVE"]);
+    cores.move_slot(B, 1, 2);
+    cores.run(1, &["SAVE"]);
+    cores.crash();
+    assert_eq!([cores.ask(2, "GET b"), cores.ask(0, "GET c")], ["1", "2"]);
+}
+
+#[test]
+fn a_slot_that_has_come_back_is_taken_from_its_newest_file() {
+    let mut cores = Cores::start(&[]);
+    cores.run(0, &["MSET {b}changed old {b}deleted old", "SAVE"]);
+    cores.run(2, &["SET a old", "SAVE"]);
+    cores.move_slot(B, 0, 1);
+    cores.move_slot(A, 2, 1);
+    cores.run(1, &["SET {b}changed new", "DEL {b}deleted", "DEL a", "SAVE"]);
+    cores.move_slot(B, 1, 0);
+    cores.crash();
+    assert_eq!(cores.run(0, &["MGET {b}changed {b}deleted"]), "*[\"new\", null]");
+    assert_eq!(cores.run(1, &["GET a"]), "null", "a slot that was saved empty stays empty");
+}
+
+#[test]
+fn a_background_save_has_the_slots_that_leave_meanwhile() {
+    let mut cores = Cores::start(&[]);
+    cores.run(0, &["SET b zero", "SELECT 3", "SET b three"]);
+    let (mut client, taker) = (cores.client(0), cores.ask(1, "CLUSTER MYID"));
+    client.send(format!("BGSAVE\r\nCLUSTER MIGRATESLOTS SLOTSRANGE {B} {B} NODE {taker}\r\n").as_bytes());
+    assert_eq!(
+        [client.read(), client.read()].map(|reply| reply.unwrap().text()),
+        ["Background saving started", "OK"]
+    );
+    wait_until("both have ended", || {
+        info(&cores.0, "rdb_bgsave_in_progress") == "0" && last_migration(&mut client) == "success"
+    });
+    cores.crash();
+    assert_eq!([cores.run(1, &["GET b"]), cores.run(1, &["SELECT 3", "GET b"])], ["\"zero\"", "\"three\""]);
+}
+
+#[test]
+fn saved_keys_survive_a_move_by_copying() {
+    let mut cores = Cores::start(&[]);
+    cores.run(0, &["SET b 1", "SAVE"]);
+    let mut replica = cores.client(0);
+    replica.send(b"PSYNC ? -1\r\n");
+    wait_until("there is a replica", || info(&cores.0, "connected_slaves") == "1");
+    cores.move_slot(B, 0, 1);
+    cores.run(0, &["SAVE"]);
+    cores.crash();
+    assert_eq!(cores.ask(1, "GET b"), "1");
+}
+
+#[test]
+fn a_file_of_valkey_is_kept_for_a_slot_that_has_left() {
+    let mut cores = Cores::start(&[]);
+    cores.start_from_valkey("SET b 1");
+    cores.move_slot(B, 0, 1);
+    cores.run(0, &["SAVE"]);
+    cores.crash();
+    assert_eq!(cores.ask(1, "GET b"), "1");
+}
+
+#[test]
+fn a_start_gives_keys_to_the_sibling_that_has_nothing_newer() {
+    let mut cores = Cores::start(&[]);
+    cores.run(2, &["SET a newer", "SAVE"]);
+    cores.start_from_valkey("MSET b 1 c 2 a 3");
+    let kept = cores.files(".kept-");
+    assert!(kept.len() == 1 && cores.0.log().contains(&kept[0].display().to_string()));
+    cores.run(0, &["SAVE"]);
+    cores.crash();
+    assert_eq!([cores.ask(0, "GET b"), cores.ask(1, "GET c"), cores.ask(2, "GET a")], ["1", "2", "newer"]);
+}
+
+#[test]
+fn keys_in_the_log_of_a_sibling_go_to_a_core_without_one_and_are_kept_aside() {
+    let mut cores = Cores::start(&["--appendonly", "yes"]);
+    cores.run(1, &["SET c 1"]);
+    cores.0.kill();
+    let log = |core| cores.folder(core).join("appendonlydir");
+    fs::remove_dir_all(log(0)).unwrap();
+    fs::rename(log(1), log(0)).unwrap();
+    for _ in 0..2 {
+        cores.restart();
+        assert_eq!([cores.run(1, &["GET c"]), cores.run(0, &["DBSIZE"])], ["\"1\"", ":0"]);
+        assert_eq!(cores.files(".kept-").len(), 1);
+        cores.0.kill();
+    }
+}
+
+#[test]
+fn no_slot_moves_during_a_shutdown_until_it_is_aborted() {
+    let cores = Cores::start(&[]);
+    cores.run(0, &["SET b 1"]);
+    let _replica = cores.begin_endless_shutdown();
+    assert_eq!(cores.migrate(B, 0, 1), "ERR The server is shutting down");
+    cores.run(0, &["SHUTDOWN ABORT", "SET b 2"]);
+    cores.move_slot(B, 0, 1);
+    assert_eq!(cores.ask(1, "GET b"), "2");
+}
+
+#[test]
+fn no_slot_comes_from_another_process_during_a_shutdown() {
+    let (cores, other) = (Cores::start(&[]), ringmaster(1, &["--save", ""]));
+    let (mut source, ids) =
+        (Client::connect(other.port), [cores.ask(0, "CLUSTER MYID"), ask(&other, "CLUSTER MYID")]);
+    source.line(&format!("CLUSTER MEET 127.0.0.1 {}", cores.0.port));
+    wait_until("they know each other", || {
+        cores.ask(0, "CLUSTER NODES").contains(&ids[1]) && ask(&other, "CLUSTER INFO").contains("state:ok")
+    });
+    let to = |id| format!("CLUSTER MIGRATESLOTS SLOTSRANGE {B} {B} NODE {id}");
+    cores.run(0, &[&to(&ids[1])]);
+    wait_until("the slot has left", || last_migration(&mut cores.client(0)) == "success");
+    let _replica = cores.begin_endless_shutdown();
+    assert_eq!(source.line(&to(&ids[0])).text(), "OK");
+    wait_until("the move has ended", || ["failed", "success"].contains(&&*last_migration(&mut source)));
+    assert_eq!(source.line("SET b 1").text(), "OK", "the source has kept the slot");
+}

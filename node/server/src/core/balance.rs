@@ -43,7 +43,11 @@ impl Core {
             self.siblings.mesh.send(core, SizedMessage::new(|| Message::Load(share)));
         }
         self.node.balance.on_load(self.index, share);
-        if self.node.balance.count_cooldown() {
+        // A save would have to write the leaving slots at once, while clients wait.
+        if self.node.balance.count_cooldown()
+            || self.data.saves.running().is_some()
+            || self.is_shutting_down()
+        {
             return;
         }
         let shares = self.known_loads();

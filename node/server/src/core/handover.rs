@@ -30,6 +30,8 @@ const RECORDED: Error = Error::new(
     "ERR slots of a node with replicas or an append-only file cannot change hands inside the process yet",
 );
 
+const SHUTTING_DOWN: Error = Error::new("ERR The server is shutting down");
+
 /// How many keys are measured to find the memory of the moved slots. With more keys, it is an estimate.
 const MEASURED_KEYS: usize = 16 * 1024;
 
@@ -45,11 +47,22 @@ impl Core {
         let in_unit = self.siblings.unit.is_open || self.siblings.unit.is_held;
         match sibling.filter(|_| !self.data.effects.recording && !in_unit) {
             Some(core) => self.hand_over(&slots.iter().collect::<Vec<Slot>>(), core as u16),
-            None => {
-                self.begin_export(slots, target);
-                Ok(())
-            }
+            None => self.copy_slots(slots, target),
         }
+    }
+
+    fn copy_slots(&mut self, slots: SlotSet, target: NodeId) -> Result<(), Error> {
+        self.check_staying()?;
+        let mut claimed = self.process.dumps.claimed();
+        *claimed = claimed.iter().filter(|slot| !slots.contains(*slot)).collect();
+        drop(claimed);
+        self.begin_export(slots, target);
+        Ok(())
+    }
+
+    /// No move begins during a shutdown: its keys would be in neither core's final snapshot.
+    fn check_staying(&self) -> Result<(), Error> {
+        if self.is_shutting_down() { Err(SHUTTING_DOWN) } else { Ok(()) }
     }
 
     /// Moves the tables of `slots` to the sibling `to`.
@@ -57,6 +70,7 @@ impl Core {
     /// # Errors
     /// The slots cannot be moved now. Nothing has changed.
     pub fn hand_over(&mut self, slots: &[Slot], to: u16) -> Result<(), Error> {
+        self.check_staying()?;
         if self.in_batch() {
             return Err(IN_TRANSACTION);
         }
@@ -88,8 +102,9 @@ impl Core {
         let waits: Vec<_> =
             blocked.filter_map(|(session, _)| Some((session, self.take_ingress_wait(session)?))).collect();
         let tables = self.remove_slots(&leaving);
-        let looks = MEASURED_KEYS / tables.len().max(1) + 1;
-        let keys: usize = tables.iter().map(|(_, _, table)| table.memory_usage(looks)).sum();
+        let count: usize = tables.iter().map(|(_, _, table)| table.len()).sum();
+        let looks = |table: &store::SlotTable| (table.len() * MEASURED_KEYS).div_ceil(count);
+        let keys: usize = tables.iter().map(|(_, _, table)| table.memory_usage(looks(table))).sum();
         let moved = allocator::bytes_of(&tables) + keys as isize;
         let epoch = self.node.cluster.current_epoch();
         let (mut handover, made) = allocator::measure_allocation(|| {
@@ -117,10 +132,11 @@ impl Core {
         }
         let Handover { name, epoch, slots: numbers, tables, blocked: waits, returned, .. } = *handover;
         self.delete_slots(&numbers.iter().copied().collect());
-        // Keys that were saved are in the file of their old core, which leaves them out at its next start.
-        if !tables.is_empty() && !self.config.persistence.save.is_empty() {
-            self.data.saves.schedule();
+        if !tables.is_empty() {
+            self.schedule_save_of_slots();
         }
+        // That a slot is empty must be saved, too: the file of its old owner may have keys of it.
+        self.data.dirty += 1;
         for (db, slot, table) in tables {
             self.data.dirty += table.len() as u64;
             self.in_database(db, |core| core.data.keys.put_slot(slot, table));
@@ -138,7 +154,10 @@ impl Core {
         if returned && self.node.cluster.check_handover(&numbers, giver).is_ok() {
             let reason = "Target node records its writes: the slots are copied instead";
             self.node.migrations.end(name, "cancelled", reason, self.now_ms / 1000);
-            return self.begin_export(numbers.into_iter().collect(), giver);
+            if let Err(e) = self.copy_slots(numbers.into_iter().collect(), giver) {
+                self.node.migrations.end(name, "failed", e.as_str(), self.now_ms / 1000);
+            }
+            return;
         }
         if returned {
             let reason = "Target node is not a master that can take slots";

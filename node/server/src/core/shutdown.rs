@@ -3,12 +3,13 @@
 //! The last save must contain every acknowledged write, and a command that one core has received may still be on its
 //! way to another. So the cores shut down together:
 //!
-//! 1. Each master with a replica in another process lets it take over, and redirects its clients for a moment. Then
+//! 1. No slot begins to move. Migrations are cancelled, and each core waits for those that are past that point.
+//! 2. Each master with a replica in another process lets it take over, and redirects its clients for a moment. Then
 //!    each core pauses its writes and reports that. No core goes further alone, because the elections need its vote.
-//! 2. When all cores have paused, each waits until its replicas have caught up, for at most `shutdown-timeout`.
-//! 3. Each core syncs its append-only file, saves its keys if save points or SAVE ask for it, and reports whether that
+//! 3. When all cores have paused, each waits until its replicas have caught up, for at most `shutdown-timeout`.
+//! 4. Each core syncs its append-only file, saves its keys if save points or SAVE ask for it, and reports whether that
 //!    worked.
-//! 4. If it worked everywhere, the main thread stops the cores. If a core cannot save its data, all continue to serve,
+//! 5. If it worked everywhere, the main thread stops the cores. If a core cannot save its data, all continue to serve,
 //!    unless FORCE was given. So they do after SAFE if a core is still a master with slots.
 //!
 //! ```text
@@ -17,12 +18,14 @@
 //!      +--------------------- cancelled: ABORT, or a core failed <--------------------+
 //! ```
 
+use base::NodeId;
 use commands::Error;
 use config::shutdown as flag;
 use runtime::log::{notice, warning};
 
 use crate::connections::pause::{PauseReason, PauseScope};
 use crate::core::Core;
+use crate::node::migrations::{Direction, Migration};
 use crate::process::session::SessionId;
 use crate::process::shutdown::{ShutdownRequest, Step};
 use crate::propagation::aof::State as LogState;
@@ -51,20 +54,36 @@ impl Core {
         self.shutdown.remaining_ms(self.now_ms)
     }
 
+    /// Whether a shutdown is in progress.
+    #[inline]
+    pub fn is_shutting_down(&self) -> bool {
+        self.process.shutdown.is_asked() || self.shutdown.step() != Step::None
+    }
+
     /// Takes the next step of a shutdown, or cancels it. Called in every event loop iteration.
     #[inline]
     pub fn advance_shutdown(&mut self) {
-        if self.process.shutdown.is_asked() || self.shutdown.step() != Step::None {
+        if self.is_shutting_down() {
             self.advance_shutdown_now();
         }
     }
 
     fn advance_shutdown_now(&mut self) {
         let asked = self.process.shutdown.asked();
+        if asked.is_some() {
+            self.cancel_imports();
+        }
         match (self.shutdown.step(), asked) {
             (Step::None, None) => {}
             (Step::None, Some((round, request))) => self.begin_shutdown(round, request),
             (step, asked) if asked.map(|(round, _)| round) != step.round() => self.cancel_shutdown(),
+            (Step::EndingMoves { round, flags, until_ms, step_end_ms }, _) => {
+                let is_granted =
+                    |job: &Migration| job.direction == Direction::Export && job.state == "failover-granted";
+                if self.now_ms >= step_end_ms || !self.node.migrations.iter().any(is_granted) {
+                    self.leave_cluster(round, flags, until_ms);
+                }
+            }
             (Step::FailingOver { round, flags, until_ms, step_end_ms }, _) => {
                 if self.node.cluster.myself().is_replica() {
                     notice!("A replica has taken over.");
@@ -95,11 +114,33 @@ impl Core {
                     self.prepare_shutdown(round, flags);
                 }
             }
+            // What no pause holds back, such as slots that come too late, must not be lost either.
+            (Step::Ready { round, has_snapshot: true }, _)
+                if self.data.dirty > 0 && !self.scripting.is_busy() =>
+            {
+                let has_snapshot = self.save_final_snapshot();
+                self.shutdown.enter(Step::Ready { round, has_snapshot });
+            }
             (Step::Ready { .. }, _) => {}
         }
     }
 
-    /// Asks a replica to take over, or else pauses writes at once.
+    /// Cancels the imports, whose sources keep their slots then. A sibling ends its exports itself before it pauses.
+    fn cancel_imports(&mut self) {
+        let have_all_paused = matches!(self.shutdown.step(), Step::AllPaused { .. } | Step::Ready { .. });
+        let imports = self.node.migrations.iter().filter(|job| job.direction == Direction::Import);
+        let names: Vec<NodeId> = imports
+            .filter(|job| {
+                !job.has_ended() && (have_all_paused || !self.siblings.node_ids.contains(&job.source))
+            })
+            .map(|job| job.name)
+            .collect();
+        for name in names {
+            self.cancel_migration(name);
+        }
+    }
+
+    /// Cancels the exports.
     fn begin_shutdown(&mut self, round: u64, request: ShutdownRequest) {
         let mut flags = request.flags(&self.config);
         if self.data.loading.is_some() {
@@ -107,6 +148,14 @@ impl Core {
         }
         let timeout_ms = u64::from(self.config.general.shutdown_timeout) * 1000;
         let until_ms = if flags & flag::NOW != 0 { 0 } else { self.now_ms + timeout_ms };
+        let step_end_ms = self.now_ms + self.config.cluster.manual_failover_timeout;
+        self.node.exports.cancel_all();
+        self.shutdown.enter(Step::EndingMoves { round, flags, until_ms, step_end_ms });
+        self.turn.has_background_work = true;
+    }
+
+    /// Asks a replica to take over, or else pauses writes at once.
+    fn leave_cluster(&mut self, round: u64, flags: u32, until_ms: u64) {
         let is_ordered = flags & flag::FAILOVER != 0 && self.data.loading.is_none();
         let fails_over = is_ordered || (self.config.ringmaster.shutdown_failover && self.now_ms < until_ms);
         self.node.cluster.leave(fails_over, self.bus_now());
@@ -139,6 +188,10 @@ impl Core {
     fn cancel_shutdown(&mut self) {
         self.shutdown.enter(Step::None);
         self.node.cluster.stay();
+        let aof = &mut self.propagation.aof;
+        if aof.state() == LogState::WaitingForBase && aof.rewrites.running_s().is_none() {
+            aof.rewrites.schedule();
+        }
         self.connections.pause.stop(PauseReason::Shutdown);
         self.update_expired_keys_mode();
         self.resume_paused();
@@ -164,7 +217,7 @@ impl Core {
         if !kept && flags & flag::FORCE != 0 {
             warning!("Exiting nevertheless: FORCE was said.");
         }
-        self.shutdown.enter(Step::Ready { round });
+        self.shutdown.enter(Step::Ready { round, has_snapshot: kept && self.saves_at_end(flags) });
         self.process.shutdown.report_ready(round, kept || flags & flag::FORCE != 0);
         self.process.wake_main_thread();
     }
@@ -182,9 +235,14 @@ impl Core {
         // A save that is running is not needed any more.
         let _ = self.cancel_save();
         self.finish_aof();
-        if !self.saves_at_end(flags) {
-            return true;
+        if self.aof_error().is_some() && flags & flag::FORCE == 0 {
+            warning!("The AOF lacks writes that were acknowledged, can't exit.");
+            return false;
         }
+        !self.saves_at_end(flags) || self.save_final_snapshot()
+    }
+
+    fn save_final_snapshot(&mut self) -> bool {
         notice!("Saving the final RDB snapshot before exiting.");
         let saved = self.save_despite_running();
         if saved.is_err() {

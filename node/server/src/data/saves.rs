@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use cluster::SlotSet;
 use commands::Error;
 use config::SavePoint;
 use runtime::log::notice;
@@ -40,6 +41,10 @@ pub struct Saves {
     last_saved: Instant,
     /// The background save in progress.
     running: Option<Running>,
+    /// The start has read the RDB file, if there was one, and not an append-only file.
+    pub is_loaded: bool,
+    /// The core's slots at that time. A file that does not say which slots it holds counts as holding these.
+    pub slots_at_start: SlotSet,
 }
 
 /// A background save in progress.
@@ -61,6 +66,8 @@ impl Saves {
             last_begun: Instant::now(),
             last_saved: Instant::now(),
             running: None,
+            is_loaded: false,
+            slots_at_start: SlotSet::default(),
         }
     }
 
@@ -135,12 +142,10 @@ impl Saves {
         self.results.last_ok = false;
     }
 
-    /// Notes that everything is saved now. What a background save in progress holds is saved twice, and counts once. A
-    /// scheduled save is no longer needed.
-    pub fn note_all_saved(&mut self) {
-        if let Some(running) = &mut self.running {
-            running.dirty = 0;
-        }
+    /// Notes that everything is saved now, so that no scheduled or running save is needed. Returns the snapshot of the
+    /// running one.
+    pub fn note_all_saved(&mut self) -> Option<SnapshotId> {
         self.scheduled = false;
+        self.running.take().map(|running| running.id)
     }
 }

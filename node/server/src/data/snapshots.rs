@@ -29,12 +29,12 @@ impl SnapshotId {
     }
 }
 
-/// What FLUSHALL does to a snapshot in progress.
+/// What FLUSHALL, or a slot that leaves, does to a snapshot in progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OnFlush {
-    /// The snapshot is useless now: the next pull returns [`Pull::Cancelled`].
+    /// The snapshot is useless now: the next pull returns [`Pull::Cancelled`]. A slot is written before it leaves.
     Cancel,
-    /// The snapshot ends without the keys not written yet. Its reader gets the FLUSHALL after it.
+    /// The snapshot ends without the keys not written yet. Its reader gets their deletion after it.
     Truncate,
 }
 
@@ -118,8 +118,20 @@ impl Snapshots {
 
     /// Call this before replacing or removing all keys of `slot` at once.
     pub fn before_slot_change(&mut self, keys: &Databases, slot: Slot) {
-        self.active.iter_mut().for_each(|active| active.snapshot.skip_slot(keys, slot));
+        for active in &mut self.active {
+            match active.on_flush {
+                OnFlush::Cancel => active.snapshot.write_slot(keys, slot),
+                OnFlush::Truncate => active.snapshot.skip_slot(keys, slot),
+            }
+        }
         self.replies.before_slot_change(keys, Some(slot));
+    }
+
+    /// Call this before replacing keys in a way that the readers of the snapshots do not learn of.
+    pub fn write_all(&mut self, keys: &Databases) {
+        for active in self.active.iter_mut().filter(|active| active.on_flush == OnFlush::Truncate) {
+            active.snapshot.step(keys, usize::MAX);
+        }
     }
 
     /// Call this before deleting all keys.

@@ -87,9 +87,12 @@ impl Shutdown {
         }
     }
 
-    /// Cancels the shutdown; returns false if there was none.
+    /// Cancels the shutdown; returns false if there was none, or if the process is stopping already.
     pub fn abort(&self) -> bool {
         let mut state = self.state();
+        if state.ready == state.cores && !state.failed {
+            return false;
+        }
         // Under the lock: a request that comes next must stay noted.
         self.is_asked.store(false, Ordering::Relaxed);
         state.request.take().is_some()
@@ -146,6 +149,11 @@ impl CoreShutdown {
         self.step
     }
 
+    /// Whether this core has stored its data for the last time.
+    pub fn is_ready(&self) -> bool {
+        matches!(self.step, Step::Ready { .. })
+    }
+
     /// Notes that this core has taken `step`.
     pub fn enter(&mut self, step: Step) {
         self.step = step;
@@ -154,7 +162,8 @@ impl CoreShutdown {
     /// How long this core will still wait for its replicas at most, in milliseconds; `None` if it does not wait.
     pub fn remaining_ms(&self, now_ms: u64) -> Option<u64> {
         match self.step {
-            Step::FailingOver { until_ms, .. }
+            Step::EndingMoves { until_ms, .. }
+            | Step::FailingOver { until_ms, .. }
             | Step::Redirecting { until_ms, .. }
             | Step::Paused { until_ms, .. }
             | Step::AllPaused { until_ms, .. } => Some(until_ms.saturating_sub(now_ms)),
@@ -188,6 +197,8 @@ pub enum Step {
     /// No shutdown is in progress.
     #[default]
     None,
+    /// This core waits until `step_end_ms` at most for the new owners of slots that it has given away.
+    EndingMoves { round: u64, flags: u32, until_ms: u64, step_end_ms: u64 },
     /// This master waits until `step_end_ms` at most for a replica to take over.
     FailingOver { round: u64, flags: u32, until_ms: u64, step_end_ms: u64 },
     /// A replica has taken over. This core sends its clients there until `step_end_ms`.
@@ -197,18 +208,19 @@ pub enum Step {
     /// All cores have paused their writes.
     AllPaused { round: u64, flags: u32, until_ms: u64 },
     /// This core has saved its data and reported the result.
-    Ready { round: u64 },
+    Ready { round: u64, has_snapshot: bool },
 }
 
 impl Step {
     pub fn round(self) -> Option<u64> {
         match self {
             Step::None => None,
-            Step::FailingOver { round, .. }
+            Step::EndingMoves { round, .. }
+            | Step::FailingOver { round, .. }
             | Step::Redirecting { round, .. }
             | Step::Paused { round, .. }
             | Step::AllPaused { round, .. }
-            | Step::Ready { round } => Some(round),
+            | Step::Ready { round, .. } => Some(round),
         }
     }
 }

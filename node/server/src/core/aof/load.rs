@@ -81,6 +81,7 @@ impl Core {
                 return Err("The append only file cannot be written".into());
             }
         }
+        self.data.snapshots.write_all(&self.data.keys);
         self.flush_all();
         // The commands are in the AOF already.
         self.data.effects.recording = false;

@@ -164,7 +164,7 @@ impl Core {
         let _ = self.begin_aof_rewrite();
     }
 
-    /// Turns the AOF on or off after a change of `appendonly`.
+    /// Turns the AOF on or off after a change of `appendonly`, and moves it after one of `dir`.
     ///
     /// # Errors
     /// Why the AOF cannot be turned on, for CONFIG SET.
@@ -173,6 +173,11 @@ impl Core {
             // At startup the files decide.
             _ if self.data.loading.is_some() => Ok(()),
             (true, State::Off) => self.start_aof(),
+            // After CONFIG SET dir. The next start reads the new folder.
+            (true, _) if !self.propagation.aof.folder.is_in(&self.folder()) => {
+                self.restart_aof();
+                Ok(())
+            }
             (false, State::On | State::WaitingForBase) => {
                 self.stop_aof();
                 Ok(())
@@ -181,7 +186,7 @@ impl Core {
         }
     }
 
-    /// Starts the AOF from scratch after a full synchronization, as the old files hold other data.
+    /// Starts the AOF from scratch, because the old files hold other data or are in another folder.
     pub fn restart_aof(&mut self) {
         if self.propagation.aof.state() != State::Off {
             self.stop_aof();

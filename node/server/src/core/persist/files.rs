@@ -1,4 +1,7 @@
 //! Writes a snapshot to a file. The file replaces the old one only when it is complete and fsynced.
+//!
+//! Only the core's own thread renames, and only for a snapshot that is still wanted. Whoever saves something newer ends
+//! the older snapshot, so an older file never replaces a newer one.
 
 use std::cell::RefCell;
 use std::io::Write;
@@ -15,6 +18,7 @@ use runtime::log::warning;
 use crate::core::Core;
 use crate::data::snapshots::{Pull, SnapshotId};
 use crate::data::staged_load::debug_delay;
+use crate::process::dumps;
 
 /// Bytes per write, large enough that the time spent waiting for writes does not matter.
 const WRITE_BYTES: usize = 1024 * 1024;
@@ -59,14 +63,36 @@ pub async fn write_snapshot(
     incremental_sync: bool,
 ) -> Result<(), WriteError> {
     write_temporary(core, id, temporary, incremental_sync).await?;
-    let renamed = executor::rename(temporary, to).await;
-    if let Err(e) = &renamed {
-        let (from, to) = (temporary.display(), to.display());
-        warning!("Error moving temp DB file {from} on the final destination {to}: {e}");
+    let renamed = replace_if_wanted(&core.borrow(), id, temporary, to);
+    if renamed.is_err() {
         // A file with this name is of no use.
         let _ = executor::remove(temporary).await;
     }
-    Ok(renamed?)
+    let (old, to) = (renamed?, to.to_owned());
+    let finish = move || {
+        drop(old);
+        dumps::sync_folder_of(&to)
+    };
+    Ok(executor::run_on_helper(finish).await?)
+}
+
+/// Gives the complete file of snapshot `id` its name, and returns the file that had it.
+fn replace_if_wanted(
+    core: &Core,
+    id: SnapshotId,
+    from: &Path,
+    to: &Path,
+) -> Result<Option<fs::File>, WriteError> {
+    if !core.data.snapshots.is_wanted(id) {
+        return Err(WriteError::Cancelled);
+    }
+    Ok(dumps::replace(from, to, &core.data.saves.slots_at_start).inspect_err(|e| {
+        warning!(
+            "Error moving temp DB file {} on the final destination {}: {e}",
+            from.display(),
+            to.display()
+        );
+    })?)
 }
 
 /// Like [`write_snapshot`], but leaves the file under its temporary name.
@@ -153,8 +179,8 @@ pub fn write_snapshot_blocking(
     to: &Path,
 ) -> io::Result<()> {
     let written = pull_all(core, id, temporary).and_then(|()| {
-        fs::rename(temporary, to)?;
-        fs::File::open(to.parent().unwrap_or(Path::new("/")))?.sync_all()
+        dumps::replace(temporary, to, &core.data.saves.slots_at_start)?;
+        dumps::sync_folder_of(to)
     });
     if let Err(e) = &written {
         warning!("Write error saving DB on disk: {e}");

@@ -7,15 +7,14 @@ use std::cell::RefCell;
 use std::fs::File;
 use std::io;
 use std::io::Read;
+use std::path::Path;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use base::Slot;
 use cluster::SlotSet;
 use config::reason;
 use runtime::executor;
-use runtime::log::{notice, warning};
-use store::Keyspace;
+use runtime::log::notice;
 
 use crate::core::Core;
 use crate::core::persist::staged_load::StagedLoad;
@@ -40,16 +39,9 @@ struct FileLoad {
 
 /// Loads the core's RDB file, if there is one. Ends the process if the file cannot be used.
 pub async fn load_rdb_file(core: &Rc<RefCell<Core>>) {
-    let reading = FileLoad::open(&mut core.borrow_mut());
-    let Some(mut reading) = reading.unwrap_or_else(|why| fatal(&why)) else { return };
-    loop {
-        let more = reading.step(&mut core.borrow_mut(), SLICE);
-        if !more.unwrap_or_else(|why| fatal(&why)) {
-            break;
-        }
-        core.borrow_mut().turn.has_background_work = true;
-        executor::yield_now().await;
-    }
+    core.borrow_mut().data.saves.is_loaded = true;
+    let path = core.borrow().rdb_file();
+    let Some(reading) = read_file(core, &path, None).await else { return };
     let mut core = core.borrow_mut();
     let stream = reading.staged.replication_position();
     core.propagation.replication.master_db = reading.staged.stream_db();
@@ -59,12 +51,30 @@ pub async fn load_rdb_file(core: &Rc<RefCell<Core>>) {
     }
 }
 
+/// Reads the keys of `slots` from the file at `path`. Ends the process if the file cannot be used.
+pub async fn read_slots(core: &RefCell<Core>, path: &Path, slots: SlotSet) -> StagedLoad {
+    let reading = read_file(core, path, Some(slots)).await;
+    reading.unwrap_or_else(|| fatal(&format!("{} is gone. Exiting.", path.display()))).staged
+}
+
+async fn read_file(core: &RefCell<Core>, path: &Path, slots: Option<SlotSet>) -> Option<FileLoad> {
+    let mut reading = FileLoad::open(&mut core.borrow_mut(), path).unwrap_or_else(|why| fatal(&why))?;
+    reading.staged.slots = slots;
+    loop {
+        let more = reading.step(&mut core.borrow_mut(), SLICE);
+        if !more.unwrap_or_else(|why| fatal(&why)) {
+            return Some(reading);
+        }
+        core.borrow_mut().turn.has_background_work = true;
+        executor::yield_now().await;
+    }
+}
+
 impl FileLoad {
-    /// Opens the core's file; `None` if there is none.
-    fn open(core: &mut Core) -> Result<Option<FileLoad>, String> {
-        let path = core.rdb_file();
+    /// Opens the file at `path`; `None` if there is none.
+    fn open(core: &mut Core, path: &Path) -> Result<Option<FileLoad>, String> {
         let name = format!("Fatal error loading the DB {}", path.display());
-        let opened = File::open(&path).and_then(|file| Ok((file.metadata()?.len(), file)));
+        let opened = File::open(path).and_then(|file| Ok((file.metadata()?.len(), file)));
         let (size, file) = match opened {
             Ok(opened) => opened,
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -133,37 +143,13 @@ impl Core {
     }
 
     fn read_file_now(&mut self, present: ExistingKeys) -> Result<(), String> {
-        let missing = format!("There is no file {}", self.rdb_file().display());
-        let mut reading = FileLoad::open(self)?.ok_or(missing)?;
+        let path = self.rdb_file();
+        let mut reading =
+            FileLoad::open(self, &path)?.ok_or(format!("There is no file {}", path.display()))?;
         while reading.step(self, Duration::MAX)? {}
+        self.data.snapshots.write_all(&self.data.keys);
         reading.install(self, present)?;
         self.data.dirty = 0;
         Ok(())
-    }
-
-    /// After loading, makes slots and keys agree: a master takes over slots that it has keys of and that no node
-    /// serves.
-    pub fn reconcile_slots(&mut self) {
-        let mut with_keys = SlotSet::default();
-        for slot in Slot::all().filter(|slot| self.data.keys.total_in_slot(*slot) > 0) {
-            with_keys.insert(slot);
-        }
-        let (now, loaded) = (self.bus_now(), self.data.keys.sum(Keyspace::len));
-        self.node.cluster.reconcile_keys(&with_keys, now);
-        self.apply_cluster_effects();
-        let dropped = loaded - self.data.keys.sum(Keyspace::len);
-        if dropped > 0 && !self.config.persistence.appendonly {
-            self.keep_loaded_dump(dropped);
-        }
-    }
-
-    /// Gives the RDB file a second name, because the next save replaces it and the dropped keys may be nowhere else.
-    fn keep_loaded_dump(&self, dropped: usize) {
-        let kept = self.folder().join(format!("{}.kept-{}", self.config.persistence.dbfilename, self.now_ms));
-        let outcome = match std::fs::hard_link(self.rdb_file(), &kept) {
-            Ok(()) => format!("The file is kept as {}", kept.display()),
-            Err(e) => format!("The file cannot be kept ({}): copy it before the next save", reason(&e)),
-        };
-        warning!("{dropped} keys of the RDB file are in slots of other nodes, and are left out. {outcome}");
     }
 }

@@ -5,9 +5,11 @@
 //! - `saves`: SAVE, BGSAVE and automatic saves.
 //! - `staged_load`: loads a snapshot into a separate keyspace.
 //! - `load`: loads the core's RDB file at startup.
+//! - `moved_slots`: the keys of slots that have changed cores since a file was written.
 
 pub mod files;
 pub mod load;
+pub mod moved_slots;
 pub mod saves;
 pub mod snapshots;
 pub mod staged_load;

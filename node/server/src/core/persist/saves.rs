@@ -7,7 +7,9 @@ use std::cell::RefCell;
 use std::path::PathBuf;
 use std::rc::Rc;
 
+use base::Slot;
 use commands::Error;
+use runtime::executor;
 use runtime::log::{notice, warning};
 
 use crate::core::Core;
@@ -15,6 +17,9 @@ use crate::core::persist::files;
 use crate::core::persist::files::WriteError;
 use crate::data::saves::{IN_PROGRESS, NOTHING_TO_CANCEL};
 use crate::data::snapshots::{OnFlush, SnapshotId, SnapshotOptions};
+use crate::process::dumps::{self, Holding};
+use crate::process::folders;
+use crate::propagation::aof::State;
 
 impl Core {
     /// The path of this core's RDB file.
@@ -42,9 +47,20 @@ impl Core {
 
     fn begin_save(&mut self) -> SnapshotId {
         let mut aux = self.replication_aux_fields();
-        aux.push(("aof-base", b"0".to_vec()));
+        let (holding, slots) = self.holding();
+        aux.extend([("aof-base", b"0".to_vec()), (Holding::FIELD, holding.to_text().into_bytes())]);
         let functions = self.scripting.engine.libraries().map(|library| library.code.clone()).collect();
-        self.begin_snapshot(SnapshotOptions { slots: None, aux, functions, on_flush: OnFlush::Cancel })
+        self.begin_snapshot(SnapshotOptions { slots: Some(slots), aux, functions, on_flush: OnFlush::Cancel })
+    }
+
+    /// The job that follows a save: it deletes the files that were kept for slots which are now saved elsewhere.
+    fn removal_of_superseded(&self) -> impl FnOnce() + use<> {
+        let name = &self.config.persistence.dbfilename;
+        let all: Vec<PathBuf> =
+            self.process.cores.iter().map(|place| folders::folder(&self.config, place).join(name)).collect();
+        let (own, in_process) =
+            (self.rdb_file(), Slot::all().filter(|slot| self.is_in_process(*slot)).collect());
+        move || dumps::remove_superseded(&all, &own, &in_process)
     }
 
     /// Begins a background save. The caller makes sure that none is in progress.
@@ -79,6 +95,9 @@ impl Core {
         // The counter may have been reset meanwhile, when keys were loaded.
         self.data.dirty = self.data.dirty.saturating_sub(dirty);
         self.data.saves.note_success(runtime::clock::unix_ms() / 1000);
+        if self.propagation.aof.state() == State::On {
+            folders::unread::note_replaceable(&self.rdb_file());
+        }
     }
 
     /// SAVE: saves the keys, blocking the core. Cancels a running background save if that was only scheduled.
@@ -90,7 +109,7 @@ impl Core {
         self.save_despite_running()
     }
 
-    /// Saves the keys, blocking the core, even during a background save: for shutdown and DEBUG RELOAD.
+    /// Saves the keys, blocking the core, even during a background save, which ends: for shutdown and DEBUG RELOAD.
     ///
     /// # Errors
     /// The same as for [`Core::save_now`].
@@ -103,7 +122,10 @@ impl Core {
         match written {
             Ok(()) => {
                 self.note_save(self.data.dirty);
-                self.data.saves.note_all_saved();
+                if let Some(older) = self.data.saves.note_all_saved() {
+                    self.end_snapshot(older);
+                }
+                self.removal_of_superseded()();
                 notice!("DB saved on disk");
                 Ok(())
             }
@@ -133,7 +155,7 @@ impl Core {
     pub fn save_if_due(&mut self) {
         let is_due = |core: &Core| core.data.saves.is_due(core.data.dirty, &core.config.persistence.save);
         let together = self.process.ingress_port != 0;
-        if !is_due(self) || self.begin_unit(together).is_err() {
+        if self.shutdown.is_ready() || !is_due(self) || self.begin_unit(together).is_err() {
             return;
         }
         let cores = if together { self.all_cores() } else { self.cores_of_unit() };
@@ -141,7 +163,8 @@ impl Core {
         self.on_cores(&cores, |core| {
             let is_idle = core.data.loading.is_none()
                 && core.data.saves.running().is_none()
-                && !core.scripting.is_busy();
+                && !core.scripting.is_busy()
+                && !core.shutdown.is_ready();
             if is_idle && (core.data.dirty > 0 || is_due(core)) {
                 core.begin_background_save();
             }
@@ -164,5 +187,9 @@ async fn save_in_background(core: Rc<RefCell<Core>>, id: SnapshotId) {
         (core.temporary_path("temp", id, "rdb"), core.rdb_file(), incremental)
     };
     let outcome = files::write_snapshot(&core, id, &temporary, &to, incremental).await;
+    if outcome.is_ok() {
+        let removal = core.borrow().removal_of_superseded();
+        executor::run_on_helper(removal).await;
+    }
     core.borrow_mut().end_background_save(id, outcome);
 }

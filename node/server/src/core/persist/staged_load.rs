@@ -8,6 +8,7 @@
 use std::time::{Duration, Instant};
 
 use base::{Slot, key_slot};
+use cluster::SlotSet;
 use commands::AccessInfo;
 use rdb::format::Family;
 use rdb::load::{Event, Key, LoadError, Loader};
@@ -31,6 +32,8 @@ pub struct StagedLoad {
     keys: Databases,
     functions: Vec<Vec<u8>>,
     expired: ExpiredPolicy,
+    /// The slots whose keys are loaded; `None` for all.
+    pub slots: Option<SlotSet>,
     complete: bool,
     /// The replication ID and offset that the snapshot belongs to.
     stream: (Option<Id>, Option<u64>),
@@ -55,6 +58,7 @@ impl StagedLoad {
             keys: Databases::new(),
             functions: Vec::new(),
             expired,
+            slots: None,
             complete: false,
             origin: Family::default(),
             stream: (None, None),
@@ -173,6 +177,9 @@ impl StagedLoad {
             return Ok(());
         }
         let slot = key_slot(&key);
+        if self.slots.as_ref().is_some_and(|slots| !slots.contains(slot)) {
+            return Ok(());
+        }
         if self.keys.get(slot, &key).is_some() {
             return Err(format!("RDB has duplicated key '{}'", key.escape_ascii()));
         }
@@ -214,32 +221,43 @@ impl StagedLoad {
         if present == ExistingKeys::Replaced {
             core.flush_all();
         }
-        for db in self.keys.in_use() {
-            self.keys.select(db);
-            core.in_database(db, |core| self.install_selected(core));
-        }
+        self.move_keys(core, true);
         // Watched keys that did not exist before have changed, too.
         core.break_watches(|_| true);
         Ok(self.counts)
     }
 
-    fn install_selected(&mut self, core: &mut Core) {
+    /// Moves the keys that the core does not have into it. Returns the number of keys that were loaded.
+    pub fn add_missing(mut self, core: &mut Core) -> u64 {
+        self.move_keys(core, false);
+        self.counts.loaded
+    }
+
+    fn move_keys(&mut self, core: &mut Core, replaces: bool) {
+        for db in self.keys.in_use() {
+            self.keys.select(db);
+            core.in_database(db, |core| self.move_selected(core, replaces));
+        }
+    }
+
+    fn move_selected(&mut self, core: &mut Core, replaces: bool) {
         while let Some(slot) = self.keys.next_filled_slot(0) {
             core.data.snapshots.before_slot_change(&core.data.keys, slot);
             if core.data.keys.slot_len(slot) == 0 {
                 core.data.keys.put_slot(slot, self.keys.take_slot(slot));
             } else {
-                self.merge_slot(core, slot);
+                self.merge_slot(core, slot, replaces);
             }
         }
     }
 
-    /// Moves the keys of a slot one by one, and replaces existing ones.
-    fn merge_slot(&mut self, core: &mut Core, slot: Slot) {
+    /// Moves the keys of a slot one by one.
+    fn merge_slot(&mut self, core: &mut Core, slot: Slot, replaces: bool) {
         let names: Vec<Vec<u8>> = self.keys.slot(slot).iter().map(|entry| entry.key().to_vec()).collect();
         for entry in names.iter().filter_map(|name| self.keys.remove(slot, name)) {
-            if let Some(before) = core.data.keys.put(slot, entry) {
-                core.data.garbage.push(before);
+            let is_wanted = replaces || core.data.keys.get(slot, entry.key()).is_none();
+            if let Some(unused) = if is_wanted { core.data.keys.put(slot, entry) } else { Some(entry) } {
+                core.data.garbage.push(unused);
             }
         }
     }

@@ -36,6 +36,11 @@ impl Folder {
         moves
     }
 
+    /// Whether the core's folder is still `home`.
+    pub fn is_in(&self, home: &Path) -> bool {
+        self.home == home
+    }
+
     /// The prefix of all file names.
     pub fn prefix(&self) -> &str {
         &self.prefix
