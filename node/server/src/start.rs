@@ -21,6 +21,7 @@ use runtime::{allocator, clock, executor, log, ring};
 
 use crate::core::aof::load::load_aof;
 use crate::core::persist::load::load_rdb_file;
+use crate::core::persist::moved_slots::gather_slots;
 use crate::core::{Core, bus, cron};
 use crate::dispatch::import::files::import_files;
 use crate::dispatch::import::functions::share_functions;
@@ -402,6 +403,7 @@ fn core_main(
 /// Loads a core's data from its files. The last core to finish logs that the server is ready.
 async fn read_data(core: Rc<RefCell<Core>>) {
     let had_files = load_files(&core).await;
+    gather_slots(&core).await;
     let (is_last, imports) = {
         let mut core = core.borrow_mut();
         core.check_loaded_databases().unwrap_or_else(|sentence| fatal(&sentence));

@@ -255,3 +255,18 @@ fn no_slot_comes_from_another_process_during_a_shutdown() {
     wait_until("the move has ended", || ["failed", "success"].contains(&&*last_migration(&mut source)));
     assert_eq!(source.line("SET b 1").text(), "OK", "the source has kept the slot");
 }
+
+#[test]
+fn a_removed_core_leaves_its_saved_keys_to_their_new_owner() {
+    let mut cores = Cores::start(&["--cluster-allow-replica-migration", "no"]);
+    cores.run(2, &["SET a 1", "SAVE"]);
+    let nodes = cores.ask(2, "CLUSTER NODES");
+    let range = nodes.lines().find(|line| line.contains("myself")).and_then(|line| line.rsplit(' ').next());
+    let (range, taker) = (range.expect("a range").replace('-', " "), cores.ask(0, "CLUSTER MYID"));
+    cores.run(2, &[&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {range} NODE {taker}")]);
+    wait_until("the slots have moved", || last_migration(&mut cores.client(2)) == "success");
+    assert!(cores.0.end());
+    cores.0.restart(&["--cores", "2"]).unwrap();
+    wait_until("the cluster is up", || cores.ask(0, "CLUSTER INFO").contains("state:ok"));
+    assert_eq!(cores.ask(0, "GET a"), "1");
+}

@@ -12,6 +12,7 @@ use config::{Config, read_text};
 use runtime::clock;
 use runtime::log::{notice, warning};
 
+use crate::process::dumps::carry_over;
 use crate::process::folders::{self, DataFiles, OWN_FOLDER_CONFIG, rename};
 
 /// Fits the folders to `count` cores. Returns the IDs of the cores that are gone, for [`forget`].
@@ -36,7 +37,7 @@ pub fn fit_folders(config: &Config, count: usize) -> Result<Vec<NodeId>, String>
         ));
     }
     let held = stored_cores(config);
-    if held > count { remove_cores(root, first, count, held) } else { Ok(Vec::new()) }
+    if held > count { remove_cores(config, first, count, held) } else { Ok(Vec::new()) }
 }
 
 /// The number of cores that have folders from an earlier start. One that has lost its state file counts by its data.
@@ -82,7 +83,8 @@ fn idle_ports(root: &Path) -> Vec<usize> {
 }
 
 /// Sets the folders of the cores from `count` to `held` aside, if none of these cores is needed.
-fn remove_cores(root: &Path, first: usize, count: usize, held: usize) -> Result<Vec<NodeId>, String> {
+fn remove_cores(config: &Config, first: usize, count: usize, held: usize) -> Result<Vec<NodeId>, String> {
+    let root = Path::new(&config.general.dir);
     let idle = idle_ports(root);
     if let Some(port) = (first..first + held).find(|port| !idle.contains(port)) {
         return Err(format!(
@@ -105,6 +107,7 @@ fn remove_cores(root: &Path, first: usize, count: usize, held: usize) -> Result<
     // The last first, so that an interrupted start leaves no gap.
     for i in (count..held).rev() {
         let aside = root.join(format!("{}.removed-{}", first + i, clock::unix_ms()));
+        carry_over(&DataFiles::of(config, &folder(root, first + i)).dump, &folder(root, first))?;
         rename(&folder(root, first + i), &aside)?;
         notice!("Core {i} had no slots and is removed. Its files are in {}", aside.display());
     }

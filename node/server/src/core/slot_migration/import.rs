@@ -106,6 +106,7 @@ impl Core {
         };
         client.import = None;
         self.hide_imported_keys();
+        self.store_imported_slots(&import.slots);
         let (slots, now) = (import.slots.iter().collect::<Vec<_>>(), self.bus_now());
         self.node.cluster.take_granted_slots(&slots, import.source, now);
         self.cluster_changed();

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use config::Config;
 use runtime::log::notice;
 
+use crate::process::dumps::carry_over;
 use crate::process::folders::{OWN_FOLDER_CONFIG, is_locked, lock, unread};
 
 /// Where a core or a single server has its data.
@@ -68,6 +69,7 @@ pub fn move_to_folder(config: &Config, root: &Path, folder: &Path) -> Result<(),
     let (from, to) = (DataFiles::of(config, root), DataFiles::of(config, folder));
     let mut clashes = from.all().into_iter().zip(to.all()).filter(|(from, to)| from.exists() && to.exists());
     clashes.try_for_each(|(_, to)| unread::set_aside(to))?;
+    carry_over(&from.dump, folder)?;
     from.move_to(&to)?;
     rename(&state, &folder.join(OWN_FOLDER_CONFIG))?;
     notice!("The files of the first core are in {} from now on", folder.display());
@@ -82,6 +84,7 @@ pub fn move_to_root(config: &Config, root: &Path, folder: &Path) -> Result<(), S
         lock(&old_state)?;
         // All of them, or the core would load those for which it has none of its own.
         to.present().try_for_each(|path| unread::set_aside(path))?;
+        carry_over(&from.dump, root)?;
         rename(&old_state, &state)?;
         notice!("The files of the first core are in {} from now on", root.display());
     }
