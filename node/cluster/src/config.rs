@@ -18,6 +18,17 @@ pub enum EndpointType {
     Unknown,
 }
 
+/// `cluster-replica-no-failover`: when a replica does not replace its master without an order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NoFailover {
+    /// Never: it may always stand.
+    No,
+    /// Always.
+    Yes,
+    /// While it has no data of that master.
+    IfEmpty,
+}
+
 /// The cluster directives. [`Config::default`] has Redis's defaults.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
@@ -72,7 +83,7 @@ pub struct Config {
     /// `repl-ping-replica-period`, seconds. Part of the replica validity check.
     pub repl_ping_period_s: u64,
     /// `cluster-replica-no-failover`.
-    pub replica_no_failover: bool,
+    pub replica_no_failover: NoFailover,
     /// `cluster-migration-barrier`: working replicas a master must keep when one migrates away.
     pub migration_barrier: u32,
     /// `cluster-allow-replica-migration`.
@@ -116,7 +127,7 @@ impl Default for Config {
             allow_pubsubshard_when_down: true,
             replica_validity_factor: 10,
             repl_ping_period_s: 10,
-            replica_no_failover: false,
+            replica_no_failover: NoFailover::No,
             migration_barrier: 1,
             allow_replica_migration: true,
             blacklist_ttl_s: 60,

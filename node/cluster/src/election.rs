@@ -45,6 +45,8 @@ const RELOG_MS: u64 = 1000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Obstacle {
     DataAge,
+    Empty,
+    OutOfStep,
     WaitingDelay,
     Expired,
     WaitingVotes,
@@ -105,11 +107,15 @@ impl Cluster {
     /// Runs the next step of a failover if the master has failed or a manual failover is ready.
     pub(crate) fn continue_failover(&mut self, now: u64) {
         let manual = self.manual.can_start(now);
-        let stands = !self.config.replica_no_failover && self.leaving.is_none();
-        let is_due = |master: &NodeIndex| manual || (stands && self.nodes[*master].is_failed());
+        let is_due = |master: &NodeIndex| manual || (self.is_willing() && self.nodes[*master].is_failed());
         let Some(master) = self.myself().master.filter(is_due) else { return self.election.forget() };
         if !manual && self.is_data_too_old(now) {
             return self.log_obstacle(Obstacle::DataAge, now);
+        }
+        if !manual && (self.is_held_as_empty() || self.awaits_return(master, now)) {
+            self.election = Election { obstacle: self.election.obstacle, ..Election::default() };
+            let obstacle = if self.is_held_as_empty() { Obstacle::Empty } else { Obstacle::OutOfStep };
+            return self.log_obstacle(obstacle, now);
         }
         let timeout = (self.config.node_timeout * 2).max(MIN_ELECTION_MS);
         if let Some(started) = self.election.started.filter(|started| now > started + timeout) {
@@ -310,6 +316,8 @@ impl Cluster {
                 "Disconnected from primary for longer than allowed. Please check the \
                  'cluster-replica-validity-factor' configuration option."
             }
+            Obstacle::Empty => "I have no data of my primary, and 'cluster-replica-no-failover' is if-empty.",
+            Obstacle::OutOfStep => "I may lack writes of my primary. It has the node timeout to come back.",
             Obstacle::WaitingDelay => "Waiting the delay before I can start a new failover.",
             Obstacle::Expired => "Failover attempt expired.",
             Obstacle::WaitingVotes => "Waiting for votes, but majority still not reached.",

@@ -157,15 +157,21 @@ impl Cluster {
         if !row.is_failed() {
             return;
         }
-        let (label, replica) = (row.label(), row.is_replica());
-        let why = if !row.is_voter() {
-            format!("{} is reachable again.", if replica { "replica" } else { "master without slots" })
+        let why = if row.is_replica() {
+            "replica is reachable again."
+        } else if !row.is_voter() {
+            "master without slots is reachable again."
         } else if now.saturating_sub(row.fail_time) > self.config.node_timeout * FAIL_UNDO {
-            "is reachable again and nobody is serving its slots after some time.".into()
+            "is reachable again and nobody is serving its slots after some time."
         } else {
             return; // A replica may be about to take over.
         };
-        row.flags.set(Flags::FAIL, false);
+        self.clear_failure(node, why);
+    }
+
+    pub(crate) fn clear_failure(&mut self, node: NodeIndex, why: &str) {
+        self.nodes[node].flags.set(Flags::FAIL, false);
+        let label = self.nodes[node].label();
         self.log_notice(format!("Clear FAIL state for node {label}: {why}"));
         self.todo.update_state = true;
         self.save_later(false);

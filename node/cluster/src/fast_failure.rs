@@ -21,7 +21,8 @@
 //! majority, one vote per master and epoch, for a replica whose master is FAIL. Redis and Valkey nodes report only
 //! after their timeouts, so in a cluster of them nothing happens before the timeouts of a majority. The first pong
 //! clears a wrong suspicion, like any other. A wrong FAIL costs the same as after a timeout: one failover to a replica
-//! with asynchronous data, and the old master demoted by epoch.
+//! that was in step (`candidacy`), and the old master demoted by epoch. If no replica has taken over when the master is
+//! back and about to serve, its FAIL ends there, and not after two node timeouts.
 //!
 //! Each new suspicion, including one by timeout, is sent at once to a few collectors instead of waiting for the next
 //! ping. Collectors are the replicas of the suspect, which need to know, and the [`COLLECTORS`] voters that follow it
@@ -32,6 +33,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::health::WRITABLE_DELAY_MS;
 use crate::node::{Flags, NodeIndex};
 use crate::state::Cluster;
 use crate::wire::HeartbeatKind;
@@ -56,6 +58,23 @@ pub(crate) struct Probe {
     answered: bool,
     refusals: u8,
     first_refusal: u64,
+    absence: Option<Absence>,
+}
+
+/// The time from the end of a node's process until the next one serves, in ms since 1970.
+#[derive(Debug, Clone, Copy)]
+struct Absence {
+    /// The first refused connection.
+    since: u64,
+    /// The first pong after that.
+    answered: Option<u64>,
+}
+
+impl Probe {
+    /// Since when the node's process is known to be gone, unless the next one serves by now.
+    pub(crate) fn gone_since(&self) -> Option<u64> {
+        self.absence.map(|absence| absence.since)
+    }
 }
 
 /// When suspicions are sent to the collectors.
@@ -91,6 +110,9 @@ impl Cluster {
     /// Handles a refused connection: no process listens on the port of `node`.
     pub(crate) fn connection_refused(&mut self, node: NodeIndex, now: u64) {
         let probe = &mut self.nodes[node].probe;
+        if probe.absence.is_none_or(|absence| absence.answered.is_some()) {
+            probe.absence = Some(Absence { since: now, answered: None });
+        }
         if !probe.reached || !self.config.fast_failure_detection {
             return;
         }
@@ -112,13 +134,21 @@ impl Cluster {
     /// refusals count again, because the port of a process that is exiting accepts connections until the end.
     pub(crate) fn reset_refusals(&mut self, node: NodeIndex) {
         let probe = &mut self.nodes[node].probe;
-        *probe = Probe { reached: probe.reached, ..Probe::default() };
+        *probe = Probe { reached: probe.reached, absence: probe.absence, ..Probe::default() };
     }
 
     /// Records a pong from `node` on a link that this node opened.
-    pub(crate) fn pong_on_own_link(&mut self, node: NodeIndex) {
+    pub(crate) fn pong_on_own_link(&mut self, node: NodeIndex, now: u64) {
         let probe = &mut self.nodes[node].probe;
         (probe.reached, probe.answered) = (true, true);
+        // Until then a replica that was in step may still replace a master that has lost its data.
+        let serves = |absence: &mut Absence| now >= *absence.answered.get_or_insert(now) + WRITABLE_DELAY_MS;
+        if probe.absence.take_if(serves).is_some()
+            && self.nodes[node].is_failed()
+            && !self.config.standard_elections
+        {
+            self.clear_failure(node, "it has restarted and nobody has taken over its slots.");
+        }
     }
 
     /// Sends a new suspicion to the collectors, now or after at most [`BATCH_MS`].

@@ -56,8 +56,7 @@ impl Cluster {
             }
         }
         let row = &self.nodes[node];
-        if !fails && row.ping_sent == 0 && row.reports.is_empty() {
-            // Another node had a pong from it, so this node need not ping it so soon.
+        if !fails && self.may_put_off_ping(node) {
             let pong = u64::from(entry.pong_received_s) * 1000;
             if pong <= now + CLOCK_TOLERANCE_MS && pong > row.pong_received {
                 self.nodes[node].pong_received = pong;

@@ -100,7 +100,7 @@ impl Cluster {
 
     /// Whether this replica may start a manual failover that no operator has ordered.
     pub(crate) fn can_take_over(&self) -> bool {
-        self.replication.link_up && self.leaving.is_none() && !self.config.replica_no_failover
+        self.replication.link_up && self.is_willing()
     }
 
     pub(crate) fn decline(&mut self, master: NodeIndex, now: u64) {

@@ -139,7 +139,7 @@ impl Cluster {
 
     /// Called when the driver has paused writing clients. `replication` has the offset after the pause.
     pub fn clients_paused(&mut self, replication: Replication, now: u64) {
-        self.replication = replication;
+        self.set_replication(replication);
         if let Some(replica) = self.manual.replica {
             self.manual.paused = true;
             self.send_heartbeat(replica, HeartbeatKind::Ping, now);
@@ -149,7 +149,7 @@ impl Cluster {
 
     /// Called on a replica that takes part in a manual failover when it has processed more of its master's stream.
     pub fn stream_processed(&mut self, replication: Replication, now: u64) {
-        self.replication = replication;
+        self.set_replication(replication);
         self.todo.manual_failover = !self.manual.ready;
         self.finish(now);
     }
@@ -171,8 +171,8 @@ impl Cluster {
         if self.manual.end == 0 || self.manual.ready {
             return;
         }
-        // Before its first contact with this master, the offset may count writes that the master never had.
-        let is_comparable = self.replication.master_last_seen != 0;
+        // Without the stream, the offset may be of another history: that of the master before it restarted.
+        let is_comparable = self.replication.link_up;
         if is_comparable && self.manual.master_offset.is_some_and(|offset| self.replication.offset >= offset)
         {
             self.manual.ready = true;

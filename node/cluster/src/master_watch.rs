@@ -22,6 +22,13 @@ impl Cluster {
         if is_watched && self.config.fast_failure_detection { usual.min(WATCH_MS) } else { usual }
     }
 
+    /// Whether a pong that another node has had from `node` saves this node a ping. A replica needs the answers of its
+    /// master itself (`candidacy`).
+    pub(crate) fn may_put_off_ping(&self, node: NodeIndex) -> bool {
+        let row = &self.nodes[node];
+        row.ping_sent == 0 && row.reports.is_empty() && self.myself().master != Some(node)
+    }
+
     fn late_ms(&self) -> u64 {
         LATE_MS.min(self.config.node_timeout / 4)
     }

@@ -254,8 +254,11 @@ impl Cluster {
         }
         let node = &mut self.nodes[sender];
         node.pong_received = now;
-        node.ping_sent = 0;
-        self.pong_on_own_link(sender);
+        let ping_sent = std::mem::take(&mut node.ping_sent);
+        self.pong_on_own_link(sender, now);
+        if self.myself().master == Some(sender) && ping_sent != 0 {
+            self.set_goal(sender, ping_sent);
+        }
         // A replica pings its master too often to wake all siblings each time.
         if self.siblings.any() && self.myself().master != Some(sender) {
             self.siblings.heard.push((self.nodes[sender].id, now));

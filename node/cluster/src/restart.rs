@@ -40,6 +40,11 @@ impl Cluster {
         self.restart.is_some()
     }
 
+    /// Whether other nodes are known as replicas of this one.
+    pub fn has_replicas(&self) -> bool {
+        !self.myself().replicas.is_empty()
+    }
+
     /// Called at the end of each event.
     pub(crate) fn continue_restart(&mut self, now: u64) {
         let Some(mut restart) = self.restart.take() else { return };
@@ -88,7 +93,7 @@ impl Cluster {
         let has_data = self.replication.master_last_seen != 0
             && self.replication.offset > 0
             && !self.is_data_too_old(now);
-        if has_data && self.leaving.is_none() && !self.config.replica_no_failover {
+        if has_data && self.is_willing() {
             self.log_notice("Taking over from my primary, which has restarted with older data.".into());
             self.start_forced_failover(now);
         } else {

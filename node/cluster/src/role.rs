@@ -2,6 +2,7 @@
 
 use base::NodeId;
 
+use crate::candidacy::Progress;
 use crate::effects::{Effect, Save};
 use crate::handover::slot_count_text;
 use crate::node::{Flags, NodeIndex};
@@ -169,6 +170,7 @@ impl Cluster {
         self.set_master_of(self.me, Some(master));
         self.nodes[self.me].shard_id = self.nodes[master].shard_id;
         self.following = None;
+        self.progress = Progress::default();
         self.needs_full_sync = full_sync;
         // After a move to another shard, others should hear first who has the slots: they would count them as lost.
         self.todo.announce |= !full_sync;

@@ -186,10 +186,9 @@ impl Cluster {
     /// Records a pong that a sibling received. Like gossip about pongs, but sooner and in milliseconds.
     fn heard_by_sibling(&mut self, id: NodeId, at: u64, now: u64) {
         let Some(node) = self.nodes.find(id) else { return };
-        let row = &mut self.nodes[node];
-        let doubtful = row.ping_sent != 0 || !row.reports.is_empty() || row.is_unreachable();
-        if !doubtful && at <= now && at > row.pong_received {
-            row.pong_received = at;
+        let row = &self.nodes[node];
+        if self.may_put_off_ping(node) && !row.is_unreachable() && at <= now && at > row.pong_received {
+            self.nodes[node].pong_received = at;
         }
     }
 

@@ -9,7 +9,8 @@ use base::{NodeId, Slot};
 
 use crate::announced::can_announce;
 use crate::bans::Bans;
-use crate::config::Config;
+use crate::candidacy::Progress;
+use crate::config::{Config, NoFailover};
 use crate::effects::{Effect, Level, Save};
 use crate::election::Election;
 use crate::fast_failure::Suspicions;
@@ -43,6 +44,9 @@ pub struct Replication {
     pub master_last_seen: u64,
     /// For a replica: whether it receives its master's stream now.
     pub link_up: bool,
+    /// For a replica without that stream: whether the master has gone on without it. False if the stream may have ended
+    /// with the master.
+    pub left_behind: bool,
 }
 
 /// Work deferred to the end of the current event.
@@ -84,6 +88,7 @@ pub struct Cluster {
     pub(crate) last_vote_epoch: u64,
     pub(crate) used_epochs: UsedEpochs,
     pub(crate) replication: Replication,
+    pub(crate) progress: Progress,
     /// The master that replication was last told to follow.
     pub(crate) following: Option<Following>,
     pub(crate) needs_full_sync: bool,
@@ -147,6 +152,7 @@ impl Cluster {
             last_vote_epoch: 0,
             used_epochs: UsedEpochs::default(),
             replication: Replication::default(),
+            progress: Progress::default(),
             following: None,
             needs_full_sync: false,
             health: Health::default(),
@@ -194,16 +200,11 @@ impl Cluster {
         self.finish(now);
     }
 
-    /// Stores the reported replication state. Cheap; call it before ticks and packets.
-    pub fn set_replication(&mut self, replication: Replication) {
-        self.replication = replication;
-    }
-
     /// Updates this node's own row from the configuration.
     pub(crate) fn update_myself(&mut self) {
         let config = &self.config;
         let node = &mut self.nodes[self.me];
-        node.flags.set(Flags::NOFAILOVER, config.replica_no_failover);
+        node.flags.set(Flags::NOFAILOVER, config.replica_no_failover == NoFailover::Yes);
         node.flags.set(Flags::LIGHT_HEADER.with(Flags::EXTENSIONS), true);
         if let Some(ip) = &config.announce_ip {
             node.address.ip.clone_from(ip);

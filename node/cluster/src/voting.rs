@@ -100,6 +100,9 @@ impl Cluster {
         if !self.nodes[master].is_failed() && !manual {
             return Some(format!("for epoch {asked}: its primary is up"));
         }
+        if !manual && !standard && self.is_too_early(candidate, master, now) {
+            return Some(format!("for epoch {asked}: it lacks writes of its primary, which may come back"));
+        }
         // The pause keeps a second winner from overruling the first. There is none if the same replica asks again, or
         // if the master has a newer epoch than that vote.
         let last =

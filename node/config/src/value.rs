@@ -298,6 +298,8 @@ choice! {
     SanitizeDumpPayload { No = "no", Yes = "yes", Clients = "clients" }
     /// The kind of address in redirections and CLUSTER SLOTS (`cluster-preferred-endpoint-type`).
     EndpointType { Ip = "ip", Hostname = "hostname", UnknownEndpoint = "unknown-endpoint" }
+    /// When a replica does not replace its master by itself (`cluster-replica-no-failover`).
+    NoFailover { No = "no", Yes = "yes", IfEmpty = "if-empty" }
     /// Whether slots are moved between cores to balance the load (`slot-balance`).
     SlotBalance { Off = "off", Advise = "advise", Auto = "auto" }
     /// What to do with a replicated command that fails (`propagation-error-behavior`).

@@ -127,6 +127,7 @@ impl SimNode {
             offset: self.offset,
             master_last_seen: self.master_last_seen,
             link_up: self.following.is_some() && self.in_step,
+            left_behind: false,
         };
         if let Some(brain) = &mut self.cluster {
             brain.set_replication(replication);

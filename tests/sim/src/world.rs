@@ -203,7 +203,7 @@ impl World {
                     return None;
                 }
                 let (offset, master_last_seen) = (self.nodes[node].offset, self.nodes[node].master_last_seen);
-                let replication = Replication { offset, master_last_seen, link_up: false };
+                let replication = Replication { offset, master_last_seen, ..Replication::default() };
                 self.with(node, |brain, now| brain.clients_paused(replication, now));
                 Some(node)
             }

@@ -1,7 +1,7 @@
 //! Node failures: suspicion, FAIL, election, promotion and return.
 
 use crate::kit::{Net, config};
-use cluster::{Config, Effect, Flags, State, wire};
+use cluster::{Config, Effect, Flags, NoFailover, State, wire};
 
 /// Advances the time until the condition holds, and returns how long that took, ms.
 pub fn until(net: &mut Net, what: &str, limit: u64, condition: impl Fn(&Net) -> bool) -> u64 {
@@ -120,7 +120,7 @@ fn a_replica_that_missed_its_masters_last_epoch_is_told_by_the_voters() {
 fn a_replica_may_be_told_not_to_stand() {
     let mut net = Net::cluster(3, 3);
     let mut config = crate::kit::config(3);
-    config.replica_no_failover = true;
+    config.replica_no_failover = NoFailover::Yes;
     net.with(3, |node, now| node.set_config(config, now));
     net.advance(2000);
     assert!(net.nodes[1].find_node(net.id(3)).unwrap().flags.has(Flags::NOFAILOVER));

@@ -38,6 +38,8 @@ pub struct Net {
     pub silent: BTreeSet<usize>,
     /// Replication offsets by node.
     pub offsets: BTreeMap<usize, i64>,
+    /// Replicas that wait for a full synchronization.
+    pub left_behind: BTreeSet<usize>,
     /// The last bytes sent by each node.
     pub last_sent: BTreeMap<usize, Vec<u8>>,
     /// How many messages siblings have sent each other.
@@ -74,6 +76,7 @@ impl Net {
             lingering: 0,
             silent: BTreeSet::new(),
             offsets: BTreeMap::new(),
+            left_behind: BTreeSet::new(),
             last_sent: BTreeMap::new(),
             sibling_messages: 0,
             pipes: BTreeMap::new(),
@@ -136,6 +139,12 @@ impl Net {
         self.settle();
     }
 
+    fn replication(&self, i: usize) -> Replication {
+        let (offset, left_behind) =
+            (self.offsets.get(&i).copied().unwrap_or(1), self.left_behind.contains(&i));
+        Replication { offset, master_last_seen: self.now, link_up: !left_behind, left_behind }
+    }
+
     /// Advances the time in ticks.
     pub fn advance(&mut self, ms: u64) {
         let end = self.now + ms;
@@ -143,12 +152,8 @@ impl Net {
             self.now += 50;
             for i in 0..self.nodes.len() {
                 if !self.dead.contains(&i) {
-                    let offset = self.offsets.get(&i).copied().unwrap_or(1);
-                    self.nodes[i].set_replication(Replication {
-                        offset,
-                        master_last_seen: self.now,
-                        link_up: true,
-                    });
+                    let replication = self.replication(i);
+                    self.nodes[i].set_replication(replication);
                     self.nodes[i].tick(self.now);
                 }
             }
@@ -174,6 +179,14 @@ impl Net {
             self.nodes[other].link_closed(link, self.now);
         }
         self.settle();
+    }
+
+    /// Starts a killed process again, with its `nodes.conf`.
+    pub fn restart(&mut self, i: usize) {
+        let (text, config) = (self.nodes[i].nodes_conf(), self.nodes[i].config().clone());
+        self.nodes[i] =
+            Cluster::load(&text, config, Random::from_number(self.now + i as u64), self.now).unwrap();
+        self.dead.remove(&i);
     }
 
     /// Whether a node has logged a line with these words.
@@ -245,8 +258,7 @@ impl Net {
             }
             Effect::PauseClients { .. } => {
                 self.seen.push((i, effect));
-                let offset = self.offsets.get(&i).copied().unwrap_or(1);
-                let replication = Replication { offset, master_last_seen: self.now, link_up: true };
+                let replication = self.replication(i);
                 self.nodes[i].clients_paused(replication, self.now);
             }
             other => self.seen.push((i, other)),

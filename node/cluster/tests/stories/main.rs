@@ -3,6 +3,7 @@
 mod absent;
 mod addresses;
 mod announced;
+mod candidacy;
 mod commands;
 mod failover;
 mod kit;

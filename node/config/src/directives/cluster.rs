@@ -7,7 +7,7 @@ use crate::row::{
     INT_MAX, LONG_MAX, PORT_MAX, ULONG_MAX, checked, group, memory, number, one_of, optional_checked,
     special, yes_no,
 };
-use crate::value::EndpointType;
+use crate::value::{EndpointType, NoFailover};
 
 group! {
     /// The behaviour of the cluster node that each core runs.
@@ -56,9 +56,9 @@ group! {
     /// Node timeouts without its master after which a replica no longer stands for election; 0 is never
     replica_validity_factor: u32 =
         number("cluster-replica-validity-factor", 0, INT_MAX, "10").alias("cluster-slave-validity-factor");
-    /// Never let this replica replace its master by itself
-    replica_no_failover: bool =
-        yes_no("cluster-replica-no-failover", "no").alias("cluster-slave-no-failover");
+    /// Never let this replica replace its master by itself; if-empty: not while it has no data of that master
+    replica_no_failover: NoFailover =
+        one_of("cluster-replica-no-failover", NoFailover::WORDS, "no").alias("cluster-slave-no-failover");
     /// Let replicas move to masters that have none
     allow_replica_migration: bool = yes_no("cluster-allow-replica-migration", "yes");
     /// Replicas a master keeps before one may move away

@@ -66,7 +66,6 @@ pub const ROWS: &[Row] = &[
 
 /// Directives, their newer values, and the nearest value here.
 const VALUES: &[(&str, &[&str], &str)] = &[
-    ("cluster-replica-no-failover", &["if-empty"], "no"),
     ("cluster-slot-stats-enabled", &["cpu", "net", "mem"], "yes"),
     ("rdbcompression", &["lzf", "lz4", "zstd"], "yes"),
     ("repl-diskless-load", &["flushdb", "flush-before-load"], "disabled"),

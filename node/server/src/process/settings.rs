@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use commands::{ExpiredKeys, Lfu, Settings};
-use config::{Config, EndpointType, MaxmemoryPolicy, RdbFamily, RdbVersionCheck};
+use config::{Config, EndpointType, MaxmemoryPolicy, NoFailover, RdbFamily, RdbVersionCheck};
 use rdb::dump::Checks;
 use rdb::format::{Family, Versions};
 use store::types::Limits;
@@ -115,7 +115,11 @@ pub fn cluster_config(config: &Config, core: usize, place: &CoreLocation) -> clu
         allow_pubsubshard_when_down: c.allow_pubsubshard_when_down,
         replica_validity_factor: u64::from(c.replica_validity_factor),
         repl_ping_period_s: u64::from(config.replication.repl_ping_replica_period),
-        replica_no_failover: c.replica_no_failover,
+        replica_no_failover: match c.replica_no_failover {
+            NoFailover::No => cluster::NoFailover::No,
+            NoFailover::Yes => cluster::NoFailover::Yes,
+            NoFailover::IfEmpty => cluster::NoFailover::IfEmpty,
+        },
         migration_barrier: c.migration_barrier,
         allow_replica_migration: c.allow_replica_migration,
         blacklist_ttl_s: c.blacklist_ttl,

@@ -44,9 +44,10 @@ impl Core {
         self.update_recording();
     }
 
-    /// The fields of a snapshot that tell its position in the replication stream; none without a backlog.
+    /// The fields of a snapshot that tell its position in the replication stream; none if there is no stream.
     pub fn replication_aux_fields(&self) -> Vec<(&'static str, Vec<u8>)> {
-        if self.propagation.replication.backlog.is_none() {
+        // Without them, a replica that has been away for `repl-backlog-ttl` would seem newer than the snapshot.
+        if self.propagation.replication.backlog.is_none() && !self.node.cluster.has_replicas() {
             return Vec::new();
         }
         let text = |text: &dyn fmt::Display| text.to_string().into_bytes();
@@ -82,6 +83,7 @@ impl Core {
             offset: offset as i64,
             master_last_seen: upstream.map_or(0, Upstream::last_seen_ms),
             link_up: upstream.is_some_and(Upstream::is_up),
+            left_behind: upstream.is_some_and(|upstream| upstream.left_behind),
         }
     }
 

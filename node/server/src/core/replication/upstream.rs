@@ -59,6 +59,7 @@ impl Core {
             link: Link::Down,
             attempt,
             can_resume: resume && !foreign,
+            left_behind: false,
             stopped: None,
             socket: None,
             heard_ms: 0,
@@ -126,7 +127,7 @@ impl Core {
         runtime::log::warning!(
             "Replication is stopped: {why}. CLUSTER REPLICATE starts a full synchronization."
         );
-        (upstream.stopped, upstream.can_resume) = (Some(why), false);
+        (upstream.stopped, upstream.can_resume, upstream.left_behind) = (Some(why), false, true);
         // The master goes on taking writes. Like a replica that never had a link, this one stands for no election.
         upstream.down_since_ms = 0;
         self.update_cluster_facts();
@@ -215,7 +216,7 @@ impl Core {
         let generation = self.connections.clients.get(index).map_or(0, |client| client.generation);
         let upstream = self.upstream_of(attempt)?;
         upstream.link = Link::Streaming(index, generation);
-        upstream.can_resume = true;
+        (upstream.can_resume, upstream.left_behind) = (true, false);
         upstream.socket = None;
         (upstream.heard_ms, upstream.down_since_ms) = (now, 0);
         self.propagation.replication.inbound = Default::default();
@@ -317,7 +318,9 @@ pub async fn read(
     let read = stream.read(buffer).await;
     let mut core = core.borrow_mut();
     let now = core.bus_now();
-    core.upstream_of(attempt)?.heard_ms = now;
+    let upstream = core.upstream_of(attempt)?;
+    upstream.heard_ms = now;
+    upstream.left_behind |= matches!(read, Ok(1..));
     match read {
         Ok(0) => Err(LinkError::Failed("I/O error trying to sync with PRIMARY: connection lost".to_owned())),
         Ok(len) => Ok(len),

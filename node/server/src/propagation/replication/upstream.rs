@@ -36,6 +36,8 @@ pub struct Upstream {
     /// This node's data are a prefix of the master's history as far as it knows, so it may ask for a partial
     /// resynchronization.
     pub can_resume: bool,
+    /// The master is known to have outlived the stream: it has answered on a later connection, or the stream was stopped.
+    pub left_behind: bool,
     /// Why this node follows the stream no longer, until CLUSTER REPLICATE or a new master.
     pub stopped: Option<String>,
     /// The connection while a task uses it, kept here so that the task can be stopped.

@@ -1,0 +1,86 @@
+//! Whether a replica may replace its master without an operator's order, and from when on.
+//!
+//! Fast failure detection flags a killed master before a supervisor has had the time to bring it back with its files.
+//! That is a gain only if the replica has what the master had. So a replica stands at once only if it was *in step* when
+//! the master stopped answering. Any other waits until the master has been gone for the node timeout, as it would by
+//! the specification.
+//!
+//! A replica pings its master several times a second (`master_watch`), and each answer has the master's offset. When
+//! the replica has reached that offset, it has all writes from before the ping. So a replica that was stalled itself,
+//! and cannot know what it has missed, is not in step either.
+
+use crate::config::NoFailover;
+use crate::node::NodeIndex;
+use crate::state::{Cluster, Replication};
+
+/// A replica is in step if it can lack only the writes of this time, ms. It covers two pings.
+const LAG_MS: u64 = 1000;
+
+/// How far a replica is known to have followed its master. Times are in ms since 1970.
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    /// The master's offset at some time, until the replica has reached it.
+    goal: Option<(i64, u64)>,
+    /// The replica has all writes from before this time.
+    complete_at: Option<u64>,
+}
+
+impl Cluster {
+    /// Stores the reported replication state. Cheap; call it before ticks and packets.
+    pub fn set_replication(&mut self, replication: Replication) {
+        let was_up = std::mem::replace(&mut self.replication, replication).link_up;
+        if replication.left_behind {
+            self.progress = Progress::default();
+        } else if let Some(master) = self.myself().master.filter(|_| replication.link_up && !was_up) {
+            // The master may be lost before it has answered another ping.
+            self.set_goal(master, replication.master_last_seen);
+        }
+        self.check_goal();
+    }
+
+    /// Notes the offset that `master` has announced last, as that of the time `at`.
+    pub(crate) fn set_goal(&mut self, master: NodeIndex, at: u64) {
+        // A master that is back is about to lose its flag. Catching up with it is no reason to replace it.
+        let is_back = self.nodes[master].is_failed() && self.nodes[master].probe.gone_since().is_some();
+        if self.replication.link_up && !is_back {
+            self.progress.goal = Some((self.nodes[master].offset, at));
+            self.check_goal();
+        }
+    }
+
+    fn check_goal(&mut self) {
+        if let Some((_, at)) = self.progress.goal.take_if(|(offset, _)| *offset <= self.replication.offset) {
+            self.progress.complete_at = Some(at);
+        }
+    }
+
+    /// Whether this replica takes over without an order, if it has the data.
+    pub(crate) fn is_willing(&self) -> bool {
+        self.leaving.is_none() && self.config.replica_no_failover != NoFailover::Yes
+    }
+
+    /// `cluster-replica-no-failover if-empty`. Only an election after a failure must ask: the other ways to take over
+    /// need the master's stream, or an offset greater than the master's.
+    pub(crate) fn is_held_as_empty(&self) -> bool {
+        // A master that has loaded its keys and not written since has the offset 0 too.
+        let is_empty = self.replication.offset == 0 && self.progress.complete_at.is_none();
+        is_empty && self.config.replica_no_failover == NoFailover::IfEmpty
+    }
+
+    /// Whether this replica was not in step with its failed `master`, which still has time to come back.
+    pub(crate) fn awaits_return(&self, master: NodeIndex, now: u64) -> bool {
+        let node = &self.nodes[master];
+        let silent_since = if node.ping_sent == 0 { now } else { node.ping_sent };
+        let was_in_step = self.progress.complete_at.is_some_and(|at| silent_since <= at + LAG_MS);
+        let gone_since = node.probe.gone_since().unwrap_or(node.created).max(node.data_received);
+        !was_in_step && !self.config.standard_elections && now <= gone_since + self.config.node_timeout
+    }
+
+    /// The same as a voter sees it, for a `candidate` that does not hold back by itself: Redis or Valkey. The voter's
+    /// last offset of the master may be seconds old, so it notices only a candidate that is further behind.
+    pub(crate) fn is_too_early(&self, candidate: NodeIndex, master: NodeIndex, now: u64) -> bool {
+        let (candidate, master) = (&self.nodes[candidate], &self.nodes[master]);
+        let may_return = master.probe.gone_since().is_some_and(|at| now <= at + self.config.node_timeout);
+        may_return && !candidate.is_ringmaster && candidate.offset < master.offset
+    }
+}

@@ -1,0 +1,151 @@
+//! Only a replica that was in step replaces a killed master before the node timeout.
+
+use cluster::{Config, NoFailover};
+
+use crate::failover::until;
+use crate::kit::{Net, config};
+
+const TIMEOUT: u64 = 6000;
+
+/// Three shards, of which node 3 replicates node 0 and is configured by `change`.
+fn shards(change: impl Fn(&mut Config)) -> Net {
+    let mut net = Net::cluster(3, 3);
+    for i in 0..6 {
+        let mut config = Config { node_timeout: TIMEOUT, ..config(i) };
+        if i == 3 {
+            change(&mut config);
+        }
+        net.with(i, |node, now| node.set_config(config, now));
+    }
+    net
+}
+
+fn waits_for_a_full_sync(net: &mut Net) {
+    net.left_behind.insert(3);
+    net.advance(50);
+}
+
+fn lags(net: &mut Net) {
+    net.offsets.insert(0, 1000);
+    net.advance(1500);
+}
+
+/// It hears nothing of the master's last writes.
+fn stalls(net: &mut Net) {
+    net.dead.insert(3);
+    net.advance(1500);
+    net.dead.remove(&3);
+}
+
+fn restarts(net: &mut Net) {
+    net.kill(3);
+    net.left_behind.insert(3);
+    net.restart(3);
+    net.advance(500);
+}
+
+const MISHAPS: [fn(&mut Net); 4] = [waits_for_a_full_sync, lags, stalls, restarts];
+
+fn time_to_promotion(net: &mut Net) -> u64 {
+    until(net, "promotion", 6 * TIMEOUT, |net| net.nodes[3].myself().is_master())
+}
+
+#[test]
+fn a_replica_that_was_not_in_step_waits_for_the_node_timeout() {
+    for (case, mishap) in MISHAPS.into_iter().enumerate() {
+        let mut net = shards(|_| {});
+        mishap(&mut net);
+        net.kill(0);
+        let took = time_to_promotion(&mut net);
+        assert!((TIMEOUT..TIMEOUT + 500).contains(&took), "{case}: {took} ms");
+    }
+}
+
+#[test]
+fn a_master_that_is_back_in_time_stays_and_serves() {
+    for (case, mishap) in MISHAPS.into_iter().enumerate() {
+        for away in [1000, TIMEOUT - 500] {
+            let mut net = shards(|_| {});
+            mishap(&mut net);
+            net.kill(0);
+            waits_for_a_full_sync(&mut net);
+            net.advance(away);
+            net.restart(0);
+            net.advance(500);
+            // The replica is in step again while the master is still flagged.
+            net.left_behind.clear();
+            net.offsets.clear();
+            net.advance(2500);
+            assert!(net.nodes.iter().all(|node| node.is_ok()), "{case}, {away} ms");
+            net.advance(3 * TIMEOUT);
+            assert!(net.nodes[0].myself().is_master(), "{case}, {away} ms");
+        }
+    }
+}
+
+#[test]
+fn a_replica_that_trails_by_a_moment_or_has_just_caught_up_takes_over_at_once() {
+    let trails = |net: &mut Net| {
+        for offset in 2..60 {
+            net.offsets.extend([(0, offset + 1), (3, offset)]);
+            net.advance(50);
+        }
+    };
+    let catches_up = |net: &mut Net| {
+        net.left_behind.insert(3);
+        net.advance(3000);
+        net.left_behind.clear();
+        net.advance(50);
+    };
+    for before in [trails, catches_up] {
+        let mut net = shards(|_| {});
+        before(&mut net);
+        net.kill(0);
+        let took = time_to_promotion(&mut net);
+        assert!(took < 500, "{took} ms");
+    }
+}
+
+#[test]
+fn voters_hold_back_a_replica_of_another_server_that_is_behind() {
+    for (is_behind, expected) in [(false, 0..1500), (true, TIMEOUT..6 * TIMEOUT)] {
+        let mut net = shards(|config| config.standard_elections = true);
+        net.offsets.insert(0, if is_behind { 1000 } else { 1 });
+        net.advance(TIMEOUT);
+        net.kill(0);
+        let took = time_to_promotion(&mut net);
+        assert!(expected.contains(&took), "{took} ms");
+    }
+}
+
+#[test]
+fn if_empty_keeps_only_a_replica_without_data_from_standing() {
+    for (offset, is_synced, stands) in [(0, false, false), (0, true, true), (1, false, true)] {
+        let mut net = shards(|config| config.replica_no_failover = NoFailover::IfEmpty);
+        net.offsets.extend([(0, offset), (3, offset)]);
+        if !is_synced {
+            waits_for_a_full_sync(&mut net);
+        }
+        net.advance(500);
+        net.kill(0);
+        net.advance(3 * TIMEOUT);
+        assert_eq!(net.nodes[3].myself().is_master(), stands, "offset {offset}");
+        if !stands {
+            net.ok(3, "failover force");
+            assert!(net.nodes[3].myself().is_master());
+        }
+    }
+}
+
+/// A master counts from 0 again after a restart with its append-only file.
+#[test]
+fn an_order_does_not_take_an_offset_of_the_past_for_the_last_write() {
+    let mut net = shards(|_| {});
+    net.offsets.insert(3, 1000);
+    waits_for_a_full_sync(&mut net);
+    net.ok(3, "failover");
+    net.advance(1000);
+    assert!(net.nodes[3].myself().is_replica());
+    net.left_behind.clear();
+    assert!(time_to_promotion(&mut net) < 500);
+}
