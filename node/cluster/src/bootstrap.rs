@@ -76,9 +76,12 @@ pub fn bootstrap(siblings: Vec<(String, Config)>, random: &mut Random, now: u64)
     (0..siblings.len()).map(build).collect()
 }
 
-/// Makes two siblings know each other: `newcomer`, which knows no other nodes yet, joins the cluster of `host` as a
-/// master without slots.
+/// Makes two siblings know each other: `newcomer` joins the cluster of `host` as a master without slots, unless it
+/// knows other nodes already.
 pub fn join_siblings(newcomer: &mut Cluster, host: &mut Cluster, now: u64) {
+    if newcomer.nodes.len() > 1 {
+        return;
+    }
     newcomer.nodes[newcomer.me].address.ip.clone_from(&host.myself().address.ip);
     let rows = [newcomer.row_for_sibling(now), host.row_for_sibling(now)];
     for (cluster, row) in [host, newcomer].into_iter().zip(rows) {

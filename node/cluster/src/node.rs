@@ -241,6 +241,11 @@ impl Node {
         self.is_master() && !self.slots.is_empty()
     }
 
+    /// Whether it is a master with slots, or a replica.
+    pub(crate) fn has_role(&self) -> bool {
+        self.is_voter() || self.is_replica()
+    }
+
     /// Whether it is flagged FAIL.
     pub fn is_failed(&self) -> bool {
         self.flags.has(Flags::FAIL)

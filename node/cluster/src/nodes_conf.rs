@@ -301,6 +301,7 @@ impl Parsed {
         cluster.current_epoch = self.epochs.0;
         cluster.current_epoch = cluster.max_epoch();
         cluster.log_notice(format!("Node configuration loaded, I'm {myself}"));
+        cluster.stored_address = cluster.myself().address.clone();
         cluster.update_myself();
         Ok(cluster)
     }

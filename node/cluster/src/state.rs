@@ -20,7 +20,7 @@ use crate::heartbeat::FULL_HEARTBEATS;
 use crate::leaving::Leaving;
 use crate::links::{LinkId, Links};
 use crate::manual_failover::ManualFailover;
-use crate::node::{Flags, Node, NodeIndex};
+use crate::node::{Address, Flags, Node, NodeIndex};
 use crate::nodes::Nodes;
 use crate::placement::RoleBalance;
 use crate::publish::ProcessId;
@@ -83,6 +83,8 @@ pub struct Cluster {
     pub(crate) random: Random,
     pub(crate) nodes: Nodes,
     pub(crate) me: NodeIndex,
+    /// This node's address in the `nodes.conf` that it was loaded from.
+    pub(crate) stored_address: Address,
     pub(crate) slots: Slots,
     pub(crate) current_epoch: u64,
     pub(crate) last_vote_epoch: u64,
@@ -147,6 +149,7 @@ impl Cluster {
             random,
             nodes: Nodes::default(),
             me: NodeIndex(0),
+            stored_address: Address::default(),
             slots: Slots::new(),
             current_epoch: 0,
             last_vote_epoch: 0,

@@ -6,14 +6,16 @@
 //! slots, replies wait until the claim is on disk. Otherwise a crash could lose the claim, and with it writes that were
 //! already acknowledged.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsRawFd, RawFd};
 
 use bytes::Bytes;
-use cluster::{FsyncBarrier, LinkId};
-use config::Replacement;
+use cluster::{Cluster, Found, FsyncBarrier, LinkId};
+use config::{Config, Replacement, reason};
+use runtime::log::warning;
 
+use crate::process::{CoreLocation, folders};
 use crate::propagation::aof::replies::ReplyGate;
 use crate::siblings::sized_message::SizedMessage;
 
@@ -140,4 +142,38 @@ impl NodesFile {
     pub fn restrict_replies(&self, gate: ReplyGate) -> ReplyGate {
         if self.has_saved(self.replies_after) { gate } else { ReplyGate::AfterNextSync }
     }
+}
+
+/// At a start: `cores` whose `nodes.conf` was lost or replaced get their state back from a sibling. A file that is given
+/// up is kept under another name.
+///
+/// # Errors
+/// That file cannot be kept. The message names it.
+pub fn restore_lost(
+    config: &Config,
+    places: &[CoreLocation],
+    cores: &mut [Cluster],
+    now: u64,
+) -> Result<(), String> {
+    let files = &config.persistence;
+    let data = if files.appendonly { &files.appenddirname } else { &files.dbfilename };
+    let has_data = |place: &CoreLocation| folders::folder(config, place).join(data).exists();
+    let is_stored = places.iter().any(has_data);
+    let look = |place| Found {
+        state: fs::metadata(folders::cluster_file(config, place)).is_ok_and(|m| m.is_file() && m.len() > 0),
+        data: has_data(place) || !is_stored,
+    };
+    let found: Vec<Found> = places.iter().map(look).collect();
+    for i in cluster::restore_identities(cores, &found, now).into_iter().filter(|i| found[*i].state) {
+        let file = folders::cluster_file(config, &places[i]);
+        let kept = file.with_extension(format!("conf.kept-{now}"));
+        fs::copy(&file, &kept)
+            .map_err(|e| format!("{} cannot be written: {}", kept.display(), reason(&e)))?;
+        warning!(
+            "{} is not that of core {i}, as its siblings know it. It is kept as {}",
+            file.display(),
+            kept.display()
+        );
+    }
+    Ok(())
 }
