@@ -4,6 +4,9 @@
 //! digest of it in its packets. When all nodes announce the same digest, each takes its own role. The digest covers all
 //! node IDs, and only empty nodes compute one. So nodes with different views or settings do nothing, and a process that
 //! comes to an existing cluster with an empty folder claims no slots.
+//!
+//! A node that has taken its role goes on announcing the digest until all have theirs. So long it is in `nodes.conf`
+//! too, and the others can finish after a restart.
 
 use base::Slot;
 
@@ -18,7 +21,7 @@ const STEP_MS: u64 = 50;
 /// This node's part in forming a cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Formation {
-    /// The digest of its plan; 0 for none. It stays after the node has taken its role, for nodes that are slower.
+    /// The digest of its plan; 0 for none.
     pub(crate) digest: u64,
     next_step: u64,
     /// What it last said it waits for.
@@ -29,7 +32,7 @@ impl Cluster {
     /// Takes the next step towards a cluster of `processes` processes with `replicas` replicas for each master. The
     /// driver calls it periodically while the node has no keys.
     pub fn form(&mut self, processes: usize, replicas: usize, now: u64) {
-        if !self.myself().is_master() || self.myself().is_voter() || now < self.formation.next_step {
+        if self.myself().has_role() || now < self.formation.next_step {
             return;
         }
         self.formation.next_step = now + STEP_MS;
@@ -43,6 +46,14 @@ impl Cluster {
             self.formation.awaited = awaited;
         }
         self.finish(now);
+    }
+
+    /// Called at every tick: drops the plan when no node needs it any more.
+    pub(crate) fn end_formation(&mut self) {
+        if self.formation.digest != 0 && self.nodes().all(|node| node.has_role() || node.in_handshake()) {
+            self.formation.digest = 0;
+            self.save_later(false);
+        }
     }
 
     fn try_to_form(&mut self, processes: usize, replicas: usize, now: u64) -> Result<(), String> {
@@ -80,7 +91,9 @@ impl Cluster {
 
     fn take_role(&mut self, shards: &[Vec<NodeIndex>]) -> Result<(), String> {
         let place = shards.iter().position(|shard| shard.contains(&self.me)).expect("a plan has every node");
-        let (master, (first, last)) = (shards[place][0], share_slots(shards.len())[place]);
+        let (shard, (first, last)) = (&shards[place], share_slots(shards.len())[place]);
+        // The planned master may have been replaced already.
+        let master = shard.iter().copied().find(|node| self.nodes[*node].is_voter()).unwrap_or(shard[0]);
         if master == self.me {
             let slots = (first.number()..=last.number()).filter_map(Slot::new);
             if slots.clone().any(|slot| self.slots.owner(slot).is_some()) {

@@ -67,6 +67,7 @@ struct Parsed {
     ranges: Vec<Range>,
     myself: Option<NodeId>,
     epochs: (u64, u64),
+    plan: u64,
 }
 
 impl Cluster {
@@ -102,7 +103,11 @@ impl Cluster {
             text.push('\n');
         }
         let (current, vote) = (self.current_epoch, self.last_vote_epoch);
-        let _ = writeln!(text, "vars currentEpoch {current} lastVoteEpoch {vote}");
+        let _ = write!(text, "vars currentEpoch {current} lastVoteEpoch {vote}");
+        if self.formation.digest != 0 && self.myself().has_role() {
+            let _ = write!(text, " formationPlan {}", self.formation.digest);
+        }
+        text.push('\n');
         text
     }
 
@@ -184,6 +189,7 @@ impl Parsed {
             let target = match pair[0].to_ascii_lowercase().as_str() {
                 "currentepoch" => &mut self.epochs.0,
                 "lastvoteepoch" => &mut self.epochs.1,
+                "formationplan" => &mut self.plan,
                 _ => continue,
             };
             *target = number(pair[1], pair[0])?;
@@ -297,6 +303,7 @@ impl Parsed {
                 if moved.migrating { &mut cluster.slots.migrating } else { &mut cluster.slots.importing };
             moves.insert(moved.slot, other);
         }
+        cluster.formation.digest = self.plan;
         cluster.last_vote_epoch = self.epochs.1;
         cluster.current_epoch = self.epochs.0;
         cluster.current_epoch = cluster.max_epoch();

@@ -7,6 +7,7 @@ use std::net::{IpAddr, Ipv6Addr};
 
 use crate::config::BUS_PORT_OFFSET;
 use crate::state::Cluster;
+use crate::wire::HeartbeatKind;
 
 /// One entry of `cluster-seeds`: `host`, `host:port` or `host:port@bus-port`. An IPv6 address needs brackets before a
 /// port.
@@ -47,12 +48,19 @@ impl Cluster {
         !self.is_ok() || peers().next().is_none() || peers().any(|n| !n.has_sent_packet || n.is_unreachable())
     }
 
-    /// Meets the node at an address of a seed, unless a known node has this address.
+    /// Meets the node at an address of a seed, unless both know each other.
     pub fn meet_seed(&mut self, ip: IpAddr, (port, bus_port): (u16, u16), now: u64) {
         let ip = ip.to_string();
-        if !self.nodes().any(|node| node.address.ip == ip && node.address.ports.bus == bus_port) {
+        let known = self.nodes.iter().find(|(_, n)| n.address.ip == ip && n.address.ports.bus == bus_port);
+        match known {
             // Only port 0 is refused, and a process without a port has no bus.
-            let _ = self.meet(&ip, port.into(), bus_port.into(), now);
+            None => drop(self.meet(&ip, port.into(), bus_port.into(), now)),
+            // It does not call back: a restart may have cut its side of the handshake short.
+            Some((seed, node)) if self.size() == 0 && node.link.is_some() && node.inbound.is_none() => {
+                self.send_heartbeat(seed, HeartbeatKind::Meet, now);
+                self.finish(now);
+            }
+            Some(_) => {}
         }
     }
 }

@@ -72,6 +72,7 @@ impl Cluster {
         self.report_late_master(now);
         self.check_successor(now);
         self.follow_master();
+        self.end_formation();
         self.finish_missed_imports(now);
         self.expire_recent_imports();
         self.expire_manual_failover(now);

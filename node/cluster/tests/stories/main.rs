@@ -6,6 +6,7 @@ mod announced;
 mod candidacy;
 mod commands;
 mod failover;
+mod formation;
 mod kit;
 mod moves;
 mod orders;
