@@ -9,6 +9,8 @@
 //! old owner saves only after it is told that the new one has saved ([`Cluster::slots_were_taken`]). If both files
 //! claim a slot, the epochs decide at the next start. If neither did, the slot would have no owner.
 
+use std::iter::successors;
+
 use base::{NodeId, Slot};
 
 use crate::command_error::CommandError;
@@ -90,6 +92,14 @@ impl Cluster {
         self.finish(now);
     }
 
+    /// Assigns `slot` to the sibling `to`, whose claim is newer.
+    fn drop_claim(&mut self, slot: Slot, to: NodeId) {
+        if let Some(keeper) = self.nodes.find(to) {
+            self.slots.rebind(&mut self.nodes, slot, keeper);
+            self.save_later(false);
+        }
+    }
+
     /// Reports slots that moved between siblings, so that the cores send commands to the new owner. `released` lists
     /// the slots and their previous owners.
     pub(crate) fn report_moves_between_siblings(&mut self, released: &[(Slot, NodeIndex)]) {
@@ -114,21 +124,27 @@ impl Cluster {
     }
 }
 
-/// Resolves slots of which two siblings each name the other as the owner, because the process died in the middle of a
-/// handover. The sibling with the greater epoch takes them.
+/// Gives each slot one owner among the siblings, if the process died in the middle of handovers. Of several that claim
+/// it, the one with the greatest epoch keeps it. If none does and they name each other in a circle, the master of that
+/// circle with the greatest epoch takes it.
 pub fn resolve_handovers(siblings: &mut [Cluster], now: u64) {
     let ids: Vec<NodeId> = siblings.iter().map(Cluster::my_id).collect();
     for slot in Slot::all() {
-        let named = |node: &Cluster| match node.owner(slot) {
-            Owner::Node(other) => ids.iter().position(|id| *id == node.nodes[other].id),
-            Owner::Me | Owner::None => None,
+        let named = |node: &Cluster| {
+            let owner = node.nodes[node.slots.owner(slot)?].id;
+            ids.iter().position(|id| *id == owner)
         };
         let named: Vec<Option<usize>> = siblings.iter().map(named).collect();
-        let crossed = (0..siblings.len()).find(|i| named[*i].is_some_and(|other| named[other] == Some(*i)));
-        let Some((one, other)) = crossed.and_then(|one| Some((one, named[one]?))) else { continue };
-        let epoch = |i: usize| siblings[i].myself().config_epoch;
-        let (taker, giver) = if epoch(one) > epoch(other) { (one, other) } else { (other, one) };
-        if siblings[taker].myself().is_master() {
+        let epoch = |i: &usize| siblings[*i].myself().config_epoch;
+        let claimers: Vec<usize> = (0..ids.len()).filter(|i| named[*i] == Some(*i)).collect();
+        if let Some(keeper) = claimers.iter().copied().max_by_key(epoch) {
+            let losers: Vec<usize> = claimers.into_iter().filter(|i| epoch(i) < epoch(&keeper)).collect();
+            losers.into_iter().for_each(|i| siblings[i].drop_claim(slot, ids[keeper]));
+            continue;
+        }
+        let is_in_circle = |i: &usize| successors(named[*i], |j| named[*j]).take(ids.len()).any(|j| j == *i);
+        let masters = (0..ids.len()).filter(is_in_circle).filter(|i| siblings[*i].myself().is_master());
+        if let Some((taker, Some(giver))) = masters.max_by_key(epoch).map(|i| (i, named[i])) {
             siblings[taker].take_slots(&[slot], ids[giver], now);
         }
     }

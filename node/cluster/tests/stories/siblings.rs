@@ -264,6 +264,25 @@ fn a_start_settles_a_handover_that_was_cut_short() {
 }
 
 #[test]
+fn a_start_finds_one_owner_after_a_chain_of_handovers() {
+    let slot = Slot::new(5).unwrap();
+    // The owner that the file of each core names, and who must own the slot.
+    for (named, owner) in [([1, 2, 0], 2), ([1, 0, 0], 1), ([0, 1, 1], 1), ([0, 2, 2], 2), ([1, 1, 0], 1)] {
+        let net = process(3, 0);
+        let load = |i: usize| {
+            let text = net.nodes[i].nodes_conf().replace(" 0-5460", " 0-4 6-5460");
+            let id = net.id(named[i]).to_string();
+            let line = |line: &str| format!("{line}{}\n", if line.starts_with(&id) { " 5" } else { "" });
+            Cluster::load(&text.lines().map(line).collect::<String>(), config(i), Random::from_number(1), NOW)
+        };
+        let mut nodes = [0, 1, 2].map(|i| load(i).unwrap());
+        cluster::resolve_handovers(&mut nodes, NOW);
+        let owners: Vec<usize> = (0..3).filter(|i| nodes[*i].myself().slots.contains(slot)).collect();
+        assert_eq!(owners, [owner], "{named:?}");
+    }
+}
+
+#[test]
 fn idle_cores_send_few_messages_and_still_find_those_that_stall() {
     const CORES: usize = 16;
     let assert_quiet = |net: &mut Net| {
