@@ -54,6 +54,7 @@ impl Core {
     /// Applies all effects that the cluster state machine has queued, in order.
     pub fn apply_cluster_effects(&mut self) {
         while self.node.cluster.has_effects() {
+            self.fail_hopeless_imports();
             log::set_replica(self.node.cluster.myself().is_replica());
             let effects: Vec<Effect> = iter::from_fn(|| self.node.cluster.poll_effect()).collect();
             // One save covers all effects of a batch, and it comes first: packets may leave only after the state that

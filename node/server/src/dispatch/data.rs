@@ -120,6 +120,9 @@ impl Core {
         self.telemetry.stats.hits += effects.hits;
         self.telemetry.stats.misses += effects.misses;
         self.telemetry.stats.expired_keys += effects.expired.len() as u64;
+        if effects.listening && effects.dirty > 0 {
+            self.node.exports.command_wrote(context.db, found.command, args);
+        }
         self.notify_key_events(Some(context.session));
         let effects = &mut self.data.effects;
         if let Some(change) = effects.databases {

@@ -1,24 +1,23 @@
 //! Commands of a unit that run on all cores: those on whole databases, and those about the server.
 
+use std::sync::atomic::Ordering;
+
 use commands::table::{CommandRef, Run, ServerCommand};
 use commands::{Args, CommandResult, Error};
-use resp::{Reply, parse_integer};
+use resp::Reply;
 
 use crate::connections::client::Client;
 use crate::connections::exec_context::ExecContext;
 use crate::core::Core;
 use crate::dispatch::ingress::fan_out::merge_of;
 use crate::dispatch::unit::keys::{Outcome, Request};
-use crate::ingress::gather::{PartialReply, ReplyMerge, array, line_number};
+use crate::ingress::gather::{PartialReply, ReplyMerge};
 use crate::ingress::to_bytes;
 use crate::observers::pubsub;
 use crate::server_commands;
 use crate::server_commands::report::{CoreReport, ReportRequest, is_report};
 use crate::siblings::sized_message::Parcel;
 use crate::siblings::unit::Cores;
-
-/// SCAN visits one core after another. The cursor has the core's number in this many low bits.
-const SCAN_CORE_BITS: u32 = 10;
 
 /// Whether a command is about all keys of a database.
 pub fn is_on_all_keys(found: CommandRef) -> bool {
@@ -32,60 +31,37 @@ pub fn is_on_all_keys(found: CommandRef) -> bool {
 impl Core {
     /// Runs a command for which [`is_on_all_keys`] holds.
     pub fn run_on_all_keys(&mut self, request: Request<'_>) -> Result<Outcome, Error> {
-        let (cores, leader) = (self.all_cores(), self.index);
+        let cores = self.all_cores();
         self.collect_moving_slots(&cores);
         let merge = match request.found.command.name {
-            "scan" => return self.scan_cores(request),
+            "scan" => return Ok(self.scan_cores(request)),
             "dbsize" => ReplyMerge::Sum,
             "keys" => ReplyMerge::Join(usize::MAX),
             "randomkey" => ReplyMerge::RandomNonNull(self.random.next_u64()),
             _ => ReplyMerge::Ok,
         };
-        let parts = self.on_cores(&cores, |core| {
+        let parts = self.run_on_each_core(request);
+        let mut whole = PartialReply::new(merge, cores.len());
+        Ok(parts.into_iter().find_map(|part| whole.add(&part.resp, request.proto)).unwrap_or_default().into())
+    }
+
+    /// Runs a data command on all cores, as one call.
+    pub(super) fn run_on_each_core(&mut self, request: Request<'_>) -> Vec<Outcome> {
+        let leader = self.index;
+        let parts = self.on_cores(&self.all_cores(), |core| {
             let request =
                 if core.index == leader { request } else { request.step(request.found, request.words) };
             core.run_for_leader(request, &mut |_| ())
         });
-        let mut whole = PartialReply::new(merge, cores.len());
-        Ok(parts
-            .into_iter()
-            .find_map(|part| whole.add(&part.open().resp, request.proto))
-            .unwrap_or_default()
-            .into())
+        parts.into_iter().map(Parcel::open).collect()
     }
 
-    /// SCAN. At the end of one core's keys it goes on with the next, so a small database takes one call.
-    fn scan_cores(&mut self, request: Request<'_>) -> Result<Outcome, Error> {
-        let cursor = std::str::from_utf8(request.words[1]).ok().and_then(|text| text.parse::<u64>().ok());
-        let cursor = cursor.ok_or(Error::new("ERR invalid cursor"))?;
-        let first = (cursor & ((1 << SCAN_CORE_BITS) - 1)) as u16;
-        let (mut inner, mut next, mut count, mut keys) = (cursor >> SCAN_CORE_BITS, 0, 0, Vec::new());
-        for core in first..self.siblings.mesh.cores() as u16 {
-            let text = inner.to_string();
-            let words = [&[request.words[0], text.as_bytes()], &request.words[2..]].concat();
-            let step = if core == first {
-                Request { words: &words, ..request }
-            } else {
-                request.step(request.found, &words)
-            };
-            let outcome = self.run_at(core, step);
-            let parts: Vec<&[u8]> = array(&outcome.resp).into_iter().flatten().collect();
-            let [cursor, found] = parts[..] else { return Ok(outcome) };
-            let (len, start) = line_number(found);
-            count += len as usize;
-            keys.extend_from_slice(&found[start..]);
-            inner = parse_integer(cursor[line_number(cursor).1..].trim_ascii_end()).unwrap_or(0) as u64;
-            if inner != 0 {
-                next = inner << SCAN_CORE_BITS | u64::from(core);
-                break;
-            }
-        }
-        let mut reply = Reply::new(request.proto);
-        reply.array(2);
-        reply.bulk(next.to_string().as_bytes());
-        reply.array(count);
-        reply.raw(&keys);
-        Ok(reply.into())
+    /// Whether a server command counts the keys of all cores while some may be on their way from one to another. It must then
+    /// see all cores at one moment.
+    pub fn counts_moving_keys(&self, found: CommandRef) -> bool {
+        use ServerCommand::{ClusterCountkeysinslot, ClusterGetkeysinslot, Info};
+        matches!(found.command.run, Run::Server(Info | ClusterCountkeysinslot | ClusterGetkeysinslot))
+            && self.process.cores_holding_writes.load(Ordering::Relaxed) > 0
     }
 
     /// Runs a server command. Within a unit, one about the whole server runs on all cores.

@@ -13,7 +13,7 @@ use std::sync::{Mutex, PoisonError};
 use base::{Slot, key_slot};
 use commands::table::CommandRef;
 use commands::{Args, Error, ExpiredKeys, OwnersPart, table};
-use resp::{Proto, Reply};
+use resp::{Proto, Reply, Segment};
 use store::SlotTable;
 
 use crate::connections::exec_context::ExecContext;
@@ -179,11 +179,10 @@ impl Core {
             let Some(entry) = core.data.keys.get(key_slot(key), key) else {
                 return core.propagate(&[b"DEL", key]);
             };
-            let (at_ms, payload) = (
-                entry.expire_at().unwrap_or(0).to_string(),
-                rdb::dump::dump_for(core.data.settings.family, entry, false),
-            );
-            core.propagate(&[b"RESTORE", key, at_ms.as_bytes(), &payload, b"REPLACE", b"ABSTTL"]);
+            let (db, to) = (core.data.keys.selected(), core.propagation.propagate_to);
+            commands::propagate_value(entry, |words| {
+                core.propagation.batch.add(db, words.iter().copied().map(Segment::Bytes), to);
+            });
         });
     }
 

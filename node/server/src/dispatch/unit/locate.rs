@@ -43,7 +43,8 @@ impl Core {
     pub fn admit(&mut self, demand: Demand, args: &Args<'_>, context: ExecContext) -> Result<(), Obstacle> {
         let (found, question) = (demand.found, Question { leader: self.index, demand, context });
         // A message touches no data, and scripts send many.
-        if is_on_all_keys(found) || self.spans_process(found, args) && !found.command.has(table::PUBSUB) {
+        let spans = self.spans_process(found, args) && !found.command.has(table::PUBSUB);
+        if spans || is_on_all_keys(found) || self.counts_moving_keys(found) {
             return self.ask_all_cores(question);
         }
         if is_script(found)
@@ -61,8 +62,10 @@ impl Core {
     fn ask_all_cores(&mut self, question: Question) -> Result<(), Obstacle> {
         let answers = self.on_cores(&self.all_cores(), |core| {
             let writes = question.demand.found.command.flags & MAY_WRITE != 0;
-            let answer = match core.obstacle(question, writes && core.node.migrate.migrating_keys.holds_any())
-            {
+            // Granted keys would be seen on two cores.
+            let is_migrating = writes && core.node.migrate.migrating_keys.holds_any()
+                || core.node.cluster.has_granted_to_sibling();
+            let answer = match core.obstacle(question, is_migrating) {
                 // The script may never come to this core.
                 Err(Obstacle::State(_)) if is_script(question.demand.found) => Ok(()),
                 answer => answer,

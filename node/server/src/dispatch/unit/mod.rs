@@ -12,6 +12,7 @@ pub mod blocked;
 pub mod keys;
 pub mod lend;
 pub mod locate;
+mod scan;
 
 use base::{Slot, key_slot};
 use commands::table::{CommandRef, Run, ServerCommand};
@@ -57,7 +58,11 @@ impl Core {
             Run::Server(ServerCommand::Exec) => {
                 client.transaction.as_deref().is_some_and(|t| self.is_unit(t))
             }
-            Run::Server(_) => holds_all_cores(found, args) || is_script(found) && slot.is_none(),
+            Run::Server(_) => {
+                holds_all_cores(found, args)
+                    || self.counts_moving_keys(found)
+                    || is_script(found) && slot.is_none()
+            }
             _ => !splits,
         };
         let outcome = match () {
