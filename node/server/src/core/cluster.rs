@@ -93,6 +93,8 @@ impl Core {
             }
             Effect::Send { link, bytes } => self.send_when_saved(HeldMessage::Packet(link, bytes)),
             Effect::Close { link } => self.node.bus.close(link),
+            // Keys that are being loaded are left out, and kept aside, by `reconcile_slots`.
+            Effect::DeleteKeys(_) if self.data.loading.is_some() => {}
             Effect::DeleteKeys(slots) => {
                 self.delete_slots(&slots.into_iter().collect());
             }

@@ -48,7 +48,7 @@ impl Core {
         words.keys.extend(ahead);
         self.node.migrate.migrating_keys.add(words.slot, &words.keys);
         let job = Job { words, named, context, proto };
-        self.spawn(move |core| transfer::run(core, job));
+        self.spawn_between_scripts(move |core| transfer::run(core, job));
     }
 
     /// Deletes the keys that have arrived, replies to the client and resumes held commands.

@@ -57,7 +57,7 @@ impl Core {
         notice!("Slot migration {name} begins: {} slots to node {target}", numbers.len());
         self.node.exports.begin(name, slots);
         self.update_event_recording();
-        self.spawn(move |core| export::run(core, name, numbers, target));
+        self.spawn_between_scripts(move |core| export::run(core, name, numbers, target));
     }
 
     /// Fails if this node is no longer a master that owns all slots of the export.
