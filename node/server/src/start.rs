@@ -27,6 +27,7 @@ use crate::dispatch::import::files::import_files;
 use crate::dispatch::import::functions::share_functions;
 use crate::event_loop::EventLoop;
 use crate::metrics::{probes, serve};
+use crate::node::nodes_file::restore_lost;
 use crate::process::folders::DataFiles;
 use crate::process::listeners::Listeners;
 use crate::process::shutdown::{Outcome, ShutdownRequest};
@@ -281,6 +282,7 @@ fn load_clusters(config: &Config, places: &[CoreLocation]) -> Result<Vec<Cluster
         })
         .collect();
     let mut loaded = loaded?;
+    restore_lost(config, places, &mut loaded, now)?;
     own_address::forget_old(config, &mut loaded);
     cluster::resolve_handovers(&mut loaded, now);
     let is_new: Vec<bool> = files.iter().map(fresh).collect();
