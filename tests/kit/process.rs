@@ -197,10 +197,21 @@ impl Process {
         self.child.id()
     }
 
-    /// Freezes the process with SIGSTOP, like a machine that hangs.
+    /// Freezes the process with SIGSTOP, like a machine that hangs. Returns when all its threads stand still.
     pub fn freeze(&self) {
+        let (pid, mut status) = (self.child.id() as i32, 0);
+        // SAFETY: sends a signal to a child that has not been waited for, so its process ID is still valid. `status`
+        // outlives the call.
+        unsafe {
+            assert_eq!(libc::kill(pid, libc::SIGSTOP), 0);
+            assert_eq!(libc::waitpid(pid, &mut status, libc::WUNTRACED), pid);
+        }
+    }
+
+    /// Sends SIGTERM.
+    pub fn terminate(&self) {
         // SAFETY: sends a signal to a child that has not been waited for, so its process ID is still valid.
-        assert_eq!(unsafe { libc::kill(self.child.id() as i32, libc::SIGSTOP) }, 0);
+        unsafe { libc::kill(self.child.id() as i32, libc::SIGTERM) };
     }
 
     /// Kills the process, like a crash.
@@ -211,8 +222,12 @@ impl Process {
 
     /// Sends SIGTERM and waits for the end. Returns whether the exit code was 0.
     pub fn end(&mut self) -> bool {
-        // SAFETY: sends a signal to a child that has not been waited for, so its process ID is still valid.
-        unsafe { libc::kill(self.child.id() as i32, libc::SIGTERM) };
+        self.terminate();
+        self.wait_for_end()
+    }
+
+    /// Waits for the end. Returns whether the exit code was 0.
+    pub fn wait_for_end(&mut self) -> bool {
         let start = Instant::now();
         loop {
             match self.child.try_wait().expect("a child of ours") {

@@ -1,1 +1,171 @@
 //! Nothing sees or stores half of a script that runs past `busy-reply-threshold`.
+
+use kit::{Client, Process, ringmaster, wait_until};
+
+use crate::dataset::info;
+use crate::nodes::{self, ask, attach, is_master, same_data};
+use crate::one_server::{Server, expect, next, send};
+
+const QUICK: [&str; 4] = ["--busy-reply-threshold", "10", "--cluster-manual-failover-timeout", "60000"];
+
+/// Counts in its first key, waits for a failed login, and counts in its last key.
+const SCRIPT: &str = "\"redis.call('incr', KEYS[1]) \
+    while not redis.call('info', 'errorstats'):find('WRONGPASS') do end \
+    return redis.call('incr', KEYS[#KEYS])\"";
+
+/// A script that is suspended between its two writes, for as long as the test wants.
+struct Script {
+    caller: Client,
+    port: u16,
+    /// A blocked client. Its timeout shows that the background tasks have had their turn.
+    witness: Client,
+}
+
+impl Script {
+    /// Sends the commands `before` and the script at once. `keys` are the arguments after its text.
+    fn start(port: u16, before: &str, keys: &str, witness_s: f32) -> Script {
+        let [mut caller, mut witness, mut probe] = [(); 3].map(|()| Client::connect(port));
+        expect(&mut witness, "PING", "+PONG");
+        send(&mut witness, &format!("BLPOP {{b}}never {witness_s}"));
+        send(&mut caller, &format!("{before};EVAL {SCRIPT} {keys}"));
+        before.split(';').for_each(|line| assert!(!next(&mut caller).starts_with('-'), "{line}"));
+        wait_until("the script is suspended", || probe.line("PING").text().starts_with("BUSY"));
+        Script { caller, port, witness }
+    }
+
+    /// Lets the script end, and returns its reply; `None` if the server has ended first.
+    fn finish(&mut self) -> Option<String> {
+        self.witness.read();
+        expect(&mut Client::connect(self.port), "AUTH nobody wrong", "-WRONGPASS");
+        self.caller.read().map(|reply| reply.to_string())
+    }
+}
+
+fn with_replica() -> (Process, Process) {
+    let master = Server::start(1, &QUICK).process;
+    let replica = ringmaster(1, &[&QUICK[..], &["--enable-debug-command", "yes"]].concat());
+    attach(&replica, &master);
+    nodes::all_agree(&[&master, &replica]);
+    (master, replica)
+}
+
+#[test]
+fn a_rewrite_that_falls_due_waits() {
+    let args = [&QUICK[..], &["--appendonly", "yes", "--auto-aof-rewrite-min-size", "1kb"]].concat();
+    let mut server = Server::start(2, &args);
+    let filler = format!("MSET {{a}}x {0} {{b}}x {0}", "x".repeat(2000));
+    assert_eq!(Script::start(server.ingress, &filler, "2 a b", 0.4).finish().unwrap(), ":1");
+    for mut core in [server.core(0), server.core(1)] {
+        wait_until("the file is rewritten", || {
+            info(&mut core, "aof_rewrites") != "0" && info(&mut core, "aof_rewrite_in_progress") == "0"
+        });
+    }
+    server.crash_and_restart(&[]);
+    expect(&mut server.client(), "MGET a b", "*[1, 1]");
+}
+
+#[test]
+fn a_full_sync_that_falls_due_waits() {
+    let master = Server::start(1, &[&QUICK[..], &["--repl-diskless-sync-delay", "1000"]].concat()).process;
+    let replica = ringmaster(1, &["--enable-debug-command", "yes"]);
+    ask(&replica, &format!("CLUSTER MEET 127.0.0.1 {}", master.port));
+    let follow = format!("CLUSTER REPLICATE {}", ask(&master, "CLUSTER MYID"));
+    wait_until("the replica knows its master", || ask(&replica, &follow) == "OK");
+    wait_until("it waits for a snapshot", || master.log().contains("Delay next BGSAVE"));
+    let mut script = Script::start(master.port, "CONFIG SET repl-diskless-sync-delay 0", "1 b", 1.3);
+    assert_eq!(script.finish().unwrap(), ":2");
+    same_data(&master, &replica);
+}
+
+#[test]
+fn a_manual_failover_waits() {
+    let (master, replica) = with_replica();
+    let mut script = Script::start(master.port, "PING", "1 b", 0.5);
+    assert_eq!(ask(&replica, "CLUSTER FAILOVER"), "OK");
+    wait_until("the master has the order", || master.log().contains("Manual failover requested"));
+    assert_eq!(script.finish().unwrap(), ":2");
+    wait_until("the replica has taken over", || is_master(&replica) && !is_master(&master));
+    wait_until("it serves the counter", || ask(&replica, "GET b") == "2");
+}
+
+#[test]
+fn a_takeover_fails_the_script_and_undoes_it() {
+    let (master, replica) = with_replica();
+    let mut script = Script::start(master.port, "PING", "1 b", 0.01);
+    assert_eq!(ask(&replica, "CLUSTER FAILOVER TAKEOVER"), "OK");
+    wait_until("the master is demoted", || master.log().contains("Connecting to PRIMARY"));
+    assert!(script.finish().unwrap().starts_with("-UNBLOCKED"));
+    same_data(&replica, &master);
+}
+
+#[test]
+fn a_shutdown_saves_all_of_it() {
+    let mut server = Server::start(2, &[&QUICK[..], &["--save", "3600 1"]].concat());
+    let mut script = Script::start(server.ingress, "PING", "2 a b", 0.5);
+    server.process.terminate();
+    assert!(script.finish().is_none_or(|reply| reply == ":1"));
+    assert!(server.process.wait_for_end());
+    server.process.restart(&[]).unwrap();
+    server.wait_until_ready();
+    expect(&mut server.client(), "MGET a b", "*[1, 1]");
+}
+
+#[test]
+fn a_save_of_all_cores_is_refused() {
+    let server = Server::start(2, &QUICK);
+    let mut client = server.client_on(1);
+    let _script = Script::start(server.process.port, "PING", "1 b", 0.01);
+    expect(&mut client, "SAVE", "-BUSY");
+    expect(&mut client, "BGSAVE", "-BUSY");
+}
+
+#[test]
+fn a_migration_of_its_slot_waits() {
+    let server = Server::start(2, &[&QUICK[..], &["--appendonly", "yes"]].concat());
+    let order = format!(
+        "CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {}",
+        server.core(1).line("CLUSTER MYID").text()
+    );
+    assert_eq!(Script::start(server.process.port, &order, "1 b", 0.4).finish().unwrap(), ":2");
+    wait_until("the slot has moved with both writes", || server.core(1).line("GET b").text() == "2");
+}
+
+#[test]
+fn an_import_waits() {
+    let server = Server::start(2, &[&QUICK[..], &["--appendonly", "yes"]].concat());
+    let (id, mut source) = (server.core(1).line("CLUSTER MYID").text(), server.core(0));
+    expect(
+        &mut source,
+        &format!("CLUSTER SYNCSLOTS ESTABLISH SOURCE {id} NAME {id} SLOTSRANGE 15495 15495"),
+        "+OK",
+    );
+    let mut script = Script::start(server.process.port, "PING", "1 b", 0.2);
+    send(&mut source, "SET a 1;CLUSTER SYNCSLOTS SNAPSHOT-EOF");
+    assert_eq!(script.finish().unwrap(), ":2");
+    assert_eq!(next(&mut source), "*[CLUSTER, SYNCSLOTS, REQUEST-PAUSE]");
+}
+
+#[test]
+fn wait_covers_its_writes() {
+    let (master, replica) = with_replica();
+    let mut script = Script::start(master.port, "SET c 1;WAIT 1 0", "1 b", 0.01);
+    replica.freeze();
+    assert_eq!(script.finish().unwrap(), ":2");
+    expect(&mut script.caller, "WAIT 1 100", ":0");
+}
+
+#[test]
+fn a_replica_applies_what_it_has_received_when_its_master_dies() {
+    let (mut master, replica) = with_replica();
+    let (mut caller, mut writer) = (Client::connect(replica.port), Client::connect(master.port));
+    expect(&mut writer, "SET b old;WAIT 1 0", ":1");
+    send(&mut caller, r#"EVAL_RO "while true do end" 0"#);
+    wait_until("the script is suspended", || ask(&replica, "PING").starts_with("BUSY"));
+    // By the second reply, the write has been sent to the replica.
+    expect(&mut writer, "SET b new", "+OK");
+    expect(&mut writer, "PING", "+PONG");
+    master.kill();
+    assert!(next(&mut caller).starts_with("-ERR Script killed"));
+    expect(&mut caller, "CLUSTER FAILOVER TAKEOVER", "+OK");
+    wait_until("it serves the last write", || ask(&replica, "GET b") == "new");
+}

@@ -12,14 +12,14 @@ use kit::{Client, Process, Value, free_ports, ringmaster, wait_until};
 use crate::dataset::info;
 
 /// A process with an ingress. With two cores or three, `b` is a key of the first and `a` of the last.
-struct Server {
-    process: Process,
-    ingress: u16,
+pub struct Server {
+    pub process: Process,
+    pub ingress: u16,
     cores: u16,
 }
 
 impl Server {
-    fn start(cores: u16, more: &[&str]) -> Server {
+    pub fn start(cores: u16, more: &[&str]) -> Server {
         let ingress = free_ports(1);
         let args = [
             "--bootstrap",
@@ -36,7 +36,7 @@ impl Server {
         server
     }
 
-    fn wait_until_ready(&self) {
+    pub fn wait_until_ready(&self) {
         for mut core in (0..self.cores).map(|core| self.core(core)) {
             wait_until("the core serves", || {
                 info(&mut core, "loading") == "0"
@@ -45,18 +45,18 @@ impl Server {
         }
     }
 
-    fn crash_and_restart(&mut self, more: &[&str]) {
+    pub fn crash_and_restart(&mut self, more: &[&str]) {
         self.process.kill();
         self.process.restart(more).unwrap();
         self.wait_until_ready();
     }
 
-    fn client(&self) -> Client {
+    pub fn client(&self) -> Client {
         Client::connect(self.ingress)
     }
 
     /// A client of the ingress that `core` has accepted. Its ID tells.
-    fn client_on(&self, core: u16) -> Client {
+    pub fn client_on(&self, core: u16) -> Client {
         loop {
             let mut client = self.client();
             if matches!(client.line("CLIENT ID"), Value::Integer(id) if (id - 1) % i64::from(self.cores) == i64::from(core))
@@ -67,12 +67,12 @@ impl Server {
     }
 
     /// A client of a core's own port.
-    fn core(&self, core: u16) -> Client {
+    pub fn core(&self, core: u16) -> Client {
         Client::connect(self.process.port + core)
     }
 
     /// Moves the slot of `key` between two cores.
-    fn move_slot(&self, key: &str, from: u16, to: u16) {
+    pub fn move_slot(&self, key: &str, from: u16, to: u16) {
         let (slot, id) = (base::key_slot(key.as_bytes()), self.core(to).line("CLUSTER MYID").text());
         let (mut from, mut to) = (self.core(from), self.core(to));
         expect(&mut from, &format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {id}"), "+OK");
@@ -83,17 +83,17 @@ impl Server {
 
 /// Sends commands, separated by `;`, at once. The reply to the last must begin with `wanted`.
 #[track_caller]
-fn expect(client: &mut Client, lines: &str, wanted: &str) {
+pub fn expect(client: &mut Client, lines: &str, wanted: &str) {
     send(client, lines);
     let replies: Vec<String> = lines.split(';').map(|_| next(client)).collect();
     assert!(replies.last().unwrap().starts_with(wanted), "{lines}: {replies:?}, and not {wanted}");
 }
 
-fn send(client: &mut Client, lines: &str) {
+pub fn send(client: &mut Client, lines: &str) {
     client.send(format!("{}\r\n", lines.replace(';', "\r\n")).as_bytes());
 }
 
 /// The next reply, without quotes.
-fn next(client: &mut Client) -> String {
+pub fn next(client: &mut Client) -> String {
     client.read().expect("the server answers").to_string().replace('"', "")
 }
