@@ -238,22 +238,52 @@ fn no_slot_moves_during_a_shutdown_until_it_is_aborted() {
     assert_eq!(cores.ask(1, "GET b"), "2");
 }
 
-#[test]
-fn no_slot_comes_from_another_process_during_a_shutdown() {
-    let (cores, other) = (Cores::start(&[]), ringmaster(1, &["--save", ""]));
-    let (mut source, ids) =
-        (Client::connect(other.port), [cores.ask(0, "CLUSTER MYID"), ask(&other, "CLUSTER MYID")]);
-    source.line(&format!("CLUSTER MEET 127.0.0.1 {}", cores.0.port));
+/// Starts another process and moves the slot of `b` there. Returns it, and the command that moves the slot back.
+fn lend_slot(cores: &Cores) -> (Process, String) {
+    let other = ringmaster(1, &["--save", ""]);
+    let ids = [cores.ask(0, "CLUSTER MYID"), ask(&other, "CLUSTER MYID")];
+    ask(&other, &format!("CLUSTER MEET 127.0.0.1 {}", cores.0.port));
     wait_until("they know each other", || {
         cores.ask(0, "CLUSTER NODES").contains(&ids[1]) && ask(&other, "CLUSTER INFO").contains("state:ok")
     });
     let to = |id| format!("CLUSTER MIGRATESLOTS SLOTSRANGE {B} {B} NODE {id}");
     cores.run(0, &[&to(&ids[1])]);
     wait_until("the slot has left", || last_migration(&mut cores.client(0)) == "success");
-    let _replica = cores.begin_endless_shutdown();
-    assert_eq!(source.line(&to(&ids[0])).text(), "OK");
+    (other, to(&ids[0]))
+}
+
+/// Runs a migration to its end, and returns its state.
+fn migrate_from(source: &Process, command: &str) -> String {
+    let mut source = Client::connect(source.port);
+    assert_eq!(source.line(command).text(), "OK");
     wait_until("the move has ended", || ["failed", "success"].contains(&&*last_migration(&mut source)));
-    assert_eq!(source.line("SET b 1").text(), "OK", "the source has kept the slot");
+    last_migration(&mut source)
+}
+
+#[test]
+fn no_slot_comes_from_another_process_during_a_shutdown() {
+    let cores = Cores::start(&[]);
+    let (other, back) = lend_slot(&cores);
+    let _replica = cores.begin_endless_shutdown();
+    assert_eq!(migrate_from(&other, &back), "failed");
+    assert_eq!(ask(&other, "SET b 1"), "OK");
+}
+
+#[test]
+fn keys_from_another_process_are_saved_before_their_slot_is_taken() {
+    let mut cores = Cores::start(&[]);
+    let (other, back) = lend_slot(&cores);
+    assert_eq!(ask(&other, "SET b 1"), "OK");
+    // A background save that outlasts the test keeps the core from beginning another.
+    assert_eq!(cores.client(0).call(&["CONFIG", "SET", "save", "3600 1"]).text(), "OK");
+    cores.run(0, &["MSET {3}slow 1 {3}slower 2", "CONFIG SET rdb-key-save-delay 1000000000", "BGSAVE"]);
+    wait_until("the save has stalled", || info(&cores.0, "current_save_keys_processed") == "1");
+    cores.run(0, &["CONFIG SET rdb-key-save-delay 0"]);
+    assert_eq!(migrate_from(&other, &back), "success");
+    cores.crash();
+    assert_eq!(cores.ask(0, "GET b"), "1");
+    cores.run(0, &["SAVE"]);
+    assert_eq!(cores.files(".rdb."), Vec::<PathBuf>::new());
 }
 
 #[test]

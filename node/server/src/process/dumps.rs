@@ -103,7 +103,8 @@ impl Dump {
     }
 }
 
-fn moved_name(path: &Path, stamp: u64) -> String {
+/// The name of a file that is kept for its slots beside the RDB file `path`.
+pub fn moved_name(path: &Path, stamp: u64) -> String {
     format!("{}{MOVED}{stamp}", path.file_name().unwrap_or_default().to_string_lossy())
 }
 

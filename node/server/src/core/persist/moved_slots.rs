@@ -114,7 +114,7 @@ impl Core {
     }
 
     /// Whether this core or a sibling owns `slot`.
-    pub(super) fn is_in_process(&self, slot: Slot) -> bool {
+    pub fn is_in_process(&self, slot: Slot) -> bool {
         let cluster = &self.node.cluster;
         match cluster.owner(slot) {
             Owner::Me => true,
@@ -229,7 +229,8 @@ impl Core {
     }
 }
 
-fn slots_where(is_chosen: impl Fn(Slot) -> bool) -> store::SlotSet {
+/// The slots for a snapshot.
+pub fn slots_where(is_chosen: impl Fn(Slot) -> bool) -> store::SlotSet {
     let mut slots = store::SlotSet::new();
     Slot::all().for_each(|slot| slots.set(slot, is_chosen(slot)));
     slots

@@ -58,8 +58,8 @@ impl Core {
         let name = &self.config.persistence.dbfilename;
         let all: Vec<PathBuf> =
             self.process.cores.iter().map(|place| folders::folder(&self.config, place).join(name)).collect();
-        let (own, in_process) =
-            (self.rdb_file(), Slot::all().filter(|slot| self.is_in_process(*slot)).collect());
+        let is_needed = |slot: &Slot| self.is_in_process(*slot) || self.node.importing.contains(*slot);
+        let (own, in_process) = (self.rdb_file(), Slot::all().filter(is_needed).collect());
         move || dumps::remove_superseded(&all, &own, &in_process)
     }
 

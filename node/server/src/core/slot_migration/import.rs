@@ -92,9 +92,9 @@ impl Core {
         if let Some(state) = state {
             self.node.migrations.set_state(name, state, self.now_ms / 1000);
         }
-        // The source expects commands, not replies. Its keepalives (ACK) are answered with an ACK.
-        client.reply.array(3);
-        [&b"CLUSTER"[..], b"SYNCSLOTS", answer.as_bytes()].iter().for_each(|word| client.reply.bulk(word));
+        if word != "snapshot-eof" || !self.begin_saving_import(self.session(client), answer) {
+            send_word(client, answer);
+        }
     }
 
     /// Claims the slots, which the source has granted while its writes are paused.
@@ -206,6 +206,12 @@ impl Core {
             self.queue_flush(import.sender.index);
         }
     }
+}
+
+/// The source expects commands, not replies.
+pub(super) fn send_word(source: &mut Client, word: &str) {
+    source.reply.array(3);
+    [&b"CLUSTER"[..], b"SYNCSLOTS", word.as_bytes()].iter().for_each(|word| source.reply.bulk(word));
 }
 
 fn owns_all(cluster: &Cluster, node: NodeId, slots: &SlotSet) -> bool {

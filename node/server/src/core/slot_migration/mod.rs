@@ -20,6 +20,7 @@
 
 pub mod export;
 pub mod import;
+mod import_file;
 pub mod link;
 mod request;
 
