@@ -8,7 +8,7 @@
 use base::Slot;
 
 use crate::effects::Effect;
-use crate::node::NodeIndex;
+use crate::node::{Node, NodeIndex};
 use crate::slot_set::{SlotBits, slots_of, without};
 use crate::state::Cluster;
 use crate::wire::{Header, HeartbeatKind};
@@ -16,7 +16,7 @@ use crate::wire::{Header, HeartbeatKind};
 /// What an accepted set of claims changed for this node.
 #[derive(Default)]
 struct Taken {
-    /// Slots taken from this node.
+    /// Slots taken from this node, or whose keys it kept while they were in doubt.
     from_me: Vec<Slot>,
     /// How many slots were taken from this shard's master.
     from_my_master: usize,
@@ -90,7 +90,9 @@ impl Cluster {
         if !wins {
             return;
         }
-        if owner == Some(self.me) {
+        let kept_keys =
+            self.myself().is_master() && self.is_in_doubt(slot) && self.importing_from(slot).is_none();
+        if owner == Some(self.me) || kept_keys {
             taken.from_me.push(slot);
         }
         if owner == Some(my_master) {
@@ -220,17 +222,24 @@ impl Cluster {
         self.save_later(true);
     }
 
-    /// Whether an import waits until all nodes have been heard.
+    /// Whether an import or a slot in doubt waits until all nodes have been heard.
     pub(crate) fn awaits_contact_with_all(&self) -> bool {
-        !self.slots.recent_imports.is_empty() || !self.slots.abandoned_imports.is_empty()
+        !self.slots.recent_imports.is_empty()
+            || !self.slots.abandoned_imports.is_empty()
+            || self.slots.in_doubt_since.is_some()
     }
 
     /// The oldest last-heard time of all other nodes, without failed replicas. `None` while a failed master has not
     /// been replaced.
-    fn oldest_contact(&self) -> Option<u64> {
+    pub(crate) fn oldest_contact(&self) -> Option<u64> {
         let others = self.nodes.iter().filter(|(i, node)| *i != self.me && !node.in_handshake());
         let (gone, here): (Vec<_>, Vec<_>) = others.map(|(_, node)| node).partition(|node| node.is_failed());
-        let replaced = !gone.iter().any(|node| node.is_voter());
+        // A master that was replaced keeps the slots that it had stopped claiming.
+        let has_successor = |old: &Node| {
+            let mut masters = here.iter().copied().chain([self.myself()]).filter(|node| node.is_master());
+            masters.any(|node| node.shard_id == old.shard_id && node.config_epoch > old.config_epoch)
+        };
+        let replaced = gone.iter().all(|node| !node.is_voter() || has_successor(node));
         replaced.then(|| here.iter().map(|node| node.data_received).min().unwrap_or(u64::MAX))
     }
 

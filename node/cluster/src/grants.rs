@@ -9,9 +9,14 @@
 //!   may be older than the grant, or come from a Valkey node, or from a replica that has replaced the source.
 //!
 //! As long as its epoch stays, the source goes on claiming the slots: if both nodes fail, its replica must take them.
+//!
+//! A source that has stopped claiming them may fail before it can end the grant. Neither its replica nor the source
+//! after a restart knows whether the target took the slots. They are *in doubt*: the master of the shard keeps their
+//! keys, and claims the slots when it is clear that no other node does.
 
 use base::{NodeId, Slot};
 
+use crate::handover::slot_count_text;
 use crate::node::NodeIndex;
 use crate::slot_set::SlotSet;
 use crate::slots::Owner;
@@ -69,6 +74,50 @@ impl Cluster {
         for slot in granted.filter(|slot| self.nodes[self.me].slots.contains(*slot)) {
             self.slots.not_claimed.insert(slot);
         }
+    }
+
+    /// Whether this shard has stopped claiming `slot`, and no claim of another node is known. Such a slot has no owner
+    /// after a restart, or when its owner has left.
+    pub(crate) fn is_in_doubt(&self, slot: Slot) -> bool {
+        self.slots.not_claimed.contains(slot)
+            && self.slots.owner(slot).is_none_or(|owner| self.same_shard(owner, self.me))
+    }
+
+    /// Unassigns the slots of a node that leaves its shard, and returns their number. Those in doubt stay in doubt.
+    pub(crate) fn release_slots_of(&mut self, node: NodeIndex) -> usize {
+        let in_doubt: Vec<Slot> =
+            self.nodes[node].slots.iter().filter(|slot| self.is_in_doubt(*slot)).collect();
+        let count = self.slots.unbind_all(&mut self.nodes, node);
+        for slot in in_doubt {
+            self.slots.not_claimed.insert(slot);
+        }
+        count
+    }
+
+    /// Claims the slots that a predecessor or an earlier run of this master left in doubt, if no other node wants them.
+    ///
+    /// A target may take granted slots, or hold back its own claim to them, for as long as a pause lasts. So all nodes
+    /// must have been heard after that time. It starts again while a master is missing, which may be the target.
+    pub(crate) fn settle_slots_in_doubt(&mut self, now: u64) {
+        let since = self.slots.in_doubt_since.take().unwrap_or(now);
+        if self.slots.not_claimed.is_empty() || !self.myself().is_master() {
+            return;
+        }
+        let is_left = |slot: &Slot| self.is_in_doubt(*slot) && self.owner(*slot) != Owner::Me;
+        let slots: Vec<Slot> = self.slots.not_claimed.iter().filter(is_left).collect();
+        let Some(heard) = self.oldest_contact().filter(|_| !slots.is_empty()) else { return };
+        if heard.min(now) <= since + self.config.manual_failover_timeout {
+            self.slots.in_doubt_since = Some(since);
+            return;
+        }
+        for &slot in &slots {
+            self.slots.rebind(&mut self.nodes, slot, self.me);
+        }
+        self.log_notice(format!("{} taken back: no other node has taken over", slot_count_text(&slots)));
+        self.bump_epoch();
+        self.todo.update_state = true;
+        self.todo.announce = true;
+        self.save_later(true);
     }
 
     /// Whether this node gives up its own `slot` for a claim with this `epoch`.

@@ -97,6 +97,7 @@ impl Cluster {
                 self.remove_node(node);
             }
         }
+        self.slots.not_claimed = Default::default();
         self.bans.clear();
         if hard {
             self.current_epoch = 0;

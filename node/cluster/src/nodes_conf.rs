@@ -68,6 +68,7 @@ struct Parsed {
     myself: Option<NodeId>,
     epochs: (u64, u64),
     plan: u64,
+    in_doubt: SlotSet,
 }
 
 impl Cluster {
@@ -106,6 +107,11 @@ impl Cluster {
         let _ = write!(text, "vars currentEpoch {current} lastVoteEpoch {vote}");
         if self.formation.digest != 0 && self.myself().has_role() {
             let _ = write!(text, " formationPlan {}", self.formation.digest);
+        }
+        let in_doubt: SlotSet =
+            self.slots.not_claimed.iter().filter(|slot| self.is_in_doubt(*slot)).collect();
+        for (i, (first, last)) in in_doubt.ranges().into_iter().enumerate() {
+            let _ = write!(text, "{}{first}-{last}", if i == 0 { " slotsInDoubt " } else { "," });
         }
         text.push('\n');
         text
@@ -190,6 +196,13 @@ impl Parsed {
                 "currentepoch" => &mut self.epochs.0,
                 "lastvoteepoch" => &mut self.epochs.1,
                 "formationplan" => &mut self.plan,
+                "slotsindoubt" => {
+                    for range in pair[1].split(',') {
+                        let (first, last) = slot_range(range)?;
+                        self.in_doubt.extend(first, last);
+                    }
+                    continue;
+                }
                 _ => continue,
             };
             *target = number(pair[1], pair[0])?;
@@ -251,11 +264,7 @@ impl Parsed {
             self.moves.push(Move { slot: slot(text)?, migrating, other: node_id(other)?, line });
             return Ok(());
         }
-        let (first, last) = word.split_once('-').unwrap_or((word, word));
-        let (first, last) = (slot(first)?, slot(last)?);
-        if first > last {
-            return Err(format!("slots '{word}' run backwards"));
-        }
+        let (first, last) = slot_range(word)?;
         self.ranges.push(Range { first, last, owner: id, line });
         Ok(())
     }
@@ -286,6 +295,7 @@ impl Parsed {
                 cluster.nodes[index].shard_id = cluster.nodes[master].shard_id;
             }
         }
+        cluster.slots.not_claimed = self.in_doubt;
         for range in self.ranges {
             let owner = find(&cluster, range.owner, range.line)?;
             for slot in (range.first.number()..=range.last.number()).filter_map(Slot::new) {
@@ -424,4 +434,14 @@ fn address(text: &str, tls: bool, node: &mut Node) -> Result<bool, String> {
         None => port.checked_add(crate::config::BUS_PORT_OFFSET).ok_or("the bus port is out of range")?,
     };
     Ok(has_shard)
+}
+
+/// Parses `N` or `N-M`.
+fn slot_range(word: &str) -> Result<(Slot, Slot), String> {
+    let (first, last) = word.split_once('-').unwrap_or((word, word));
+    let (first, last) = (slot(first)?, slot(last)?);
+    if first > last {
+        return Err(format!("slots '{word}' run backwards"));
+    }
+    Ok((first, last))
 }

@@ -78,7 +78,7 @@ impl Cluster {
         let label = self.nodes[sender].label();
         let Some(master) = master.filter(|master| self.same_shard(*master, sender)) else {
             let shard = self.nodes[sender].shard_id;
-            let slots = self.slots.unbind_all(&mut self.nodes, sender);
+            let slots = self.release_slots_of(sender);
             self.log_notice(format!(
                 "Node {label} is no longer primary of shard {shard}; removed all {slots} slot(s) it used to own"
             ));

@@ -36,8 +36,11 @@ pub(crate) struct Slots {
     /// Slots being imported by this node, with their sources.
     pub(crate) importing: BTreeMap<Slot, NodeIndex>,
     /// Slots whose owner stopped claiming them before any other node claimed them. They stay assigned, so that clients
-    /// get redirections instead of errors, but an UPDATE must not announce them.
+    /// get redirections instead of errors, but an UPDATE must not announce them. Those of this node's shard are
+    /// also kept when they become unassigned (see `grants`).
     pub(crate) not_claimed: SlotSet,
+    /// Since when this master has waited for another node to claim the slots that are in doubt (see `grants`).
+    pub(crate) in_doubt_since: Option<u64>,
     /// Slots this node imports that their sources stopped claiming, with the time it learned that.
     pub(crate) abandoned_imports: BTreeMap<Slot, u64>,
     /// Slots that this node or its master imported and that some nodes may not know about yet, with the source and the
@@ -56,6 +59,7 @@ impl Slots {
             migrating: BTreeMap::new(),
             importing: BTreeMap::new(),
             not_claimed: SlotSet::default(),
+            in_doubt_since: None,
             abandoned_imports: BTreeMap::new(),
             recent_imports: BTreeMap::new(),
             grants: Vec::new(),
@@ -133,11 +137,10 @@ impl Slots {
         slots
     }
 
-    /// Removes every reference to `node`.
-    pub(crate) fn forget(&mut self, nodes: &mut Nodes, node: NodeIndex) {
+    /// Removes `node` from all moves.
+    pub(crate) fn forget(&mut self, node: NodeIndex) {
         self.migrating.retain(|_, to| *to != node);
         self.importing.retain(|_, from| *from != node);
         self.recent_imports.retain(|_, (from, _)| *from != node);
-        self.unbind_all(nodes, node);
     }
 }

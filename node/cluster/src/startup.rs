@@ -2,7 +2,7 @@
 //!
 //! After a start, keys and slots may disagree if their files are of different ages. If a slot with keys has no owner,
 //! this node takes the slot. If another node owns the slot, the keys are deleted here. A slot being imported may have
-//! keys.
+//! keys, and so may one that is in doubt (see `grants`).
 //!
 //! After a failover, they may disagree if the old master was receiving whole slots: its replica has the part that had
 //! arrived, and the rest will not come.
@@ -26,6 +26,7 @@ impl Cluster {
             match self.owner(slot) {
                 Owner::Me => {}
                 _ if self.importing_from(slot).is_some() => {}
+                Owner::None if self.is_in_doubt(slot) => {}
                 Owner::None => {
                     self.log_notice(format!(
                         "I have keys for unassigned slot {slot}. Taking responsibility for it."

@@ -315,7 +315,8 @@ impl Cluster {
     /// Removes a node and every reference to it, and closes its links.
     pub(crate) fn remove_node(&mut self, index: NodeIndex) {
         assert!(index != self.me, "a node does not forget itself");
-        self.slots.forget(&mut self.nodes, index);
+        self.slots.forget(index);
+        self.release_slots_of(index);
         for other in self.nodes.indexes() {
             self.nodes[other].reports.retain(|report| report.from != index);
             if self.nodes[other].master == Some(index) {

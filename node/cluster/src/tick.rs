@@ -74,6 +74,7 @@ impl Cluster {
         self.follow_master();
         self.end_formation();
         self.finish_missed_imports(now);
+        self.settle_slots_in_doubt(now);
         self.expire_recent_imports();
         self.expire_manual_failover(now);
         if self.myself().is_replica() {

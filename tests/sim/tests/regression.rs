@@ -67,6 +67,15 @@ fn slots_that_have_moved_stay_with_their_keys() {
     }
 }
 
+/// With `--small`. A source stopped claiming a granted slot and died, and the target never took the slot. 5355: the
+/// source then joined another shard.
+#[test]
+fn a_grant_that_is_not_taken_leaves_no_slot_without_an_owner() {
+    for (seed, masters, replicas) in [(5006, 4, 1), (5080, 3, 1), (5161, 3, 2), (5355, 5, 1)] {
+        check_moves(seed, Options { masters, replicas, ..Options::of_seed(seed) });
+    }
+}
+
 #[test]
 fn equal_seeds_make_equal_worlds() {
     let run =

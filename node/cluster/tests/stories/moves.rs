@@ -132,18 +132,23 @@ fn a_slot_that_was_imported_is_not_lost_to_a_newer_epoch_of_its_source() {
     assert!(is_served_by(&net, slot, 0));
 }
 
-/// A promoted replica does not claim slots that its master had stopped claiming.
+/// A promoted replica does not claim slots that its master had stopped claiming, while their new owner is not heard.
 #[test]
 fn a_successor_does_not_claim_what_its_master_gave_away() {
-    let mut net = Net::cluster(3, 3);
+    let mut net = Net::cluster(5, 1);
     let c = net.id(2);
     let slot = net.nodes[0].myself().slots.iter().next().unwrap();
     net.ok(0, &format!("setslot {slot} node {c}")); // Node `c` does not claim it yet.
     net.advance(1500);
+    net.silent.insert(2);
+    net.ok(2, &format!("setslot {slot} node {c}"));
     net.kill(0);
+    net.advance(20_000);
+    assert!(net.nodes[5].myself().is_master());
+    assert!(!net.nodes[5].myself().slots.contains(slot));
+    net.silent.clear();
     net.advance(12_000);
-    assert!(net.nodes[3].myself().is_master());
-    assert!(!net.nodes[3].myself().slots.contains(slot));
+    assert!(net.nodes[2].serves(slot) && !net.nodes[5].serves(slot));
 }
 
 /// A late SETSLOT assigns a slot to a former master, while the new master does not know yet that the former one is now
@@ -273,4 +278,72 @@ fn a_granted_slot_that_nobody_takes_is_claimed_again() {
     net.kill(0);
     net.advance(12_000);
     assert!(net.nodes[3].serves(slot[0]));
+}
+
+/// Node 0 grants a slot to node 2, stops claiming it because of a new epoch, and dies.
+fn source_dies_after_a_grant(replicas: usize) -> (Net, [Slot; 1]) {
+    let mut net = Net::cluster(3, replicas);
+    let (slot, c) = (first_slot(&net, 0), net.id(2));
+    net.with(0, |node, _| node.grant_slots(&slot, c));
+    net.command(0, "bumpepoch").unwrap();
+    net.advance(1500);
+    net.kill(0);
+    (net, slot)
+}
+
+/// Restarts node 0 with keys in `slots`.
+fn restart_with_keys(net: &mut Net, slots: &[Slot]) {
+    net.restart(0);
+    net.with(0, |node, now| node.reconcile_keys(&slots.iter().copied().collect(), now));
+}
+
+#[test]
+fn a_successor_claims_a_granted_slot_that_nobody_took() {
+    for restarts in [false, true] {
+        let (mut net, [slot]) = source_dies_after_a_grant(3);
+        if restarts {
+            net.kill(3);
+            net.restart(3);
+        }
+        net.advance(25_000);
+        assert!(net.nodes[3].serves(slot) && !has_deleted(&net, 3, slot), "restarts: {restarts}");
+        assert!(net.nodes[1..].iter().all(Cluster::is_ok));
+    }
+}
+
+#[test]
+fn a_slot_stays_in_doubt_when_its_source_is_forgotten() {
+    let (mut net, [slot]) = source_dies_after_a_grant(3);
+    net.advance(4000);
+    assert!(net.nodes[3].myself().is_master() && !net.nodes[3].serves(slot));
+    let source = net.id(0);
+    (1..6).for_each(|i| net.ok(i, &format!("forget {source}")));
+    net.advance(12_000);
+    assert!(net.nodes[3].serves(slot));
+}
+
+#[test]
+fn a_restarted_source_claims_a_granted_slot_that_nobody_took() {
+    for has_keys in [false, true] {
+        let (mut net, slot) = source_dies_after_a_grant(0);
+        restart_with_keys(&mut net, if has_keys { &slot } else { &[] });
+        net.advance(10_000);
+        assert!(is_served_by(&net, slot[0], 0) && !has_deleted(&net, 0, slot[0]), "has keys: {has_keys}");
+    }
+}
+
+/// The target took the slot, but is cut off for a long time. It does not defend the slot, as a Valkey node would not.
+#[test]
+fn a_slot_in_doubt_is_left_to_a_target_that_was_not_heard() {
+    let (mut net, slot) = source_dies_after_a_grant(0);
+    let a = net.id(0);
+    net.silent.insert(2);
+    net.with(2, |node, now| node.take_slots(&slot, a, now));
+    restart_with_keys(&mut net, &slot);
+    net.advance(20_000);
+    assert!(!net.nodes[0].serves(slot[0]) && !has_deleted(&net, 0, slot[0]));
+    net.silent.clear();
+    net.advance(10_000);
+    assert!(is_served_by(&net, slot[0], 2) && !has_deleted(&net, 2, slot[0]));
+    assert!(has_deleted(&net, 0, slot[0]));
 }
