@@ -219,7 +219,9 @@ impl World {
             let brain = self.nodes[i].cluster.as_ref()?;
             brain.find_node(self.nodes[of].id).map(|node| node.shard_id)
         };
-        let down = |i: &usize| self.nodes[*i].cluster.is_none() && shard(source, *i) == shard(source, source);
+        // The source may have missed that a node joined its shard.
+        let is_member = |i: usize| (0..self.nodes.len()).any(|seer| shard(seer, i) == shard(source, source));
+        let down = |i: &usize| self.nodes[*i].cluster.is_none() && is_member(*i);
         let down: Vec<usize> = (0..self.nodes.len()).filter(down).collect();
         for &slot in slots {
             if untracked {
