@@ -127,7 +127,8 @@ fn a_core_whose_nodes_conf_is_lost_or_replaced_comes_back_with_its_keys() {
         format!("{} 127.0.0.1:{port}@{} myself,master - 0 0 0 connected\n", "a".repeat(40), port + 10_000)
     };
     let (lone, remove) = (lone(server.port), |file: &Path| fs::remove_file(file).unwrap());
-    let mishaps: [(&[u16], &dyn Fn(&Path)); 6] = [
+    type Mishap<'a> = &'a dyn Fn(&Path);
+    let mishaps: [(&[u16], Mishap<'_>); 6] = [
         (&[1], &remove),
         (&[0, 2], &remove),
         (&[2], &|file| fs::write(file, "").unwrap()),
