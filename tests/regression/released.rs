@@ -1,14 +1,14 @@
 //! Data written by released versions must load completely. `released/` has a folder for each version, with data folders
-//! as its servers left them. `one-core-*` and `two-cores` contain the data of [`fill`]. These files must never be
+//! as its servers left them. In 0.1.0, `one-core-*` and `two-cores` contain the data of [`fill`]. These files must never be
 //! changed.
 
 use std::path::Path;
 use std::{fs, io};
 
-use kit::{Client, Contents, Process, Value, ask, ringmaster, ringmaster_with_file, wait_until};
+use kit::{Client, Contents, Process, Value, ask, free_ports, ringmaster, ringmaster_with_file, wait_until};
 
 /// The client ports and bus ports in the sample data.
-const PORTS: [u16; 4] = [12_950, 12_951, 22_950, 22_951];
+const PORTS: [u16; 8] = [12_950, 12_951, 22_950, 22_951, 13_450, 13_451, 23_450, 23_451];
 /// A time in the year 2100, unix seconds.
 const FAR: &str = "4102444800";
 
@@ -22,7 +22,7 @@ fn copy(from: &Path, to: &Path, port: u16) -> io::Result<()> {
         let news = [port, port + 1, port + 10_000, port + 10_001];
         PORTS
             .iter()
-            .zip(news)
+            .zip(news.repeat(2))
             .fold(marked, |text, (old, new)| text.replace(&format!("<{old}>"), &new.to_string()))
     };
     fs::create_dir_all(to)?;
@@ -162,6 +162,35 @@ fn logs_of_two_cores() {
     holds_what_was_filled(server.port, 2);
     let after = [0, 1].map(|core| connect(server.port + core).line("GET after").text());
     assert!(after.contains(&"rewrite".to_owned()), "{after:?}");
+}
+
+/// Its log and its snapshots have the same keys, functions and idempotent producers.
+#[test]
+fn databases_of_two_cores() {
+    for appendonly in ["yes", "no"] {
+        let ingress = free_ports(1);
+        let options = ["--appendonly", appendonly, "--ingress-port", &ingress.to_string()];
+        let server = open(ringmaster(2, &["--bootstrap", "yes"]), "bdd3810/two-cores-databases", &options);
+        for core in 0..2 {
+            wait_until("the core has loaded", || connect(server.port + core).line("PING").text() == "PONG");
+        }
+        let mut client = connect(ingress);
+        for (line, reply) in [
+            ("DBSIZE", ":131"),
+            ("MGET a b", r#"*["70", "30"]"#),
+            ("HPEXPIRETIME ttlhash FIELDS 3 a b c", "*[:4102444800000, :-1, :4102444801000]"),
+            ("FCALL first 1 int", r#""12345""#),
+            ("FCALL second 0", ":2"),
+            ("XADD orders IDMP till late * by till", r#""4102444800000-5""#),
+            ("SELECT 1", "+OK"),
+            ("DBSIZE", ":29"),
+            ("SELECT 15", "+OK"),
+            ("DBSIZE", ":19"),
+            ("LRANGE b 0 -1", r#"*["x"]"#),
+        ] {
+            assert_eq!(client.line(line).to_string(), reply, "{line} with appendonly {appendonly}");
+        }
+    }
 }
 
 /// Sample with a wrong type: a small hash without remaining field expiries, saved as one with field expiries.
