@@ -46,6 +46,9 @@ pub fn restore_identities(cores: &mut [Cluster], found: &[Found], now: u64) -> V
             restored.push(i);
         }
     }
+    for &i in &restored {
+        reopen_slots(cores, i, now);
+    }
     // The ID that a core has had in between, unless it is that of a node elsewhere.
     for &i in &restored {
         let ports = cores[i].myself().address.ports;
@@ -56,6 +59,21 @@ pub fn restore_identities(cores: &mut [Cluster], found: &[Found], now: u64) -> V
         }
     }
     restored
+}
+
+/// Gives the restored core `i` its half of the slots that its siblings are moving to or from it, key by key.
+fn reopen_slots(cores: &mut [Cluster], i: usize, now: u64) {
+    let (id, mut text) = (cores[i].my_id(), String::new());
+    for core in cores.iter().filter(|core| core.myself().is_master()) {
+        for (moves, sign) in [(&core.slots.importing, '>'), (&core.slots.migrating, '<')] {
+            let slots = moves.iter().filter(|(_, other)| core.nodes[**other].id == id);
+            text.extend(slots.map(|(slot, _)| format!("{slot}{sign}{},", core.my_id())));
+        }
+    }
+    if !text.is_empty() {
+        cores[i].load_open_slots(&text, now).expect("the text is well formed");
+        cores[i].save_config(now);
+    }
 }
 
 impl Cluster {

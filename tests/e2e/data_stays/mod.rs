@@ -6,6 +6,7 @@ mod failover;
 mod migration;
 mod moved_slots;
 mod ordering;
+mod resharding;
 mod saves;
 mod scripts;
 mod sends;

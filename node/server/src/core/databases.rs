@@ -2,12 +2,13 @@
 
 use base::key_slot;
 use commands::table::CommandRef;
-use commands::{Args, DatabaseChange, Db};
+use commands::{Args, CommandResult, DatabaseChange, Db};
 use store::{DbIndex, Keyspace};
 
 use crate::connections::exec_context::ExecContext;
 use crate::core::Core;
 use crate::data::Data;
+use crate::node::route::{TRY_AGAIN, is_moving};
 
 impl Core {
     /// Runs `work` with database `db` selected: lookups, notifications and propagated commands are about that one.
@@ -29,6 +30,23 @@ impl Core {
             self.key_expired(key);
         }
         exists
+    }
+
+    /// Refuses MOVE or COPY into another database while MIGRATE has moved the slot in part: the key there may be on the
+    /// other node.
+    pub fn check_other_database(
+        &self,
+        found: CommandRef,
+        args: &Args<'_>,
+        context: ExecContext,
+    ) -> CommandResult {
+        let is_split = |(db, key): (i64, &[u8])| {
+            db != i64::from(context.db) && is_moving(&self.node.cluster, key_slot(key))
+        };
+        match commands::other_database(found.command, args).is_some_and(is_split) && !self.is_replaying() {
+            true => Err(TRY_AGAIN),
+            false => Ok(()),
+        }
     }
 
     /// Prepares the key that MOVE or COPY may write in another database.

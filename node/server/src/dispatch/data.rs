@@ -40,6 +40,9 @@ impl Core {
         let Run::Data(handler) = found.command.run else {
             return Err(commands::error::SYNTAX);
         };
+        if found.command.group == Group::Generic && self.node.cluster.has_open_slots() {
+            self.check_other_database(found, args, context)?;
+        }
         let reads_every_key =
             context.user.is_none_or(|user| self.may_read_every_key(user, context.db, found, args));
         let (start, before, mark) = (self.telemetry.command_timer.begin(), reply.len(), reply.mark());

@@ -186,8 +186,9 @@ fn route_slow_path<'a>(
     }
 }
 
+/// Whether `slot` is migrating from this node or being imported, key by key.
 #[inline]
-fn is_moving(cluster: &Cluster, slot: Slot) -> bool {
+pub fn is_moving(cluster: &Cluster, slot: Slot) -> bool {
     cluster.has_open_slots()
         && (cluster.migrating_to(slot).is_some() || cluster.importing_from(slot).is_some())
 }

@@ -99,6 +99,9 @@ fn run_change(call: &mut Call<'_>) -> CommandResult {
         && let Ok(slot) = slot_argument(call, 2)
     {
         check_not_migrating(&call.core.node, slot)?;
+        if call.args.is(3, "migrating") && !is_master {
+            check_reachable(&call.core.data.keys, slot, call.core.config.general.cluster_databases)?;
+        }
     }
     if let Some((slot, to)) = handover_target(call) {
         call.core.hand_over(&[slot], to)?;
@@ -132,6 +135,18 @@ fn check_not_migrating(node: &ClusterNode, slot: Slot) -> CommandResult {
         return Err(Error::new("ERR Slot import in progress."));
     }
     if node.exports.holds_slot(slot) { Err(Error::new("ERR Slot export in progress.")) } else { Ok(()) }
+}
+
+/// Refuses to move a slot key by key if it has keys in a database that only the ingress can select. MIGRATE would not
+/// reach them, and they would be deleted when the target claims the slot.
+fn check_reachable(keys: &Databases, slot: Slot, cluster_databases: u32) -> CommandResult {
+    match keys.each().find(|(db, keys)| u32::from(*db) >= cluster_databases && keys.slot_len(slot) > 0) {
+        None => Ok(()),
+        Some((db, _)) => Err(Error::text(format!(
+            "ERR Slot {slot} has keys in database {db}, which MIGRATE cannot move. Send CLUSTER SETSLOT {slot} STABLE \
+             to the target, then use CLUSTER MIGRATESLOTS"
+        ))),
+    }
 }
 
 /// Sends SETSLOT to the replicas first, so that the change is not lost if this master fails right after it. Returns

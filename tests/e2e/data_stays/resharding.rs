@@ -1,0 +1,63 @@
+//! Slots that move key by key, with SETSLOT and MIGRATE.
+
+use std::fs;
+
+use crate::nodes::{address, manage};
+use crate::one_server::{Server, expect};
+
+fn ids(server: &Server) -> [String; 2] {
+    [0, 1].map(|core| server.core(core).line("CLUSTER MYID").text())
+}
+
+/// Moves `{b}1` to the second core, and leaves `{b}2` on the first.
+fn move_half(server: &Server) {
+    let [giver, taker] = ids(server);
+    expect(&mut server.client(), "MSET {b}1 moved {b}2 stayed", "+OK");
+    expect(&mut server.core(1), &format!("CLUSTER SETSLOT 3300 IMPORTING {giver}"), "+OK");
+    expect(&mut server.core(0), &format!("CLUSTER SETSLOT 3300 MIGRATING {taker}"), "+OK");
+    expect(
+        &mut server.core(0),
+        &format!("MIGRATE 127.0.0.1 {} {{b}}1 0 30000", server.process.port + 1),
+        "+OK",
+    );
+}
+
+#[test]
+fn redis_cli_stops_at_keys_that_it_cannot_reach() {
+    let server = Server::start(2, &[]);
+    let ([giver, taker], mut client) = (ids(&server), server.client());
+    // The empty name is in slot 0, the first that is moved.
+    expect(&mut client, r#"SELECT 1;SET "" kept"#, "+OK");
+    let first = address(&server.process);
+    let order = ["reshard", &first, "--cluster-from", &giver, "--cluster-to", &taker, "--cluster-slots", "1"];
+    assert!(manage(&order).is_err());
+    expect(&mut client, r#"GET """#, "kept");
+    expect(&mut server.core(1), "CLUSTER SETSLOT 0 STABLE", "+OK");
+    server.move_slot("", 0, 1);
+    expect(&mut client, r#"GET """#, "kept");
+}
+
+#[test]
+fn no_key_changes_its_database_in_a_half_moved_slot() {
+    let server = Server::start(2, &[]);
+    move_half(&server);
+    for request in ["MOVE {b}1 1", "MOVE {b}2 1", "COPY {b}2 {b}2 DB 1"] {
+        expect(&mut server.client(), request, "-TRYAGAIN");
+    }
+    expect(&mut server.client(), "SET a 1;MOVE a 1", ":1");
+}
+
+#[test]
+fn a_restored_nodes_conf_has_its_half_of_the_move() {
+    for core in 0..2 {
+        let mut server = Server::start(2, &["--save", "3600 1"]);
+        move_half(&server);
+        assert!(server.process.end());
+        fs::remove_file(server.process.folder.join(format!("{}/nodes.conf", server.process.port + core)))
+            .unwrap();
+        server.process.restart(&[]).unwrap();
+        server.wait_until_ready();
+        expect(&mut server.client(), "GET {b}1", "moved");
+        expect(&mut server.client(), "GET {b}2", "stayed");
+    }
+}
