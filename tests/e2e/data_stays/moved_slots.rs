@@ -59,6 +59,28 @@ impl Cores {
         wait_until("all know that", || (0..3).all(agrees));
     }
 
+    /// Begins to move the slot of `b` from the first core to the second, key by key.
+    fn open_slot(&self) {
+        self.run(1, &[&format!("CLUSTER SETSLOT {B} IMPORTING {}", self.ask(0, "CLUSTER MYID"))]);
+        self.run(0, &[&format!("CLUSTER SETSLOT {B} MIGRATING {}", self.ask(1, "CLUSTER MYID"))]);
+    }
+
+    /// Sends a key of that slot, with the options of MIGRATE that follow its name.
+    fn send_key(&self, db: u8, key: &str, options: &str) {
+        let migrate = format!("MIGRATE 127.0.0.1 {} {key} {db} 60000 {options}", self.0.port + 1);
+        assert_eq!(self.run(0, &[&format!("SELECT {db}"), migrate.trim_end()]), "+OK");
+    }
+
+    /// The values of `{b}1` to `{b}3` for a client that follows ASK.
+    fn half_moved_values(&self) -> [String; 3] {
+        ["GET {b}1", "GET {b}2", "GET {b}3"]
+            .map(|get| match self.client(0).line(get) {
+                Value::Error(_) => self.run(1, &["ASKING", get]),
+                value => value.to_string(),
+            })
+            .map(|value| value.replace('"', ""))
+    }
+
     fn crash(&mut self) {
         self.0.kill();
         self.restart();
@@ -187,6 +209,86 @@ fn saved_keys_survive_a_move_by_copying() {
     cores.run(0, &["SAVE"]);
     cores.crash();
     assert_eq!(cores.ask(1, "GET b"), "1");
+}
+
+#[test]
+fn migrated_keys_survive_when_only_their_source_has_saved() {
+    let mut cores = Cores::start(&[]);
+    cores.run(0, &["MSET {b}1 old {b}2 old {b}3 old", "SAVE"]);
+    cores.open_slot();
+    cores.send_key(0, "{b}1", "");
+    cores.run(0, &["SET {b}3 new", "SAVE", "SAVE", "SAVE"]);
+    let kept = cores.files(".moved-").len();
+    cores.crash();
+    assert_eq!(cores.half_moved_values(), ["old", "old", "new"]);
+    assert_eq!(kept, 1);
+    // The key that has come back is not among those that the target saves now.
+    cores.send_key(0, "{b}2", "");
+    cores.run(1, &["SAVE"]);
+    cores.crash();
+    assert_eq!(cores.half_moved_values(), ["old", "old", "new"]);
+}
+
+#[test]
+fn migrated_keys_are_on_one_core_when_only_their_target_has_saved() {
+    let mut cores = Cores::start(&[]);
+    cores.run(0, &["MSET {b}1 old {b}2 old {b}3 old", "SELECT 3", "MSET {b}2 old {b}3 old", "SAVE"]);
+    cores.open_slot();
+    cores.send_key(0, "{b}1", "");
+    cores.send_key(3, "{b}2", "");
+    cores.run(1, &["ASKING", "SET {b}1 new", "SAVE"]);
+    cores.crash();
+    assert_eq!(cores.half_moved_values(), ["new", "old", "old"]);
+    assert_eq!([0, 1].map(|core| cores.run(core, &["SELECT 3", "DBSIZE"])), [":1", ":1"]);
+    cores.run(1, &["ASKING", "DEL {b}1", "SAVE"]);
+    cores.crash();
+    assert_eq!(cores.half_moved_values(), ["null", "old", "old"]);
+}
+
+#[test]
+fn a_slot_that_was_saved_in_parts_is_whole_at_its_new_owner() {
+    let mut cores = Cores::start(&[]);
+    cores.run(0, &["MSET {b}1 old {b}2 old {b}3 old"]);
+    cores.open_slot();
+    cores.send_key(0, "{b}1", "");
+    cores.run(1, &["SAVE"]);
+    for key in ["{b}2", "{b}3"] {
+        cores.run(0, &["SAVE"]);
+        cores.send_key(0, key, "");
+    }
+    cores.run(0, &["SAVE"]);
+    let assign = format!("CLUSTER SETSLOT {B} NODE {}", cores.ask(1, "CLUSTER MYID"));
+    for core in [1, 0, 2] {
+        cores.run(core, &[&assign]);
+    }
+    cores.run(0, &["SAVE"]);
+    cores.crash();
+    assert_eq!(cores.run(1, &["EXISTS {b}1 {b}2 {b}3"]), ":3");
+    cores.run(1, &["SAVE"]);
+    assert_eq!(cores.files(".rdb."), Vec::<PathBuf>::new());
+}
+
+#[test]
+fn a_half_moved_slot_that_both_cores_have_saved_stays_as_it_was() {
+    for order in [[0, 1], [1, 0]] {
+        let mut cores = Cores::start(&[]);
+        cores.run(0, &["MSET {b}1 old {b}2 old {b}3 old", "SAVE"]);
+        cores.open_slot();
+        cores.send_key(0, "{b}3", "COPY");
+        cores.send_key(0, "{b}1", "");
+        cores.run(0, &["DEL {b}2", "SET {b}3 new"]);
+        cores.run(1, &["ASKING", "DEL {b}1"]);
+        for core in order {
+            cores.run(core, &["SAVE"]);
+            assert!(core == order[0] || cores.files(".rdb.").is_empty());
+        }
+        // A save of one core after a restart changes nothing either.
+        for core in [order[0], order[1], 2] {
+            cores.crash();
+            assert_eq!(cores.half_moved_values(), ["null", "null", "new"]);
+            cores.run(core, &["SAVE"]);
+        }
+    }
 }
 
 #[test]

@@ -9,7 +9,11 @@
 //! - A start takes each slot from the newest file that holds it (`core::persist::moved_slots`).
 //!
 //! A file goes only after a newer one was seen, so the newest file of a slot stays, whatever other cores do meanwhile.
+//!
+//! MIGRATE spreads a slot over two cores. The files of both then name the last MIGRATE before them. If the source's file
+//! names a later one than the target's, it has a gap ([`Holding::gap`]), and the files from before are still needed.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -22,10 +26,17 @@ use config::reason;
 use rdb::format::Versions;
 use rdb::load::{Event, Loader};
 use runtime::clock;
+use store::DbIndex;
 use store::types::Limits;
 
 /// What stands between the name of a replaced file and its stamp.
 const MOVED: &str = ".moved-";
+
+/// For slots that move between cores key by key: the stamp of the last MIGRATE.
+pub type Migrated = BTreeMap<Slot, u64>;
+
+/// The names of keys, each with its database, by slot.
+pub type KeyNames = BTreeMap<Slot, Vec<(DbIndex, Vec<u8>)>>;
 
 /// The slots of which a file has all keys, which may be none, and the moment of that state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -34,26 +45,49 @@ pub struct Holding {
     /// of Valkey or of an earlier version.
     pub stamp: u64,
     pub slots: SlotSet,
+    /// Those among `slots` lack the keys that had left by then. Of the others the file has the keys that had arrived.
+    pub migrated: Migrated,
 }
 
 impl Holding {
-    /// The auxiliary field of an RDB file: the stamp, then the ranges of slots.
+    /// The auxiliary field of an RDB file: the stamp, the ranges of slots, then `slot@stamp` for each migrated one.
     pub const FIELD: &str = "saved-slots";
 
     /// The value of that field.
     pub fn to_text(&self) -> String {
         let ranges = self.slots.ranges().into_iter().map(|(first, last)| format!(" {first}-{last}"));
-        self.stamp.to_string() + &ranges.collect::<String>()
+        let migrated = self.migrated.iter().map(|(slot, stamp)| format!(" {slot}@{stamp}"));
+        self.stamp.to_string() + &ranges.chain(migrated).collect::<String>()
     }
 
     fn parse(text: &str) -> Option<Holding> {
         let mut words = text.split(' ');
-        let mut holding = Holding { stamp: words.next()?.parse().ok()?, slots: SlotSet::default() };
-        for range in words {
-            let (first, last) = range.split_once('-')?;
-            holding.slots.extend(Slot::new(first.parse().ok()?)?, Slot::new(last.parse().ok()?)?);
+        let mut holding = Holding { stamp: words.next()?.parse().ok()?, ..Holding::default() };
+        let slot = |number: &str| Slot::new(number.parse().ok()?);
+        for word in words {
+            if let Some((number, stamp)) = word.split_once('@') {
+                holding.migrated.insert(slot(number)?, stamp.parse().ok()?);
+            } else {
+                let (first, last) = word.split_once('-')?;
+                holding.slots.extend(slot(first)?, slot(last)?);
+            }
         }
         Some(holding)
+    }
+
+    /// All keys of `slots`, as of `stamp`.
+    pub fn whole(stamp: u64, slots: SlotSet) -> Holding {
+        Holding { stamp, slots, migrated: Migrated::new() }
+    }
+
+    /// The stamp of a MIGRATE that took keys of `slot` out of this file, if their target has not saved since.
+    pub fn gap(&self, slot: Slot, arrived: &Migrated) -> Option<u64> {
+        self.migrated.get(&slot).copied().filter(|stamp| arrived.get(&slot).is_none_or(|saved| saved < stamp))
+    }
+
+    /// Whether this file makes the keys of `slot` in `old` unnecessary.
+    fn supersedes(&self, old: &Holding, slot: Slot, arrived: &Migrated) -> bool {
+        self.slots.contains(slot) && self.gap(slot, arrived).is_none_or(|stamp| stamp < old.stamp)
     }
 
     /// What the file at `path` says that it holds. Only its beginning is read.
@@ -95,7 +129,7 @@ impl Dump {
         let entries = fs::read_dir(path.with_file_name(".")).into_iter().flatten().flatten();
         let names = entries.map(|entry| entry.file_name());
         let paths = names.filter(|name| name.to_string_lossy().starts_with(&prefix));
-        let any = |path| Dump { path, holding: Holding { stamp: 0, slots: Slot::all().collect() } };
+        let any = |path| Dump { path, holding: Holding::whole(0, Slot::all().collect()) };
         paths
             .map(|name| path.with_file_name(name))
             .map(|path| Dump::at(&path).unwrap_or_else(|| any(path)))
@@ -103,22 +137,35 @@ impl Dump {
     }
 }
 
+/// For each slot, the last MIGRATE whose keys the target has in one of `files`.
+pub fn saved_arrivals<'a>(files: impl Iterator<Item = &'a Dump>) -> Migrated {
+    let mut arrived = Migrated::new();
+    for Dump { holding, .. } in files {
+        for (slot, stamp) in holding.migrated.iter().filter(|(slot, _)| !holding.slots.contains(**slot)) {
+            let last = arrived.entry(*slot).or_default();
+            *last = (*last).max(*stamp);
+        }
+    }
+    arrived
+}
+
 /// The name of a file that is kept for its slots beside the RDB file `path`.
 pub fn moved_name(path: &Path, stamp: u64) -> String {
     format!("{}{MOVED}{stamp}", path.file_name().unwrap_or_default().to_string_lossy())
 }
 
-/// Renames `new` to `path`, and keeps the old file if it holds slots that the new one lacks. If it does not say what it
-/// holds, it counts as holding `assumed`. Returns the old file: its blocks are freed when it is closed, which takes long.
+/// Renames `new` to `path`, and keeps the old file if it holds slots or migrated keys that the new one lacks. If it does
+/// not say what it holds, it counts as holding `assumed`. Returns the old file: its blocks are freed when it is closed,
+/// which takes long.
 ///
 /// # Errors
 /// The system's error.
 pub fn replace(new: &Path, path: &Path, assumed: &SlotSet) -> io::Result<Option<File>> {
     let old_file = path.is_file().then(|| File::open(path).ok()).flatten();
     if old_file.is_some() {
-        let old = Holding::of_file(path).unwrap_or_else(|| Holding { stamp: 0, slots: assumed.clone() });
+        let old = Holding::of_file(path).unwrap_or_else(|| Holding::whole(0, assumed.clone()));
         let next = Holding::of_file(new).unwrap_or_default();
-        if !old.slots.iter().all(|slot| next.slots.contains(slot)) {
+        if !old.slots.iter().all(|slot| next.supersedes(&old, slot, &Migrated::new())) {
             let kept = path.with_file_name(moved_name(path, old.stamp));
             // Not every file system has links.
             fs::hard_link(path, &kept).or_else(|_| fs::rename(path, &kept))?;
@@ -144,10 +191,11 @@ pub fn remove_superseded(paths: &[PathBuf], own: &Path, in_process: &SlotSet) {
         return;
     }
     let current: Vec<Dump> = paths.iter().filter_map(|path| Dump::at(path)).collect();
+    let arrived = saved_arrivals(current.iter());
     let is_superseded = |old: &&Dump| {
         let newer = || current.iter().chain(&replaced).filter(|dump| dump.holding.stamp > old.holding.stamp);
         let has_left = |slot| old.path.parent() == own.parent() && !in_process.contains(slot);
-        let is_saved = |slot| newer().any(|dump| dump.holding.slots.contains(slot));
+        let is_saved = |slot| newer().any(|dump| dump.holding.supersedes(&old.holding, slot, &arrived));
         old.holding.slots.iter().all(|slot| has_left(slot) || is_saved(slot))
     };
     let superseded: Vec<&Dump> = replaced.iter().filter(is_superseded).collect();
@@ -184,6 +232,9 @@ pub struct Dumps {
     last_stamp: AtomicU64,
     /// Slots that a core has claimed after a copy. Their source may not know that yet.
     claimed: Mutex<SlotSet>,
+    migrated: Mutex<Migrated>,
+    /// During the start: the keys that the cores have loaded of slots that they import from siblings.
+    imported: Mutex<KeyNames>,
     /// The files that the cores have found at the start.
     found: Mutex<Vec<Dump>>,
     /// How many steps of the start the cores have taken, all together.
@@ -207,6 +258,16 @@ impl Dumps {
         self.claimed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Locks the stamps of the last MIGRATEs between cores.
+    pub fn migrated(&self) -> MutexGuard<'_, Migrated> {
+        self.migrated.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Locks the keys that the starting cores have loaded of slots that they import from siblings.
+    pub fn imported(&self) -> MutexGuard<'_, KeyNames> {
+        self.imported.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Locks the files that the cores have found at the start.
     pub fn found(&self) -> MutexGuard<'_, Vec<Dump>> {
         self.found.lock().unwrap_or_else(PoisonError::into_inner)
@@ -226,7 +287,7 @@ mod tests {
     #[test]
     fn a_holding_is_read_as_it_was_written() {
         for slots in [Slot::all().filter(|slot| slot.number() % 100 < 7).collect(), SlotSet::default()] {
-            let holding = Holding { stamp: 5, slots };
+            let holding = Holding { stamp: 5, slots, migrated: Slot::all().zip(2..4).collect() };
             assert_eq!(Holding::parse(&holding.to_text()), Some(holding));
         }
         assert_eq!(Holding::parse("5 0-16384"), None);

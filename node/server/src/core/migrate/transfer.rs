@@ -56,7 +56,11 @@ struct Attempt {
 /// Transfers the keys and completes the job.
 pub async fn run(core: Rc<RefCell<Core>>, job: Job) {
     let outcome = transfer(&core, &job).await;
-    core.borrow_mut().end_migrate(&job, outcome);
+    let mut core = core.borrow_mut();
+    if !job.words.copy && !outcome.arrived.is_empty() {
+        core.note_migrated(job.words.slot);
+    }
+    core.end_migrate(&job, outcome);
 }
 
 async fn transfer(core: &Rc<RefCell<Core>>, job: &Job) -> Outcome {

@@ -6,8 +6,10 @@
 //! - `staged_load`: loads a snapshot into a separate keyspace.
 //! - `load`: loads the core's RDB file at startup.
 //! - `moved_slots`: the keys of slots that have changed cores since a file was written.
+//! - `half_moved`: slots that MIGRATE has spread over two cores.
 
 pub mod files;
+mod half_moved;
 pub mod load;
 pub mod moved_slots;
 pub mod saves;

@@ -20,9 +20,10 @@ use runtime::log::{notice, warning};
 
 use crate::core::Core;
 use crate::core::persist::files::write_snapshot_blocking;
+use crate::core::persist::half_moved::remove_imported;
 use crate::core::persist::load::read_slots;
 use crate::data::snapshots::{OnFlush, SnapshotOptions};
-use crate::process::dumps::{Dump, Holding};
+use crate::process::dumps::{Dump, Holding, Migrated, saved_arrivals};
 use crate::propagation::aof::State;
 
 /// Time between two looks at what a starting core waits for.
@@ -32,41 +33,61 @@ const LOOK: Duration = Duration::from_millis(1);
 /// slots that its siblings take.
 pub async fn gather_slots(core: &Rc<RefCell<Core>>) {
     let (own, offered) = core.borrow_mut().offer_files();
+    core.borrow().show_imported_keys();
     wait_for_siblings(core).await;
     let mut found = core.borrow().process.dumps.found().clone();
     found.sort_by_key(|dump| Reverse(dump.holding.stamp));
-    let (mut open, mut must_store) = (core.borrow().node.cluster.myself().slots.clone(), false);
+    let arrived = saved_arrivals(found.iter());
+    let mut must_store = core.borrow_mut().resume_half_moves(own.stamp, &arrived);
+    let mut open = core.borrow().node.cluster.myself().slots.clone();
+    // The slots that lack migrated keys, which are in the files from before these stamps.
+    let mut gaps = Migrated::new();
     for Dump { path, holding } in found {
-        let is_newer = |slot: &Slot| holding.stamp > own.stamp || !own.slots.contains(*slot);
-        let wanted: SlotSet =
-            open.iter().filter(|slot| holding.slots.contains(*slot)).filter(is_newer).collect();
-        if wanted.is_empty() {
-            continue;
+        let is_wanted = |slot: &Slot| match gaps.get(slot) {
+            Some(stamp) => holding.stamp < *stamp,
+            None => holding.stamp > own.stamp || !own.slots.contains(*slot),
+        };
+        let held: SlotSet = open.iter().filter(|slot| holding.slots.contains(*slot)).collect();
+        let wanted: SlotSet = held.iter().filter(is_wanted).collect();
+        if !wanted.is_empty() {
+            let mut staged = read_slots(core, &path, wanted.clone()).await;
+            let core = &mut *core.borrow_mut();
+            let left = core.slots_left_since(holding.stamp, &arrived);
+            let doubles = remove_imported(staged.keys_mut(), &left, &core.process.dumps);
+            // Other slots have keys here only if MIGRATE has brought them. Those are newer.
+            let is_outdated = |slot: &Slot| own.slots.contains(*slot) && !gaps.contains_key(slot);
+            for (_, _, table) in core.remove_slots(&wanted.iter().filter(is_outdated).collect()) {
+                core.data.garbage.push_slot(table);
+            }
+            let keys = staged.add_missing(core) - doubles;
+            notice!("{keys} keys of this core's slots are loaded from {}", path.display());
+            // The target's next save would pass for having the keys that have come back.
+            must_store |= doubles > 0 || wanted.iter().any(|slot| gaps.contains_key(&slot));
+            must_store |= keys > 0 && (holding.stamp == 0 || core.propagation.aof.is_recording());
+            core.data.dirty += keys + 1;
+            core.schedule_save_of_slots();
+            // No replica may resume from the position of the core's own file.
+            core.propagation.replication.change_id();
         }
-        let staged = read_slots(core, &path, wanted.clone()).await;
-        let core = &mut *core.borrow_mut();
-        // Other slots have keys here only if MIGRATE has brought them. Those are newer.
-        for (_, _, table) in
-            core.remove_slots(&wanted.iter().filter(|slot| own.slots.contains(*slot)).collect())
-        {
-            core.data.garbage.push_slot(table);
+        for slot in held.iter() {
+            let is_own = holding.stamp == own.stamp && !gaps.contains_key(&slot);
+            if !wanted.contains(slot) && !is_own {
+                continue;
+            }
+            if let Some(stamp) = holding.gap(slot, &arrived) {
+                gaps.insert(slot, stamp);
+            } else if holding.stamp > 0 || wanted.contains(slot) && core.borrow().has_keys_in(slot) {
+                // A file without a stamp says nothing about slots in which it has no keys.
+                open.remove(slot);
+            }
         }
-        let keys = staged.add_missing(core);
-        notice!("{keys} keys of this core's slots are loaded from {}", path.display());
-        // A file without a stamp says nothing about slots in which it has no keys.
-        let is_settled = |slot| wanted.contains(slot) && (holding.stamp > 0 || core.has_keys_in(slot));
-        open = open.iter().filter(|slot| !is_settled(*slot)).collect();
-        must_store |= keys > 0 && (holding.stamp == 0 || core.propagation.aof.is_recording());
-        core.data.dirty += keys + 1;
-        core.schedule_save_of_slots();
-        // No replica may resume from the position of the core's own file.
-        core.propagation.replication.change_id();
     }
     if must_store {
         store_all(core).await;
     }
     wait_for_siblings(core).await;
     let core = &mut *core.borrow_mut();
+    core.withdraw_imported_keys();
     core.update_recording();
     let given = core
         .foreign_slots()
@@ -110,7 +131,11 @@ impl Core {
         // A replica that lags must not count as newer than its master in the same process.
         let counts = |slot| cluster.serves(slot) || !self.is_in_process(slot);
         let slots = cluster.shard_slots().iter().filter(|slot| counts(*slot) && !is_copy(*slot)).collect();
-        (Holding { stamp: self.process.dumps.next_stamp(), slots }, slots_where(|slot| !is_copy(slot)))
+        let migrated = self.half_moves();
+        (
+            Holding { stamp: self.process.dumps.next_stamp(), slots, migrated },
+            slots_where(|slot| !is_copy(slot)),
+        )
     }
 
     /// Whether this core or a sibling owns `slot`.
@@ -157,19 +182,18 @@ impl Core {
             process.dumps.found().append(&mut files);
             return (holding.clone(), holding.slots);
         }
-        let mut own =
-            Holding { stamp: 0, slots: Slot::all().filter(|slot| self.has_keys_in(*slot)).collect() };
+        let mut own = Holding::whole(0, Slot::all().filter(|slot| self.has_keys_in(*slot)).collect());
         if is_from_log {
             files.clear();
             // Even about empty slots: a sibling may have a part of a copy, with keys that were deleted since.
             if !own.slots.is_empty() || self.data.dirty > 0 {
-                own = Holding { stamp: u64::MAX, slots: Slot::all().collect() };
+                own = Holding::whole(u64::MAX, Slot::all().collect());
             }
         }
         let mut offered: SlotSet =
             self.foreign_slots().iter().filter(|slot| self.is_in_process(*slot)).collect();
         match self.keep_aside(&offered, "of other cores, which take those of their empty slots") {
-            Some(path) => files.push(Dump { path, holding: Holding { stamp: 0, slots: offered.clone() } }),
+            Some(path) => files.push(Dump { path, holding: Holding::whole(0, offered.clone()) }),
             None => offered = SlotSet::default(),
         }
         process.dumps.found().append(&mut files);

@@ -227,6 +227,11 @@ impl StagedLoad {
         Ok(self.counts)
     }
 
+    /// The keys that were loaded so far.
+    pub(super) fn keys_mut(&mut self) -> &mut Databases {
+        &mut self.keys
+    }
+
     /// Moves the keys that the core does not have into it. Returns the number of keys that were loaded.
     pub fn add_missing(mut self, core: &mut Core) -> u64 {
         self.move_keys(core, false);

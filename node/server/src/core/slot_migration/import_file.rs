@@ -33,7 +33,7 @@ impl Core {
         let import =
             self.node.importing.of(sender).filter(|import| !self.siblings.node_ids.contains(&import.source));
         let Some(import) = import.filter(|_| has_only_snapshots) else { return false };
-        let holding = Holding { stamp: self.process.dumps.next_stamp(), slots: import.slots.clone() };
+        let holding = Holding::whole(self.process.dumps.next_stamp(), import.slots.clone());
         let id = self.begin_snapshot(SnapshotOptions {
             slots: Some(slots_where(|slot| holding.slots.contains(slot))),
             aux: vec![(Holding::FIELD, holding.to_text().into_bytes())],
