@@ -193,6 +193,17 @@ fn databases_of_two_cores() {
     }
 }
 
+/// A crash after the slot of `b` had gone to the second core and only the first had saved: the key is in a replaced file.
+#[test]
+fn a_slot_in_a_replaced_file() {
+    let server = open(ringmaster(2, &["--bootstrap", "yes"]), "unreleased/moved-slot", &[]);
+    for (core, key) in [(0, "c"), (1, "a"), (1, "b")] {
+        let mut client = connect(server.port + core);
+        wait_until("the core has loaded", || client.line("PING").text() == "PONG");
+        assert_eq!(client.call(&["GET", key]).text(), "saved", "{key}");
+    }
+}
+
 /// Sample with a wrong type: a small hash without remaining field expiries, saved as one with field expiries.
 #[test]
 fn a_hash_whose_fields_had_an_expiry() {

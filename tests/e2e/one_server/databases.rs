@@ -44,9 +44,7 @@ fn saved_keys_outlast_a_crash_after_their_slot_has_moved() {
     assert!(server.process.end());
     server.process.restart(&[]).unwrap();
     server.wait_until_ready();
-    let log = server.process.log();
-    let kept = log.lines().find_map(|line| line.split_once("The file is kept as ")).expect("a warning").1;
-    assert!(std::path::Path::new(kept).exists());
+    expect(&mut server.client(), "GET b", "1");
 }
 
 #[test]
