@@ -62,9 +62,11 @@ impl Core {
     fn ask_all_cores(&mut self, question: Question) -> Result<(), Obstacle> {
         let answers = self.on_cores(&self.all_cores(), |core| {
             let writes = question.demand.found.command.flags & MAY_WRITE != 0;
-            // Granted keys would be seen on two cores.
-            let is_migrating = writes && core.node.migrate.migrating_keys.holds_any()
-                || core.node.cluster.has_granted_to_sibling();
+            // Keys that are granted, or that MIGRATE is sending, would be seen on two cores.
+            let cluster = &core.node.cluster;
+            let is_migrating = (writes || cluster.has_open_slots())
+                && core.node.migrate.migrating_keys.holds_any()
+                || cluster.has_granted_to_sibling();
             let answer = match core.obstacle(question, is_migrating) {
                 // The script may never come to this core.
                 Err(Obstacle::State(_)) if is_script(question.demand.found) => Ok(()),
