@@ -78,9 +78,13 @@ fn files_go_to_the_folder_that_dir_names() {
         key += 1;
         client.line(&format!("SET {key} x")).text() == "OK"
     });
-    assert!(client.line("BGREWRITEAOF").text().starts_with("Background append only"));
-    let manifest = moved.join(&own).join("appendonlydir/appendonly.aof.manifest");
-    wait_until("the log is there", || manifest.exists());
+    for port in [server.port, server.port + 1] {
+        let manifest = moved.join(format!("{port}/appendonlydir/appendonly.aof.manifest"));
+        wait_until("the log has followed", || {
+            let info = Client::connect(port).line("INFO persistence").text();
+            manifest.exists() && info.contains("aof_rewrites:1") && info.contains("aof_rewrite_in_progress:0")
+        });
+    }
     client.line(&format!("APPEND {key} y"));
     assert!(server.end());
     server.restart(&["--dir", &moved_text]).unwrap();
