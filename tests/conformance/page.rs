@@ -56,7 +56,7 @@ fn table(servers: &[Commands; 3]) -> String {
         add(has_command, name.clone());
         options.into_iter().for_each(|(has, options)| add(has, format!("{name} ({})", options.join(", "))));
     }
-    rows.insert(["yes"; 3], vec!["all that are not named below".to_owned()]);
+    rows.insert(["yes"; 3], vec!["All commands and options not listed below".to_owned()]);
     rows.iter()
         .rev()
         .map(|(cells, names)| format!("| {} | {} |\n", names.join("; "), cells.join(" | ")))
