@@ -11,7 +11,7 @@ from pathlib import Path
 SUMMARIES = {
     "ringmaster": "a Redis Cluster node for each CPU core",
     "ringmaster-bench": "load generator for servers that speak the Redis protocol",
-    "ringmaster-tune": "check and tune a machine for Ringmaster, and size its memory",
+    "ringmaster-tune": "check and tune a host for Ringmaster, and estimate its memory needs",
 }
 # The first line of an entry: an option, an argument or a command, and maybe the start of its text.
 ENTRY = re.compile(r"(?:  | {6}(?=--))(\S.*?)(?: {2,}(.*))?$")
@@ -47,7 +47,7 @@ def man_page(name, version, texts):
                 lines += [".IP" if line[0] == " " else ".PP"] * after_gap + [roff(line)]
             after_gap = not line.strip()
     others = ", ".join(f"{other}(1)" for other in SUMMARIES if other != name)
-    return "\n".join(lines + [".SH SEE ALSO", roff(f"{others}, and the pages in share/doc/ringmaster."), ""])
+    return "\n".join(lines + [".SH SEE ALSO", roff(f"{others}, and the documentation in share/doc/ringmaster."), ""])
 
 
 def completion(name, texts):

@@ -24,7 +24,7 @@ pub fn dry_run(report: &Report) -> bool {
         println!("{}: {}", line.knob.name, line.finding.now);
         line.steps().iter().for_each(|step| println!("    {}", describe(step)));
     }
-    println!("Nothing was changed: --yes does it.");
+    println!("Dry run: nothing was changed. Add --yes to apply the changes.");
     report.worst().is_none()
 }
 
@@ -40,7 +40,7 @@ pub fn run(
     undo: Option<PathBuf>,
 ) -> Result<bool, String> {
     if root.is_here() && !is_root(root) {
-        return Err("apply --yes needs root".to_owned());
+        return Err("apply --yes requires root".to_owned());
     }
     let undo = undo.map_or_else(new_undo_file, Ok)?;
     let knobs: Vec<&Knob> = knobs.collect();
@@ -68,14 +68,14 @@ pub fn run(
     }
     match changed {
         false => println!("Nothing was changed."),
-        true => println!("To take it back: sh {}", undo.display()),
+        true => println!("To undo the changes, run: sh {}", undo.display()),
     }
     Ok(whole)
 }
 
 fn describe(step: &Step) -> String {
     match step {
-        Step::Hand(text) => format!("by hand: {text}"),
+        Step::Hand(text) => format!("manual step: {text}"),
         step => script::change(step).unwrap_or_default(),
     }
 }
@@ -83,13 +83,13 @@ fn describe(step: &Step) -> String {
 fn perform(root: &MachineFiles, step: &Step) -> Result<(), String> {
     match step {
         Step::Write { path, value, .. } => root.write(path, value).map_err(|e| e.to_string()),
-        Step::Run { .. } if !root.is_here() => Err("commands change this machine only".to_owned()),
+        Step::Run { .. } if !root.is_here() => Err("commands cannot be run with --root".to_owned()),
         Step::Run { change, .. } => {
             let output = Command::new("sh").args(["-c", change]).output().map_err(|e| e.to_string())?;
             let errors = String::from_utf8_lossy(&output.stderr);
             if output.status.success() { Ok(()) } else { Err(errors.trim().replace('\n', "; ")) }
         }
-        Step::Hand(_) => Err("only you can".to_owned()),
+        Step::Hand(_) => Err("it cannot be automated".to_owned()),
     }
 }
 
@@ -101,20 +101,19 @@ fn is_root(root: &MachineFiles) -> bool {
 
 fn new_undo_file() -> Result<PathBuf, String> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs());
-    fs::create_dir_all(FOLDER).map_err(|e| format!("{FOLDER} cannot be made: {e}"))?;
+    fs::create_dir_all(FOLDER).map_err(|e| format!("cannot create {FOLDER}: {e}"))?;
     Ok(Path::new(FOLDER).join(format!("undo-{now}.sh")))
 }
 
 fn note(root: &MachineFiles, knob: &Knob, step: &Step) -> Result<(), String> {
     let back = script::back(step).unwrap_or_default();
     journal::add(root, knob, &back).map_err(|e| {
-        format!("{FOLDER} cannot be written, so no more is changed: {e}. The last step is undone by: {back}")
+        format!("stopped, because {FOLDER} cannot be written: {e}. To undo the last step, run: {back}")
     })
 }
 
 fn keep(undo: &Path, root: &MachineFiles, knobs: &[&Knob]) -> Result<(), String> {
-    let failed =
-        |e: std::io::Error| format!("{} cannot be written, so no more is changed: {e}", undo.display());
+    let failed = |e: std::io::Error| format!("stopped, because {} cannot be written: {e}", undo.display());
     fs::write(undo, script::undo(root, knobs.iter().map(|knob| (*knob, &[][..])))).map_err(failed)?;
     fs::set_permissions(undo, fs::Permissions::from_mode(0o700)).map_err(failed)
 }

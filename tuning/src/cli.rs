@@ -11,84 +11,84 @@ use crate::size::model::KeyGroup;
 use crate::size::plan::{DataSpec, Plan};
 use crate::units::{parse_bytes, parse_count};
 
-/// Is this machine set up for Ringmaster, and how much memory does it need?
+/// Check and tune a host for Ringmaster, and estimate how much memory it needs.
 #[derive(Debug, Parser)]
 #[command(name = "ringmaster-tune", version, about)]
 pub struct Cli {
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// What to do.
+/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Look at each knob and say what should be otherwise, worst first. Exit code: 0 nothing, 1 advice only, 2 something
-    /// critical, 64 wrong usage
+    /// Check the host settings and list recommended changes, most severe first. Exit status: 0 no findings,
+    /// 1 recommendations only, 2 critical findings, 64 usage error
     Check {
-        /// For whom.
+        /// The server and the settings to check.
         #[command(flatten)]
         target: Target,
-        /// Also what is fine, and what does not apply here
+        /// Also list the settings that are fine or do not apply to this host
         #[arg(long)]
         all: bool,
-        /// As JSON, with every step and its way back
+        /// Print JSON, including the steps to apply and undo each change
         #[arg(long)]
         json: bool,
     },
-    /// Print a shell script that makes the changes (or one that takes them back)
+    /// Print a shell script that applies the recommended changes, or one that undoes them
     Plan {
-        /// For whom.
+        /// The server and the settings to check.
         #[command(flatten)]
         target: Target,
-        /// The script that takes the changes back, made before or after them
+        /// Print the undo script. This works both before and after the changes are applied
         #[arg(long)]
         undo: bool,
-        /// Write both, as apply.sh and undo.sh, into this folder instead
+        /// Write both scripts to this directory, as apply.sh and undo.sh
         #[arg(long, value_name = "DIR", conflicts_with = "undo")]
         out: Option<PathBuf>,
     },
-    /// Make the changes and look again; without --yes only say what would be done
+    /// Apply the recommended changes and verify them. Without --yes, this is a dry run
     Apply {
-        /// For whom.
+        /// The server and the settings to check.
         #[command(flatten)]
         target: Target,
-        /// Really do it (as root)
+        /// Apply the changes (requires root)
         #[arg(long)]
         yes: bool,
-        /// Where to keep the script that takes the changes back [default: a new file in /run/ringmaster-tune]
+        /// Where to write the undo script [default: a new file in /run/ringmaster-tune]
         #[arg(long, value_name = "FILE")]
         undo: Option<PathBuf>,
     },
-    /// How much memory: RAM of a host, maxmemory, memlock, with the arithmetic
+    /// Estimate the RAM, maxmemory and memlock limit that a host needs, and show the calculation
     Size(Size),
-    /// Measure what 'size' counts with, as root: the file for its --constants
+    /// Measure a server's memory overhead and print a file for 'size --constants' (requires root)
     Measure {
-        /// The server to measure
+        /// The server binary to measure
         #[arg(long, value_name = "BINARY")]
         server: PathBuf,
-        /// A free port, four above it, and the bus ports of all
+        /// First port to use. This port, the next four and their cluster bus ports must be free
         #[arg(long, default_value_t = 7600)]
         port: u16,
     },
-    /// Print what the checks have read, as a file for --root: to ask somebody, or to keep
+    /// Print everything that the checks read, as a recording to share, archive or pass to --root
     Record {
-        /// For whom.
+        /// The server and the settings to check.
         #[command(flatten)]
         target: Target,
     },
 }
 
-/// The server the machine is judged for, and which knobs.
+/// The server that the host is checked for, and the knobs to check.
 #[derive(Debug, Args)]
 pub struct Target {
-    /// Cores of the process [default: one for each CPU it may use]
+    /// Number of server cores [default: one per CPU that the server may use]
     #[arg(long)]
     cores: Option<usize>,
-    /// The network card clients come by [default: that of the default route]
+    /// Network interface that clients connect through [default: the interface of the default route]
     #[arg(long, value_name = "NAME")]
     nic: Option<String>,
-    /// Port of the first core; it tells which server is meant [default: 6379]
+    /// Port of the first core, which selects the server if several are running [default: 6379]
     #[arg(long)]
     port: Option<u16>,
     /// The server's tcp-backlog
@@ -97,16 +97,16 @@ pub struct Target {
     /// The server's maxclients, per core
     #[arg(long, default_value_t = 10_000, value_name = "N")]
     maxclients: u64,
-    /// What the server is to hold: the output of 'size --json'
+    /// Memory requirements to check the host against, as written by 'size --json'
     #[arg(long, value_name = "FILE")]
     memory_plan: Option<PathBuf>,
-    /// Another machine: a folder that holds its /proc and /sys, or a recording of 'record'
+    /// Check another host, given as a directory with its /proc and /sys or as a file written by 'record'
     #[arg(long, default_value = "/", value_name = "PATH")]
     pub root: PathBuf,
-    /// Only these knobs; a knob with a risk is changed only if it is named here
+    /// Include only these settings. Risky settings are changed only if they are named here
     #[arg(long, value_delimiter = ',', value_parser = knob_name(), value_name = "KNOB,...")]
     pub only: Vec<String>,
-    /// All knobs but these
+    /// Exclude these settings
     #[arg(long, value_delimiter = ',', value_parser = knob_name(), value_name = "KNOB,...")]
     skip: Vec<String>,
 }
@@ -141,55 +141,55 @@ impl Target {
     }
 }
 
-/// What is to be held, and where.
+/// The data set and the hosts that store it.
 #[derive(Debug, Args)]
 pub struct Size {
-    /// Keys in all, without replicas, such as 100M
+    /// Total number of keys, not counting replicas, such as 100M
     #[arg(long, value_parser = parse_count)]
     keys: u64,
-    /// Their type
+    /// Data type of the keys
     #[arg(long, value_enum, default_value_t = Kind::String, value_name = "TYPE")]
     r#type: Kind,
-    /// Bytes of a key
+    /// Size of a key name
     #[arg(long, default_value = "16", value_parser = parse_bytes, value_name = "BYTES")]
     key_size: u64,
-    /// Bytes of a value, a member or an item
+    /// Size of a value, set member or list element
     #[arg(long, default_value = "64", value_parser = parse_bytes, value_name = "BYTES")]
     value_size: u64,
-    /// Bytes of the name of a hash's field
+    /// Size of a hash field name
     #[arg(long, default_value = "16", value_parser = parse_bytes, value_name = "BYTES")]
     field_size: u64,
-    /// Fields, members or items of a key
+    /// Number of fields, members or elements per key
     #[arg(long, default_value = "10", value_parser = parse_count, value_name = "N")]
     elements: u64,
-    /// More keys, such as 'hash keys=1M key-size=20 elements=8 field-size=10 value-size=30'; may be given again
+    /// Another group of keys, such as 'hash keys=1M key-size=20 elements=8 field-size=10 value-size=30'. Can be repeated
     #[arg(long, value_parser = parse_sort, value_name = "KEYS")]
     and: Vec<(KeyGroup, u64)>,
-    /// Machines
+    /// Number of hosts
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     hosts: u64,
-    /// Replicas of each master
+    /// Number of replicas per master
     #[arg(long, default_value_t = 0)]
     replicas: u64,
-    /// Cores of each machine's process
+    /// Number of server cores per host
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     cores: u64,
-    /// Clients of each machine
+    /// Number of clients per host
     #[arg(long, default_value = "1000", value_parser = parse_count)]
     clients: u64,
-    /// Bytes each of them may have under way: long pipelines, big replies
+    /// Buffer memory per client, for long pipelines and large replies
     #[arg(long, default_value = "16k", value_parser = parse_bytes, value_name = "BYTES")]
     client_buffer: u64,
-    /// repl-backlog-size, which each core has
+    /// The server's repl-backlog-size, per core
     #[arg(long, default_value = "10mb", value_parser = parse_bytes, value_name = "BYTES")]
     backlog: u64,
-    /// Room for growth, in percent
+    /// Headroom for growth, in percent
     #[arg(long, default_value_t = 20, value_parser = |text: &str| parse_count(text.trim_end_matches('%')), value_name = "PERCENT")]
     growth: u64,
-    /// Measurements of another server or machine, instead of those that come with the program
+    /// Use this output of 'measure' instead of the built-in measurements
     #[arg(long, value_name = "FILE")]
     pub constants: Option<PathBuf>,
-    /// As JSON, for 'check --memory-plan'
+    /// Print JSON, for 'check --memory-plan'
     #[arg(long)]
     pub json: bool,
 }
@@ -227,7 +227,8 @@ fn sort(kind: Kind, key: u64, elements: u64, field: u64, value: u64) -> KeyGroup
 fn parse_sort(text: &str) -> Result<(KeyGroup, u64), String> {
     let mut words = text.split_whitespace();
     let kind = words.next().unwrap_or_default();
-    let kind = <Kind as clap::ValueEnum>::from_str(kind, true).map_err(|_| format!("{kind:?} is no type"))?;
+    let kind =
+        <Kind as clap::ValueEnum>::from_str(kind, true).map_err(|_| format!("unknown data type {kind:?}"))?;
     let (mut keys, mut key, mut elements, mut field, mut value) = (None, 16, 10, 16, 64);
     for word in words {
         match word.split_once('=') {
@@ -238,7 +239,7 @@ fn parse_sort(text: &str) -> Result<(KeyGroup, u64), String> {
             Some(("value-size", size)) => value = parse_bytes(size)?,
             _ => {
                 return Err(format!(
-                    "{word:?}: neither keys=, key-size=, elements=, field-size= nor value-size="
+                    "{word:?}: expected keys=, key-size=, elements=, field-size= or value-size="
                 ));
             }
         }

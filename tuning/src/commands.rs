@@ -94,10 +94,10 @@ fn exit_code(report: &Report) -> ExitCode {
 }
 
 fn write_both(forth: &str, back: &str, folder: &Path) -> Result<(), String> {
-    fs::create_dir_all(folder).map_err(|e| format!("{} cannot be made: {e}", folder.display()))?;
+    fs::create_dir_all(folder).map_err(|e| format!("cannot create {}: {e}", folder.display()))?;
     for (name, text) in [("apply.sh", forth), ("undo.sh", back)] {
         let path = folder.join(name);
-        fs::write(&path, text).map_err(|e| format!("{} cannot be written: {e}", path.display()))?;
+        fs::write(&path, text).map_err(|e| format!("cannot write {}: {e}", path.display()))?;
         println!("{}", path.display());
     }
     Ok(())

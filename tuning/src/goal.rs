@@ -34,7 +34,7 @@ impl ServerSpec {
 
     /// A description of that process for messages.
     pub fn limits_owner(&self) -> &'static str {
-        if self.pid.is_some() { "the server's" } else { "this shell's" }
+        if self.pid.is_some() { "running server" } else { "this shell" }
     }
 
     /// The CPUs used by the cores, one each. All allowed CPUs if there are fewer than cores.
@@ -47,7 +47,7 @@ impl ServerSpec {
     /// # Errors
     /// There is none.
     pub fn nic(&self) -> Result<&str, ReadError> {
-        self.nic.as_deref().ok_or(ReadError::Absent("no network card (--nic names one)".to_owned()))
+        self.nic.as_deref().ok_or(ReadError::Absent("no network interface found (use --nic)".to_owned()))
     }
 }
 
@@ -79,7 +79,7 @@ impl ServerOptions {
         let allowed = cpus::allowed(root, &process);
         if let Some(nic) = self.nic.as_ref().filter(|nic| !nic::exists(root, nic)) {
             return Err(format!(
-                "there is no network card {nic}; there are: {}",
+                "unknown network interface {nic}; available interfaces: {}",
                 nic::names(root).join(", ")
             ));
         }

@@ -133,7 +133,7 @@ impl Report {
     pub fn table(&self, root: &MachineFiles, goal: &ServerSpec, all: bool) -> String {
         let mut lines = self.sorted();
         lines.retain(|line| all || !matches!(line.finding.state, State::Good | State::Absent));
-        let mut rows = vec![["", "KNOB", "IS", "SHOULD BE", "WHY"]];
+        let mut rows = vec![["", "SETTING", "CURRENT", "RECOMMENDED", "REASON"]];
         rows.extend(
             lines
                 .iter()
@@ -165,7 +165,7 @@ impl Report {
             count("not seen"),
         );
         if self.worst().is_some() {
-            text += "'ringmaster-tune plan' prints what would change it; the guides in tuning/ say more of each.\n";
+            text += "Run 'ringmaster-tune plan' to see the changes. The guides in tuning/ explain each setting.\n";
         }
         text
     }
@@ -174,16 +174,15 @@ impl Report {
 /// The heading: the server and the machine.
 fn heading(root: &MachineFiles, goal: &ServerSpec) -> String {
     let card = match &goal.nic {
-        None => "no network card".to_owned(),
+        None => "no network interface".to_owned(),
         Some(name) => {
             let driver = nic::driver(root, name).unwrap_or_else(|| "no driver".to_owned());
-            format!("clients by {name} ({driver})")
+            format!("interface {name} ({driver})")
         }
     };
-    let kernel = root.read("/proc/sys/kernel/osrelease").unwrap_or_else(|_| "of unknown version".to_owned());
-    let server = goal.pid.map_or(format!("no server is seen at port {}", goal.port), |pid| {
-        format!("the server is process {pid}")
-    });
+    let kernel = root.read("/proc/sys/kernel/osrelease").unwrap_or_else(|_| "(unknown version)".to_owned());
+    let server =
+        goal.pid.map_or(format!("no server found on port {}", goal.port), |pid| format!("server PID {pid}"));
     let cores = if goal.cores == 1 { "core" } else { "cores" };
     format!("{} {cores} on CPUs {}, {card}, Linux {kernel}; {server}", goal.cores, cpus::format(goal.cpus()))
 }

@@ -66,7 +66,7 @@ impl MachineFiles {
         if path.is_dir() {
             return Ok(MachineFiles::new(Source::Folder(path.to_owned())));
         }
-        let text = fs::read_to_string(path).map_err(|e| format!("{} cannot be read: {e}", path.display()))?;
+        let text = fs::read_to_string(path).map_err(|e| format!("cannot read {}: {e}", path.display()))?;
         MachineFiles::recorded(&text).map_err(|e| format!("{}: {e}", path.display()))
     }
 
@@ -103,7 +103,7 @@ impl MachineFiles {
         self.note(path, entry.as_ref());
         match entry {
             Some(Entry::Text(text)) => Ok(text),
-            Some(Entry::Forbidden) => Err(ReadError::Unseen(format!("{path} needs root"))),
+            Some(Entry::Forbidden) => Err(ReadError::Unseen(format!("{path} requires root"))),
             Some(Entry::Link(_)) | None => Err(ReadError::Absent(format!("no {path}"))),
         }
     }
@@ -113,7 +113,7 @@ impl MachineFiles {
     /// # Errors
     /// Why it cannot be read. A file that does not contain a number counts as absent.
     pub fn number(&self, path: &str) -> Result<u64, ReadError> {
-        self.read(path)?.parse().map_err(|_| ReadError::Absent(format!("{path} holds no number")))
+        self.read(path)?.parse().map_err(|_| ReadError::Absent(format!("{path} does not contain a number")))
     }
 
     /// The last path component of a symbolic link's target.
@@ -161,14 +161,16 @@ impl MachineFiles {
         let missing = ReadError::Unseen(format!("{program} is not installed"));
         let recording = match &self.source {
             Source::Folder(_) if self.is_here() => return self.run(command, &key, missing),
-            Source::Folder(_) => return Err(ReadError::Unseen(format!("{program} sees this machine only"))),
+            Source::Folder(_) => {
+                return Err(ReadError::Unseen(format!("{program} cannot be run with --root")));
+            }
             Source::Recording(entries) => entries.borrow(),
         };
         match recording.get(&key) {
             Some(Entry::Text(text)) => Ok(text.clone()),
-            Some(_) => Err(ReadError::Unseen(format!("{command} needs root"))),
+            Some(_) => Err(ReadError::Unseen(format!("{command} requires root"))),
             None if recording.keys().any(|key| key.starts_with(&format!("$ {program} "))) => {
-                Err(ReadError::Absent(format!("{command} knows nothing")))
+                Err(ReadError::Absent(format!("{command} is not supported")))
             }
             None => Err(missing),
         }
@@ -187,7 +189,7 @@ impl MachineFiles {
             Ok(text)
         } else if errors.contains("not permitted") {
             self.note(key, Some(&Entry::Forbidden));
-            Err(ReadError::Unseen(format!("{command} needs root")))
+            Err(ReadError::Unseen(format!("{command} requires root")))
         } else {
             Err(ReadError::Absent(format!("{command}: {}", errors.lines().last().unwrap_or("it fails"))))
         }
@@ -277,7 +279,7 @@ fn parse(text: &str) -> Result<Entries, String> {
     for (number, line) in text.lines().enumerate() {
         let Some(header) = line.strip_prefix("== ") else {
             if open.is_empty() && !line.is_empty() && !line.starts_with('#') {
-                return Err(format!("line {}: neither '== PATH' nor a comment", number + 1));
+                return Err(format!("line {}: expected '== PATH' or a comment", number + 1));
             }
             for path in &open {
                 if let Some(Entry::Text(content)) = entries.get_mut(path) {
@@ -324,9 +326,9 @@ mod tests {
         assert_eq!(root.list("/a"), ["0", "1", "driver"]);
         assert_eq!(root.read("/a/1/b").unwrap(), "1\n2");
         assert_eq!(root.link("/a/driver").unwrap(), "mlx5");
-        assert_eq!(root.read("/secret"), Err(ReadError::Unseen("/secret needs root".into())));
+        assert_eq!(root.read("/secret"), Err(ReadError::Unseen("/secret requires root".into())));
         assert_eq!(root.tool("tc x").unwrap(), "out");
-        assert_eq!(root.tool("tc y"), Err(ReadError::Absent("tc y knows nothing".into())));
+        assert_eq!(root.tool("tc y"), Err(ReadError::Absent("tc y is not supported".into())));
         assert_eq!(root.tool("ethtool x"), Err(ReadError::Unseen("ethtool is not installed".into())));
         assert_eq!(root.process("d"), Some(7));
         let again = MachineFiles::recorded(&root.recording()).unwrap();

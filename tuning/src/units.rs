@@ -68,15 +68,15 @@ fn scaled(text: &str, units: &[(&str, f64)]) -> Result<u64, String> {
     let groups_by_point =
         number.trim().split_once('.').is_some_and(|(_, end)| end.len() == 3 && !end.contains('e'));
     let number: f64 = ungrouped(number.trim())
-        .ok_or(format!("{text:?} is no number such as 1500000, 1,500,000 or 1.5M"))?;
+        .ok_or(format!("{text:?} is not a number such as 1500000, 1,500,000 or 1.5M"))?;
     let scale = match unit {
         "" => 1.0,
-        unit => units.iter().find(|(name, _)| *name == unit).ok_or(format!("{unit:?} is no unit"))?.1,
+        unit => units.iter().find(|(name, _)| *name == unit).ok_or(format!("unknown unit {unit:?}"))?.1,
     };
     if !(0.0..u64::MAX as f64).contains(&(number * scale)) {
         Err(format!("{text:?} is out of range"))
     } else if scale == 1.0 && groups_by_point {
-        Err(format!("{text:?} can be read in two ways: leave the point out"))
+        Err(format!("{text:?} is ambiguous: write it without the period"))
     } else {
         Ok((number * scale).round() as u64)
     }

@@ -80,7 +80,7 @@ fn plans_are_shell_scripts() {
     }
     let plan = text(&tune(&["plan", "--only", "queues,memlock", "--root", &tree("cloud")]));
     assert!(plan.contains("\nethtool -L ens5 combined 8 || failed=1\n"), "{plan}");
-    assert!(plan.contains("\n# by hand: LimitMEMLOCK=infinity"), "{plan}");
+    assert!(plan.contains("\n# manual step: set LimitMEMLOCK=infinity"), "{plan}");
     let undo = text(&tune(&["plan", "--undo", "--only", "queues", "--root", &tree("cloud")]));
     assert!(undo.contains("\nethtool -L ens5 combined 2 || failed=1\n"), "{undo}");
     fs::remove_dir_all(out).unwrap();
@@ -121,7 +121,7 @@ fn an_undo_that_is_made_after_the_plan_has_run_leads_back() {
         assert!(Command::new("sh").args(["-c", &script]).current_dir(&machine).status().unwrap().success());
         assert_eq!(fs::read_to_string(&file).unwrap(), value);
     }
-    assert!(plan(&["--undo", "--tcp-backlog", "128"]).contains("nothing to take back"));
+    assert!(plan(&["--undo", "--tcp-backlog", "128"]).contains("nothing to undo"));
     fs::remove_dir_all(machine).unwrap();
 }
 
@@ -168,7 +168,7 @@ fn sizes_are_told_with_their_arithmetic_and_checked_as_a_plan() {
     let args = ["size", "--keys", "100M", "--key-size", "24", "--value-size", "300", "--hosts", "3"];
     let size = [&args[..], &["--replicas", "1", "--cores", "16"]].concat();
     let output = text(&tune(&size));
-    for word in ["one key", "RAM of a host", "maxmemory", "memlock", "measured"] {
+    for word in ["per key", "RAM per host", "maxmemory", "memlock", "measured"] {
         assert!(output.contains(word), "{output}");
     }
     let folder = folder("size");

@@ -6,7 +6,7 @@ use super::{Check, Finding, Knob, MachineFiles, ServerSpec, Severity, Step};
 pub const KNOB: Knob = Knob {
     name: "busy_poll",
     guide: "nic.md",
-    why: "the client ring does not use it; for other programs it burns the cores' CPUs",
+    why: "the server does not use it, and other programs waste CPU time polling",
     check,
 };
 

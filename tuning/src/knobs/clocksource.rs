@@ -6,7 +6,7 @@ use super::{Check, Finding, Knob, MachineFiles, ServerSpec, Severity, Step};
 pub const KNOB: Knob = Knob {
     name: "clocksource",
     guide: "kernel.md",
-    why: "slow clocks cost a microsecond each time a core asks for the time",
+    why: "a slow clock source adds a microsecond to every read of the clock",
     check,
 };
 
@@ -25,7 +25,8 @@ fn check(root: &MachineFiles, _: &ServerSpec) -> Check {
     Ok(match better {
         Some(clock) => Finding::bad(Severity::High, &now, clock, vec![Step::write(file, &now, clock)]),
         None => {
-            let step = Step::Hand("see in the kernel's log why tsc was given up: dmesg | grep -i tsc".into());
+            let step =
+                Step::Hand("check the kernel log for why tsc was disabled: dmesg | grep -i tsc".into());
             Finding::bad(Severity::High, now, "tsc", vec![step])
         }
     })

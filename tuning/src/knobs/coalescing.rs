@@ -7,7 +7,7 @@ use crate::machine::ethtool;
 pub const KNOB: Knob = Knob {
     name: "coalescing",
     guide: "nic.md",
-    why: "every request waits as long as the card waits for more packets",
+    why: "the time that the NIC waits for more packets is added to every request",
     check,
 };
 
@@ -23,7 +23,8 @@ fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
         return Ok(Finding::good("adaptive"));
     }
     let wait = ethtool::value(root, "-c", nic, "rx-usecs")?;
-    let wait: u64 = wait.parse().map_err(|_| ReadError::Absent(format!("{nic} has no wait to set")))?;
+    let wait: u64 =
+        wait.parse().map_err(|_| ReadError::Absent(format!("rx-usecs is not configurable on {nic}")))?;
     Ok(if wait <= WAIT_MAX_US {
         Finding::good(format!("{wait} us"))
     } else {

@@ -5,7 +5,7 @@ use super::{Check, Finding, Knob, MachineFiles, ServerSpec, Severity, Step};
 pub const KNOB: Knob = Knob {
     name: "conntrack",
     guide: "nic.md",
-    why: "a look-up for each packet; a full table drops new connections",
+    why: "each packet needs a lookup, and a full table drops new connections",
     check,
 };
 
@@ -16,21 +16,21 @@ fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
     let max = root.number(MAX)?;
     let count = root.number(COUNT)?;
     if count == 0 {
-        return Ok(Finding::good("loaded, but tracks nothing"));
+        return Ok(Finding::good("loaded, no connections tracked"));
     }
     // Room for twice the number of clients, because closed connections stay in the table for a while.
     let want = (2 * goal.maxclients * goal.cores as u64).next_power_of_two();
-    let now = format!("tracks {count} of {max}");
+    let now = format!("{count} of {max} entries used");
     if max < want {
         return Ok(Finding::bad(
             Severity::High,
             now,
-            format!("room for {want}"),
+            format!("{want} entries"),
             vec![Step::write(MAX, max, want)],
         ));
     }
     // Exempting the ports is a decision for the firewall's administrator.
-    Ok(Finding::good(format!("{now}; exempt the ports, if the firewall allows")))
+    Ok(Finding::good(format!("{now}; exempt the server's ports if possible")))
 }
 
 #[cfg(test)]

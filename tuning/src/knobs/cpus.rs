@@ -7,7 +7,7 @@ use crate::machine::cpus;
 pub const KNOB: Knob = Knob {
     name: "cpus",
     guide: "cpu.md",
-    why: "a core owns its CPU; with more cores than CPUs they wait for each other",
+    why: "each core needs its own CPU; cores that share one delay each other",
     check,
 };
 
@@ -18,7 +18,7 @@ fn check(_: &MachineFiles, goal: &ServerSpec) -> Check {
         Finding::good(now)
     } else {
         let step = Step::Hand(format!(
-            "start with --cores {allowed}, or allow it more CPUs (AllowedCPUs= in the unit)"
+            "start with --cores {allowed}, or allow more CPUs (AllowedCPUs= in the systemd unit)"
         ));
         Finding::bad(Severity::High, now, format!("{allowed} cores"), vec![step])
     })

@@ -6,7 +6,7 @@ use crate::machine::cpus::FOLDER;
 pub const KNOB: Knob = Knob {
     name: "cstates",
     guide: "cpu.md",
-    why: "an idle CPU in deep sleep takes 100 us and more to wake: seen in p99",
+    why: "waking from a deep idle state takes 100 us or more, which raises p99",
     check,
 };
 
@@ -29,10 +29,10 @@ fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
         }
     }
     match states {
-        0 => Err(ReadError::Absent("sleep states are not this system's to set".into())),
+        0 => Err(ReadError::Absent("idle states are not configurable on this host".into())),
         _ if steps.is_empty() => Ok(Finding::good(format!("none above {LATENCY_MAX_US} us"))),
         _ => {
-            let now = format!("{} ({} us to wake)", worst.1, worst.0);
+            let now = format!("{} ({} us exit latency)", worst.1, worst.0);
             Ok(Finding::bad(Severity::Low, now, format!("none above {LATENCY_MAX_US} us"), steps))
         }
     }

@@ -6,7 +6,7 @@ use crate::machine::cpus::FOLDER;
 pub const KNOB: Knob = Knob {
     name: "governor",
     guide: "cpu.md",
-    why: "governors that save power raise the clock only after work has waited",
+    why: "power-saving governors raise the frequency only after requests have waited",
     check,
 };
 
@@ -20,7 +20,9 @@ fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
     let governors: Vec<(String, String)> = goal.cpus().iter().filter_map(read).collect();
     let slow: Vec<&(String, String)> = governors.iter().filter(|(_, governor)| governor != WANT).collect();
     match slow.first() {
-        _ if governors.is_empty() => Err(ReadError::Absent("the clock is not this system's to set".into())),
+        _ if governors.is_empty() => {
+            Err(ReadError::Absent("the CPU frequency is not configurable on this host".into()))
+        }
         None => Ok(Finding::good(WANT)),
         Some((_, governor)) => {
             let steps = slow.iter().map(|(path, governor)| Step::write(path, governor, WANT)).collect();

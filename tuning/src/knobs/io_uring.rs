@@ -5,7 +5,7 @@ use super::{Check, Finding, Knob, MachineFiles, ServerSpec, Severity, Step};
 pub const KNOB: Knob = Knob {
     name: "io_uring",
     guide: "kernel.md",
-    why: "a core serves its clients on io_uring; without it the server ends at once",
+    why: "the server requires io_uring and exits at startup without it",
     check,
 };
 
@@ -15,8 +15,8 @@ fn check(root: &MachineFiles, _: &ServerSpec) -> Check {
     let now = root.number(FILE)?;
     let meaning = match now {
         0 => return Ok(Finding::good("allowed")),
-        1 => "1: for root and one group only",
-        _ => "2: off for all",
+        1 => "1 (root and one group only)",
+        _ => "2 (disabled for all users)",
     };
     Ok(Finding::bad(Severity::Critical, meaning, 0, vec![Step::write(FILE, now, 0)]))
 }

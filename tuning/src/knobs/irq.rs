@@ -12,7 +12,7 @@ use crate::machine::nic::{self, Irq};
 pub const KNOB: Knob = Knob {
     name: "irq",
     guide: "nic.md",
-    why: "packets taken in on another CPU than their core's cost cache misses",
+    why: "packets received on a CPU other than their core's cause cache misses",
     check,
 };
 
@@ -38,7 +38,7 @@ fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
         _ => format!("{loose} of {} not pinned", irqs.len()),
     };
     let severity = if irqs.len() > 1 && most > fair { Severity::High } else { Severity::Low };
-    Ok(Finding::bad(severity, now, "one on each core's CPU", spread(&irqs, goal.cpus())))
+    Ok(Finding::bad(severity, now, "one per core, on its CPU", spread(&irqs, goal.cpus())))
 }
 
 /// The steps that assign queue i to core i.

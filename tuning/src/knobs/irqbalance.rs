@@ -6,18 +6,18 @@ use crate::machine::nic;
 pub const KNOB: Knob = Knob {
     name: "irqbalance",
     guide: "nic.md",
-    why: "it moves the queues' interrupts away from their cores every 10 seconds",
+    why: "it moves the NIC's interrupts away from their cores every 10 seconds",
     check,
 };
 
 fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
     nic::irqs(root, goal.nic()?)?;
     Ok(match root.process("irqbalance") {
-        None => Finding::good("does not run"),
+        None => Finding::good("not running"),
         Some(pid) => {
             let step = Step::run("systemctl stop irqbalance", "systemctl start irqbalance");
-            let keep = Step::Hand("systemctl disable irqbalance, or it comes back at the next start".into());
-            Finding::bad(Severity::High, format!("runs (process {pid})"), "off", vec![step, keep])
+            let keep = Step::Hand("run 'systemctl disable irqbalance' to keep it off after a reboot".into());
+            Finding::bad(Severity::High, format!("running (PID {pid})"), "off", vec![step, keep])
         }
     })
 }

@@ -9,7 +9,7 @@ use crate::machine::cpus::{self, FOLDER};
 pub const KNOB: Knob = Knob {
     name: "isolation",
     guide: "cpu.md",
-    why: "anything else on a core's CPU stops the core for milliseconds",
+    why: "another task on a core's CPU stalls the core for milliseconds",
     check,
 };
 
@@ -20,12 +20,12 @@ fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
         return Ok(Finding::good(format!("CPUs {}", cpus::format(&isolated))));
     }
     if goal.cores >= online.len() {
-        return Err(ReadError::Absent("the cores take all CPUs: none is left to isolate them from".into()));
+        return Err(ReadError::Absent("the cores use all CPUs, so none is left for other tasks".into()));
     }
     let (now, want, step) = if isolated.is_empty() {
         let list = cpus::format(goal.cpus());
         let step = format!(
-            "kernel command line: isolcpus=managed_irq,domain,{list}; and CPUAffinity={list} in the unit"
+            "boot with isolcpus=managed_irq,domain,{list} and set CPUAffinity={list} in the systemd unit"
         );
         ("none".to_owned(), list, step)
     } else {
@@ -34,7 +34,7 @@ fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
         (
             now,
             format!("cores on {list}"),
-            format!("CPUAffinity={list} in the unit, and --cores {}", isolated.len()),
+            format!("set CPUAffinity={list} in the systemd unit and start with --cores {}", isolated.len()),
         )
     };
     Ok(Finding::bad(Severity::Low, now, want, vec![Step::Hand(step)]))

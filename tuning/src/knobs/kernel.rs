@@ -5,7 +5,7 @@ use super::{Check, Finding, Knob, MachineFiles, ServerSpec, Severity, Step};
 pub const KNOB: Knob = Knob {
     name: "kernel",
     guide: "kernel.md",
-    why: "6.1 brought the rings a core is built on, 6.12 shared receive buffers",
+    why: "the server requires 6.1; 6.12 adds shared receive buffers",
     check,
 };
 
@@ -19,7 +19,7 @@ fn check(root: &MachineFiles, _: &ServerSpec) -> Check {
     let mut numbers = release.split(['.', '-']).map(|part| part.parse().unwrap_or(0));
     let version = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
     let wanting = |severity, (major, minor): (u32, u32)| {
-        let steps = vec![Step::Hand(format!("install a kernel of {major}.{minor} or newer"))];
+        let steps = vec![Step::Hand(format!("install Linux {major}.{minor} or newer"))];
         Finding::bad(severity, &release, format!("{major}.{minor} or newer"), steps)
     };
     Ok(match version {

@@ -9,14 +9,14 @@ use crate::units::bytes;
 pub const KNOB: Knob = Knob {
     name: "memlock",
     guide: "memory.md",
-    why: "rings and their buffers are locked memory; a core without it does not start",
+    why: "io_uring uses locked memory, and the server does not start without enough",
     check,
 };
 
 fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
     let limit = limits::limit(root, &goal.process(), "Max locked memory")?;
     if limits::may_lock_all(root, &goal.process()) {
-        return Ok(Finding::good("CAP_IPC_LOCK: any amount"));
+        return Ok(Finding::good("unlimited (CAP_IPC_LOCK)"));
     }
     let want = Constants::built_in().process.memlock_core_bytes * goal.cores as u64;
     let now = format!("{} ({})", bytes(limit.soft), goal.limits_owner());
@@ -24,8 +24,7 @@ fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
         Finding::good(now)
     } else {
         let step = Step::Hand(
-            "LimitMEMLOCK=infinity in the unit (ringmaster.service has it), or 'ulimit -l unlimited' as root"
-                .into(),
+            "set LimitMEMLOCK=infinity as in ringmaster.service, or run 'ulimit -l unlimited' as root".into(),
         );
         Finding::bad(Severity::Critical, now, format!("{} or more", bytes(want)), vec![step])
     })

@@ -7,20 +7,20 @@ use crate::units::bytes;
 pub const KNOB: Knob = Knob {
     name: "memory_plan",
     guide: "memory.md",
-    why: "a server that is to hold more than there is ends when it does",
+    why: "the server is killed when its data outgrows the available memory",
     check,
 };
 
 const MAPPINGS: &str = "/proc/sys/vm/max_map_count";
 
 fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
-    let plan = goal.plan.as_ref().ok_or(ReadError::Absent("no --memory-plan".into()))?;
+    let plan = goal.plan.as_ref().ok_or(ReadError::Absent("--memory-plan was not given".into()))?;
     let total = memory::meminfo(root, "MemTotal")?;
     let limit = cgroup::memory_limit(root, &goal.process()).filter(|limit| *limit < total);
     // A container limit applies to the process only. The machine's memory must also suffice for the system.
     let (have, need, whose) = match limit {
-        Some(limit) => (limit, plan.resident_bytes, "limit of the control group"),
-        None => (total, plan.ram_bytes, "in all"),
+        Some(limit) => (limit, plan.resident_bytes, "cgroup limit"),
+        None => (total, plan.ram_bytes, "total"),
     };
     let want = plan.mappings();
     if let Some(most) = root.number(MAPPINGS).ok().filter(|most| need <= have && *most < want) {
@@ -31,8 +31,7 @@ fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
     Ok(if need <= have {
         Finding::good(now)
     } else {
-        let step =
-            Step::Hand("more memory, more hosts, or a smaller maxmemory: see ringmaster-tune size".into());
+        let step = Step::Hand("add memory or hosts, or lower maxmemory (see 'ringmaster-tune size')".into());
         Finding::bad(Severity::Critical, now, format!("{} or more", bytes(need)), vec![step])
     })
 }

@@ -78,7 +78,7 @@ impl Knob {
         let (State::Bad { steps, .. }, Some(risk)) = (&mut finding.state, risk) else { return };
         for step in steps {
             if let Some(command) = script::change(step) {
-                *step = Step::Hand(format!("{command} (or --only {}; {risk})", self.name));
+                *step = Step::Hand(format!("{command} (or use --only {}; caution: {risk})", self.name));
             }
         }
     }

@@ -7,7 +7,7 @@ use crate::machine::nic;
 pub const KNOB: Knob = Knob {
     name: "mtu",
     guide: "nic.md",
-    why: "small packets cost CPU for each; jumbo frames need the whole way",
+    why: "smaller packets cost more CPU; jumbo frames need support on the whole path",
     check,
 };
 
@@ -20,8 +20,7 @@ fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
         Finding::good(now)
     } else {
         // Too large an MTU loses all big packets, and only the network's owner knows what the path carries.
-        let advice =
-            format!("if the whole path carries {USUAL} bytes, raise the MTU where {nic} is configured");
+        let advice = format!("if the whole network path supports {USUAL} bytes, raise the MTU of {nic}");
         Finding::bad(
             Severity::Low,
             now,

@@ -7,7 +7,7 @@ use crate::machine::limits;
 pub const KNOB: Knob = Knob {
     name: "nofile",
     guide: "kernel.md",
-    why: "one a client: with too few the server lowers maxclients",
+    why: "each client needs a file descriptor, so a low limit means fewer clients",
     check,
 };
 
@@ -21,7 +21,9 @@ fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
     Ok(if limit.hard >= want {
         Finding::good(now)
     } else {
-        let step = Step::Hand(format!("LimitNOFILE={want} in the unit, or 'ulimit -n {want}' as root"));
+        let step = Step::Hand(format!(
+            "set LimitNOFILE={want} in the systemd unit, or run 'ulimit -n {want}' as root"
+        ));
         Finding::bad(Severity::High, now, format!("{want} or more"), vec![step])
     })
 }

@@ -6,23 +6,24 @@ use crate::machine::cpus::{self, FOLDER};
 pub const KNOB: Knob = Knob {
     name: "nohz",
     guide: "cpu.md",
-    why: "a core that has its CPU alone needs no timer tick; each costs a microsecond",
+    why: "a dedicated CPU needs no timer ticks, and each tick costs a microsecond",
     check,
 };
 
 fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
     let file = format!("{FOLDER}/nohz_full");
-    let text = root.read(&file).map_err(|_| ReadError::Absent("the kernel is built without it".into()))?;
+    let text =
+        root.read(&file).map_err(|_| ReadError::Absent("the kernel does not support nohz_full".into()))?;
     let without_tick = cpus::parse(&text);
     if goal.cpus().iter().all(|cpu| without_tick.contains(cpu)) {
         return Ok(Finding::good(format!("CPUs {}", cpus::format(&without_tick))));
     }
     if goal.cores >= cpus::online(root).len() {
-        return Err(ReadError::Absent("the cores take all CPUs: one must keep the time".into()));
+        return Err(ReadError::Absent("the cores use all CPUs, and one CPU must keep its tick".into()));
     }
     let list = cpus::format(goal.cpus());
     let now = if without_tick.is_empty() { "none".to_owned() } else { cpus::format(&without_tick) };
-    let step = Step::Hand(format!("kernel command line: nohz_full={list} rcu_nocbs={list}"));
+    let step = Step::Hand(format!("boot with nohz_full={list} rcu_nocbs={list}"));
     Ok(Finding::bad(Severity::Low, now, list, vec![step]))
 }
 

@@ -9,7 +9,7 @@ use crate::machine::{cpus, nic};
 pub const KNOB: Knob = Knob {
     name: "numa",
     guide: "cpu.md",
-    why: "packets of a card on the other node cross the link between sockets",
+    why: "packets from a NIC on another NUMA node must cross the socket interconnect",
     check,
 };
 
@@ -23,20 +23,20 @@ fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
         .collect();
     let now = format!("cores on node {}", cpus::format(&used));
     let Some(node) = goal.nic.as_deref().and_then(|nic| nic::node(root, nic)) else {
-        return Ok(Finding::good(format!("{now}; the card's node is not known")));
+        return Ok(Finding::good(format!("{now}; the NIC's node is unknown")));
     };
     let here = nodes.iter().find(|(number, _)| *number == node).map_or(&[][..], |(_, cpus)| cpus);
     if used == [node] {
-        return Ok(Finding::good(format!("{now}, as the card")));
+        return Ok(Finding::good(format!("{now}, same as the NIC")));
     }
     if goal.cores > here.len() {
-        return Ok(Finding::good(format!("{now}: more cores than the card's node has CPUs")));
+        return Ok(Finding::good(format!("{now}; the NIC's node has too few CPUs for all")));
     }
     let list = cpus::format(here);
     let step = format!(
-        "CPUAffinity={list} in the unit, or: numactl --physcpubind={list} --localalloc ringmaster ..."
+        "set CPUAffinity={list} in the systemd unit, or run: numactl --physcpubind={list} --localalloc ringmaster ..."
     );
-    Ok(Finding::bad(Severity::Low, now, format!("node {node}, the card's"), vec![Step::Hand(step)]))
+    Ok(Finding::bad(Severity::Low, now, format!("node {node}, same as the NIC"), vec![Step::Hand(step)]))
 }
 
 #[cfg(test)]

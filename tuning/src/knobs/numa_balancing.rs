@@ -5,7 +5,7 @@ use super::{Check, Knob, MachineFiles, ServerSpec, Severity, exactly, needs_node
 pub const KNOB: Knob = Knob {
     name: "numa_balancing",
     guide: "cpu.md",
-    why: "the kernel takes pages away to see who uses them: page faults for nothing",
+    why: "the kernel unmaps pages to track their use, causing needless page faults",
     check,
 };
 

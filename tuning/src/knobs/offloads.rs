@@ -7,7 +7,7 @@ use crate::machine::ethtool;
 pub const KNOB: Knob = Knob {
     name: "offloads",
     guide: "nic.md",
-    why: "GRO and TSO save CPU for each packet of pipelines and big values",
+    why: "GRO and TSO reduce the per-packet CPU cost of pipelines and large values",
     check,
 };
 

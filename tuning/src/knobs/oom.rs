@@ -5,7 +5,7 @@ use super::{Check, Finding, Knob, MachineFiles, ServerSpec, Severity, Step};
 pub const KNOB: Knob = Knob {
     name: "oom",
     guide: "memory.md",
-    why: "when memory runs out the kernel ends the biggest process: the server",
+    why: "the OOM killer picks the largest process, which is usually the server",
     check,
 };
 
@@ -20,7 +20,7 @@ fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
     }
     let step = match goal.pid {
         Some(_) => Step::write(path, now, WANT),
-        None => Step::Hand(format!("OOMScoreAdjust={WANT} in the unit (ringmaster.service has it)")),
+        None => Step::Hand(format!("set OOMScoreAdjust={WANT} as in ringmaster.service")),
     };
     Ok(Finding::bad(Severity::Low, text, format!("{WANT} or less"), vec![step]))
 }

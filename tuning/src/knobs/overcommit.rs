@@ -9,7 +9,7 @@ use super::{Check, Finding, Knob, MachineFiles, ServerSpec, Severity, Step};
 pub const KNOB: Knob = Knob {
     name: "overcommit",
     guide: "memory.md",
-    why: "strict accounting refuses memory that is only reserved, and the server ends",
+    why: "strict accounting counts reserved memory as used, so allocations can fail",
     check,
 };
 
@@ -17,7 +17,7 @@ const FILE: &str = "/proc/sys/vm/overcommit_memory";
 
 fn check(root: &MachineFiles, _: &ServerSpec) -> Check {
     Ok(match root.number(FILE)? {
-        0 => Finding::good("0 (enough: nothing forks here)"),
+        0 => Finding::good("0 (sufficient, as the server does not fork)"),
         1 => Finding::good(1),
         now => Finding::bad(Severity::High, format!("{now} (strict)"), 1, vec![Step::write(FILE, now, 1)]),
     })

@@ -5,7 +5,7 @@ use super::{Check, Finding, Knob, MachineFiles, ServerSpec, Severity, Step};
 pub const KNOB: Knob = Knob {
     name: "ports",
     guide: "kernel.md",
-    why: "an outgoing connection may hold a port of a core when the server starts",
+    why: "an outgoing connection can occupy a core's port before the server starts",
     check,
 };
 
@@ -27,14 +27,14 @@ fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
         .map(|(first, last)| format!("{first}-{last}"))
         .collect();
     if taken.is_empty() {
-        return Ok(Finding::good(format!("outgoing from {low}-{high}")));
+        return Ok(Finding::good(format!("ephemeral ports {low}-{high}")));
     }
     let taken = taken.join(",");
     let value = if reserved.is_empty() { taken.clone() } else { format!("{reserved},{taken}") };
     let steps = vec![Step::write(RESERVED, &reserved, value)];
     Ok(Finding::bad(
         Severity::High,
-        format!("outgoing from {low}-{high}"),
+        format!("ephemeral ports {low}-{high}"),
         format!("{taken} reserved"),
         steps,
     ))

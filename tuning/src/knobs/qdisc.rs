@@ -6,7 +6,7 @@ use crate::machine::nic;
 pub const KNOB: Knob = Knob {
     name: "qdisc",
     guide: "nic.md",
-    why: "one queueing discipline over several queues is a lock all cores share",
+    why: "a single qdisc for several queues is a lock that all cores contend for",
     check,
 };
 
@@ -22,7 +22,9 @@ fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
         "mq" | "mqprio" | "noqueue" | "none" => Finding::good(now),
         _ => {
             // Its classes, filters and rates would be lost, and no undo could bring them back.
-            let step = Step::Hand(format!("unless {now} shapes traffic: tc qdisc replace dev {nic} root mq"));
+            let step = Step::Hand(format!(
+                "unless {now} is used for traffic shaping, run: tc qdisc replace dev {nic} root mq"
+            ));
             Finding::bad(Severity::Low, now, "mq", vec![step])
         }
     })

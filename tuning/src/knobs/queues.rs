@@ -7,7 +7,7 @@ use crate::machine::nic;
 pub const KNOB: Knob = Knob {
     name: "queues",
     guide: "nic.md",
-    why: "fewer queues than cores: some CPU does the network work of several cores",
+    why: "with fewer queues than cores, one CPU handles the packets of several cores",
     check,
 };
 
@@ -19,21 +19,21 @@ fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
         return Ok(Finding::good(format!("{queues} for {cores} cores")));
     }
     // An interface without a driver, such as that of a container, has a fixed number of queues.
-    nic::driver(root, nic).ok_or(ReadError::Absent(format!("{nic} is no card")))?;
+    nic::driver(root, nic).ok_or(ReadError::Absent(format!("{nic} is a virtual interface")))?;
     // Some drivers have a common setting for both directions, others separate ones.
     let (name, channels) = match ethtool::ranged(root, "-l", nic, "Combined") {
         Ok(channels @ Ranged { max: 1.., .. }) => ("combined", channels),
         Err(ReadError::Unseen(why)) => {
-            return Err(ReadError::Unseen(format!("{queues} for {cores} cores; can it more? {why}")));
+            return Err(ReadError::Unseen(format!("{queues} for {cores} cores; maximum unknown: {why}")));
         }
         _ => match ethtool::ranged(root, "-l", nic, "RX") {
             Ok(channels) => ("rx", channels),
-            Err(_) => return Ok(Finding::good(format!("{queues} for {cores} cores: all it has"))),
+            Err(_) => return Ok(Finding::good(format!("{queues} for {cores} cores (the NIC's maximum)"))),
         },
     };
     let want = channels.max.min(cores);
     if channels.now >= want {
-        return Ok(Finding::good(format!("{} for {cores} cores: all it has", channels.now)));
+        return Ok(Finding::good(format!("{} for {cores} cores (the NIC's maximum)", channels.now)));
     }
     let set = |count| format!("ethtool -L {nic} {name} {count}");
     let steps = vec![Step::run(set(want), set(channels.now))];

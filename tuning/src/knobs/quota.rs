@@ -6,7 +6,7 @@ use crate::machine::cgroup;
 pub const KNOB: Knob = Knob {
     name: "quota",
     guide: "cpu.md",
-    why: "a used up quota stops all cores for up to 100 ms, many times a second",
+    why: "an exhausted quota stalls all cores for up to 100 ms, many times per second",
     check,
 };
 
@@ -24,16 +24,16 @@ fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
     let folders = cgroup::folders(root, &goal.process(), "cpu");
     let quotas: Vec<Quota> = folders.iter().filter_map(|folder| read(root, folder)).collect();
     if quotas.is_empty() {
-        return Err(ReadError::Absent("no control group limits the CPU".into()));
+        return Err(ReadError::Absent("no cgroup CPU limit".into()));
     }
     let tight: Vec<&Quota> =
         quotas.iter().filter(|quota| quota.cpus.is_some_and(|cpus| cpus < goal.cores as f64)).collect();
     let Some(worst) = tight.iter().filter_map(|quota| quota.cpus).min_by(f64::total_cmp) else {
-        return Ok(Finding::good("none that binds"));
+        return Ok(Finding::good("none below the number of cores"));
     };
     let steps = tight.iter().map(|quota| Step::write(&quota.path, &quota.text, &quota.none)).collect();
     let now = format!("{worst:.1} CPUs for {} cores", goal.cores);
-    Ok(Finding::bad(Severity::High, now, "no quota (a cpuset instead)", steps))
+    Ok(Finding::bad(Severity::High, now, "a cpuset instead of a quota", steps))
 }
 
 fn read(root: &MachineFiles, folder: &str) -> Option<Quota> {

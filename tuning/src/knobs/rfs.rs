@@ -6,7 +6,7 @@ use crate::machine::nic;
 pub const KNOB: Knob = Knob {
     name: "rfs",
     guide: "nic.md",
-    why: "RPS alone hands packets to any CPU; RFS to the one whose core reads them",
+    why: "RPS alone picks any CPU; RFS picks the CPU of the core that reads the packet",
     check,
 };
 
@@ -16,7 +16,7 @@ const FLOWS: u64 = 32_768;
 
 fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
     if !rps::lacking(root, goal)? {
-        return Err(ReadError::Absent("queues are enough".into()));
+        return Err(ReadError::Absent("the NIC has enough queues".into()));
     }
     let nic = goal.nic()?;
     let queues = nic::queues(root, nic, "rx");

@@ -7,7 +7,7 @@ use crate::machine::ethtool;
 pub const KNOB: Knob = Knob {
     name: "rings",
     guide: "nic.md",
-    why: "a burst that overflows the ring is sent again: 200 ms for its clients",
+    why: "packets that overflow the ring are retransmitted after 200 ms",
     check,
 };
 

@@ -3,20 +3,20 @@
 
 use super::{Knob, MachineFiles};
 
-const RESETS_LINK: &str = "many drivers reset the link for it";
+const RESETS_LINK: &str = "many drivers reset the link on this change";
 
 /// Knobs that can cut a machine off, or that overrule what somebody has decided, each with its risk.
 const RISKS: &[(&str, &str)] = &[
     ("queues", RESETS_LINK),
     ("rings", RESETS_LINK),
     ("coalescing", RESETS_LINK),
-    ("offloads", "they are often off because a tunnel or a driver fails with them"),
-    ("clocksource", "a clock that the kernel did not choose may jump"),
-    ("io_uring", "it was turned off for the security of the whole machine"),
-    ("quota", "the quota protects others on this machine"),
+    ("offloads", "offloads are often disabled because they break a tunnel or a driver"),
+    ("clocksource", "a clock source that the kernel did not select may be unstable"),
+    ("io_uring", "io_uring was disabled as a security policy for the whole host"),
+    ("quota", "the quota protects other workloads on this host"),
     ("overcommit", "other programs may rely on strict accounting"),
-    ("busy_poll", "it was turned on for another program"),
-    ("irqbalance", "it also spreads the interrupts of all other devices"),
+    ("busy_poll", "busy polling was enabled for another program"),
+    ("irqbalance", "irqbalance also distributes the interrupts of all other devices"),
 ];
 
 /// Knobs of one process or one network namespace. All others reach beyond a container.
@@ -29,7 +29,7 @@ const CONTAINER_MARKS: &[&str] = &["/.dockerenv", "/run/.containerenv", "/run/sy
 pub fn of(knob: &Knob, root: &MachineFiles) -> Option<&'static str> {
     let is_the_hosts = || !OF_A_CONTAINER.contains(&knob.name) && is_container(root);
     let listed = RISKS.iter().find(|(name, _)| *name == knob.name).map(|(_, risk)| *risk);
-    listed.or_else(|| is_the_hosts().then_some("this is a container, and the setting is its host's"))
+    listed.or_else(|| is_the_hosts().then_some("this is a container, and the setting belongs to its host"))
 }
 
 fn is_container(root: &MachineFiles) -> bool {

@@ -7,7 +7,7 @@ use crate::machine::{cpus, nic};
 pub const KNOB: Knob = Knob {
     name: "rps",
     guide: "nic.md",
-    why: "with too few queues it spreads the network work; with enough it costs",
+    why: "RPS spreads packet processing if queues are few, and is overhead otherwise",
     check,
 };
 

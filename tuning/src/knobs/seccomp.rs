@@ -8,20 +8,20 @@ use crate::machine::limits;
 pub const KNOB: Knob = Knob {
     name: "seccomp",
     guide: "kernel.md",
-    why: "default profiles of container engines forbid io_uring",
+    why: "the default seccomp profiles of container runtimes block io_uring",
     check,
 };
 
 fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
     if goal.pid.is_some() {
-        return Ok(Finding::good("the server runs, so io_uring passes"));
+        return Ok(Finding::good("the server is running, so io_uring is allowed"));
     }
     match limits::status(root, "/proc/self", "Seccomp").as_deref() {
         Some("0") => Ok(Finding::good("no filter")),
         Some(_) => Err(ReadError::Unseen(
-            "a filter is in force; the server says at start if it stops io_uring".into(),
+            "a filter is active; the server reports at startup if it blocks io_uring".into(),
         )),
-        None => Err(ReadError::Absent("the kernel has no seccomp".into())),
+        None => Err(ReadError::Absent("the kernel does not support seccomp".into())),
     }
 }
 

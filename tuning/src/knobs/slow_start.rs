@@ -5,7 +5,7 @@ use super::{Check, Knob, MachineFiles, ServerSpec, Severity, exactly};
 pub const KNOB: Knob = Knob {
     name: "slow_start",
     guide: "nic.md",
-    why: "after a pause a pooled connection sends big replies in several round trips",
+    why: "after an idle period, a large reply needs several round trips again",
     check,
 };
 

@@ -6,7 +6,7 @@ use crate::machine::cpus;
 pub const KNOB: Knob = Knob {
     name: "smt",
     guide: "cpu.md",
-    why: "two cores on hyper-threads of one CPU share its caches: each is slower",
+    why: "cores on hyper-threads of one physical core share caches and run slower",
     check,
 };
 
@@ -21,13 +21,15 @@ fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
     have.dedup();
     let (cores, shared) = (goal.cpus().len(), goal.cpus().len() - used.len());
     if shared == 0 {
-        return Ok(Finding::good(format!("{cores} cores on {cores} physical ones")));
+        return Ok(Finding::good(format!("{cores} cores on {cores} physical cores")));
     }
     let cores_wanted = cores.min(have.len());
     let list = cpus::format(&have[..cores_wanted]);
-    let step = Step::Hand(format!("start with --cores {cores_wanted} and CPUAffinity={list} in the unit"));
-    let now = format!("{cores} cores on {} physical ones", used.len());
-    Ok(Finding::bad(Severity::Low, now, "one core a physical one", vec![step]))
+    let step = Step::Hand(format!(
+        "start with --cores {cores_wanted} and set CPUAffinity={list} in the systemd unit"
+    ));
+    let now = format!("{cores} cores on {} physical cores", used.len());
+    Ok(Finding::bad(Severity::Low, now, "one per physical core", vec![step]))
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use super::{Check, Knob, MachineFiles, ServerSpec, Severity, at_least};
 pub const KNOB: Knob = Knob {
     name: "somaxconn",
     guide: "kernel.md",
-    why: "tcp-backlog is cut to it: clients that come back all at once are dropped",
+    why: "it caps tcp-backlog, so a burst of reconnecting clients is dropped",
     check,
 };
 

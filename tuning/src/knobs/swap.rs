@@ -6,7 +6,7 @@ use crate::machine::memory;
 pub const KNOB: Knob = Knob {
     name: "swap",
     guide: "memory.md",
-    why: "a page on the disk stops its core, and all its clients, for milliseconds",
+    why: "reading a swapped page stalls a core and all its clients for milliseconds",
     check,
 };
 

@@ -5,7 +5,7 @@ use super::{Check, Knob, MachineFiles, ServerSpec, Severity, at_least};
 pub const KNOB: Knob = Knob {
     name: "syn_backlog",
     guide: "kernel.md",
-    why: "half-open connections beyond it are dropped or cost SYN cookies",
+    why: "half-open connections above this limit are dropped or need SYN cookies",
     check,
 };
 

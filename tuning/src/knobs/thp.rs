@@ -9,7 +9,7 @@ use super::{Check, Finding, Knob, MachineFiles, ServerSpec, Severity, Step};
 pub const KNOB: Knob = Knob {
     name: "thp",
     guide: "memory.md",
-    why: "memory comes in pieces of 2 MiB to clear: uneven latency, more resident",
+    why: "clearing 2 MiB pages causes latency spikes and increases resident memory",
     check,
 };
 

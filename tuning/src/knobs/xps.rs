@@ -3,8 +3,12 @@
 use super::{Check, Finding, Knob, MachineFiles, ReadError, ServerSpec, Severity, Step};
 use crate::machine::{cpus, nic};
 
-pub const KNOB: Knob =
-    Knob { name: "xps", guide: "nic.md", why: "cores that send by one queue wait for its lock", check };
+pub const KNOB: Knob = Knob {
+    name: "xps",
+    guide: "nic.md",
+    why: "cores that share a transmit queue contend for its lock",
+    check,
+};
 
 fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
     let nic = goal.nic()?;
@@ -27,8 +31,8 @@ fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
     Ok(if steps.is_empty() {
         Finding::good(format!("{cores} cores, {} queues", queues.len()))
     } else {
-        let now = format!("{} queues not as the cores", steps.len());
-        Finding::bad(Severity::Low, now, "queue i sends for core i", steps)
+        let now = format!("{} queues do not match the cores", steps.len());
+        Finding::bad(Severity::Low, now, "queue i for core i", steps)
     })
 }
 

@@ -6,7 +6,7 @@ use super::{Check, Knob, MachineFiles, ServerSpec, Severity, exactly, needs_node
 pub const KNOB: Knob = Knob {
     name: "zone_reclaim",
     guide: "memory.md",
-    why: "a full node makes allocations wait although the other has memory",
+    why: "allocations stall on a full NUMA node even if another has free memory",
     check,
 };
 

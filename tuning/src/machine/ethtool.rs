@@ -18,7 +18,7 @@ pub struct Ranged {
 pub fn ranged(root: &MachineFiles, option: &str, nic: &str, name: &str) -> Result<Ranged, ReadError> {
     let text = root.tool(&format!("ethtool {option} {nic}"))?;
     let mut numbers = values(&text, name).filter_map(|value| value.parse().ok());
-    let absent = || ReadError::Absent(format!("{nic} has no {name} to set"));
+    let absent = || ReadError::Absent(format!("{name} is not configurable on {nic}"));
     Ok(Ranged { max: numbers.next().ok_or_else(absent)?, now: numbers.next().ok_or_else(absent)? })
 }
 
@@ -29,7 +29,7 @@ pub fn ranged(root: &MachineFiles, option: &str, nic: &str, name: &str) -> Resul
 pub fn value(root: &MachineFiles, option: &str, nic: &str, name: &str) -> Result<String, ReadError> {
     let text = root.tool(&format!("ethtool {option} {nic}"))?;
     let value = values(&text, name).next().filter(|value| *value != "n/a");
-    value.map(str::to_owned).ok_or(ReadError::Absent(format!("{nic} has no {name}")))
+    value.map(str::to_owned).ok_or(ReadError::Absent(format!("{nic} does not report {name}")))
 }
 
 fn values<'a>(text: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {

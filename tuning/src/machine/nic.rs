@@ -94,7 +94,7 @@ pub fn irqs(root: &MachineFiles, nic: &str) -> Result<Vec<Irq>, ReadError> {
         })
         .collect();
     if irqs.is_empty() {
-        Err(ReadError::Absent(format!("{nic} has no interrupts of its own")))
+        Err(ReadError::Absent(format!("{nic} has no dedicated interrupts")))
     } else {
         Ok(irqs)
     }

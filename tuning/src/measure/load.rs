@@ -43,10 +43,10 @@ impl Connection {
         self.send(&request(&["CONFIG", "GET", name]))?;
         let header = self.reply()?;
         if header != "*2" {
-            return Err(format!("the server has no {name}"));
+            return Err(format!("the server does not report {name}"));
         }
         self.reply()?;
-        self.reply()?.parse().map_err(|_| format!("{name} is no number"))
+        self.reply()?.parse().map_err(|_| format!("{name} is not a number"))
     }
 
     fn send(&mut self, bytes: &[u8]) -> Result<(), String> {
@@ -60,13 +60,14 @@ impl Connection {
         let line = line.trim_end();
         match line.as_bytes().first() {
             Some(b'$') => {
-                let length: usize = line[1..].parse().map_err(|_| format!("not a length: {line}"))?;
+                let length: usize =
+                    line[1..].parse().map_err(|_| format!("invalid length in reply: {line}"))?;
                 let mut bytes = vec![0; length + 2];
                 self.stream.read_exact(&mut bytes).map_err(|e| e.to_string())?;
                 bytes.truncate(length);
                 Ok(String::from_utf8_lossy(&bytes).into_owned())
             }
-            Some(b'-') | None => Err(format!("the server says {line:?}")),
+            Some(b'-') | None => Err(format!("the server replied {line:?}")),
             _ => Ok(line.to_owned()),
         }
     }

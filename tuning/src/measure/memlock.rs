@@ -27,13 +27,13 @@ pub fn per_core(binary: &Path, port: u16) -> Result<u64, String> {
 }
 
 fn lowest(binary: &Path, port: u16, cores: u16) -> Result<u64, String> {
-    start(binary, port, cores, MAX).map_err(|e| format!("memlock, as user nobody: {e}"))?;
+    start(binary, port, cores, MAX).map_err(|e| format!("cannot measure memlock as user nobody: {e}"))?;
     let (mut low, mut high) = (0, MAX);
     while high - low > STEP {
         let middle = (low + high) / 2 / 4096 * 4096;
         if start(binary, port, cores, middle).is_ok() { high = middle } else { low = middle }
     }
-    eprintln!("memlock of {cores} cores: {high} B");
+    eprintln!("memlock for {cores} cores: {high} B");
     Ok(high)
 }
 

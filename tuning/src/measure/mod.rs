@@ -56,7 +56,7 @@ pub fn run(binary: &Path, port: u16) -> Result<Constants, String> {
         let keys = (SET_BYTES / (elements * element + KEY)).clamp(1, KEYS_MAX);
         let set = DataSet { kind, key: KEY, elements, element, keys, resident: 0 };
         let resident = measure(binary, port, &set)?;
-        eprintln!("{kind:?} of {elements} x {element} B: {:.1} B a key", resident as f64 / keys as f64);
+        eprintln!("{kind:?} of {elements} x {element} B: {:.1} B per key", resident as f64 / keys as f64);
         sets.push(DataSet { resident, ..set });
     }
     Ok(Constants { measured: circumstances(binary)?, process, compact, sets })
@@ -141,7 +141,7 @@ fn limits(server: &Server) -> Result<BTreeMap<Kind, (u64, u64)>, String> {
 fn circumstances(binary: &Path) -> Result<Measured, String> {
     let first_line = |program: &Path, args: &[&str]| {
         let output = Command::new(program).args(args).output();
-        let output = output.map_err(|e| format!("{} does not run: {e}", program.display()))?;
+        let output = output.map_err(|e| format!("cannot run {}: {e}", program.display()))?;
         Ok::<_, String>(String::from_utf8_lossy(&output.stdout).lines().next().unwrap_or_default().to_owned())
     };
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();

@@ -38,7 +38,7 @@ impl Server {
     /// A message for the user.
     pub fn start_by(command: &mut Command, port: u16, cores: u16) -> Result<Server, String> {
         let folder = std::env::temp_dir().join(format!("ringmaster-tune-{}-{port}", std::process::id()));
-        fs::create_dir_all(&folder).map_err(|e| format!("{} cannot be made: {e}", folder.display()))?;
+        fs::create_dir_all(&folder).map_err(|e| format!("cannot create {}: {e}", folder.display()))?;
         // The server may run as another user.
         let open = <fs::Permissions as std::os::unix::fs::PermissionsExt>::from_mode(0o777);
         fs::set_permissions(&folder, open).map_err(|e| e.to_string())?;
@@ -47,7 +47,7 @@ impl Server {
         let log = File::create(folder.join("log")).map_err(|e| e.to_string())?;
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         (port..port + cores).for_each(|port| wait_until_free(&[port, port + BUS]));
-        let child = command.spawn().map_err(|e| format!("the server does not start: {e}"))?;
+        let child = command.spawn().map_err(|e| format!("cannot start the server: {e}"))?;
         let mut server = Server { child, folder, port };
         server.wait_until_up()?;
         Ok(server)
@@ -58,14 +58,14 @@ impl Server {
         while start.elapsed() < START_LIMIT {
             if let Ok(Some(status)) = self.child.try_wait() {
                 let log = fs::read_to_string(self.folder.join("log")).unwrap_or_default();
-                return Err(format!("the server ended at start ({status}): {}", log.trim()));
+                return Err(format!("the server exited during startup ({status}): {}", log.trim()));
             }
             if Connection::open(self.port).and_then(|mut connection| connection.wait_for_cluster()).is_ok() {
                 return Ok(());
             }
             thread::sleep(RETRY);
         }
-        Err(format!("the server does not answer on port {}", self.port))
+        Err(format!("the server does not respond on port {}", self.port))
     }
 
     /// Reads a value of its `/proc/PID/status`, in bytes.

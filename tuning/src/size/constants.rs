@@ -100,7 +100,7 @@ impl Constants {
     /// A message for the user.
     pub fn open(file: Option<&Path>) -> Result<Constants, String> {
         let Some(file) = file else { return Ok(Constants::built_in()) };
-        let text = fs::read_to_string(file).map_err(|e| format!("{} cannot be read: {e}", file.display()))?;
+        let text = fs::read_to_string(file).map_err(|e| format!("cannot read {}: {e}", file.display()))?;
         toml::from_str(&text).map_err(|e| format!("{}: {e}", file.display()))
     }
 }

@@ -75,12 +75,8 @@ pub fn plan(constants: &Constants, demand: &DataSpec) -> Plan {
         let (payload, around) = (sort.payload() as f64, model::overhead(constants, sort));
         let each = payload + around;
         lines.add(
-            "one key",
-            format!(
-                "{payload:.0} B of its own {} {:.1} B around them (measured)",
-                sign(around),
-                around.abs()
-            ),
+            "per key",
+            format!("{payload:.0} B of data {} {:.1} B of overhead (measured)", sign(around), around.abs()),
             format!("{each:.1} B"),
         );
         let total = (each * *keys as f64) as u64;
@@ -90,7 +86,7 @@ pub fn plan(constants: &Constants, demand: &DataSpec) -> Plan {
     let copies = demand.replicas + 1;
     let data = all * copies / demand.hosts;
     lines.add(
-        "data of a host",
+        "data per host",
         format!("{} x {copies} copies / {} hosts", bytes(all), demand.hosts),
         bytes(data),
     );
@@ -98,7 +94,7 @@ pub fn plan(constants: &Constants, demand: &DataSpec) -> Plan {
     lines.add("maxmemory", format!("{} + {} % growth", bytes(data), demand.growth), bytes(maxmemory));
     let process = constants.process.base_bytes + (demand.cores - 1) * constants.process.core_bytes;
     lines.add(
-        "the process",
+        "process overhead",
         format!(
             "{} + {} more cores x {}",
             bytes(constants.process.base_bytes),
@@ -113,17 +109,21 @@ pub fn plan(constants: &Constants, demand: &DataSpec) -> Plan {
     let backlog = demand.cores * demand.backlog;
     lines.add("backlogs", format!("{} cores x {}", demand.cores, bytes(demand.backlog)), bytes(backlog));
     let snapshot = (maxmemory as f64 * SNAPSHOT) as u64;
-    lines.add("a snapshot", format!("{} x {:.0} %", bytes(maxmemory), SNAPSHOT * 100.0), bytes(snapshot));
+    lines.add("snapshot", format!("{} x {:.0} %", bytes(maxmemory), SNAPSHOT * 100.0), bytes(snapshot));
     let resident = maxmemory + process + clients + backlog + snapshot;
-    lines.add("the process at most", "all of these".to_owned(), bytes(resident));
+    lines.add(
+        "peak resident",
+        "maxmemory + overhead + clients + backlogs + snapshot".to_owned(),
+        bytes(resident),
+    );
     let system = ((resident as f64 * SYSTEM) as u64).max(SYSTEM_MIN);
     lines.add(
-        "the system",
+        "operating system",
         format!("{:.0} %, at least {}", SYSTEM * 100.0, bytes(SYSTEM_MIN)),
         bytes(system),
     );
     let ram = resident + system;
-    lines.add("RAM of a host", format!("{} + {}", bytes(resident), bytes(system)), bytes(ram));
+    lines.add("RAM per host", format!("{} + {}", bytes(resident), bytes(system)), bytes(ram));
     let memlock = demand.cores * constants.process.memlock_core_bytes;
     lines.add(
         "memlock",
@@ -175,9 +175,9 @@ impl Plan {
     /// # Errors
     /// A message for the user.
     pub fn open(file: &Path) -> Result<Plan, String> {
-        let text = fs::read_to_string(file).map_err(|e| format!("{} cannot be read: {e}", file.display()))?;
+        let text = fs::read_to_string(file).map_err(|e| format!("cannot read {}: {e}", file.display()))?;
         serde_json::from_str(&text)
-            .map_err(|e| format!("{} is no output of 'size --json': {e}", file.display()))
+            .map_err(|e| format!("{} is not the output of 'size --json': {e}", file.display()))
     }
 
     /// The number of memory mappings that the process must be allowed.
@@ -194,11 +194,11 @@ impl Plan {
     pub fn text(&self, constants: &Constants) -> String {
         let mut text = self.arithmetic.join("\n") + "\n\n";
         text += &format!(
-            "redis.conf:  maxmemory {}   (for the process; {} a core)\n",
+            "redis.conf:  maxmemory {}   (for the whole process; {} per core)\n",
             self.maxmemory_bytes,
             bytes(self.maxmemory_core_bytes)
         );
-        text += "unit:        LimitMEMLOCK=infinity, or at least the memlock above\n";
+        text += "systemd:     LimitMEMLOCK=infinity, or at least the memlock value above\n";
         let verdict = if self.mappings() > MAPPINGS_DEFAULT { "too low" } else { "enough" };
         text += &format!(
             "sysctl:      vm.max_map_count {} or more   (the default, {MAPPINGS_DEFAULT}, is {verdict})\n",
