@@ -1,4 +1,4 @@
-# Alert rules for Prometheus: name this file under rule_files.
+# Alert rules for Prometheus. Add this file to rule_files.
 groups:
   - name: ringmaster
     rules:
@@ -6,32 +6,32 @@ groups:
         expr: up == 0 and on (job, instance) last_over_time(ringmaster_cores[1d])
         for: 1m
         labels: { severity: critical }
-        annotations: { summary: "{{ $labels.instance }} does not answer" }
+        annotations: { summary: "{{ $labels.instance }} is not responding" }
       - alert: RingmasterCoreSilent
         expr: ringmaster_cores > count without (core) (ringmaster_core_up)
         for: 1m
         labels: { severity: critical }
-        annotations: { summary: "A core of {{ $labels.instance }} is busy with one command, or hangs" }
+        annotations: { summary: "A core of {{ $labels.instance }} is hung or blocked by a long-running command" }
       - alert: RingmasterClusterDown
         expr: min without (core) (ringmaster_cluster_ok) == 0
         for: 1m
         labels: { severity: critical }
-        annotations: { summary: "{{ $labels.instance }} finds the cluster down" }
+        annotations: { summary: "{{ $labels.instance }} reports that the cluster is down" }
       - alert: RingmasterNodeFailed
         expr: max without (core) (ringmaster_cluster_failed_nodes) > 0
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} takes {{ $value }} nodes for failed" }
+        annotations: { summary: "{{ $labels.instance }} reports {{ $value }} failed nodes" }
       - alert: RingmasterReplicaLinkDown
         expr: ringmaster_replication_link_up == 0
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "Core {{ $labels.core }} of {{ $labels.instance }} does not hear its master" }
+        annotations: { summary: "Core {{ $labels.core }} of {{ $labels.instance }} has lost the link to its master" }
       - alert: RingmasterReplicaLags
         expr: ringmaster_replication_replica_lag_seconds > 10
         for: 2m
         labels: { severity: warning }
-        annotations: { summary: "Replica {{ $labels.replica }} does not acknowledge" }
+        annotations: { summary: "Replica {{ $labels.replica }} has not acknowledged the replication stream for over 10 seconds" }
       - alert: RingmasterSaveFails
         expr: ringmaster_rdb_last_save_ok == 0
         for: 1m
@@ -47,14 +47,14 @@ groups:
           unless sum without (core) (rate(ringmaster_keys_evicted_total[15m])) > 0
         for: 15m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} is near maxmemory and evicts nothing" }
+        annotations: { summary: "{{ $labels.instance }} is above 90% of maxmemory and is not evicting keys" }
       - alert: RingmasterCoreFull
         expr: rate(ringmaster_busy_seconds_total[5m]) > 0.9
         for: 15m
         labels: { severity: warning }
-        annotations: { summary: "Core {{ $labels.core }} of {{ $labels.instance }} has no time to spare" }
+        annotations: { summary: "Core {{ $labels.core }} of {{ $labels.instance }} is more than 90% busy" }
       - alert: RingmasterConnectionsRejected
         expr: increase(ringmaster_connections_rejected_total[5m]) > 0
         for: 1m
         labels: { severity: warning }
-        annotations: { summary: "Core {{ $labels.core }} of {{ $labels.instance }} turns clients away" }
+        annotations: { summary: "Core {{ $labels.core }} of {{ $labels.instance }} is rejecting connections" }
