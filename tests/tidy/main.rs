@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 /// The crates of the project that each crate may use (DESIGN, "The tree").
 const EDGES: &[(&str, &[&str])] = &[
     ("node/base", &[]),
-    ("node/resp", &[]),
+    ("node/resp", &["base"]),
     ("node/aof", &["resp"]),
     ("node/store", &["base"]),
     ("node/cluster", &["base"]),
@@ -19,7 +19,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("node/rdb", &["base", "store"]),
     ("node/commands", &["base", "resp", "store", "rdb"]),
     ("node/acl", &["resp", "commands"]),
-    ("node/scripting", &["resp", "store"]),
+    ("node/scripting", &["base", "resp", "store"]),
     ("node/runtime", &["base", "store"]),
     ("node/config", &["base", "resp", "commands", "acl", "cluster"]),
     (

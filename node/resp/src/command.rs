@@ -1,6 +1,6 @@
 //! Writing commands in the format of client requests, for replicas and the append-only file.
 
-use crate::integer::IntegerText;
+use base::number::IntegerText;
 
 /// Appends a command to `out`, as an array of bulk strings.
 pub fn write_command<W: AsRef<[u8]>>(out: &mut Vec<u8>, words: impl ExactSizeIterator<Item = W>) {

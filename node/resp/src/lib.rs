@@ -7,17 +7,14 @@
 //! Source: the protocol specification (RESP2, RESP3) and the behaviour of Redis and Valkey.
 
 mod command;
-mod double;
 mod inline;
-mod integer;
 mod reply;
 mod request;
 mod short;
 
+pub use base::number::{IntegerText, format_digits, format_double, parse_double, parse_integer};
 pub use command::{write_command, write_header, write_words};
-pub use double::{format_digits, format_double, parse_double};
 pub use inline::{quote, split_line, word};
-pub use integer::{IntegerText, parse_integer};
 pub use reply::{Deferred, Mark, Proto, Reply, Segment};
 pub use request::{Limits, Parsed, Parser, ProtocolError, parse_complete, peek_key};
 pub use short::append_short;

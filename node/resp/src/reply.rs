@@ -10,10 +10,9 @@
 
 use std::collections::VecDeque;
 
+use base::number::{IntegerText, append_integer, format_double};
 use bytes::Bytes;
 
-use crate::double::format_double;
-use crate::integer::{IntegerText, append_integer};
 use crate::short::{SHORT_MAX, append_short, append_short_bulk};
 
 /// Shared values of at least this many bytes are sent without a copy. For smaller values, a copy is cheaper

@@ -12,10 +12,10 @@
 use std::fmt;
 use std::ops::Range;
 
+use base::number::parse_integer;
 use bytes::Bytes;
 
 use crate::inline::split_line;
-use crate::integer::parse_integer;
 
 /// Maximum length in bytes of an inline request and of a header line (Redis: 64 KB).
 const LINE_MAX: usize = 64 * 1024;

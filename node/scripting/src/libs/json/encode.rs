@@ -4,9 +4,10 @@
 
 use std::ffi::c_int;
 
+use base::number::format_general;
+
 use super::{InvalidNumbers, Settings, settings};
 use crate::lua::{Kind, NativeError, Stack};
-use crate::number::format_general;
 
 /// cjson.encode(value)
 pub(super) fn encode(stack: &mut Stack<'_>) -> Result<usize, NativeError> {

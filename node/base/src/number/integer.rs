@@ -42,12 +42,12 @@ const PAIRS: [[u8; 2]; 100] = {
 };
 
 /// Eight zeros, as the digits of [`eight_digits`].
-pub(crate) const ZEROS: u64 = u64::from_le_bytes([b'0'; 8]);
+pub(super) const ZEROS: u64 = u64::from_le_bytes([b'0'; 8]);
 
 /// The digits of a number from 0 to 99,999,999, the first in the lowest byte, and how many of them are needless zeros.
 /// They are stored as one word, because the CPU stalls if a copy reads what several stores have just written.
 #[inline]
-pub(crate) fn eight_digits(value: i64) -> Option<(u64, usize)> {
+pub(super) fn eight_digits(value: i64) -> Option<(u64, usize)> {
     let value = u32::try_from(value).ok().filter(|value| *value < 100_000_000)?;
     let pair = |digits: u32| u64::from(u16::from_le_bytes(PAIRS[(digits % 100) as usize]));
     let word =
@@ -57,7 +57,7 @@ pub(crate) fn eight_digits(value: i64) -> Option<(u64, usize)> {
 
 /// Appends the lowest `len` bytes of `word`.
 #[inline]
-pub(crate) fn append_word(out: &mut Vec<u8>, word: u64, len: usize) {
+pub(super) fn append_word(out: &mut Vec<u8>, word: u64, len: usize) {
     let end = out.len() + len;
     out.extend_from_slice(&word.to_le_bytes());
     out.truncate(end);
@@ -65,7 +65,7 @@ pub(crate) fn append_word(out: &mut Vec<u8>, word: u64, len: usize) {
 
 /// Appends the decimal text of `value`.
 #[inline]
-pub(crate) fn append_integer(out: &mut Vec<u8>, value: i64) {
+pub fn append_integer(out: &mut Vec<u8>, value: i64) {
     match eight_digits(value) {
         Some((word, zeros)) => append_word(out, word >> (8 * zeros), 8 - zeros),
         None => out.extend_from_slice(IntegerText::of_any(value).as_bytes()),
