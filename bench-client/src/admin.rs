@@ -5,6 +5,7 @@ use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
+use resp::{NotResp, ReplyHeader, parse_header};
 use rustls::StreamOwned;
 
 use crate::tls::Tls;
@@ -186,32 +187,21 @@ impl Admin {
     }
 
     fn value(&mut self, depth: u32) -> std::io::Result<Value> {
-        let invalid = || std::io::Error::from(std::io::ErrorKind::InvalidData);
         let mut line = Vec::new();
         (&mut self.stream).take(1 << 20).read_until(b'\n', &mut line)?;
         if line.is_empty() {
             return Err(std::io::ErrorKind::UnexpectedEof.into());
         }
-        let [kind, body @ .., b'\r', b'\n'] = &line[..] else { return Err(invalid()) };
-        let body = String::from_utf8_lossy(body).into_owned();
-        let number = || body.parse::<i64>().map_err(|_| invalid());
-        Ok(match kind {
-            b'+' => Value::Text(body.into_bytes()),
-            b'-' => Value::Error(body),
-            b':' => Value::Integer(number()?),
-            b'$' => match usize::try_from(number()?) {
-                Ok(len) if len <= BULK_MAX => self.bulk(len)?,
-                Ok(_) => return Err(invalid()),
-                Err(_) => Value::Nil,
-            },
-            b'*' if depth < DEPTH_MAX => match usize::try_from(number()?) {
-                Ok(len) if len <= ELEMENTS_MAX => {
-                    Value::List((0..len).map(|_| self.value(depth + 1)).collect::<Result<_, _>>()?)
-                }
-                Ok(_) => return Err(invalid()),
-                Err(_) => Value::Nil,
-            },
-            _ => return Err(invalid()),
+        Ok(match parse_header(&line)?.ok_or(NotResp)?.0 {
+            ReplyHeader::Simple(text) => Value::Text(text.to_vec()),
+            ReplyHeader::Error(text) => Value::Error(String::from_utf8_lossy(text).into_owned()),
+            ReplyHeader::Integer(value) => Value::Integer(value),
+            ReplyHeader::Resp2Null => Value::Nil,
+            ReplyHeader::Bulk(len) if len <= BULK_MAX => self.bulk(len)?,
+            ReplyHeader::Array(len) if len <= ELEMENTS_MAX && depth < DEPTH_MAX => {
+                Value::List((0..len).map(|_| self.value(depth + 1)).collect::<Result<_, _>>()?)
+            }
+            _ => return Err(NotResp.into()),
         })
     }
 

@@ -4,14 +4,15 @@
 //! needs to know that a reply is complete and whether it is an error, and sometimes an integer or a value. So the
 //! scanner only counts: `open` is the number of values still missing from the current reply (an array of n elements
 //! adds n), and strings are skipped without copying them. It can stop after any byte and continue with the next read.
-//! It supports RESP2 and RESP3 (RESP3 specification, redis.io).
+
+use resp::{NotResp, ReplyHeader, parse_header};
 
 /// Maximum length of a line (header, simple string or error). Longer ones are not valid RESP.
 const LINE_MAX: usize = 64 * 1024;
 /// Maximum number of values that one reply may be missing.
-const OPEN_MAX: u64 = 1 << 32;
+const OPEN_MAX: usize = 1 << 32;
 /// Maximum length of a bulk string (a server's `proto-max-bulk-len` can be set as high as this).
-const BULK_MAX: i64 = 1 << 40;
+const BULK_MAX: usize = 1 << 40;
 
 /// A complete reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,15 +33,11 @@ pub enum Reply {
     Push,
 }
 
-/// The bytes are not RESP.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NotResp;
-
 /// The parser state of one connection.
 #[derive(Debug, Default)]
 pub struct Scanner {
     /// Number of values missing from the current reply; 0 between replies.
-    open: u64,
+    open: usize,
     /// Number of bytes missing from the current bulk string, including its CRLF.
     bulk_left: usize,
     /// The beginning of an incomplete line.
@@ -69,21 +66,30 @@ impl Scanner {
                 }
                 continue;
             }
-            let Some(end) = bytes.iter().position(|&b| b == b'\n') else {
-                self.line.extend_from_slice(bytes);
-                return if self.line.len() > LINE_MAX { Err(NotResp) } else { Ok(()) };
-            };
-            let (line, rest) = bytes.split_at(end + 1);
-            bytes = rest;
-            if self.line.is_empty() {
-                self.take_line(line, replies)?;
+            if self.line.is_empty()
+                && let Some((header, len)) = parse_header(bytes)?
+            {
+                bytes = &bytes[len..];
+                self.take_header(header, replies)?;
             } else {
-                let mut whole = std::mem::take(&mut self.line);
-                whole.extend_from_slice(line);
-                self.take_line(&whole, replies)?;
+                bytes = &bytes[self.take_part_of_line(bytes, replies)?..];
             }
         }
         Ok(())
+    }
+
+    /// Collects a line that arrives in several reads. Returns how many of `bytes` belong to it.
+    #[cold]
+    fn take_part_of_line(&mut self, bytes: &[u8], replies: &mut Vec<Reply>) -> Result<usize, NotResp> {
+        let len = bytes.iter().position(|&b| b == b'\n').map_or(bytes.len(), |end| end + 1);
+        let mut line = std::mem::take(&mut self.line);
+        line.extend_from_slice(&bytes[..len]);
+        match parse_header(&line)? {
+            Some((header, _)) => self.take_header(header, replies)?,
+            None if line.len() > LINE_MAX => return Err(NotResp),
+            None => self.line = line,
+        }
+        Ok(len)
     }
 
     fn take_bulk(&mut self, bytes: &[u8]) {
@@ -98,81 +104,38 @@ impl Scanner {
         }
     }
 
-    /// Processes a complete line including its CRLF: a scalar, or the header of a string or aggregate.
-    fn take_line(&mut self, line: &[u8], replies: &mut Vec<Reply>) -> Result<(), NotResp> {
-        let [kind, body @ .., b'\r', b'\n'] = line else { return Err(NotResp) };
-        let top = self.open == 0;
-        if top {
+    /// Processes a scalar, or the header of a string or aggregate.
+    #[inline]
+    fn take_header(&mut self, header: ReplyHeader<'_>, replies: &mut Vec<Reply>) -> Result<(), NotResp> {
+        if self.open == 0 {
             self.open = 1;
-            self.result = None;
+            self.result = Some(self.reply_of(header));
         }
-        match kind {
-            b'+' => self.found(top, Reply::Done),
-            b'-' => self.found(top, Reply::Error(String::from_utf8_lossy(body).into())),
-            b':' => self.found(top, Reply::Integer(number(body)?)),
-            b'_' => self.found(top, Reply::Nil),
-            b',' | b'#' | b'(' => self.found(top, Reply::Done),
-            b'$' | b'=' | b'!' => return self.open_bulk(*kind, number(body)?, top, replies),
-            b'*' | b'~' | b'%' | b'>' | b'|' => {
-                return self.open_aggregate(*kind, number(body)?, top, replies);
-            }
-            _ => return Err(NotResp),
+        if let Some(len) = header.string_len() {
+            self.bulk_left = len + 2;
+            return if len > BULK_MAX { Err(NotResp) } else { Ok(()) };
         }
-        self.close_value(replies);
-        Ok(())
-    }
-
-    fn found(&mut self, top: bool, reply: Reply) {
-        if top {
-            self.result = Some(reply);
-        }
-    }
-
-    fn open_bulk(&mut self, kind: u8, len: i64, top: bool, replies: &mut Vec<Reply>) -> Result<(), NotResp> {
-        if len > BULK_MAX {
-            return Err(NotResp);
-        }
-        let Ok(len) = usize::try_from(len) else {
-            self.found(top, Reply::Nil);
-            self.close_value(replies);
-            return Ok(());
-        };
-        self.bulk_left = len + 2;
-        let reply = match kind {
-            b'!' => Reply::Error("blob error".into()),
-            _ if self.keep_values => Reply::Value(Vec::new()),
-            _ => Reply::Done,
-        };
-        self.found(top, reply);
-        Ok(())
-    }
-
-    fn open_aggregate(
-        &mut self,
-        kind: u8,
-        len: i64,
-        top: bool,
-        replies: &mut Vec<Reply>,
-    ) -> Result<(), NotResp> {
-        let Ok(len) = u64::try_from(len) else {
-            self.found(top, Reply::Nil);
-            self.close_value(replies);
-            return Ok(());
-        };
-        let values = if matches!(kind, b'%' | b'|') { len.saturating_mul(2) } else { len };
-        self.open = self.open.saturating_add(values);
+        self.open = self.open.saturating_add(header.value_count());
         if self.open > OPEN_MAX {
             return Err(NotResp);
         }
-        match kind {
-            // An attribute precedes the value it belongs to. It does not count as a value itself.
-            b'|' => return Ok(()),
-            b'>' => self.found(top, Reply::Push),
-            _ if len == 0 => self.found(top, Reply::Empty),
-            _ => self.found(top, Reply::Done),
-        }
         self.close_value(replies);
         Ok(())
+    }
+
+    /// What is reported for a reply that begins with `header`.
+    #[inline]
+    fn reply_of(&self, header: ReplyHeader<'_>) -> Reply {
+        match header {
+            ReplyHeader::Error(text) => Reply::Error(String::from_utf8_lossy(text).into()),
+            ReplyHeader::BulkError(_) => Reply::Error("blob error".into()),
+            ReplyHeader::Integer(value) => Reply::Integer(value),
+            ReplyHeader::Null | ReplyHeader::Resp2Null => Reply::Nil,
+            ReplyHeader::Bulk(_) | ReplyHeader::Verbatim(_) if self.keep_values => Reply::Value(Vec::new()),
+            ReplyHeader::Array(0) | ReplyHeader::Set(0) | ReplyHeader::Map(0) => Reply::Empty,
+            ReplyHeader::Push(_) => Reply::Push,
+            _ => Reply::Done,
+        }
     }
 
     /// Marks one value as complete. The last one completes the reply.
@@ -182,25 +145,6 @@ impl Scanner {
             replies.push(self.result.take().unwrap_or(Reply::Done));
         }
     }
-}
-
-fn number(text: &[u8]) -> Result<i64, NotResp> {
-    let (digits, sign) = match text {
-        [b'-', rest @ ..] => (rest, -1),
-        [b'+', rest @ ..] => (rest, 1),
-        _ => (text, 1),
-    };
-    if digits.is_empty() || digits.len() > 19 {
-        return Err(NotResp);
-    }
-    let mut value: i64 = 0;
-    for &digit in digits {
-        if !digit.is_ascii_digit() {
-            return Err(NotResp);
-        }
-        value = value.checked_mul(10).and_then(|v| v.checked_add(i64::from(digit - b'0'))).ok_or(NotResp)?;
-    }
-    Ok(value * sign)
 }
 
 #[cfg(test)]

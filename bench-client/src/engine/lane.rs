@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::reply::{NotResp, Reply, Scanner};
+use crate::reply::{Reply, Scanner};
 use crate::tls::Session;
 use crate::workload::Drawn;
 
@@ -131,7 +131,7 @@ impl Lane {
                 session.receive(bytes, |plain| self.scanner.scan(plain, replies)).map_err(|_| "not-TLS")?
             }
         };
-        judged.map_err(|NotResp| "not-RESP")
+        judged.map_err(|resp::NotResp| "not-RESP")
     }
 
     /// Clears the state of a closed connection.

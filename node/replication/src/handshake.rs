@@ -108,12 +108,7 @@ impl Handshake {
 
     fn send_request(&mut self, asked: PendingRequest, words: &[&[u8]]) {
         self.pending.push_back(asked);
-        self.output.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
-        for word in words {
-            self.output.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-            self.output.extend_from_slice(word);
-            self.output.extend_from_slice(b"\r\n");
-        }
+        resp::write_command(&mut self.output, words.iter());
     }
 
     /// Processes data from the master. When the handshake is complete, returns the result and how many bytes of `data`

@@ -4,6 +4,8 @@
 
 use std::ffi::c_int;
 
+use resp::{ReplyHeader, parse_double, parse_header};
+
 use crate::lua::Stack;
 
 /// Pushes the first value of `reply`, which is complete and well-formed RESP from a command of this server.
@@ -24,57 +26,55 @@ struct Reader<'r, 's, 'a> {
 impl<'r> Reader<'r, '_, '_> {
     /// Pushes the next value.
     fn value(&mut self) {
-        let kind = self.rest.first().copied().unwrap_or(b'_');
-        let line = self.line();
-        match kind {
-            b'+' => self.single("ok", |stack| stack.push_bytes(line)),
-            b'-' => {
-                self.stack.push_error_table(&error_text(line));
-                // The command has already counted this error in the statistics.
-                let table = self.stack.top();
-                self.stack.push_boolean(true);
-                self.stack.set_field(table, "ignore_error_stats_update");
+        let Ok(Some((header, len))) = parse_header(self.rest) else { return self.stack.push_nil() };
+        self.rest = &self.rest[len..];
+        match header {
+            ReplyHeader::Simple(text) => self.single("ok", |stack| stack.push_bytes(text)),
+            ReplyHeader::Error(text) => self.error(text),
+            ReplyHeader::BulkError(len) => {
+                let text = self.string(len);
+                self.error(text);
             }
-            b':' => self.stack.push_number(number(line) as f64),
-            b'$' => match self.bulk(line) {
-                Some(bytes) => self.stack.push_bytes(bytes),
-                None => self.stack.push_boolean(false),
-            },
-            b'*' | b'>' => match usize::try_from(number(line)) {
-                Ok(len) => self.array(len),
-                Err(_) => self.stack.push_boolean(false),
-            },
-            b'%' => self.map(number(line)),
-            b'~' => self.set(number(line)),
-            b'#' => self.stack.push_boolean(line == b"t"),
-            b',' => self.single("double", |stack| stack.push_number(double(line))),
-            b'(' => self.single("big_number", |stack| stack.push_bytes(line)),
-            b'=' => self.verbatim(line),
-            b'|' => {
+            ReplyHeader::Integer(value) => self.stack.push_number(value as f64),
+            ReplyHeader::Bulk(len) => {
+                let bytes = self.string(len);
+                self.stack.push_bytes(bytes);
+            }
+            ReplyHeader::Resp2Null => self.stack.push_boolean(false),
+            ReplyHeader::Null => self.stack.push_nil(),
+            ReplyHeader::Array(len) | ReplyHeader::Push(len) => self.array(len),
+            ReplyHeader::Map(len) => self.map(len),
+            ReplyHeader::Set(len) => self.set(len),
+            ReplyHeader::Boolean(value) => self.stack.push_boolean(value),
+            ReplyHeader::Double(text) => {
+                self.single("double", |stack| stack.push_number(parse_double(text).unwrap_or(f64::NAN)));
+            }
+            ReplyHeader::BigNumber(digits) => self.single("big_number", |stack| stack.push_bytes(digits)),
+            ReplyHeader::Verbatim(len) => self.verbatim(len),
+            ReplyHeader::Attribute(pairs) => {
                 // Scripts do not see attributes. The value they belong to follows.
-                for _ in 0..2 * number(line) {
+                for _ in 0..2 * pairs {
                     self.value();
                     self.stack.pop();
                 }
                 self.value();
             }
-            _ => self.stack.push_nil(),
         }
     }
 
-    /// Reads the rest of the current line, without its first byte.
-    fn line(&mut self) -> &'r [u8] {
-        let end = self.rest.iter().position(|b| *b == b'\r').unwrap_or(self.rest.len());
-        let line = self.rest.get(1..end).unwrap_or_default();
-        self.rest = self.rest.get(end + 2..).unwrap_or_default();
-        line
+    /// Reads the string that follows a header.
+    fn string(&mut self, len: usize) -> &'r [u8] {
+        let (bytes, rest) = self.rest.split_at_checked(len).unwrap_or_default();
+        self.rest = rest.get(2..).unwrap_or_default();
+        bytes
     }
 
-    fn bulk(&mut self, len: &[u8]) -> Option<&'r [u8]> {
-        let len = usize::try_from(number(len)).ok()?;
-        let (bytes, rest) = self.rest.split_at_checked(len)?;
-        self.rest = rest.get(2..).unwrap_or_default();
-        Some(bytes)
+    fn error(&mut self, text: &[u8]) {
+        self.stack.push_error_table(&error_text(text));
+        // The command has already counted this error in the statistics.
+        let table = self.stack.top();
+        self.stack.push_boolean(true);
+        self.stack.set_field(table, "ignore_error_stats_update");
     }
 
     /// Pushes a table with one named field.
@@ -95,10 +95,10 @@ impl<'r> Reader<'r, '_, '_> {
     }
 
     /// Pushes a table whose field `name` is a table of `len` elements, each added by `add`.
-    fn collection(&mut self, name: &str, len: i64, mut add: impl FnMut(&mut Self, c_int)) {
+    fn collection(&mut self, name: &str, len: usize, mut add: impl FnMut(&mut Self, c_int)) {
         self.stack.push_table(0, 1);
         let outer = self.stack.top();
-        self.stack.push_table(0, usize::try_from(len).unwrap_or(0));
+        self.stack.push_table(0, len);
         let inner = self.stack.top();
         for _ in 0..len {
             add(self, inner);
@@ -106,7 +106,7 @@ impl<'r> Reader<'r, '_, '_> {
         self.stack.set_field(outer, name);
     }
 
-    fn map(&mut self, len: i64) {
+    fn map(&mut self, len: usize) {
         self.collection("map", len, |reader, map| {
             reader.value();
             reader.value();
@@ -114,7 +114,7 @@ impl<'r> Reader<'r, '_, '_> {
         });
     }
 
-    fn set(&mut self, len: i64) {
+    fn set(&mut self, len: usize) {
         self.collection("set", len, |reader, set| {
             reader.value();
             reader.stack.push_boolean(true);
@@ -122,9 +122,9 @@ impl<'r> Reader<'r, '_, '_> {
         });
     }
 
-    fn verbatim(&mut self, len: &[u8]) {
+    fn verbatim(&mut self, len: usize) {
         // Three characters for the format, a colon, then the text.
-        let bytes = self.bulk(len).unwrap_or_default();
+        let bytes = self.string(len);
         let (format, text) = (bytes.get(..3).unwrap_or_default(), bytes.get(4..).unwrap_or_default());
         self.single("verbatim_string", |stack| {
             stack.push_table(0, 2);
@@ -135,12 +135,4 @@ impl<'r> Reader<'r, '_, '_> {
             stack.set_field(table, "format");
         });
     }
-}
-
-fn number(line: &[u8]) -> i64 {
-    resp::parse_integer(line).unwrap_or(0)
-}
-
-fn double(line: &[u8]) -> f64 {
-    resp::parse_double(line).unwrap_or(f64::NAN)
 }
