@@ -122,11 +122,6 @@ impl Selector {
         all && self.databases.is_none() && self.commands.allows_everything()
     }
 
-    /// Whether this database may be used.
-    pub fn allows_database(&self, database: u32) -> bool {
-        self.databases.as_ref().is_none_or(|allowed| allowed.contains(&database))
-    }
-
     /// Checks whether a command may run with these arguments while `database` is selected.
     pub fn check(&self, database: u32, found: &CommandRef, args: &Args<'_>) -> Result<(), Denial> {
         if !self.commands.allows(found, args) {

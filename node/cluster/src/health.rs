@@ -46,17 +46,6 @@ pub enum State {
     Fail(DownReason),
 }
 
-/// The kind of access a command needs, for the checks while the cluster is down.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Access {
-    /// Read keys.
-    Read,
-    /// Write keys.
-    Write,
-    /// Use shard channels.
-    ShardChannels,
-}
-
 #[derive(Debug)]
 pub(crate) struct Health {
     state: State,
@@ -86,23 +75,6 @@ impl Cluster {
     /// Whether the cluster state is ok.
     pub fn is_ok(&self) -> bool {
         self.health.state == State::Ok
-    }
-
-    /// The error for a command while the cluster state is fail; `None` when the command may run.
-    /// `cluster-allow-reads-when-down` and `cluster-allow-pubsubshard-when-down` allow exceptions.
-    pub fn down_error(&self, access: Access) -> Option<&'static str> {
-        if self.is_ok() {
-            return None;
-        }
-        let down = "CLUSTERDOWN The cluster is down";
-        match access {
-            Access::ShardChannels if self.config.allow_pubsubshard_when_down => None,
-            Access::Read if self.config.allow_reads_when_down => None,
-            Access::Write if self.config.allow_reads_when_down => {
-                Some("CLUSTERDOWN The cluster is down and only accepts read commands")
-            }
-            _ => Some(down),
-        }
     }
 
     /// The number of voters, that is, masters with at least one slot (`cluster_size`).

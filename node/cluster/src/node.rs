@@ -42,8 +42,6 @@ impl Flags {
     pub const EXTENSIONS: Flags = Flags(1 << 10);
     /// Understands light headers of published messages (Valkey 8).
     pub const LIGHT_HEADER: Flags = Flags(1 << 11);
-    /// Understands light headers of module messages (Valkey 9).
-    pub const LIGHT_MODULE: Flags = Flags(1 << 12);
 
     /// Whether any flag of `other` is set.
     pub const fn has(self, other: Flags) -> bool {

@@ -3,7 +3,6 @@
 //! Packets are queued while an event is processed, and leave after the configuration they announce is saved (see
 //! [`crate::Effect`]). A sibling gets the same bytes in memory instead of over a socket.
 
-use base::NodeId;
 use bytes::Bytes;
 
 use crate::effects::Effect;
@@ -128,17 +127,5 @@ impl Cluster {
         let slots = self.claims_of(about);
         let bytes = self.packet(0, Body::Update { epoch: node.config_epoch, id: node.id, slots: &slots });
         self.send_to(to, bytes);
-    }
-
-    /// Sends a module's message to one node, or to all when `to` is `None`. False when the node is unknown.
-    pub fn send_module(&mut self, to: Option<NodeId>, module: u64, kind: u8, payload: &[u8]) -> bool {
-        let bytes = self.packet(0, Body::Module { module, kind, payload });
-        match to.map(|id| self.nodes.find(id)) {
-            None => self.broadcast(&bytes),
-            Some(None) => return false,
-            Some(Some(node)) => self.send_to(node, bytes),
-        }
-        self.effects.extend(self.queued_sends.drain(..));
-        true
     }
 }

@@ -21,12 +21,6 @@ pub struct SlotSet {
     len: u16,
 }
 
-/// Whether `slot` is set in `bits`.
-#[inline]
-pub fn has_slot(bits: &SlotBits, slot: Slot) -> bool {
-    bits[slot.index() >> 3] & (1 << (slot.index() & 7)) != 0
-}
-
 /// The slots set in `bits`, in order.
 pub fn slots_of(bits: &SlotBits) -> impl Iterator<Item = Slot> + '_ {
     slots_in(words_of(bits), 0)

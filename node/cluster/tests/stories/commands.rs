@@ -2,7 +2,7 @@
 
 use crate::kit::{Net, config};
 use base::Slot;
-use cluster::{Access, ClientTransport, Effect, EndpointType, Owner, SlotSet, UnownedSlots};
+use cluster::{ClientTransport, Effect, EndpointType, Owner, SlotSet, UnownedSlots};
 
 #[test]
 fn slots_are_assigned_all_or_none() {
@@ -277,20 +277,4 @@ fn keys_of_anothers_slots_are_strays_once_it_has_said_so() {
     assert_eq!(net.nodes[0].unowned_slots(&with_keys, net.now), unsettled, "it has not been heard since");
     let confirmed = UnownedSlots { confirmed: vec![numbers[1]], has_unconfirmed: false };
     assert_eq!(net.nodes[0].unowned_slots(&with_keys, 0), confirmed);
-}
-
-#[test]
-fn a_cluster_that_is_down_says_so() {
-    let mut net = Net::new(1);
-    let mut config = config(0);
-    let down = Some("CLUSTERDOWN The cluster is down");
-    for access in [Access::Read, Access::Write] {
-        assert_eq!(net.nodes[0].down_error(access), down);
-    }
-    assert_eq!(net.nodes[0].down_error(Access::ShardChannels), None);
-    config.allow_reads_when_down = true;
-    net.with(0, |node, now| node.set_config(config, now));
-    assert_eq!(net.nodes[0].down_error(Access::Read), None);
-    let only_reads = Some("CLUSTERDOWN The cluster is down and only accepts read commands");
-    assert_eq!(net.nodes[0].down_error(Access::Write), only_reads);
 }
