@@ -9,6 +9,8 @@
 //! [`report`]. `plan` and `apply` both continue with [`script`], so that exactly the displayed changes are applied.
 //! Memory sizes are separate: [`size`] calculates them from the measurements of [`measure`].
 
+#![forbid(unsafe_code)]
+
 mod apply;
 mod cli;
 mod commands;

@@ -14,6 +14,8 @@
 //!
 //! Source: the ACL page and the ACL command pages of the Redis 7.2 documentation.
 
+#![forbid(unsafe_code)]
+
 mod check;
 mod command_rules;
 mod databases;

@@ -7,6 +7,8 @@
 //!
 //! Source: the files that Redis 7 and Valkey 8 and 9 write and accept.
 
+#![forbid(unsafe_code)]
+
 mod manifest;
 mod reader;
 mod write;

@@ -12,6 +12,8 @@
 //! The wire format is the cluster bus of Redis 7 and Valkey 8 and 9. The rules are those of the cluster specification
 //! (<https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/>).
 
+#![forbid(unsafe_code)]
+
 mod addresses;
 mod announced;
 mod bans;

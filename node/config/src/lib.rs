@@ -16,6 +16,8 @@
 //!
 //! Source: redis.conf of Redis 7.2 and Valkey 8.0, and the CONFIG pages of their command reference.
 
+#![forbid(unsafe_code)]
+
 mod announced_ports;
 mod checks;
 mod directives;

@@ -10,6 +10,8 @@
 //!
 //! Source: the behaviour of Redis 7 and Valkey 8 and 9 on the wire.
 
+#![forbid(unsafe_code)]
+
 mod backlog;
 mod handshake;
 mod history;

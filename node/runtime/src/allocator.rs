@@ -11,6 +11,8 @@
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
+use std::hint::black_box;
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicIsize, Ordering};
 
 use libmimalloc_sys::{mi_malloc, mi_realloc, mi_usable_size, mi_zalloc};
@@ -71,14 +73,26 @@ pub fn measure_allocation<T>(make: impl FnOnce() -> T) -> (T, isize) {
     (made, held_bytes() - before)
 }
 
-/// The bytes that the allocator has reserved for `buffer`.
+/// Whether [`Allocator`] is the global allocator. It is in the server, but not in unit tests, the fuzzer or the simulator.
+static IS_GLOBAL: LazyLock<bool> = LazyLock::new(|| {
+    // The compiler may otherwise drop the allocation, or assume that it leaves the count alone.
+    let before = black_box(HELD.get());
+    let _block = black_box(Vec::<u8>::with_capacity(black_box(1)));
+    HELD.get() != before
+});
+
+/// The bytes that were counted for `buffer`. In a program with another global allocator, none were.
 #[inline]
 pub fn bytes_of<T>(buffer: &Vec<T>) -> isize {
+    if !*IS_GLOBAL {
+        return 0;
+    }
     let size = buffer.capacity() * size_of::<T>();
     if size == 0 || is_mapped(size, align_of::<T>()) {
         return size as isize;
     }
-    // SAFETY: a vector with a non-zero capacity owns a live block, which this allocator has allocated.
+    // SAFETY: a vector with a non-zero capacity owns a live block of the global allocator. That is this one, and it
+    // takes a block of this size from mimalloc.
     unsafe { mi_usable_size(buffer.as_ptr().cast()) as isize }
 }
 
@@ -200,6 +214,11 @@ unsafe impl GlobalAlloc for Allocator {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_blocks_of_another_allocator_are_not_looked_at() {
+        assert_eq!(bytes_of(&vec![0u8; 100]), 0);
+    }
 
     #[test]
     fn what_comes_and_goes_is_counted() {

@@ -24,7 +24,12 @@ use std::time::Instant;
 pub use threads::CoreThreads;
 
 /// How cores wait for one another. The simulation has its own.
-pub trait Threads {
+///
+/// # Safety
+/// A job lives on the stack of the core that sent it, which waits until the others have run it. So [`Threads::wait`] must
+/// return only after `is_over` has returned true, and no method may unwind while another core has a job. Otherwise that
+/// core would run a job that no longer exists.
+pub unsafe trait Threads {
     /// Waits until `is_over`. Whoever makes it true calls [`Threads::unpark`].
     fn wait(&self, me: u16, is_over: impl Fn() -> bool);
 
@@ -107,7 +112,8 @@ impl<T: Threads> Lead<T> {
         let seat = self.seat(me);
         let mut has_job = self.is_wanted(me);
         while has_job {
-            // SAFETY: the order says that `run` has stored a job and waits, so the job lives until HELD is stored.
+            // SAFETY: the order says that `run` has stored a job and waits. By the contract of `Threads` it does so, and
+            // the job lives, until HELD is stored.
             let job = unsafe { &*seat.job.load(Relaxed).cast::<Job<'_>>() };
             let leader = job.leader;
             (job.run)(state);

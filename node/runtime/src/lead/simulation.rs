@@ -66,7 +66,8 @@ impl World {
     }
 }
 
-impl Threads for World {
+// SAFETY: `wait` leaves its loop only when `is_over` is true. After a panic no coroutine is resumed.
+unsafe impl Threads for World {
     fn wait(&self, me: u16, is_over: impl Fn() -> bool) {
         while !is_over() {
             self.stop(Stop::Parked);

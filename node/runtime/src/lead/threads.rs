@@ -52,7 +52,9 @@ fn spin(limit_ns: u64, is_over: impl Fn() -> bool) -> bool {
     true
 }
 
-impl Threads for CoreThreads {
+// SAFETY: `wait` leaves its loop only when `is_over` is true. The methods panic only for a core that does not exist, and
+// a panic ends the process.
+unsafe impl Threads for CoreThreads {
     fn wait(&self, _me: u16, is_over: impl Fn() -> bool) {
         spin(self.spin_ns, &is_over);
         while !is_over() {
