@@ -2,10 +2,11 @@
 
 pub mod allocator;
 pub mod clock;
+pub mod coordinator;
 pub mod executor;
-pub mod lead;
 pub mod log;
 pub mod mapped;
 pub mod ring;
 
 pub use allocator::Allocator;
+pub use coordinator as lead;

@@ -1,14 +1,15 @@
-//! The protocol by which one core does something atomically on several cores.
+//! The coordinator lock, with which one core runs a transaction on several cores.
 //!
-//! One core at a time *leads*. It sends *jobs* to other cores and waits for them. From its first job on a core is
-//! *held*: it runs nothing but the leader's jobs until it is released. Each core runs its jobs itself, on its own state.
+//! The core that has the lock is the *coordinator*. It sends *jobs* to other cores and waits for them. From its first job
+//! on, a core is *held*: it runs nothing but these jobs until it is released. Each core runs its jobs itself, on its own
+//! state.
 //!
-//! - **Serializable**: the leader releases no core before its last job. That is two-phase locking.
-//! - **No deadlock**: only the leader holds cores, and a core that waits for the lead runs jobs meanwhile.
-//! - **No starvation**: cores lead in the order in which they asked, and a released core may do its own work before it
-//!   is held again.
+//! - **Serializable**: the coordinator releases no core before its last job. That is two-phase locking.
+//! - **No deadlock**: only the coordinator holds cores, and a core that waits for the lock runs jobs meanwhile.
+//! - **No starvation**: cores get the lock in the order in which they asked, and a released core may do its own work
+//!   before it is held again.
 //!
-//! A core that nobody asks pays one load of a cache line that nobody writes ([`Lead::is_wanted`]).
+//! A core that nobody asks pays one load of a cache line that nobody writes ([`CoordinatorLock::is_wanted`]).
 
 #[cfg(test)]
 mod simulation;
@@ -51,7 +52,7 @@ const HELD: u8 = 2;
 const JOB: u8 = 3;
 
 struct Job<'a> {
-    leader: u16,
+    coordinator: u16,
     run: &'a (dyn Fn(&mut dyn Any) + Sync),
 }
 
@@ -62,25 +63,25 @@ struct Seat {
     order: AtomicU8,
     job: AtomicPtr<()>,
     /// It is the first in the queue.
-    leads: AtomicBool,
+    has_lock: AtomicBool,
     /// It watches `order`, so its event loop need not be woken.
     attends: AtomicBool,
 }
 
-/// The lead of a process. In all methods `me` is the calling core, and `state` is what jobs get there.
-pub struct Lead<T = CoreThreads> {
-    /// The leader, then the cores that wait to lead.
+/// The coordinator lock of a process. In all methods `me` is the calling core, and `state` is what jobs get there.
+pub struct CoordinatorLock<T = CoreThreads> {
+    /// The coordinator, then the cores that wait for the lock.
     queue: Mutex<VecDeque<u16>>,
     seats: Box<[Seat]>,
     /// The threads of the cores.
     pub threads: T,
 }
 
-impl<T: Threads> Lead<T> {
-    /// Nobody leads.
-    pub fn new(cores: usize, threads: T) -> Lead<T> {
+impl<T: Threads> CoordinatorLock<T> {
+    /// A lock that no core has.
+    pub fn new(cores: usize, threads: T) -> CoordinatorLock<T> {
         let seats = (0..cores).map(|_| Seat::default()).collect();
-        Lead { queue: Mutex::new(VecDeque::with_capacity(cores)), seats, threads }
+        CoordinatorLock { queue: Mutex::new(VecDeque::with_capacity(cores)), seats, threads }
     }
 
     fn seat(&self, core: u16) -> &Seat {
@@ -91,13 +92,13 @@ impl<T: Threads> Lead<T> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether the leader waits for this core. Then the core must not sleep, but call [`Lead::attend`] soon.
+    /// Whether the coordinator waits for this core. Then the core must not sleep, but call [`CoordinatorLock::attend`] soon.
     #[inline]
     pub fn is_wanted(&self, me: u16) -> bool {
         self.seat(me).order.load(SeqCst) == WANTED
     }
 
-    /// Runs the leader's jobs until this core is released, and for a moment those that follow, if it `may_linger`.
+    /// Runs the coordinator's jobs until this core is released, and for a moment those that follow, if it `may_linger`.
     pub fn attend<S: Any>(&self, me: u16, state: &mut S, may_linger: impl Fn(&S) -> bool) {
         let since = Instant::now();
         self.seat(me).attends.store(true, SeqCst);
@@ -115,44 +116,44 @@ impl<T: Threads> Lead<T> {
             // SAFETY: the order says that `run` has stored a job and waits. By the contract of `Threads` it does so, and
             // the job lives, until HELD is stored.
             let job = unsafe { &*seat.job.load(Relaxed).cast::<Job<'_>>() };
-            let leader = job.leader;
+            let coordinator = job.coordinator;
             (job.run)(state);
             seat.order.store(HELD, SeqCst);
-            self.threads.unpark(leader);
+            self.threads.unpark(coordinator);
             self.threads.wait(me, || seat.order.load(SeqCst) != HELD);
             has_job = seat.order.load(SeqCst) == JOB;
         }
     }
 
-    /// Waits until this core leads, and runs the jobs of earlier leaders meanwhile. Returns false without the lead if
+    /// Waits for the lock, and runs the jobs of earlier coordinators meanwhile. Returns false without the lock if
     /// one of these leaves a state in which the core `gives_up`.
-    pub fn take<S: Any>(&self, me: u16, state: &mut S, gives_up: impl Fn(&S) -> bool) -> bool {
+    pub fn lock<S: Any>(&self, me: u16, state: &mut S, gives_up: impl Fn(&S) -> bool) -> bool {
         let seat = self.seat(me);
         {
             let mut queue = self.queue();
             queue.push_back(me);
-            seat.leads.store(queue.len() == 1, SeqCst);
+            seat.has_lock.store(queue.len() == 1, SeqCst);
         }
-        while !seat.leads.load(SeqCst) && !gives_up(state) {
+        while !seat.has_lock.load(SeqCst) && !gives_up(state) {
             seat.attends.store(true, SeqCst);
-            self.threads.wait(me, || seat.leads.load(SeqCst) || self.is_wanted(me));
+            self.threads.wait(me, || seat.has_lock.load(SeqCst) || self.is_wanted(me));
             self.run_jobs(me, state);
             seat.attends.store(false, SeqCst);
         }
         let gives_up = gives_up(state);
         if gives_up {
-            self.pass_on(me);
+            self.unlock(me);
         }
         !gives_up
     }
 
-    /// Holds `cores` and runs `run` on all of them at once. They may include the leader.
+    /// Holds `cores` and runs `run` on all of them at once. They may include the coordinator.
     ///
     /// # Panics
-    /// If `me` does not lead.
+    /// If `me` is not the coordinator.
     pub fn run(&self, me: u16, state: &mut dyn Any, cores: &[u16], run: &(dyn Fn(&mut dyn Any) + Sync)) {
-        assert!(self.seat(me).leads.load(Relaxed), "only the leader sends jobs");
-        let job = Job { leader: me, run };
+        assert!(self.seat(me).has_lock.load(Relaxed), "only the coordinator sends jobs");
+        let job = Job { coordinator: me, run };
         let others = || cores.iter().filter(|core| **core != me).map(|core| (*core, self.seat(*core)));
         for (core, seat) in others() {
             seat.job.store((&raw const job).cast_mut().cast(), Relaxed);
@@ -173,14 +174,29 @@ impl<T: Threads> Lead<T> {
         self.threads.unpark(core);
     }
 
-    /// Gives up the lead, or the place in the queue. All held cores must have been released.
-    pub fn pass_on(&self, me: u16) {
+    /// Gives up the lock, or the place in the queue. All held cores must have been released.
+    pub fn unlock(&self, me: u16) {
         let mut queue = self.queue();
         queue.retain(|core| *core != me);
-        let led = self.seat(me).leads.swap(false, SeqCst);
-        let Some(next) = queue.front().copied().filter(|_| led) else { return };
-        self.seat(next).leads.store(true, SeqCst);
+        let had_lock = self.seat(me).has_lock.swap(false, SeqCst);
+        let Some(next) = queue.front().copied().filter(|_| had_lock) else { return };
+        self.seat(next).has_lock.store(true, SeqCst);
         drop(queue);
         self.threads.unpark(next);
+    }
+}
+
+/// The former name of [`CoordinatorLock`].
+pub type Lead = CoordinatorLock;
+
+impl CoordinatorLock {
+    /// The former name of [`CoordinatorLock::lock`].
+    pub fn take<S: Any>(&self, me: u16, state: &mut S, gives_up: impl Fn(&S) -> bool) -> bool {
+        self.lock(me, state, gives_up)
+    }
+
+    /// The former name of [`CoordinatorLock::unlock`].
+    pub fn pass_on(&self, me: u16) {
+        self.unlock(me);
     }
 }

@@ -1,6 +1,6 @@
-//! Runs [`Lead`] with cores that are coroutines, in an order that a seed decides.
+//! Runs [`CoordinatorLock`] with cores that are coroutines, in an order that a seed decides.
 //!
-//! The cores work alone and as leaders, pick further cores as they go, and pause in the middle as a slow script does.
+//! The cores work alone and as coordinators, pick further cores as they go, and pause in the middle as a slow script does.
 //! A core sleeps until it is woken, so a lost wake-up or a deadlock leaves work undone.
 
 use std::cell::{Cell, RefCell};
@@ -45,7 +45,7 @@ type Transaction = (u16, u64);
 struct State {
     /// The transactions that have written here, once for each write.
     writes: Vec<Transaction>,
-    /// A leader has paused in the middle of a transaction.
+    /// A coordinator has paused in the middle of a transaction.
     is_busy: bool,
 }
 
@@ -91,48 +91,48 @@ unsafe impl Threads for World {
     }
 }
 
-fn lead_transaction(lead: &Lead<World>, state: &mut State, transaction: Transaction) {
-    let (world, me) = (&lead.threads, transaction.0);
+fn coordinate(lock: &CoordinatorLock<World>, state: &mut State, transaction: Transaction) {
+    let (world, me) = (&lock.threads, transaction.0);
     let all: Vec<u16> = (0..world.threads.len() as u16).collect();
     let release =
-        |held: &[u16]| all.iter().filter(|c| **c != me && held.contains(c)).for_each(|c| lead.release(*c));
+        |held: &[u16]| all.iter().filter(|c| **c != me && held.contains(c)).for_each(|c| lock.release(*c));
     let mut held = Vec::new();
     for _ in 0..=world.below(3) {
         let cores: Vec<u16> = all.iter().copied().filter(|_| world.below(2) == 0).collect();
-        lead.run(me, state, &cores, &|state| state.downcast_mut::<State>().unwrap().writes.push(transaction));
+        lock.run(me, state, &cores, &|state| state.downcast_mut::<State>().unwrap().writes.push(transaction));
         held.extend(cores);
         if world.below(10) == 0 {
-            lead.run(me, state, &all, &|state| state.downcast_mut::<State>().unwrap().is_busy = true);
+            lock.run(me, state, &all, &|state| state.downcast_mut::<State>().unwrap().is_busy = true);
             release(&all);
-            lead.run(me, state, &all, &|state| state.downcast_mut::<State>().unwrap().is_busy = false);
+            lock.run(me, state, &all, &|state| state.downcast_mut::<State>().unwrap().is_busy = false);
             held.extend(&all);
         }
     }
     world.commits.borrow_mut().push(transaction);
     release(&held);
-    lead.pass_on(me);
+    lock.unlock(me);
 }
 
-fn event_loop(lead: &Lead<World>, me: u16) -> State {
-    let (world, mut state) = (&lead.threads, State::default());
+fn event_loop(lock: &CoordinatorLock<World>, me: u16) -> State {
+    let (world, mut state) = (&lock.threads, State::default());
     let mut left = 1 + world.below(6) as u64;
     while world.working.get() > 0 {
-        if lead.is_wanted(me) {
-            lead.attend(me, &mut state, |_| true);
+        if lock.is_wanted(me) {
+            lock.attend(me, &mut state, |_| true);
         }
         if left > 0 && !state.is_busy {
             if world.below(2) == 0 {
                 state.writes.push((me, left));
                 world.commits.borrow_mut().push((me, left));
-            } else if lead.take(me, &mut state, |state| state.is_busy) {
-                lead_transaction(lead, &mut state, (me, left));
+            } else if lock.lock(me, &mut state, |state| state.is_busy) {
+                coordinate(lock, &mut state, (me, left));
             } else {
                 continue;
             }
             left -= 1;
             world.working.set(world.working.get() - usize::from(left == 0));
             world.stop(Stop::Preempted);
-        } else if !lead.is_wanted(me) {
+        } else if !lock.is_wanted(me) {
             world.stop(Stop::Asleep);
             world.threads[usize::from(me)].woken.set(false);
         }
@@ -149,16 +149,16 @@ fn simulate(seed: u64) {
         commits: RefCell::default(),
         working: Cell::new(count),
     };
-    let lead = Rc::new(Lead::new(count, world));
+    let lock = Rc::new(CoordinatorLock::new(count, world));
     let start = |me: usize| {
-        let lead = lead.clone();
+        let lock = lock.clone();
         Coroutine::new(move |yielder: &Yielder<(), Stop>, ()| {
-            lead.threads.threads[me].yielder.set(Some(yielder));
-            event_loop(&lead, me as u16)
+            lock.threads.threads[me].yielder.set(Some(yielder));
+            event_loop(&lock, me as u16)
         })
     };
     let (world, mut cores, mut states) =
-        (&lead.threads, (0..count).map(start).collect::<Vec<_>>(), Vec::new());
+        (&lock.threads, (0..count).map(start).collect::<Vec<_>>(), Vec::new());
     while states.len() < count {
         let can_run = |core: &usize| match (&world.threads[*core], world.threads[*core].stop.get()) {
             (thread, Stop::Parked) => thread.unparked.get(),

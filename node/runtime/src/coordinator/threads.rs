@@ -13,7 +13,7 @@ use crate::executor;
 /// How long a core with a CPU of its own spins before it sleeps, in nanoseconds.
 const SPIN_NS: u64 = 30_000;
 
-/// How long a released core waits for a further job, in nanoseconds. A busy leader sends one within this time, which
+/// How long a released core waits for a further job, in nanoseconds. A busy coordinator sends one within this time, which
 /// saves waking the core again. It is also the spin of cores that share CPUs.
 const LINGER_NS: u64 = 4_000;
 
