@@ -5,11 +5,12 @@
 //! ```
 
 use store::types::Limits;
+use store::types::stream::{read_producers, write_producers};
 use store::{EntryRef, Value};
 
 use crate::crc64;
-use crate::decode::{Decoded, Decoder, read_producers};
-use crate::encode::{Encoder, kind_of, write_producers};
+use crate::decode::{Decoded, Decoder};
+use crate::encode::{Encoder, kind_of};
 use crate::format::{FROM_REDIS_8_10, Family, PRODUCERS_FIELD, VERSION, Versions, kind, op};
 use crate::modules::{ForeignType, SkippedData};
 use crate::reader::{Read, ReadError, Reader};

@@ -10,9 +10,10 @@
 //! ```
 
 use bytes::Bytes;
+use store::types::stream::write_producers;
 use store::{DbIndex, EntryRef};
 
-use crate::encode::{Encoder, kind_of, write_producers};
+use crate::encode::{Encoder, kind_of};
 use crate::format::{Family, VERSION_VALKEY_MIN, op};
 use crate::snapshot::Format;
 use crate::writer::Writer;

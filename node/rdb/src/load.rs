@@ -9,10 +9,11 @@ use std::fmt;
 use base::SLOT_COUNT;
 use store::Value;
 use store::types::Limits;
-use store::types::stream::Producers;
+use store::types::hash::Templates;
+use store::types::stream::{Producers, read_producers};
 
 use crate::crc64;
-use crate::decode::{Decoded, Decoder, Templates, read_producers};
+use crate::decode::{Decoded, Decoder};
 use crate::format::{
     FROM_REDIS_8_10, PRODUCERS_FIELD, VERSION_REDIS_7_4, VERSION_VALKEY_MIN, Versions, newest_known, op,
 };

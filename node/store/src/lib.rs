@@ -12,6 +12,7 @@ pub mod entry;
 pub mod hash;
 pub mod keyspace;
 pub mod lzf;
+pub mod serialize;
 pub mod slab;
 pub mod table;
 pub mod types;

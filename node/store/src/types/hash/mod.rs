@@ -16,11 +16,13 @@ mod field;
 mod large;
 mod packed;
 mod pick;
+mod template;
 #[cfg(test)]
 mod tests;
 
 use self::large::Large;
 use self::packed::Packed;
+pub use self::template::Templates;
 use super::Limits;
 use super::listpack::{Corrupt, Item, Listpack};
 use crate::table::{Cursor, Prefetch};

@@ -8,6 +8,8 @@
 //! The log and the groups are separate public fields, because reading for a group iterates over the log while
 //! it modifies the group.
 
+mod decode;
+mod encode;
 mod group;
 mod id;
 mod log;
@@ -18,6 +20,10 @@ mod radix;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use decode::StreamDecoder;
+pub use decode::read_producers;
+pub(crate) use encode::StreamPlace;
+pub use encode::write_producers;
 pub use group::{Consumer, ConsumerId, Group, Pending};
 pub use id::{NewId, StreamId};
 pub use log::{AddError, Corrupt, Counters, Log, LogBuilder, SetIdError, Trim};

@@ -1,18 +1,18 @@
 //! Encodes streams: nodes, counters, and for each group the pending entries and consumers.
 
-use store::EntryRef;
-use store::types::Stream;
-use store::types::stream::{Consumer, Group, StreamId};
+use crate::EntryRef;
+use crate::types::Stream;
+use crate::types::stream::{Consumer, Group, StreamId};
 
-use crate::format::{PRODUCERS_FIELD, op};
-use crate::writer::Writer;
+use crate::serialize::format::{PRODUCERS_FIELD, op};
+use crate::serialize::writer::Writer;
 
 /// Written for an unknown count. Redis reads it as -1.
 const UNKNOWN_COUNT: u64 = u64::MAX;
 
 /// The progress of encoding a stream: the part to write next.
 #[derive(Default)]
-pub(super) enum StreamPlace {
+pub(crate) enum StreamPlace {
     #[default]
     Start,
     /// The nodes, starting at this ID.
@@ -28,7 +28,7 @@ pub(super) enum StreamPlace {
 
 impl StreamPlace {
     /// Writes until `out` has `end` bytes. Returns the next part to write, or `None` at the end.
-    pub(super) fn write_some(self, stream: &Stream, end: usize, out: &mut Writer) -> Option<StreamPlace> {
+    pub(crate) fn write_some(self, stream: &Stream, end: usize, out: &mut Writer) -> Option<StreamPlace> {
         match self {
             StreamPlace::Start => {
                 out.length(stream.log.node_ids().len() as u64);
@@ -63,7 +63,7 @@ impl StreamPlace {
 /// Writes the idempotent producers of a stream, if `entry` is one that has some, in the layout of Redis 8.6. Its type for
 /// such streams would make the whole file unreadable for all other servers. So they go into an auxiliary field, before
 /// the key in a file and after the value in a payload, where Redis and Valkey pass over them.
-pub(crate) fn write_producers(entry: EntryRef<'_>, out: &mut Writer) {
+pub fn write_producers(entry: EntryRef<'_>, out: &mut Writer) {
     let Some(producers) = entry.get::<Stream>().and_then(|stream| stream.producers.as_ref()) else { return };
     let records: Vec<_> = producers.records().collect();
     let by_producer: Vec<_> = records.chunk_by(|a, b| a.0 == b.0).collect();

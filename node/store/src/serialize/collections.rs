@@ -1,14 +1,14 @@
 //! Adds decoded elements to collections. Rejects duplicates and invalid scores, and reads all formats of
 //! field expiries.
 
-use store::types::hash::{ALL, Expiry};
-use store::types::int::IntText;
-use store::types::listpack::Listpack;
-use store::types::{Hash, Limits, Set, Zset};
+use crate::types::hash::{ALL, Expiry};
+use crate::types::int::IntText;
+use crate::types::listpack::Listpack;
+use crate::types::{Hash, Limits, Set, Zset};
 
-use crate::encode::NO_EXPIRY;
-use crate::format::kind;
-use crate::reader::{Read, ReadError, Reader, Text};
+use crate::serialize::encode::NO_EXPIRY;
+use crate::serialize::format::kind;
+use crate::serialize::reader::{Read, ReadError, Reader, Text};
 
 /// Adds a member. Fails if it exists already.
 pub(super) fn add_member(set: &mut Set, member: &Text<'_>, limits: &Limits) -> Read<()> {
@@ -28,7 +28,7 @@ pub(super) fn read_small_set(
     limits: &Limits,
 ) -> Option<Set> {
     (count <= limits.set_max_listpack_entries as u64).then_some(())?;
-    let mut texts = Vec::with_capacity(super::room(count, reader));
+    let mut texts = Vec::with_capacity(super::decode::room(count, reader));
     for _ in 0..count {
         texts.push(
             reader.text().ok().filter(|text| text.as_item().text_len() <= limits.set_max_listpack_value)?,

@@ -3,12 +3,12 @@
 
 use std::collections::HashMap;
 
-use store::types::hash::{ALL, Expiry};
-use store::types::{Hash, Limits};
+use crate::types::hash::{ALL, Expiry};
+use crate::types::{Hash, Limits};
 
-use super::{Decoded, listpack};
-use crate::format::kind;
-use crate::reader::{Read, ReadError, Reader, Text};
+use crate::serialize::decode::{Decoded, listpack};
+use crate::serialize::format::kind;
+use crate::serialize::reader::{Read, ReadError, Reader, Text};
 
 const MALFORMED: ReadError = ReadError::Malformed("a malformed compact hash");
 
@@ -22,7 +22,7 @@ pub struct Templates(HashMap<u64, Vec<Vec<u8>>>);
 
 impl Templates {
     /// Reads a template.
-    pub(crate) fn read(&mut self, reader: &mut Reader<'_>) -> Read<()> {
+    pub fn read(&mut self, reader: &mut Reader<'_>) -> Read<()> {
         let (number, names) = (reader.length()?, texts(reader.length()?, reader)?);
         self.0
             .insert(number, names)
@@ -30,7 +30,7 @@ impl Templates {
     }
 
     /// Reads a whole hash of this type.
-    pub(super) fn read_hash(&self, kind: u8, reader: &mut Reader<'_>, limits: &Limits) -> Read<Decoded> {
+    pub(crate) fn read_hash(&self, kind: u8, reader: &mut Reader<'_>, limits: &Limits) -> Read<Decoded> {
         let template =
             |number| self.0.get(&number).ok_or(ReadError::Malformed("a hash without its template"));
         match kind {

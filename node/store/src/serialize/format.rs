@@ -133,7 +133,7 @@ pub const VERSION_VALKEY_MAX: u16 = 81;
 pub const VERSION_VALKEY_MIN: u16 = 80;
 
 /// The auxiliary field with the idempotent producers of a stream. Only this server knows it.
-pub(crate) const PRODUCERS_FIELD: &[u8] = b"stream-producers";
+pub const PRODUCERS_FIELD: &[u8] = b"stream-producers";
 
 /// Whose type is written for hashes with fields that expire. Neither reads that of the other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

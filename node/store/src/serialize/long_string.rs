@@ -3,8 +3,8 @@
 //! LZF has no frame: slices that are compressed one by one, put together, are the compressed form of the whole. Its
 //! length comes first in the file, so nothing can be written before the last slice is done.
 
+use crate::lzf::Compressor;
 use bytes::Bytes;
-use store::lzf::Compressor;
 
 /// Bytes compressed in one step.
 const SLICE: usize = 16 * 1024;
@@ -52,8 +52,8 @@ impl LongString {
 mod tests {
     use base::Random;
 
-    use crate::reader::Reader;
-    use crate::writer::Writer;
+    use crate::serialize::reader::Reader;
+    use crate::serialize::writer::Writer;
 
     #[test]
     fn long_strings_are_compressed_in_steps_and_keep_their_place() {

@@ -8,27 +8,24 @@
 //! Any input gives either a value or a [`ReadError`]. Packed values are checked completely, duplicates in
 //! collections are rejected, and memory is only allocated for data that is present.
 
-mod collections;
-mod stream;
-mod template;
-mod ziplist;
-
+use crate::Value;
+use crate::types::Limits;
+use crate::types::int::IntText;
+use crate::types::intset::IntSet;
+use crate::types::list::Side;
+use crate::types::listpack::Listpack;
+use crate::types::{Hash, List, Set, Zset};
 use bytes::Bytes;
-use store::Value;
-use store::types::Limits;
-use store::types::int::IntText;
-use store::types::intset::IntSet;
-use store::types::list::Side;
-use store::types::listpack::Listpack;
-use store::types::{Hash, List, Set, Zset};
 
-use crate::format::{FROM_REDIS_8_10, VERSION, VERSION_REDIS_7_4, VERSION_VALKEY_MIN, container, kind};
-use crate::modules::{ForeignType, ModuleName};
-use crate::reader::{Read, ReadError, Reader, Text};
-use collections::{FieldExpiry, add_field, add_member, add_scored, hash_of_triplets, read_small_set};
-use stream::StreamDecoder;
-pub(crate) use stream::read_producers;
-pub use template::Templates;
+use super::collections::{FieldExpiry, add_field, add_member, add_scored, hash_of_triplets, read_small_set};
+use super::ziplist;
+use crate::serialize::format::{
+    FROM_REDIS_8_10, VERSION, VERSION_REDIS_7_4, VERSION_VALKEY_MIN, container, kind,
+};
+use crate::serialize::modules::{ForeignType, ModuleName};
+use crate::serialize::reader::{Read, ReadError, Reader, Text};
+use crate::types::hash::Templates;
+use crate::types::stream::StreamDecoder;
 
 /// Result of decoding a value.
 pub enum Decoded {
@@ -135,7 +132,7 @@ impl Decoder {
     }
 
     /// Like [`Decoder::read`], for a value of a file with these templates.
-    pub(crate) fn read_with(
+    pub fn read_with(
         &mut self,
         templates: &Templates,
         reader: &mut Reader<'_>,
@@ -258,7 +255,7 @@ fn string_value(text: Text<'_>) -> Value<'static> {
         Text::Int(number) => return Value::Int(number),
         Text::Bytes(bytes) => bytes,
     };
-    match store::types::int::from_text(&bytes) {
+    match crate::types::int::from_text(&bytes) {
         Some(number) => Value::Int(number),
         None => Value::Blob(Bytes::from(bytes.into_owned())),
     }
@@ -300,7 +297,7 @@ fn begin_hash(left: u64, expiry: FieldExpiry, reader: &Reader<'_>, limits: &Limi
 }
 
 /// For how many of `count` announced elements to make room: not more than the bytes at hand can hold.
-fn room(count: u64, reader: &Reader<'_>) -> usize {
+pub(super) fn room(count: u64, reader: &Reader<'_>) -> usize {
     count.min(reader.left() as u64 / 2) as usize
 }
 
@@ -325,7 +322,7 @@ fn read_list_part(list: &mut List, kind: u8, reader: &mut Reader<'_>, limits: &L
     Ok(())
 }
 
-fn listpack(bytes: &[u8]) -> Read<Listpack> {
+pub(crate) fn listpack(bytes: &[u8]) -> Read<Listpack> {
     Listpack::from_bytes(bytes, true).map_err(|_| ReadError::Malformed("a malformed listpack"))
 }
 

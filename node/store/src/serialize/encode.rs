@@ -8,17 +8,14 @@
 //! A large value takes several calls of [`Encoder::step`]. The value must not change between them. Code that
 //! needs to change it must first complete the encoding.
 
-mod stream;
+use crate::types::hash::{ALL, FieldRef};
+use crate::types::list::NodeRef;
+use crate::types::{Hash, List, Set, Stream, Zset};
+use crate::{EntryRef, Type};
 
-use store::types::hash::{ALL, FieldRef};
-use store::types::list::NodeRef;
-use store::types::{Hash, List, Set, Stream, Zset};
-use store::{EntryRef, Type};
-
-use crate::format::{Family, container, kind};
-use crate::writer::Writer;
-use stream::StreamPlace;
-pub(crate) use stream::write_producers;
+use crate::serialize::format::{Family, container, kind};
+use crate::serialize::writer::Writer;
+use crate::types::stream::StreamPlace;
 
 /// The expiry that Valkey writes for a field that does not expire.
 pub(crate) const NO_EXPIRY: i64 = -1;

@@ -9,9 +9,9 @@
 //! zipmap   [entries: u8][length field][length unused value unused bytes]...[FF]
 //! ```
 
-use store::types::listpack::{Item, Listpack};
+use crate::types::listpack::{Item, Listpack};
 
-use crate::reader::{Read, ReadError, Reader};
+use crate::serialize::reader::{Read, ReadError, Reader};
 
 const BAD_ZIPLIST: ReadError = ReadError::Malformed("a malformed ziplist");
 const BAD_ZIPMAP: ReadError = ReadError::Malformed("a malformed zipmap");
@@ -23,7 +23,7 @@ const UNKNOWN: u16 = u16::MAX;
 const LONG: u8 = 0xFE;
 
 /// Converts a ziplist to a listpack. Every length is checked before it is used.
-pub(super) fn to_listpack(bytes: &[u8]) -> Read<Listpack> {
+pub(crate) fn to_listpack(bytes: &[u8]) -> Read<Listpack> {
     let mut listpack = Listpack::new();
     read_ziplist(bytes, &mut listpack).ok_or(BAD_ZIPLIST)?;
     Ok(listpack)
@@ -84,7 +84,7 @@ fn entry<'a>(reader: &mut Reader<'a>) -> Option<Item<'a>> {
 }
 
 /// Converts the fields and values of a zipmap to a listpack.
-pub(super) fn zipmap_to_listpack(bytes: &[u8]) -> Read<Listpack> {
+pub(crate) fn zipmap_to_listpack(bytes: &[u8]) -> Read<Listpack> {
     let mut listpack = Listpack::new();
     read_zipmap(bytes, &mut listpack).ok_or(BAD_ZIPMAP)?;
     Ok(listpack)

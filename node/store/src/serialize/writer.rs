@@ -7,14 +7,14 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
+use crate::StrRef;
+use crate::lzf::Compressor;
+use crate::types::int::{self, IntText};
+use crate::types::listpack::Item;
 use bytes::{Buf, Bytes};
-use store::StrRef;
-use store::lzf::Compressor;
-use store::types::int::{self, IntText};
-use store::types::listpack::Item;
 
-use crate::format::{len, string};
-use crate::long_string::LongString;
+use crate::serialize::format::{len, string};
+use crate::serialize::long_string::LongString;
 
 /// Minimum length in bytes of strings to compress (the limit of Redis).
 const COMPRESS_MIN: usize = 21;

@@ -5,14 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use store::types::listpack::Listpack;
-use store::types::stream::{
+use crate::types::listpack::Listpack;
+use crate::types::stream::{
     ConsumerId, Counters, Group, LogBuilder, Pending, Producers, Retention, StreamId,
 };
-use store::types::{Limits, Stream};
+use crate::types::{Limits, Stream};
 
-use crate::format::kind;
-use crate::reader::{Read, ReadError, Reader};
+use crate::serialize::format::kind;
+use crate::serialize::reader::{Read, ReadError, Reader};
 
 /// The value of an unknown count.
 const UNKNOWN_COUNT: u64 = u64::MAX;
@@ -36,7 +36,7 @@ enum Layout {
 }
 
 /// The progress of decoding a stream.
-pub(super) struct StreamDecoder {
+pub(crate) struct StreamDecoder {
     layout: Layout,
     stage: Stage,
     log: LogBuilder,
@@ -73,7 +73,7 @@ struct GroupDecoder {
 }
 
 impl StreamDecoder {
-    pub(super) fn new(kind: u8) -> StreamDecoder {
+    pub(crate) fn new(kind: u8) -> StreamDecoder {
         let layout = match kind {
             kind::STREAM_LISTPACKS => Layout::Redis5,
             kind::STREAM_LISTPACKS_2 => Layout::Redis7,
@@ -85,7 +85,7 @@ impl StreamDecoder {
     }
 
     /// Reads the next part. Returns the stream after the last part. After an error, the state is unchanged.
-    pub(super) fn read_part(&mut self, reader: &mut Reader<'_>) -> Read<Option<Stream>> {
+    pub(crate) fn read_part(&mut self, reader: &mut Reader<'_>) -> Read<Option<Stream>> {
         match &mut self.stage {
             Stage::Start => {
                 self.stage = match reader.length()? {
@@ -289,8 +289,8 @@ impl GroupDecoder {
     }
 }
 
-/// Reads the text of the auxiliary field with the producers of a stream; see [`crate::encode::write_producers`].
-pub(crate) fn read_producers(text: &[u8]) -> Read<Option<Box<Producers>>> {
+/// Reads the text of the auxiliary field with the producers of a stream; see [`crate::serialize::encode::write_producers`].
+pub fn read_producers(text: &[u8]) -> Read<Option<Box<Producers>>> {
     let mut decoder =
         StreamDecoder { stage: Stage::Groups(0), ..StreamDecoder::new(kind::STREAM_LISTPACKS_4) };
     let mut reader = Reader::new(text);

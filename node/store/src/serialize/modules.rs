@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::reader::{Read, ReadError, Reader};
+use crate::serialize::reader::{Read, ReadError, Reader};
 
 /// The characters of module names, in the order of their 6-bit codes.
 const NAME_CHARS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
@@ -25,7 +25,7 @@ pub struct ModuleName([u8; 9]);
 
 impl ModuleName {
     /// Reads the ID of a module and returns the name in it.
-    pub(crate) fn read(reader: &mut Reader<'_>) -> Read<ModuleName> {
+    pub fn read(reader: &mut Reader<'_>) -> Read<ModuleName> {
         let id = reader.length()?;
         let mut name = [0; 9];
         for (place, character) in name.iter_mut().rev().enumerate() {
@@ -61,14 +61,14 @@ impl fmt::Display for ForeignType {
 }
 
 /// Data of modules that is being skipped, part by part.
-pub(crate) struct SkippedData {
+pub struct SkippedData {
     /// Number of modules whose data follows after the current one.
     modules_left: u64,
 }
 
 impl SkippedData {
     /// Begins auxiliary data, which does not belong to a key. Also returns the name of the module.
-    pub(crate) fn auxiliary(reader: &mut Reader<'_>) -> Read<(ModuleName, SkippedData)> {
+    pub fn auxiliary(reader: &mut Reader<'_>) -> Read<(ModuleName, SkippedData)> {
         let name = ModuleName::read(reader)?;
         // Before or after the keys: a number like those in the data.
         if reader.length()? != part::UNSIGNED {
@@ -79,7 +79,7 @@ impl SkippedData {
     }
 
     /// Begins data that modules attached to a key. Returns `None` if there is none.
-    pub(crate) fn of_key(reader: &mut Reader<'_>) -> Read<Option<SkippedData>> {
+    pub fn of_key(reader: &mut Reader<'_>) -> Read<Option<SkippedData>> {
         match reader.length()? {
             0 => Ok(None),
             modules => {
@@ -90,7 +90,7 @@ impl SkippedData {
     }
 
     /// Skips the next part. Returns true after the last one. After an error, the state is unchanged.
-    pub(crate) fn skip_part(&mut self, reader: &mut Reader<'_>) -> Read<bool> {
+    pub fn skip_part(&mut self, reader: &mut Reader<'_>) -> Read<bool> {
         match reader.length()? {
             part::END if self.modules_left == 0 => return Ok(true),
             part::END => {

@@ -5,12 +5,12 @@
 
 use std::borrow::Cow;
 
-use store::lzf;
-use store::types::int::{self, IntText};
-use store::types::listpack::Item;
+use crate::lzf;
+use crate::types::int::{self, IntText};
+use crate::types::listpack::Item;
 
-use crate::format::{len, string};
-use crate::modules::ForeignType;
+use crate::serialize::format::{len, string};
+use crate::serialize::modules::ForeignType;
 
 /// Maximum length of a string in bytes. No server writes longer ones, so a larger length is corrupt.
 const STRING_MAX: u64 = u32::MAX as u64;
