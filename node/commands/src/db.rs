@@ -4,9 +4,8 @@
 //! error, and a read marks the key as used. Handlers pass neither a slot nor a database.
 
 use base::Slot;
-use store::types::{Hash, List, Set, Stream, Zset};
 use store::{
-    Databases, DbIndex, Entry, EntryMut, EntryRef, KeyLookup, Kind, LazyFreeQueue, StrRef, Type, Value,
+    Databases, DbIndex, Entry, EntryMut, EntryRef, KeyLookup, LazyFreeQueue, StrRef, Type, Value, ValueType,
 };
 
 use crate::ctx::{ExpiredKeys, Lfu, Settings};
@@ -39,40 +38,6 @@ pub struct Db<'a> {
     expired_keys: ExpiredKeys,
     no_touch: bool,
     no_touch_by_reads: bool,
-}
-
-/// Collections that can be created empty, for a key that does not exist yet.
-pub trait Create: Kind {
-    /// Creates the empty collection.
-    fn create() -> Self;
-    /// Whether the key must be deleted because the collection is empty.
-    fn must_delete(&self) -> bool;
-}
-
-macro_rules! create {
-    ($($kind:ident),*) => {$(
-        impl Create for $kind {
-            fn create() -> Self {
-                $kind::new()
-            }
-            fn must_delete(&self) -> bool {
-                self.is_empty()
-            }
-        }
-    )*};
-}
-
-create!(List, Set, Zset, Hash);
-
-impl Create for Stream {
-    fn create() -> Self {
-        Stream::new()
-    }
-
-    /// An empty stream is kept.
-    fn must_delete(&self) -> bool {
-        false
-    }
 }
 
 /// Collections with more allocations than this are freed in slices.
@@ -181,13 +146,13 @@ impl<'a> Db<'a> {
 
     /// The collection at `key`, for reading.
     #[inline]
-    pub fn read<K: Kind>(&mut self, key: &[u8]) -> Result<Option<&K>, Error> {
+    pub fn read<K: ValueType>(&mut self, key: &[u8]) -> Result<Option<&K>, Error> {
         self.find(key).map(|entry| entry.get::<K>().ok_or(WRONG_TYPE)).transpose()
     }
 
     /// The collection at `key`, for writing.
     #[inline]
-    pub fn write<K: Kind>(&mut self, key: &[u8]) -> Result<Option<&mut K>, Error> {
+    pub fn write<K: ValueType>(&mut self, key: &[u8]) -> Result<Option<&mut K>, Error> {
         let (now_ms, lfu, no_touch) = (self.now_ms, self.lfu, self.no_touch);
         let chance = self.effects.chance();
         let Some(entry) = self.find_live(key) else { return Ok(None) };
@@ -197,15 +162,12 @@ impl<'a> Db<'a> {
         entry.into_mut::<K>().map(Some).ok_or(WRONG_TYPE)
     }
 
-    /// The collection at `key`, for writing; created empty if the key does not exist. It needs one lookup only, because
-    /// every write to a collection comes through here.
-    pub fn write_or_create<K: Create>(&mut self, key: &[u8]) -> Result<&mut K, Error>
-    where
-        Value<'static>: From<K>,
-    {
+    /// The collection at `key`, for writing; created empty if the key does not exist. It looks the key up only once,
+    /// because most writes to a collection use this function.
+    pub fn write_or_create<K: ValueType + Default>(&mut self, key: &[u8]) -> Result<&mut K, Error> {
         let (now_ms, lfu) = (self.now_ms, self.lfu);
         let chance = self.effects.chance();
-        let empty = || Value::from(K::create());
+        let empty = || K::default().into();
         let entry = match self.keys.lookup(key) {
             KeyLookup::Found(mut entry) => {
                 let over = self.expired_keys != ExpiredKeys::Keep
@@ -321,7 +283,7 @@ impl<'a> Db<'a> {
     }
 
     /// Deletes `key` if its collection is empty, and sends a notification. Returns whether it did.
-    pub fn remove_if_empty<K: Create>(&mut self, key: &[u8]) -> bool {
+    pub fn remove_if_empty<K: ValueType>(&mut self, key: &[u8]) -> bool {
         let empty = self.peek(key).and_then(|entry| entry.get::<K>()).is_some_and(K::must_delete);
         if empty {
             self.remove(key);
@@ -360,25 +322,8 @@ impl<'a> Db<'a> {
 
 /// Frees a removed entry: small ones at once, large collections later in slices.
 pub fn free_entry(garbage: &mut LazyFreeQueue, entry: Entry) {
-    if allocation_count(&entry) > LAZY_ALLOCATIONS {
+    if entry.view().value().free_effort() > LAZY_ALLOCATIONS {
         garbage.push(entry);
-    }
-}
-
-/// The approximate number of allocations that freeing an entry releases.
-fn allocation_count(entry: &Entry) -> usize {
-    match entry.value_type() {
-        Type::String => 1,
-        Type::List => entry.get().map_or(0, |list: &List| list.nodes().len()),
-        Type::Set | Type::Zset | Type::Hash
-            if matches!(entry.encoding_name(), "listpack" | "listpackex" | "intset") =>
-        {
-            1
-        }
-        Type::Set => entry.get().map_or(0, Set::len),
-        Type::Zset => entry.get().map_or(0, Zset::len),
-        Type::Hash => entry.get().map_or(0, |hash: &Hash| hash.len(0)),
-        Type::Stream => entry.get().map_or(0, |stream: &Stream| stream.log.len() as usize),
     }
 }
 

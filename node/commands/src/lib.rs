@@ -35,7 +35,7 @@ mod keyspace_commands;
 
 pub use args::Args;
 pub use ctx::{Ctx, Decoded, ExpiredKeys, Lfu, Origin, Settings};
-pub use db::{AccessInfo, Create, Db, Expire, free_entry, idle_seconds, lfu_counter};
+pub use db::{AccessInfo, Db, Expire, free_entry, idle_seconds, lfu_counter};
 pub use effects::{Block, Class, CommandResult, DatabaseChange, Effects, KeyEvent, OwnersPart, TimeoutReply};
 pub use error::Error;
 pub use generic::{ClusterScan, decode, other_database, propagate_value};

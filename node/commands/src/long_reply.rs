@@ -6,7 +6,7 @@
 use std::fmt;
 
 use resp::Reply;
-use store::{EntryRef, Kind};
+use store::{EntryRef, ValueType};
 
 /// Bytes that a handler writes at once. That takes about a millisecond.
 pub(crate) const FIRST_PART: usize = 512 * 1024;
@@ -20,7 +20,7 @@ pub struct LongReply(Box<Write>);
 impl LongReply {
     /// Writes the first part of a reply about `value` and returns the rest, if there is one. For `write` see [`Write`].
     #[inline]
-    pub(crate) fn begin<K: Kind>(
+    pub(crate) fn begin<K: ValueType>(
         value: &K,
         reply: &mut Reply,
         mut write: impl FnMut(&K, &mut Reply, usize) -> bool + 'static,

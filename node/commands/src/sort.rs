@@ -13,7 +13,7 @@ use resp::parse_double;
 use store::types::list::Side;
 use store::types::listpack::Item;
 use store::types::{Hash, List, Set, Zset};
-use store::{EntryRef, Type, Value};
+use store::{EntryRef, Value, ValueRef};
 
 use crate::args::Args;
 use crate::ctx::{Ctx, Origin};
@@ -240,32 +240,28 @@ fn store(ctx: &mut Ctx<'_>, key: &[u8], values: &[Option<Vec<u8>>]) {
 /// The elements to return, in order.
 fn elements(db: &mut Db<'_>, key: &[u8], options: &Options<'_>) -> Result<Vec<Vec<u8>>, Error> {
     let Some(entry) = db.find(key) else { return Ok(Vec::new()) };
-    let kind = entry.value_type();
-    let is_unsorted = options.is_unsorted(kind == Type::Set);
-    let len = match kind {
-        Type::List => entry.get::<List>().map_or(0, List::len),
-        Type::Zset => entry.get::<Zset>().map_or(0, Zset::len),
-        Type::Set => entry.get::<Set>().map_or(0, Set::len),
-        _ => return Err(WRONG_TYPE),
-    };
+    let value = entry.value();
+    let is_set = matches!(value, ValueRef::Set(_));
+    let is_unsorted = options.is_unsorted(is_set);
+    let len = value.element_count();
     let (start, end) = options.limit_range(len);
-    let has_order = is_unsorted && kind != Type::Set;
+    let has_order = is_unsorted && !is_set;
     let range = match (has_order, options.is_descending) {
         (true, false) => start..end,
         (true, true) => len - end..len - start,
         (false, _) => 0..len,
     };
     let text = |item: Item<'_>| item.to_vec();
-    let mut elements: Vec<Vec<u8>> = match kind {
-        Type::List => entry.get::<List>().map(|list| {
+    let mut elements: Vec<Vec<u8>> = match value {
+        ValueRef::List(list) => {
             let mut texts = Vec::with_capacity(range.len());
             list.for_each(Side::Front, range.start, range.len(), |item| texts.push(text(item)));
             texts
-        }),
-        Type::Zset => entry.get::<Zset>().map(|zset| zset.range(range).map(|(item, _)| text(item)).collect()),
-        _ => entry.get::<Set>().map(|set| set.iter().map(text).collect()),
-    }
-    .unwrap_or_default();
+        }
+        ValueRef::Zset(zset) => zset.range(range).map(|(item, _)| text(item)).collect(),
+        ValueRef::Set(set) => set.iter().map(text).collect(),
+        _ => return Err(WRONG_TYPE),
+    };
     if has_order {
         if options.is_descending {
             elements.reverse();

@@ -17,7 +17,7 @@ use crate::decode::{Decoded, Decoder};
 use crate::format::{
     FROM_REDIS_8_10, PRODUCERS_FIELD, VERSION_REDIS_7_4, VERSION_VALKEY_MIN, Versions, newest_known, op,
 };
-use crate::modules::{ForeignType, ModuleName, SkippedData};
+use crate::modules::{ForeignType, ModuleId, SkippedData};
 use crate::reader::{Read, ReadError, Reader};
 
 const MAGIC_LEN: usize = 9;
@@ -51,7 +51,7 @@ pub enum Event {
     /// The code of a function library.
     Function(Vec<u8>),
     /// Auxiliary data of this module. The data itself is skipped.
-    ModuleData(ModuleName),
+    ModuleData(ModuleId),
     /// A key.
     Key(Key),
     /// The end of the file. Later bytes do not belong to it.

@@ -4,8 +4,9 @@
 //! `Send`, so a slot can move to another core with its table.
 //!
 //! Modules from the bottom up: [`mod@hash`] (the hash function), [`slab`] (allocator for small objects),
-//! [`table`] (the hash table), [`types`] (collections), [`value`] (values passed in and strings returned),
-//! [`entry`] (key, expiry and value in one allocation), [`keyspace`] (a table per slot), [`databases`].
+//! [`table`] (the hash table), [`types`] (collections, and the trait [`ValueType`] that each of them implements),
+//! [`value`] (enums over all types), [`entry`] (key, expiry and value in one allocation), [`keyspace`] (a table per
+//! slot), [`databases`]. [`serialize`] has what the types need to write themselves as bytes and to read them back.
 
 pub mod databases;
 pub mod entry;
@@ -19,10 +20,11 @@ pub mod types;
 pub mod value;
 
 pub use databases::{Databases, DbIndex, KeyspaceId};
-pub use entry::{EMBED_MAX, Entry, EntryRef, Kind};
+pub use entry::{EMBED_MAX, Entry, EntryRef};
 pub use keyspace::{
     EntryMut, ExpireSlice, Expired, KeyLookup, KeyVacancy, Keyspace, LazyFreeQueue, Prefetched, SlotSet,
     SlotTable,
 };
 pub use table::Prefetch;
-pub use value::{StrRef, Type, Value};
+pub use types::ValueType;
+pub use value::{StrRef, Type, Value, ValueRef};

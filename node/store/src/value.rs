@@ -1,65 +1,92 @@
-//! Values to store ([`Value`]) and borrowed strings ([`StrRef`]).
+//! Values of any type: the type alone ([`Type`]), a value to store ([`Value`]) and a borrowed one ([`ValueRef`]).
+//!
+//! The three enums are generated from the list of types, and their methods call those of [`ValueType`] directly.
 
 use std::borrow::Cow;
 
 use bytes::Bytes;
 
+use crate::serialize::digest::Digest;
+use crate::serialize::format::{Family, RdbType, kind};
+use crate::table::Prefetch;
 use crate::types::int::{self, IntText};
-use crate::types::{Hash, List, Set, Stream, Zset};
+use crate::types::{self, ValueType, string, with_collections};
 
-/// The type of a value, in the order of Redis's type numbers (`RDB_TYPE_*`, the key types of the module API).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Type {
-    /// A string; decimal integers are stored as numbers.
-    String,
-    /// A list.
-    List,
-    /// A set.
-    Set,
-    /// A sorted set.
-    Zset,
-    /// A hash.
-    Hash,
-    /// A stream.
-    Stream,
+macro_rules! define_type {
+    ($($name:ident),*) => {
+        /// The type of a value.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum Type {
+            /// A string; decimal integers are stored as numbers.
+            String,
+            $(#[doc = concat!("A [`types::", stringify!($name), "`].")] $name,)*
+        }
+
+        impl Type {
+            /// All types, in the order of the variants.
+            pub const ALL: &[Type] = &[Type::String, $(Type::$name),*];
+
+            /// See [`ValueType::NAME`].
+            pub fn name(self) -> &'static str {
+                match self {
+                    Type::String => string::NAME,
+                    $(Type::$name => types::$name::NAME,)*
+                }
+            }
+
+            /// See [`ValueType::OBJECT_TYPE`].
+            pub fn object_type(self) -> u32 {
+                match self {
+                    Type::String => string::OBJECT_TYPE,
+                    $(Type::$name => types::$name::OBJECT_TYPE,)*
+                }
+            }
+
+            /// See [`ValueType::KEYSIZES_NAME`].
+            pub fn keysizes_name(self) -> Option<&'static str> {
+                match self {
+                    Type::String => string::KEYSIZES_NAME,
+                    $(Type::$name => types::$name::KEYSIZES_NAME,)*
+                }
+            }
+        }
+    };
 }
 
+with_collections!(define_type);
+
 impl Type {
-    /// The name that the TYPE command returns.
-    pub fn name(self) -> &'static str {
-        match self {
-            Type::String => "string",
-            Type::List => "list",
-            Type::Set => "set",
-            Type::Zset => "zset",
-            Type::Hash => "hash",
-            Type::Stream => "stream",
-        }
+    /// The type with this name, in any case.
+    pub fn from_name(name: &[u8]) -> Option<Type> {
+        Type::ALL.iter().copied().find(|kind| name.eq_ignore_ascii_case(kind.name().as_bytes()))
     }
 }
 
-/// A value to store in a key.
-pub enum Value<'a> {
-    /// A string that is the decimal text of this integer. It is stored as the integer; its encoding is `int`.
-    Int(i64),
-    /// A string to copy. Its encoding is `embstr` if it is short, otherwise `raw`.
-    Bytes(&'a [u8]),
-    /// A string to copy that a command made by modifying another string. Its encoding is always `raw`.
-    Raw(&'a [u8]),
-    /// A string that is stored without a copy if it is long enough. It should use most of its buffer, because
-    /// even a small part keeps the whole buffer in memory.
-    Blob(Bytes),
-    /// A list.
-    List(List),
-    /// A set.
-    Set(Set),
-    /// A sorted set.
-    Zset(Zset),
-    /// A hash.
-    Hash(Hash),
-    /// A stream.
-    Stream(Stream),
+macro_rules! define_value {
+    ($($name:ident),*) => {
+        /// A value to store in a key.
+        pub enum Value<'a> {
+            /// A string that is the decimal text of this integer. It is stored as the integer; its encoding is `int`.
+            Int(i64),
+            /// A string to copy. Its encoding is `embstr` if it is short, otherwise `raw`.
+            Bytes(&'a [u8]),
+            /// A string to copy that a command made by modifying another string. Its encoding is always `raw`.
+            Raw(&'a [u8]),
+            /// A string that is stored without a copy if it is long enough. It should use most of its buffer, because
+            /// even a small part keeps the whole buffer in memory.
+            Blob(Bytes),
+            $(#[doc = concat!("A [`types::", stringify!($name), "`].")] $name(types::$name),)*
+        }
+
+        $(impl From<types::$name> for Value<'_> {
+            fn from(value: types::$name) -> Self {
+                Value::$name(value)
+            }
+        })*
+    };
 }
+
+with_collections!(define_value);
 
 impl<'a> Value<'a> {
     /// A string from a client. Canonical decimal integers become [`Value::Int`].
@@ -72,17 +99,82 @@ impl<'a> Value<'a> {
     }
 }
 
-macro_rules! from_collection {
-    ($($kind:ident),*) => {$(
-        impl From<$kind> for Value<'_> {
-            fn from(value: $kind) -> Self {
-                Value::$kind(value)
+macro_rules! define_value_ref {
+    ($($name:ident),*) => {
+        /// A borrowed value.
+        #[derive(Clone, Copy)]
+        pub enum ValueRef<'a> {
+            /// A string.
+            String(StrRef<'a>),
+            $(#[doc = concat!("A [`types::", stringify!($name), "`].")] $name(&'a types::$name),)*
+        }
+
+        impl<'a> ValueRef<'a> {
+            /// A copy of the value. A long string shares its buffer with the copy.
+            pub fn copy(self) -> Value<'static> {
+                match self {
+                    ValueRef::String(value) => string::copy(value),
+                    $(ValueRef::$name(value) => Value::$name(value.clone()),)*
+                }
+            }
+
+            /// See [`ValueType::element_count`]. For a string, this is its length in bytes.
+            pub fn element_count(self) -> usize {
+                match self {
+                    ValueRef::String(value) => value.len(),
+                    $(ValueRef::$name(value) => value.element_count(),)*
+                }
+            }
+
+            /// See [`ValueType::free_effort`].
+            #[inline]
+            pub fn free_effort(self) -> usize {
+                match self {
+                    ValueRef::String(_) => 1,
+                    $(ValueRef::$name(value) => value.free_effort(),)*
+                }
+            }
+
+            pub(crate) fn encoding_name(self) -> &'static str {
+                match self {
+                    ValueRef::String(value) => string::encoding_name(value),
+                    $(ValueRef::$name(value) => value.encoding_name(),)*
+                }
+            }
+
+            pub(crate) fn memory_bytes(self) -> usize {
+                match self {
+                    ValueRef::String(value) => string::memory_bytes(value),
+                    $(ValueRef::$name(value) => value.memory_bytes(),)*
+                }
+            }
+
+            #[inline]
+            pub(crate) fn prefetch(self) -> Option<&'a dyn Prefetch> {
+                match self {
+                    ValueRef::String(_) => None,
+                    $(ValueRef::$name(value) => value.prefetch(),)*
+                }
+            }
+
+            pub(crate) fn digest(self, digest: &mut Digest) {
+                match self {
+                    ValueRef::String(value) => digest.push(&value.to_cow()),
+                    $(ValueRef::$name(value) => value.digest(digest),)*
+                }
+            }
+
+            pub(crate) fn rdb_type(self, family: Family) -> RdbType {
+                match self {
+                    ValueRef::String(_) => RdbType::Builtin(kind::STRING),
+                    $(ValueRef::$name(value) => value.rdb_type(family),)*
+                }
             }
         }
-    )*};
+    };
 }
 
-from_collection!(List, Set, Zset, Hash, Stream);
+with_collections!(define_value_ref);
 
 /// A borrowed string value.
 #[derive(Debug, Clone, Copy)]

@@ -1,8 +1,7 @@
 //! COPY and MOVE: a value and its expiry go to another key or another database.
 
 use bytes::Bytes;
-use store::types::{Hash, List, Set, Stream, Zset};
-use store::{DbIndex, EntryRef, StrRef, Value};
+use store::{DbIndex, StrRef, Value, ValueRef};
 
 use crate::args::Args;
 use crate::ctx::Ctx;
@@ -88,34 +87,19 @@ pub(super) fn store_copy(ctx: &mut Ctx<'_>, from: &[u8], to: &[u8], db: DbIndex,
 
     let Some(entry) = ctx.db.peek(from) else { return };
     let expire = entry.expire_at().map_or(Expire::Clear, Expire::At);
-    let value = match entry.string() {
-        None => copy_collection(entry),
-        Some(StrRef::Int(number)) => Value::Int(number),
-        // Cores count their own memory, so they share none.
-        Some(StrRef::Blob(blob)) if is_borrowed => Value::Blob(Bytes::copy_from_slice(blob)),
-        // Both keys share one buffer until one of them is changed.
-        Some(StrRef::Blob(blob)) => Value::Blob(blob.clone()),
-        Some(string) => {
-            text = string.to_bytes();
-            if entry.encoding_name() == "raw" { Value::Raw(&text) } else { Value::Bytes(&text) }
+    let value = match entry.value() {
+        // Each core counts its own memory, so cores never share a buffer.
+        ValueRef::String(StrRef::Blob(blob)) if is_borrowed => Value::Blob(Bytes::copy_from_slice(blob)),
+        // The copy of a short string keeps the encoding `raw`.
+        ValueRef::String(StrRef::Bytes(bytes)) if entry.encoding_name() == "raw" => {
+            text = bytes.to_vec();
+            Value::Raw(&text)
         }
+        value => value.copy(),
     };
     ctx.db.in_database(db, |there| {
         there.remove(to);
         there.set(to, value, expire);
         there.effects.wrote(to, Class::Generic, event);
     });
-}
-
-fn copy_collection(entry: EntryRef<'_>) -> Value<'static> {
-    let zset = || entry.get::<Zset>().map(|zset| zset.clone().into());
-    let set = entry.get::<Set>().map(|set| set.clone().into());
-    let list = || entry.get::<List>().map(|list| list.clone().into());
-    let hash = || entry.get::<Hash>().map(|hash| hash.clone().into());
-    let stream = || entry.get::<Stream>().map(|stream| stream.clone().into());
-    set.or_else(zset)
-        .or_else(list)
-        .or_else(hash)
-        .or_else(stream)
-        .expect("a value that is no string is one of the five collections")
 }

@@ -93,7 +93,6 @@ fn step(keyspace: &Keyspace, cursor: u64, only: Option<Slot>, emit: &mut impl Fn
 }
 
 pub(super) fn parse_type(name: &[u8]) -> Result<Type, Error> {
-    let types = [Type::String, Type::List, Type::Set, Type::Zset, Type::Hash, Type::Stream];
-    let found = types.into_iter().find(|kind| name.eq_ignore_ascii_case(kind.name().as_bytes()));
-    found.ok_or_else(|| Error::text(format!("ERR unknown type name '{}'", String::from_utf8_lossy(name))))
+    Type::from_name(name)
+        .ok_or_else(|| Error::text(format!("ERR unknown type name '{}'", String::from_utf8_lossy(name))))
 }

@@ -1,12 +1,13 @@
 //! Tests that values are unchanged after writing and reading.
 
 use base::Random;
+use store::serialize::digest::Digest;
 use store::types::Limits;
 use store::types::hash::{ALL, Expiry};
 use store::types::list::Side;
 use store::types::listpack::Item;
-use store::types::{Hash, List, Set, Stream, Zset};
-use store::{Entry, Type};
+use store::types::{Hash, Stream};
+use store::{Entry, Type, ValueRef, ValueType};
 
 use super::{any_value, entry_of};
 use crate::decode::{Decoded, Decoder};
@@ -19,23 +20,22 @@ use crate::writer::Writer;
 /// Everything visible of a value, in a fixed order.
 pub(super) fn look(entry: &Entry) -> Vec<String> {
     let show = |item: Item<'_>| format!("{:?}", item.to_vec());
-    let mut parts: Vec<String> = match entry.value_type() {
-        Type::String => vec![format!("{:?}", entry.string().unwrap().to_bytes())],
-        Type::List => {
+    let mut parts: Vec<String> = match entry.view().value() {
+        ValueRef::String(string) => vec![format!("{:?}", string.to_bytes())],
+        ValueRef::List(list) => {
             let mut shown = Vec::new();
-            entry.get::<List>().unwrap().for_each(Side::Front, 0, usize::MAX, |item| shown.push(show(item)));
+            list.for_each(Side::Front, 0, usize::MAX, |item| shown.push(show(item)));
             shown
         }
-        Type::Set => entry.get::<Set>().unwrap().iter().map(show).collect(),
-        Type::Zset => {
-            let zset = entry.get::<Zset>().unwrap();
+        ValueRef::Set(set) => set.iter().map(show).collect(),
+        ValueRef::Zset(zset) => {
             zset.iter().map(|(member, score)| show(member) + &format!("{score:e}")).collect()
         }
-        Type::Hash => {
-            let hash = entry.get::<Hash>().unwrap();
+        ValueRef::Hash(hash) => {
             hash.iter(ALL).map(|f| show(f.field) + &show(f.value) + &format!("{:?}", f.expiry)).collect()
         }
-        Type::Stream => look_at_stream(entry.get::<Stream>().unwrap()),
+        // A type that only this server has is compared by its digest.
+        _ => entry.get().map_or_else(|| vec![Digest::of_value(entry.view()).hex()], look_at_stream),
     };
     if matches!(entry.value_type(), Type::Set | Type::Hash) {
         parts.sort();

@@ -6,7 +6,7 @@
 //! +-------+----------+---------+---------+
 //! | key length                           |   8 bytes, only if key_len is 0xFFFF
 //! | expiry, Unix time in ms              |   8 bytes, only if the key expires
-//! | payload                              |   0, 8, 16 or 32 bytes: the value or its owner
+//! | payload                              |   up to 32 bytes: the value or its owner
 //! +--------------------------------------+
 //! | key bytes | value bytes              |   value bytes: only an embedded string, of val_len bytes
 //! +--------------------------------------+
@@ -15,57 +15,75 @@
 
 use bytes::Bytes;
 
-use crate::types::{Hash, List, Set, Stream, Zset};
+use crate::types::{self, with_collections};
 
-/// The form of a value, which determines the payload type. Stored in three bits of the flags. (It is `pub`
-/// only because a sealed trait mentions it; the module is private.)
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[repr(u8)]
-pub enum Form {
-    /// A string after the key, without payload.
-    Embedded,
-    /// A string that is the decimal text of an integer. The payload is the integer.
-    Int,
-    /// A long string. The payload is a `Bytes`.
-    Blob,
-    /// A `List`.
-    List,
-    /// A `Set`.
-    Set,
-    /// A `Zset`.
-    Zset,
-    /// A `Hash`.
-    Hash,
-    /// A `Stream`.
-    Stream,
+/// The most bytes that a collection may take inside its entry.
+const COLLECTION_MAX: usize = 16;
+
+/// A type that an entry can hold as its payload. (It is `pub` only because a public trait requires it; the module is
+/// private, so no other crate can implement it.)
+#[diagnostic::on_unimplemented(note = "add `{Self}` to the list `with_collections` in store::types")]
+pub trait Payload {
+    /// The form of the entries that hold this type.
+    const FORM: Form;
 }
 
-const FORMS: [Form; 8] =
-    [Form::Embedded, Form::Int, Form::Blob, Form::List, Form::Set, Form::Zset, Form::Hash, Form::Stream];
-
-impl Form {
-    const fn payload_len(self) -> usize {
-        match self {
-            Form::Embedded => 0,
-            Form::Int => size_of::<i64>(),
-            Form::Blob => size_of::<Bytes>(),
-            Form::List => size_of::<List>(),
-            Form::Set => size_of::<Set>(),
-            Form::Zset => size_of::<Zset>(),
-            Form::Hash => size_of::<Hash>(),
-            Form::Stream => size_of::<Stream>(),
+macro_rules! define_form {
+    ($($name:ident),*) => {
+        /// The form of a value, which determines the payload type. It is stored in the low bits of the flags.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        #[repr(u8)]
+        pub enum Form {
+            /// A string after the key, without payload.
+            Embedded,
+            /// A string that is the decimal text of an integer. The payload is the integer.
+            Int,
+            /// A long string. The payload is a `Bytes`.
+            Blob,
+            $($name,)*
         }
-    }
+
+        const FORMS: &[Form] = &[Form::Embedded, Form::Int, Form::Blob, $(Form::$name),*];
+
+        impl Form {
+            const fn payload_len(self) -> usize {
+                match self {
+                    Form::Embedded => 0,
+                    Form::Int => size_of::<i64>(),
+                    Form::Blob => size_of::<Bytes>(),
+                    $(Form::$name => size_of::<types::$name>(),)*
+                }
+            }
+        }
+
+        $(
+            impl Payload for types::$name {
+                const FORM: Form = Form::$name;
+            }
+
+            const _: () = assert!(
+                size_of::<types::$name>() <= COLLECTION_MAX && align_of::<types::$name>() <= WORD,
+                concat!(stringify!($name), " does not fit into an entry: put its content into a box"),
+            );
+        )*
+    };
 }
+
+with_collections!(define_form);
 
 /// The first byte of an entry. It determines the offsets of all parts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Flags(u8);
 
-const FORM_MASK: u8 = 0b111;
-const EXPIRES: u8 = 1 << 3;
-const LONG_KEY: u8 = 1 << 4;
-const RAW: u8 = 1 << 5;
+/// The number of bits for the form. The three flags take the rest of the byte.
+const FORM_BITS: u32 = 5;
+const FORM_MASK: u8 = (1 << FORM_BITS) - 1;
+const EXPIRES: u8 = 1 << FORM_BITS;
+const LONG_KEY: u8 = 1 << (FORM_BITS + 1);
+const RAW: u8 = 1 << (FORM_BITS + 2);
+
+const _: () = assert!(FORMS.len() <= 1 << FORM_BITS, "the flags of an entry have no room for another form");
+
 /// The flags that affect offsets.
 const LAYOUT_MASK: u8 = FORM_MASK | EXPIRES | LONG_KEY;
 
@@ -80,7 +98,8 @@ impl Flags {
 
     #[inline]
     pub(super) const fn form(self) -> Form {
-        FORMS[(self.0 & FORM_MASK) as usize]
+        // SAFETY: `Flags::new` wrote these bits from a `Form`, all of which fit into them, and no method changes them.
+        unsafe { std::mem::transmute::<u8, Form>(self.0 & FORM_MASK) }
     }
 
     #[inline]
@@ -129,8 +148,10 @@ const KEY_AT: [u8; LAYOUT_MASK as usize + 1] = {
     let mut offsets = [0; LAYOUT_MASK as usize + 1];
     let mut bits = 0;
     while bits < offsets.len() {
-        let flags = Flags(bits as u8);
-        offsets[bits] = (flags.payload_at() + flags.form().payload_len()) as u8;
+        let form = bits & FORM_MASK as usize;
+        if form < FORMS.len() {
+            offsets[bits] = (Flags(bits as u8).payload_at() + FORMS[form].payload_len()) as u8;
+        }
         bits += 1;
     }
     offsets
@@ -163,8 +184,19 @@ mod tests {
         assert_eq!(key_at(Form::Blob, true, true), 56);
         assert_eq!(key_at(Form::Stream, false, true), 24);
         assert_eq!(key_at(Form::Set, false, false), 24);
-        for form in FORMS {
-            assert_eq!(Flags::new(form, true, false).with_raw(true).form(), form);
+    }
+
+    #[test]
+    fn forms_and_flags_do_not_overlap() {
+        for &form in FORMS {
+            for [expires, long_key, raw] in (0..8).map(|bits| [1, 2, 4].map(|bit| bits & bit != 0)) {
+                let flags = Flags::new(form, expires, long_key).with_raw(raw);
+                assert_eq!(
+                    (flags.form(), flags.expires(), flags.has_long_key(), flags.is_raw()),
+                    (form, expires, long_key, raw)
+                );
+                assert_eq!(flags.key_at(), flags.payload_at() + form.payload_len());
+            }
         }
     }
 }

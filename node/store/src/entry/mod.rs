@@ -9,6 +9,7 @@
 //! Only the flags tell the type of the payload. Only this module converts between the two.
 
 mod layout;
+mod payload;
 mod raw;
 mod string;
 #[cfg(test)]
@@ -19,68 +20,19 @@ use std::mem::{self, ManuallyDrop};
 use std::ptr::NonNull;
 
 use base::prefetch;
-use bytes::Bytes;
 
 use crate::slab;
 use crate::table::{Item, Prefetch, Ref};
-use crate::types::{Hash, List, Set, Stream, Zset};
+use crate::types::ValueType;
 use crate::value::{StrRef, Type, Value};
 use layout::{Flags, Form};
 use raw::{Raw, Shape, is_long_key};
 
+pub(crate) use layout::Payload;
 pub use string::EMBED_MAX;
 
-/// The most bytes of an entry that are prefetched. The CPU finds out by itself that a longer copy goes on.
+/// Maximum number of bytes of an entry to prefetch. For a longer copy, the hardware prefetcher takes over.
 const PREFETCHED_MAX: usize = 512;
-
-/// Maximum length in bytes of strings with the encoding `embstr` (Redis: `OBJ_ENCODING_EMBSTR_SIZE_LIMIT`).
-const EMBSTR_MAX: usize = 44;
-
-/// A collection type that an entry can hold.
-pub trait Kind: sealed::Payload {
-    /// The type of the collection.
-    const TYPE: Type;
-}
-
-mod sealed {
-    /// Restricts [`Kind`](super::Kind) to the types that have a [`Form`](super::layout::Form).
-    pub trait Payload: Send {
-        const FORM: super::layout::Form;
-    }
-}
-
-macro_rules! kinds {
-    ($($kind:ident),*) => {$(
-        impl sealed::Payload for $kind {
-            const FORM: Form = Form::$kind;
-        }
-
-        impl Kind for $kind {
-            const TYPE: Type = Type::$kind;
-        }
-
-        // Small, because every entry of this type contains one, and aligned no more strictly than an entry.
-        const _: () = assert!(size_of::<$kind>() <= 16 && align_of::<$kind>() <= 8);
-    )*};
-}
-
-kinds!(List, Set, Zset, Hash, Stream);
-
-/// Evaluates `$body` with `$payload` as the pointer to the entry's collection, or `$string` if the value is a string.
-macro_rules! by_kind {
-    ($raw:expr, $payload:ident => $body:expr, string => $string:expr) => {
-        by_kind!(@ $raw, $payload, $body, $string, List Set Zset Hash Stream)
-    };
-    (@ $raw:expr, $payload:ident, $body:expr, $string:expr, $($kind:ident)*) => {
-        match $raw.flags().form() {
-            $(Form::$kind => {
-                let $payload: NonNull<$kind> = $raw.payload();
-                $body
-            })*
-            Form::Embedded | Form::Int | Form::Blob => $string,
-        }
-    };
-}
 
 /// An owned entry. See the module documentation.
 pub struct Entry {
@@ -88,7 +40,7 @@ pub struct Entry {
 }
 
 // SAFETY: an entry is the only owner of its allocation, and everything in it is `Send`: collections because
-// `Kind` requires it, and also numbers and `Bytes`.
+// `ValueType` requires it, and also numbers and `Bytes`.
 unsafe impl Send for Entry {}
 
 // SAFETY: `Raw` is a plain pointer, and no method of an entry in a table changes its key.
@@ -112,37 +64,7 @@ unsafe impl Item for Entry {
     }
 }
 
-impl Drop for Entry {
-    fn drop(&mut self) {
-        // SAFETY: the payload has the type given by the form. It is dropped exactly once, before the
-        // allocation is freed.
-        unsafe {
-            by_kind!(self.raw, payload => payload.drop_in_place(), string => {
-                if self.raw.flags().form() == Form::Blob {
-                    self.raw.payload::<Bytes>().drop_in_place();
-                }
-            });
-            self.raw.free();
-        }
-    }
-}
-
 impl Entry {
-    /// Creates an entry with an optional expiry time (Unix time in ms).
-    pub fn new(key: &[u8], value: Value<'_>, expire_ms: Option<u64>) -> Entry {
-        match value {
-            Value::Int(number) => Entry::with_payload(key, Form::Int, number, expire_ms),
-            Value::Bytes(bytes) => Entry::with_bytes(key, bytes, false, expire_ms),
-            Value::Raw(bytes) => Entry::with_bytes(key, bytes, true, expire_ms),
-            Value::Blob(blob) => Entry::with_blob(key, blob, expire_ms),
-            Value::List(list) => Entry::with_payload(key, Form::List, list, expire_ms),
-            Value::Set(set) => Entry::with_payload(key, Form::Set, set, expire_ms),
-            Value::Zset(zset) => Entry::with_payload(key, Form::Zset, zset, expire_ms),
-            Value::Hash(hash) => Entry::with_payload(key, Form::Hash, hash, expire_ms),
-            Value::Stream(stream) => Entry::with_payload(key, Form::Stream, stream, expire_ms),
-        }
-    }
-
     /// Creates an entry whose payload has the type that `form` requires.
     fn with_payload<P: Send>(key: &[u8], form: Form, payload: P, expire_ms: Option<u64>) -> Entry {
         let entry = Entry::allocate(key, form, 0, expire_ms);
@@ -193,13 +115,13 @@ impl Entry {
 
     /// The collection, if its type is `K`.
     #[inline]
-    pub fn get<K: Kind>(&self) -> Option<&K> {
+    pub fn get<K: ValueType>(&self) -> Option<&K> {
         self.view().get()
     }
 
     /// The collection for modification, if its type is `K`.
     #[inline]
-    pub fn get_mut<K: Kind>(&mut self) -> Option<&mut K> {
+    pub fn get_mut<K: ValueType>(&mut self) -> Option<&mut K> {
         // SAFETY: `self` is borrowed exclusively while the result exists.
         unsafe { self.payload_mut() }
     }
@@ -209,7 +131,7 @@ impl Entry {
     /// # Safety
     /// The entry exists for all of `'a`, and only the caller accesses its value during that time.
     #[inline]
-    pub(crate) unsafe fn payload_mut<'a, K: Kind>(&self) -> Option<&'a mut K> {
+    pub(crate) unsafe fn payload_mut<'a, K: ValueType>(&self) -> Option<&'a mut K> {
         // SAFETY: the form guarantees that the payload is a `K`. The caller guarantees the rest.
         (self.raw.flags().form() == K::FORM).then(|| unsafe { self.raw.payload().as_mut() })
     }
@@ -253,13 +175,6 @@ impl Entry {
     /// Total memory in bytes, as returned by MEMORY USAGE. May visit all parts of a collection.
     pub fn memory_usage(&self) -> usize {
         self.view().memory_usage()
-    }
-
-    /// Frees about `count` elements of a collection, to free large values in slices. Returns true if the rest
-    /// can be dropped quickly. The value must not be used otherwise afterwards.
-    pub fn drain(&mut self, count: usize) -> bool {
-        // SAFETY: the payload has the type given by the form, and `self` is borrowed exclusively.
-        by_kind!(self.raw, payload => unsafe { (*payload.as_ptr()).drain(count) }, string => true)
     }
 
     /// Replaces value and expiry. Returns the old entry, or `None` if the value was overwritten in place,
@@ -335,29 +250,9 @@ impl<'a> EntryRef<'a> {
         unsafe { self.raw.key() }
     }
 
-    /// The type of the value.
-    #[inline]
-    pub fn value_type(self) -> Type {
-        match self.raw.flags().form() {
-            Form::Embedded | Form::Int | Form::Blob => Type::String,
-            Form::List => Type::List,
-            Form::Set => Type::Set,
-            Form::Zset => Type::Zset,
-            Form::Hash => Type::Hash,
-            Form::Stream => Type::Stream,
-        }
-    }
-
     /// The encoding, as returned by OBJECT ENCODING.
     pub fn encoding_name(self) -> &'static str {
-        // SAFETY: the payload has the type given by the form, and it is borrowed for `'a`.
-        by_kind!(self.raw, payload => unsafe { payload.as_ref() }.encoding_name(), string => {
-            match self.string() {
-                Some(StrRef::Int(_)) => "int",
-                Some(StrRef::Bytes(bytes)) if bytes.len() <= EMBSTR_MAX && !self.raw.flags().is_raw() => "embstr",
-                _ => "raw",
-            }
-        })
+        if self.raw.flags().is_raw() { "raw" } else { self.value().encoding_name() }
     }
 
     /// The string, or `None` for a collection.
@@ -376,29 +271,20 @@ impl<'a> EntryRef<'a> {
 
     /// The collection, if its type is `K`.
     #[inline]
-    pub fn get<K: Kind>(self) -> Option<&'a K> {
+    pub fn get<K: ValueType>(self) -> Option<&'a K> {
         // SAFETY: the form guarantees that the payload is a `K`, and it is borrowed for `'a`.
         (self.raw.flags().form() == K::FORM).then(|| unsafe { self.raw.payload().as_ref() })
     }
 
-    /// Starts to load a short string or a small collection. Of a large collection, returns the hash table, for
-    /// prefetching its elements.
+    /// Starts to load a short string or a small collection. For a large collection, returns the hash table, so
+    /// that the caller can prefetch its elements.
     #[inline]
     pub fn prefetch_value(self) -> Option<&'a dyn Prefetch> {
-        match self.raw.flags().form() {
-            Form::Embedded => {
-                prefetch::span(self.raw.0.as_ptr().cast(), self.raw.shape().size().min(PREFETCHED_MAX));
-                None
-            }
-            Form::Set => self.get::<Set>()?.prefetch(),
-            Form::Hash => self.get::<Hash>()?.prefetch(),
-            Form::Zset => self.get::<Zset>()?.prefetch(),
-            Form::List => {
-                self.get::<List>()?.prefetch();
-                None
-            }
-            _ => None,
+        if self.raw.flags().form() == Form::Embedded {
+            prefetch::span(self.raw.0.as_ptr().cast(), self.raw.shape().size().min(PREFETCHED_MAX));
+            return None;
         }
+        self.value().prefetch()
     }
 
     /// The expiry time of the key (Unix time in ms).
@@ -439,13 +325,6 @@ impl<'a> EntryRef<'a> {
 
     /// Total memory in bytes, as returned by MEMORY USAGE. May visit all parts of a collection.
     pub fn memory_usage(self) -> usize {
-        // SAFETY: the payload has the type given by the form, and it is borrowed for `'a`.
-        let held = by_kind!(self.raw, payload => unsafe { payload.as_ref() }.memory_bytes(), string => {
-            match self.string() {
-                Some(StrRef::Blob(bytes)) => slab::footprint(bytes.len()),
-                _ => 0,
-            }
-        });
-        slab::footprint(self.raw.shape().size()) + held
+        slab::footprint(self.raw.shape().size()) + self.value().memory_bytes()
     }
 }

@@ -1,10 +1,11 @@
 //! Tests of all forms of entries through all changes of layout.
 
 use base::Random;
+use bytes::Bytes;
 
 use super::*;
-use crate::types::Limits;
 use crate::types::list::Side;
+use crate::types::{Limits, List, Set};
 
 fn text(entry: &Entry) -> Vec<u8> {
     entry.string().unwrap().to_cow().into_owned()

@@ -3,8 +3,9 @@
 use std::ops::Deref;
 
 use super::slot_table::{CounterUpdate, EntryStats};
-use crate::entry::{Entry, EntryRef, Kind};
+use crate::entry::{Entry, EntryRef};
 use crate::table::{RefMut, Vacancy};
+use crate::types::ValueType;
 use crate::value::Value;
 
 /// A key of the keyspace that can be modified, replaced or removed.
@@ -30,7 +31,7 @@ impl<'a> EntryMut<'a> {
 
     /// The collection for modification, if its type is `K`.
     #[inline]
-    pub fn get_mut<K: Kind>(&mut self) -> Option<&mut K> {
+    pub fn get_mut<K: ValueType>(&mut self) -> Option<&mut K> {
         // SAFETY: this handle borrows the entry exclusively, and the handle itself is borrowed while the
         // result exists.
         unsafe { self.entry.payload_mut() }
@@ -38,7 +39,7 @@ impl<'a> EntryMut<'a> {
 
     /// The collection for modification, if its type is `K`, borrowed for as long as the keyspace.
     #[inline]
-    pub fn into_mut<K: Kind>(self) -> Option<&'a mut K> {
+    pub fn into_mut<K: ValueType>(self) -> Option<&'a mut K> {
         // SAFETY: this handle borrows the entry exclusively for `'a`, and it is consumed here.
         unsafe { self.entry.payload_mut() }
     }

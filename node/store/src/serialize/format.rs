@@ -3,6 +3,18 @@
 //! Taken from `rdb.h` of Redis 7.4 and Valkey 8, and from files written by Redis 8.8 and Valkey 9.1. The numbers of
 //! later versions are those of librdb and RedisShake.
 
+use super::modules::ModuleId;
+
+/// What an RDB file or a DUMP payload says about the type of a value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RdbType {
+    /// A type of Redis or Valkey themselves: one of the numbers in [`kind`].
+    Builtin(u8),
+    /// A type of a module. The numbers belong to Redis and Valkey, so all other types are written in this way. The
+    /// value must consist of the [parts](super::modules::part) that the format defines for modules.
+    Module(ModuleId),
+}
+
 /// The type of a value and its encoding (`RDB_TYPE_*`).
 pub mod kind {
     /// A string.
@@ -117,7 +129,7 @@ pub mod op {
     pub const EOF: u8 = 255;
 }
 
-/// The version of files and payloads that need no newer one: that of Redis 7.0.
+/// The version of files and payloads whose content needs no newer version: that of Redis 7.0.
 pub const VERSION: u16 = 10;
 /// The version of files and payloads with hash fields that expire: that of Valkey 9.
 pub const VERSION_VALKEY: u16 = 80;
@@ -135,7 +147,7 @@ pub const VERSION_VALKEY_MIN: u16 = 80;
 /// The auxiliary field with the idempotent producers of a stream. Only this server knows it.
 pub const PRODUCERS_FIELD: &[u8] = b"stream-producers";
 
-/// Whose type is written for hashes with fields that expire. Neither reads that of the other.
+/// The servers for which hashes with expiring fields are written. Neither family reads the other's type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Family {
     /// Redis 7.4 and later.

@@ -1,4 +1,4 @@
-//! Data of modules, which this server does not have: their values are refused by name, all other data is skipped.
+//! Data of modules. A value is refused by name unless one of this server's types has its ID. All other data is skipped.
 
 use std::fmt;
 
@@ -6,39 +6,61 @@ use crate::serialize::reader::{Read, ReadError, Reader};
 
 /// The characters of module names, in the order of their 6-bit codes.
 const NAME_CHARS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+const CHAR_BITS: u32 = 6;
 /// Number of bits below the name in the ID of a module. They hold the version of its data.
 const VERSION_BITS: u32 = 10;
 
-/// What comes next in the data of a module. No other bytes occur.
-mod part {
+/// The number before each part of a module's data. It is written as a length, and says what follows.
+pub mod part {
+    /// The end of the data.
     pub const END: u64 = 0;
+    /// A signed integer, written as a length.
     pub const SIGNED: u64 = 1;
+    /// An unsigned integer, written as a length.
     pub const UNSIGNED: u64 = 2;
+    /// A float of 4 bytes.
     pub const FLOAT: u64 = 3;
+    /// A double of 8 bytes.
     pub const DOUBLE: u64 = 4;
+    /// A string.
     pub const STRING: u64 = 5;
 }
 
-/// The name of a module's type: always nine characters.
+/// The ID of a module's type: a name of nine characters, and the version of its data. It is displayed as the name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ModuleName([u8; 9]);
+pub struct ModuleId(pub(super) u64);
 
-impl ModuleName {
-    /// Reads the ID of a module and returns the name in it.
-    pub fn read(reader: &mut Reader<'_>) -> Read<ModuleName> {
-        let id = reader.length()?;
-        let mut name = [0; 9];
-        for (place, character) in name.iter_mut().rev().enumerate() {
-            let code = id >> (VERSION_BITS + 6 * place as u32) & 0x3F;
-            *character = NAME_CHARS[code as usize];
+impl ModuleId {
+    /// The ID with this name and version.
+    ///
+    /// # Panics
+    /// If the name has a character other than letters, digits, `-` and `_`, or the version is above 1023. In a
+    /// constant, that is a compile error.
+    pub const fn new(name: &[u8; 9], version: u16) -> ModuleId {
+        assert!(version >> VERSION_BITS == 0, "the version of a module's type is at most 1023");
+        let (mut id, mut place) = (0, 0);
+        while place < name.len() {
+            let mut code = 0;
+            while NAME_CHARS[code] != name[place] {
+                code += 1;
+            }
+            id = id << CHAR_BITS | code as u64;
+            place += 1;
         }
-        Ok(ModuleName(name))
+        ModuleId(id << VERSION_BITS | version as u64)
+    }
+
+    pub(super) fn read(reader: &mut Reader<'_>) -> Read<ModuleId> {
+        reader.length().map(ModuleId)
     }
 }
 
-impl fmt::Display for ModuleName {
+impl fmt::Display for ModuleId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|character| write!(f, "{}", char::from(*character)))
+        (0..9).rev().try_for_each(|place| {
+            let code = (self.0 >> (VERSION_BITS + CHAR_BITS * place)) as usize % NAME_CHARS.len();
+            write!(f, "{}", char::from(NAME_CHARS[code]))
+        })
     }
 }
 
@@ -46,7 +68,7 @@ impl fmt::Display for ModuleName {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ForeignType {
     /// The type of this module.
-    Module(ModuleName),
+    Module(ModuleId),
     /// A type of Redis or Valkey themselves, with its description.
     Builtin(&'static str),
 }
@@ -67,10 +89,10 @@ pub struct SkippedData {
 }
 
 impl SkippedData {
-    /// Begins auxiliary data, which does not belong to a key. Also returns the name of the module.
-    pub fn auxiliary(reader: &mut Reader<'_>) -> Read<(ModuleName, SkippedData)> {
-        let name = ModuleName::read(reader)?;
-        // Before or after the keys: a number like those in the data.
+    /// Begins auxiliary data, which does not belong to a key. Also returns the ID of the module.
+    pub fn auxiliary(reader: &mut Reader<'_>) -> Read<(ModuleId, SkippedData)> {
+        let name = ModuleId::read(reader)?;
+        // This number tells whether the data belongs before or after the keys.
         if reader.length()? != part::UNSIGNED {
             return Err(ReadError::Malformed("data of a module without its place"));
         }
@@ -110,4 +132,16 @@ impl SkippedData {
 /// Skips the name, version and flags of the data that a module attached to a key.
 fn skip_class(reader: &mut Reader<'_>) -> Read<()> {
     reader.array::<4>().map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_id_holds_name_and_version() {
+        let id = ModuleId::new(b"ReJSON-RL", 3);
+        assert_eq!(id, ModuleId(0x45E2_5238_DF91_2C03));
+        assert_eq!(id.to_string(), "ReJSON-RL");
+    }
 }

@@ -160,6 +160,13 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Reads a value that is stored as one packed string, and builds it with `build`. An error is reported at the
+    /// start of the string.
+    pub fn packed<T>(&mut self, build: impl FnOnce(&[u8]) -> Read<T>) -> Read<T> {
+        let start = self.at;
+        self.blob().and_then(|bytes| build(&bytes)).inspect_err(|_| self.at = start)
+    }
+
     /// Reads a time (Unix time in ms).
     pub fn millis(&mut self) -> Read<i64> {
         Ok(i64::from_le_bytes(self.array()?))

@@ -7,7 +7,11 @@
 
 mod blob;
 mod packed_or;
+pub(crate) mod string;
+#[cfg(test)]
+mod tests;
 mod thin;
+mod value_type;
 
 pub mod distinct;
 pub mod hash;
@@ -25,7 +29,19 @@ pub use hash::Hash;
 pub use list::List;
 pub use set::Set;
 pub use stream::Stream;
+pub use value_type::ValueType;
 pub use zset::Zset;
+
+/// The list of all types of values except strings. It calls the macro `$define` with their names.
+///
+/// Every enum of types, and every function that depends on the type, is generated from this list. To add a type,
+/// export it from this module, add its name at the end of the list, and implement [`ValueType`] for it.
+macro_rules! with_collections {
+    ($define:ident) => {
+        $define!(List, Set, Zset, Hash, Stream);
+    };
+}
+pub(crate) use with_collections;
 
 /// The thresholds at which each type leaves its compact encoding: the `*-max-*` directives of the
 /// configuration.

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use store::ValueType;
 use store::types::hash::Expiry;
 use store::types::list::Side;
 use store::types::{Hash, List, Set, Zset};

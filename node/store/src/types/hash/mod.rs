@@ -12,6 +12,7 @@
 //! all functions that read fields take the current time `now` (Unix time in ms). Pass [`ALL`] to include
 //! expired fields.
 
+mod decode;
 mod field;
 mod large;
 mod packed;
@@ -19,13 +20,14 @@ mod pick;
 mod template;
 #[cfg(test)]
 mod tests;
+mod value_type;
 
 use self::large::Large;
 use self::packed::Packed;
 pub use self::template::Templates;
 use super::Limits;
 use super::listpack::{Corrupt, Item, Listpack};
-use crate::table::{Cursor, Prefetch};
+use crate::table::Cursor;
 
 /// A value for `now` that includes expired fields, for dumps, copies and counts of stored fields.
 pub const ALL: u64 = 0;
@@ -98,15 +100,6 @@ impl Hash {
         Hash(Form::Large(Box::new(Large::with_capacity(len))))
     }
 
-    /// Starts to load a small hash. Of a large one, returns the hash table, for prefetching fields.
-    pub fn prefetch(&self) -> Option<&dyn Prefetch> {
-        match &self.0 {
-            Form::Packed(packed) => packed.prefetch(),
-            Form::Large(large) => return Some(large.table()),
-        }
-        None
-    }
-
     /// Creates a hash from the listpack of a dump. If `expiring` is set, the listpack holds triplets of
     /// field, value and expiry (0: never), ordered by expiry; otherwise pairs. Fails if it is empty or
     /// contains a field twice.
@@ -135,15 +128,6 @@ impl Hash {
         }
     }
 
-    /// The encoding, as returned by OBJECT ENCODING.
-    pub fn encoding_name(&self) -> &'static str {
-        match &self.0 {
-            Form::Packed(packed) if packed.is_expiring() => "listpackex",
-            Form::Packed(_) => "listpack",
-            Form::Large(_) => "hashtable",
-        }
-    }
-
     /// Number of fields that have not expired. Takes time proportional to the number of expired fields.
     pub fn len(&self, now: u64) -> usize {
         match &self.0 {
@@ -155,14 +139,6 @@ impl Hash {
     /// Whether the hash stores no field at all, not even an expired one.
     pub fn is_empty(&self) -> bool {
         self.len(ALL) == 0
-    }
-
-    /// Bytes of allocated memory. For a table, this is an estimate based on some of its fields.
-    pub fn memory_bytes(&self) -> usize {
-        match &self.0 {
-            Form::Packed(packed) => packed.entries().memory_bytes(),
-            Form::Large(large) => large.memory_bytes(),
-        }
     }
 
     /// The field with this name, unless it has expired.
@@ -311,14 +287,6 @@ impl Hash {
                 self.iter(now).for_each(emit);
                 0
             }
-        }
-    }
-
-    /// Frees about `count` fields of a deleted hash. Returns true if none is left.
-    pub fn drain(&mut self, count: usize) -> bool {
-        match &mut self.0 {
-            Form::Packed(_) => true,
-            Form::Large(large) => large.drain(count),
         }
     }
 

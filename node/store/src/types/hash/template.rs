@@ -1,12 +1,13 @@
-//! Decodes the compact hashes of Redis 8.10, whose field names stand apart from their values. A file has each list of
-//! names once, as a template with a number; a payload has the names before the values. They become ordinary hashes.
+//! Decodes the compact hashes of Redis 8.10, whose field names are stored apart from their values. A file has each
+//! list of names once, as a template with a number; a payload has the names before the values. They
+//! become ordinary hashes.
 
 use std::collections::HashMap;
 
 use crate::types::hash::{ALL, Expiry};
 use crate::types::{Hash, Limits};
 
-use crate::serialize::decode::{Decoded, listpack};
+use crate::serialize::decode::listpack;
 use crate::serialize::format::kind;
 use crate::serialize::reader::{Read, ReadError, Reader, Text};
 
@@ -30,7 +31,7 @@ impl Templates {
     }
 
     /// Reads a whole hash of this type.
-    pub(crate) fn read_hash(&self, kind: u8, reader: &mut Reader<'_>, limits: &Limits) -> Read<Decoded> {
+    pub(super) fn read_hash(&self, kind: u8, reader: &mut Reader<'_>, limits: &Limits) -> Read<Hash> {
         let template =
             |number| self.0.get(&number).ok_or(ReadError::Malformed("a hash without its template"));
         match kind {
@@ -70,11 +71,11 @@ fn packed_values(reader: &mut Reader<'_>) -> Read<(u64, Vec<Vec<u8>>)> {
     Ok((number as u64, packed.iter().skip(1).map(|(_, value)| value.to_vec()).collect()))
 }
 
-fn hash(names: &[Vec<u8>], values: &[Vec<u8>], limits: &Limits) -> Read<Decoded> {
+fn hash(names: &[Vec<u8>], values: &[Vec<u8>], limits: &Limits) -> Read<Hash> {
     let mut hash = Hash::new();
     hash.convert_for_len(names.len(), limits);
     let are_new =
         names.iter().zip(values).all(|(name, value)| hash.set(name, value, Expiry::Never, ALL, limits));
     let is_valid = are_new && names.len() == values.len() && !names.is_empty();
-    if is_valid { Ok(Decoded::Value(hash.into())) } else { Err(MALFORMED) }
+    if is_valid { Ok(hash) } else { Err(MALFORMED) }
 }

@@ -6,6 +6,7 @@ use base::Random;
 
 use super::super::int;
 use super::*;
+use crate::types::ValueType;
 
 type Model = BTreeMap<Vec<u8>, (Vec<u8>, Option<u64>)>;
 

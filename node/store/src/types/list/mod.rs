@@ -19,6 +19,7 @@ mod node;
 mod quick;
 #[cfg(test)]
 mod tests;
+mod value_type;
 mod walk;
 
 use std::ops::{ControlFlow, Range};
@@ -71,13 +72,6 @@ impl Default for List {
 }
 
 impl List {
-    /// Starts to load a small list.
-    pub fn prefetch(&self) {
-        if let Form::Packed(packed) = self.0.get() {
-            packed.prefetch();
-        }
-    }
-
     /// An empty list.
     pub fn new() -> List {
         List(PackedOr::packed(Listpack::new()))
@@ -94,33 +88,6 @@ impl List {
     /// Whether there are no elements. The keyspace then deletes the key.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
-    }
-
-    /// The encoding, as returned by OBJECT ENCODING.
-    pub fn encoding_name(&self) -> &'static str {
-        match self.0.get() {
-            Form::Packed(_) => "listpack",
-            Form::Large(_) => "quicklist",
-        }
-    }
-
-    /// Bytes of allocated memory, without this value itself.
-    pub fn memory_bytes(&self) -> usize {
-        match self.0.get() {
-            Form::Packed(listpack) => listpack.memory_bytes(),
-            Form::Large(quick) => size_of::<Quicklist>() + quick.memory_bytes(),
-        }
-    }
-
-    /// Frees up to `nodes` nodes of a deleted list. Returns true if nothing is left.
-    pub fn drain(&mut self, nodes: usize) -> bool {
-        match self.0.get_mut() {
-            Form::Packed(listpack) => listpack.clear(),
-            Form::Large(quick) => {
-                return (0..nodes).any(|_| !quick.drop_node());
-            }
-        }
-        true
     }
 
     /// Adds an element at one end.
@@ -311,12 +278,12 @@ impl List {
         })
     }
 
-    /// Appends a node from an RDB file, unless it is empty. Call [`Self::settle`] after the last node.
+    /// Appends a node from an RDB file, unless it is empty. Call [`Self::choose_encoding`] after the last node.
     pub fn push_packed(&mut self, listpack: Listpack) {
         self.make_quick().push_node(Node::packed(listpack));
     }
 
-    /// Appends a large element from an RDB file. Call [`Self::settle`] after the last node.
+    /// Appends a large element from an RDB file. Call [`Self::choose_encoding`] after the last node.
     pub fn push_plain(&mut self, value: Box<[u8]>) {
         self.make_quick().push_node(Node::plain(value));
     }

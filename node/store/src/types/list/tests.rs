@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use base::Random;
 
 use super::*;
+use crate::types::ValueType;
 
 /// A random value out of a small set, so that searches find matches. Some values are integers, some are large.
 fn value(random: &mut Random) -> Vec<u8> {

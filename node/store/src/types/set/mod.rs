@@ -12,6 +12,7 @@
 mod pick;
 #[cfg(test)]
 mod tests;
+mod value_type;
 
 use super::Limits;
 use super::blob::{self, Blob};
@@ -19,12 +20,10 @@ use super::distinct::all_differ;
 use super::int::{self, IntText};
 use super::intset::IntSet;
 use super::listpack::{Builder, Corrupt, ForwardListpack, Item, Listpack};
-use crate::table::{Cursor, Lookup, Prefetch, Table};
+use crate::table::{Cursor, Lookup, Table};
 
 /// Maximum number of members of an intset, whatever the configuration says. As in Redis, its size must fit 32 bits.
 const INTSET_ENTRIES_MAX: usize = 1 << 30;
-/// Number of members used to estimate the memory of all members.
-const MEMORY_SAMPLES: usize = 16;
 
 /// A set of strings. It takes two words. The module documentation lists the encodings.
 #[derive(Clone)]
@@ -49,16 +48,6 @@ impl Set {
     /// An empty set in the smallest encoding.
     pub fn new() -> Set {
         Set::Ints(IntSet::new())
-    }
-
-    /// Starts to load a small set. Of a large one, returns the hash table, for prefetching members.
-    pub fn prefetch(&self) -> Option<&dyn Prefetch> {
-        match self {
-            Set::Ints(ints) => ints.prefetch(),
-            Set::Packed(packed) => packed.prefetch(),
-            Set::Table(table) => return Some(&**table),
-        }
-        None
     }
 
     /// An empty set with encoding `listpack`.
@@ -149,15 +138,6 @@ impl Set {
         }
     }
 
-    /// The encoding, as returned by OBJECT ENCODING.
-    pub fn encoding_name(&self) -> &'static str {
-        match self {
-            Set::Ints(_) => "intset",
-            Set::Packed(_) => "listpack",
-            Set::Table(_) => "hashtable",
-        }
-    }
-
     /// Number of members.
     pub fn len(&self) -> usize {
         match self {
@@ -170,21 +150,6 @@ impl Set {
     /// Whether there is no member.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
-    }
-
-    /// Bytes of allocated memory. For a table, this is an estimate based on some of its members.
-    pub fn memory_bytes(&self) -> usize {
-        match self {
-            Set::Ints(ints) => ints.memory_bytes(),
-            Set::Packed(members) => members.memory_bytes(),
-            Set::Table(table) => {
-                let (count, bytes) = table
-                    .iter()
-                    .take(MEMORY_SAMPLES)
-                    .fold((0, 0), |(count, bytes), member| (count + 1, bytes + member.allocated()));
-                size_of::<Table<Blob>>() + table.memory_bytes() + bytes * table.len() / count.max(1)
-            }
-        }
     }
 
     /// Whether `member` is in the set.
@@ -277,14 +242,6 @@ impl Set {
                 self.iter().for_each(emit);
                 0
             }
-        }
-    }
-
-    /// Frees about `count` members of a deleted set. Returns true if none is left.
-    pub fn drain(&mut self, count: usize) -> bool {
-        match self {
-            Set::Table(table) => table.drain_some(count),
-            _ => true,
         }
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use base::Random;
 
 use super::*;
+use crate::types::ValueType;
 
 fn small_limits() -> Limits {
     let limits = Limits { set_max_intset_entries: 12, set_max_listpack_entries: 8, ..Limits::default() };

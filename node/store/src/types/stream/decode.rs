@@ -36,7 +36,7 @@ enum Layout {
 }
 
 /// The progress of decoding a stream.
-pub(crate) struct StreamDecoder {
+pub struct StreamDecoder {
     layout: Layout,
     stage: Stage,
     log: LogBuilder,
@@ -73,19 +73,25 @@ struct GroupDecoder {
 }
 
 impl StreamDecoder {
-    pub(crate) fn new(kind: u8) -> StreamDecoder {
+    /// A decoder for `kind`, if that is a type of streams.
+    pub(super) fn new(kind: u8) -> Option<StreamDecoder> {
         let layout = match kind {
             kind::STREAM_LISTPACKS => Layout::Redis5,
             kind::STREAM_LISTPACKS_2 => Layout::Redis7,
             kind::STREAM_LISTPACKS_3 => Layout::Redis7_2,
             kind::STREAM_LISTPACKS_4 => Layout::Redis8_6,
-            _ => Layout::Redis8_8,
+            kind::STREAM_LISTPACKS_5 => Layout::Redis8_8,
+            _ => return None,
         };
+        Some(StreamDecoder::with_layout(layout))
+    }
+
+    fn with_layout(layout: Layout) -> StreamDecoder {
         StreamDecoder { layout, stage: Stage::Start, log: LogBuilder::default(), stream: Stream::new() }
     }
 
     /// Reads the next part. Returns the stream after the last part. After an error, the state is unchanged.
-    pub(crate) fn read_part(&mut self, reader: &mut Reader<'_>) -> Read<Option<Stream>> {
+    pub(super) fn read_part(&mut self, reader: &mut Reader<'_>) -> Read<Option<Stream>> {
         match &mut self.stage {
             Stage::Start => {
                 self.stage = match reader.length()? {
@@ -289,10 +295,10 @@ impl GroupDecoder {
     }
 }
 
-/// Reads the text of the auxiliary field with the producers of a stream; see [`crate::serialize::encode::write_producers`].
+/// Reads the text of the auxiliary field with the producers of a stream; see [`super::write_producers`].
 pub fn read_producers(text: &[u8]) -> Read<Option<Box<Producers>>> {
     let mut decoder =
-        StreamDecoder { stage: Stage::Groups(0), ..StreamDecoder::new(kind::STREAM_LISTPACKS_4) };
+        StreamDecoder { stage: Stage::Groups(0), ..StreamDecoder::with_layout(Layout::Redis8_6) };
     let mut reader = Reader::new(text);
     loop {
         let part = decoder.read_part(&mut reader).map_err(|_| ReadError::Malformed("malformed producers"))?;

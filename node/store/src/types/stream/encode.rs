@@ -12,7 +12,7 @@ const UNKNOWN_COUNT: u64 = u64::MAX;
 
 /// The progress of encoding a stream: the part to write next.
 #[derive(Default)]
-pub(crate) enum StreamPlace {
+pub enum StreamPlace {
     #[default]
     Start,
     /// The nodes, starting at this ID.
@@ -28,7 +28,7 @@ pub(crate) enum StreamPlace {
 
 impl StreamPlace {
     /// Writes until `out` has `end` bytes. Returns the next part to write, or `None` at the end.
-    pub(crate) fn write_some(self, stream: &Stream, end: usize, out: &mut Writer) -> Option<StreamPlace> {
+    pub(super) fn write_some(self, stream: &Stream, end: usize, out: &mut Writer) -> Option<StreamPlace> {
         match self {
             StreamPlace::Start => {
                 out.length(stream.log.node_ids().len() as u64);
@@ -60,9 +60,9 @@ impl StreamPlace {
     }
 }
 
-/// Writes the idempotent producers of a stream, if `entry` is one that has some, in the layout of Redis 8.6. Its type for
-/// such streams would make the whole file unreadable for all other servers. So they go into an auxiliary field, before
-/// the key in a file and after the value in a payload, where Redis and Valkey pass over them.
+/// Writes the idempotent producers of a stream, if `entry` is a stream that has some, in the layout of Redis 8.6. The
+/// RDB type that Redis uses for such streams would make the whole file unreadable for all other servers. So they go
+/// into an auxiliary field, which Redis and Valkey skip: before the key in a file, and after the value in a payload.
 pub fn write_producers(entry: EntryRef<'_>, out: &mut Writer) {
     let Some(producers) = entry.get::<Stream>().and_then(|stream| stream.producers.as_ref()) else { return };
     let records: Vec<_> = producers.records().collect();

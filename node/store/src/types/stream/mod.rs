@@ -17,12 +17,12 @@ mod node;
 mod pack;
 mod producers;
 mod radix;
+mod rewrite;
 #[cfg(test)]
 mod tests;
+mod value_type;
 
-pub(crate) use decode::StreamDecoder;
 pub use decode::read_producers;
-pub(crate) use encode::StreamPlace;
 pub use encode::write_producers;
 pub use group::{Consumer, ConsumerId, Group, Pending};
 pub use id::{NewId, StreamId};
@@ -57,39 +57,9 @@ impl Stream {
         Stream::default()
     }
 
-    /// The encoding, as returned by OBJECT ENCODING.
-    pub fn encoding_name(&self) -> &'static str {
-        "stream"
-    }
-
-    /// Bytes of allocated memory. The memory of tree nodes is an estimate.
-    pub fn memory_bytes(&self) -> usize {
-        let groups = tree_bytes::<Box<[u8]>, Group>(self.groups.len());
-        let own: usize = self.groups.iter().map(|(name, group)| name.len() + group.memory_bytes()).sum();
-        let producers = self.producers.as_ref().map_or(0, |producers| producers.memory_bytes());
-        size_of::<Parts>() + self.log.memory_bytes() + groups + own + producers
-    }
-
     /// The number of radix tree nodes that XINFO STREAM reports as `radix-tree-nodes`.
     pub fn radix_nodes(&self) -> u64 {
         radix::node_count(self.log.node_ids())
-    }
-
-    /// Frees up to `items` nodes or pending entries, to free a large stream in slices. Returns true if the
-    /// rest is small. The stream must not be used otherwise afterwards.
-    pub fn drain(&mut self, items: usize) -> bool {
-        if !self.log.drain(items) {
-            return false;
-        }
-        match self.groups.first_entry() {
-            Some(mut first) => {
-                if first.get_mut().drain(items) {
-                    first.remove();
-                }
-                self.groups.is_empty()
-            }
-            None => true,
-        }
     }
 }
 

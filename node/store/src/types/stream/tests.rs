@@ -3,6 +3,7 @@
 use super::super::Limits;
 use super::super::listpack::Listpack;
 use super::*;
+use crate::types::ValueType;
 use base::Random;
 use std::collections::BTreeSet;
 

@@ -21,6 +21,7 @@ mod sorted;
 #[cfg(test)]
 mod tests;
 mod tree;
+mod value_type;
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -33,7 +34,7 @@ use super::Limits;
 use super::int::IntText;
 use super::listpack::{Corrupt, Item, Listpack};
 use super::packed_or::{Form, PackedOr};
-use crate::table::{Cursor, Prefetch};
+use crate::table::Cursor;
 
 /// Maximum size in bytes of a member's entries in a listpack, without the member's text.
 const PAIR_OVERHEAD: usize = 64;
@@ -79,15 +80,6 @@ impl Zset {
         })
     }
 
-    /// Starts to load a small set. Of a large one, returns the hash table, for prefetching members.
-    pub fn prefetch(&self) -> Option<&dyn Prefetch> {
-        match self.0.get() {
-            Form::Packed(packed) => packed.prefetch(),
-            Form::Large(sorted) => return Some(sorted.table()),
-        }
-        None
-    }
-
     /// Creates a sorted set from an untrusted listpack (RDB `ZSET_LISTPACK`), in the encoding that `limits`
     /// require. Fails for an odd number of entries, scores that are not numbers, and duplicate members.
     pub fn from_listpack(listpack: Listpack, limits: &Limits) -> Result<Zset, Corrupt> {
@@ -127,34 +119,6 @@ impl Zset {
     /// Whether there are no members. The keyspace then deletes the key.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
-    }
-
-    /// The encoding, as returned by OBJECT ENCODING.
-    pub fn encoding_name(&self) -> &'static str {
-        match self.0.get() {
-            Form::Packed(_) => "listpack",
-            Form::Large(_) => "skiplist",
-        }
-    }
-
-    /// Bytes of allocated memory, without this value itself. O(members / 40).
-    pub fn memory_bytes(&self) -> usize {
-        match self.0.get() {
-            Form::Packed(listpack) => listpack.memory_bytes(),
-            Form::Large(sorted) => size_of::<Sorted>() + sorted.memory_bytes(),
-        }
-    }
-
-    /// Frees about `count` members of a deleted set. Returns true if none is left. The set must not be used
-    /// otherwise afterwards.
-    pub fn drain(&mut self, count: usize) -> bool {
-        match self.0.get_mut() {
-            Form::Packed(listpack) => {
-                listpack.clear();
-                true
-            }
-            Form::Large(sorted) => sorted.drain(count),
-        }
     }
 
     /// Converts a small set before members are added, if it will exceed the limits with `len` members of up

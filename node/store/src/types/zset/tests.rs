@@ -3,6 +3,7 @@
 use base::Random;
 
 use super::*;
+use crate::types::ValueType;
 
 type Model = Vec<(f64, Vec<u8>)>;
 

@@ -1,0 +1,58 @@
+//! Strings as a type of value: their counterpart to the items of [`ValueType`](super::ValueType).
+
+use bytes::Bytes;
+
+use super::int;
+use crate::serialize::reader::{Read, Reader, Text};
+use crate::serialize::rewrite::CommandBuilder;
+use crate::serialize::writer::Writer;
+use crate::slab;
+use crate::value::{StrRef, Value};
+
+pub(crate) const NAME: &str = "string";
+pub(crate) const OBJECT_TYPE: u32 = 0;
+pub(crate) const KEYSIZES_NAME: Option<&str> = Some("strings_sizes");
+
+/// Maximum length in bytes of strings with the encoding `embstr` (Redis: `OBJ_ENCODING_EMBSTR_SIZE_LIMIT`).
+const EMBSTR_MAX: usize = 44;
+
+/// The encoding of a string that was not modified in place.
+pub(crate) fn encoding_name(string: StrRef<'_>) -> &'static str {
+    match string {
+        StrRef::Int(_) => "int",
+        StrRef::Bytes(bytes) if bytes.len() <= EMBSTR_MAX => "embstr",
+        StrRef::Bytes(_) | StrRef::Blob(_) => "raw",
+    }
+}
+
+/// The bytes of allocated memory outside the entry.
+pub(crate) fn memory_bytes(string: StrRef<'_>) -> usize {
+    match string {
+        StrRef::Int(_) | StrRef::Bytes(_) => 0,
+        StrRef::Blob(blob) => slab::footprint(blob.len()),
+    }
+}
+
+/// A copy. A long string shares its buffer with the copy until one of them is changed.
+pub(crate) fn copy(string: StrRef<'_>) -> Value<'static> {
+    match string {
+        StrRef::Int(number) => Value::Int(number),
+        StrRef::Bytes(_) | StrRef::Blob(_) => Value::Blob(string.to_bytes()),
+    }
+}
+
+/// Reads a string in the RDB format. It gets the same encoding as after SET.
+pub(crate) fn load(reader: &mut Reader<'_>) -> Read<Value<'static>> {
+    Ok(match reader.text()? {
+        Text::Int(number) => Value::Int(number),
+        Text::Bytes(bytes) => match int::from_text(&bytes) {
+            Some(number) => Value::Int(number),
+            None => Value::Blob(Bytes::from(bytes.into_owned())),
+        },
+    })
+}
+
+/// Writes the command that recreates the string at `key`.
+pub(crate) fn rewrite(string: StrRef<'_>, key: &[u8], out: &mut Writer) {
+    CommandBuilder::of("SET").bytes(key).bytes(&string.to_cow()).write(out);
+}
