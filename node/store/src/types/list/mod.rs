@@ -40,16 +40,6 @@ pub enum Side {
     Back,
 }
 
-impl Side {
-    /// The other end.
-    pub fn opposite(self) -> Side {
-        match self {
-            Side::Front => Side::Back,
-            Side::Back => Side::Front,
-        }
-    }
-}
-
 /// A node of a list as stored in RDB files; see [`List::nodes`].
 #[derive(Clone, Copy)]
 pub enum NodeRef<'a> {

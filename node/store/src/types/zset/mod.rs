@@ -12,7 +12,6 @@
 //! Scores are doubles but never NaN. Negative zero equals zero. As in Redis, a packed set loses the sign of
 //! negative zero and a large set keeps it.
 
-mod digits;
 mod member;
 mod packed;
 mod range;
@@ -28,7 +27,6 @@ use std::ops::Range;
 
 use self::packed::Pairs;
 pub use self::range::{LexBound, LexRange, ScoreBound, ScoreRange};
-pub use self::score::{ScoreText, to_text as score_text};
 use self::sorted::{Members, Sorted};
 use super::Limits;
 use super::int::IntText;

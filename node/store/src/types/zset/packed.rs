@@ -6,9 +6,10 @@
 
 use std::ops::Range;
 
+use base::number::{DoubleText, as_whole, stored_double};
+
 use super::super::listpack::{self, Item, Listpack, Pos};
-use super::score::{self, ScoreText};
-use super::{LexRange, ScoreRange, order};
+use super::{LexRange, ScoreRange, order, score};
 use crate::types::distinct::all_differ;
 use crate::types::listpack::{Builder, Probe};
 
@@ -84,13 +85,13 @@ pub(super) fn of_sorted<'a>(pairs: impl Iterator<Item = (Item<'a>, f64)>, bytes:
     let mut listpack = Builder::with_capacity(bytes);
     for (member, score) in pairs {
         listpack.push(member);
-        listpack.push(stored(score, &mut ScoreText::default()));
+        listpack.push(stored(score, &mut DoubleText::default()));
     }
     listpack.finish()
 }
 
-fn stored(score: f64, buffer: &mut ScoreText) -> Item<'_> {
-    score::as_integer(score).map_or_else(|| Item::Str(score::to_text(score, buffer)), Item::Int)
+fn stored(score: f64, buffer: &mut DoubleText) -> Item<'_> {
+    as_whole(score).map_or_else(|| Item::Str(stored_double(score, buffer)), Item::Int)
 }
 
 /// Adds a member. It must not exist yet.
@@ -101,7 +102,7 @@ pub(super) fn insert(listpack: &mut Listpack, member: &[u8], score: f64) {
         true => None,
         false => stored_pairs(listpack).find_map(|(pos, own, score)| is_behind(own, score).then_some(pos)),
     };
-    let mut buffer = ScoreText::default();
+    let mut buffer = DoubleText::default();
     let score = stored(score, &mut buffer);
     if let Some(pos) = behind {
         let own = listpack.insert_before(pos, member);

@@ -1,8 +1,5 @@
 //! Parses the scores that packed sorted sets store as text.
 
-pub(super) use super::digits::as_integer;
-pub use super::digits::{ScoreText, to_text};
-
 /// Parses the score text of a packed sorted set. `None` if it is not a number, or `nan`.
 pub(super) fn parse_stored(text: &[u8]) -> Option<f64> {
     parse_short(text)

@@ -211,30 +211,3 @@ fn listpacks_from_outside() {
     assert_eq!(made(&["a", "1", "b", "2"], &one).unwrap().encoding_name(), "skiplist");
     assert_eq!(made(&["a", "1"], &one).unwrap().as_listpack().unwrap().len(), 2);
 }
-
-#[test]
-fn score_texts() {
-    let cases = [
-        (0.0, "0"),
-        (-0.0, "-0"),
-        (1.5, "1.5"),
-        (-3.0, "-3"),
-        (1e18, "1000000000000000000"),
-        (4e18, "4000000000000000000"),
-        (5e18, "5e+18"),
-        (12345678901234567890.0, "12345678901234567000"),
-        (1e-7, "1e-7"),
-        (0.0001, "0.0001"),
-        (1.5e-10, "1.5e-10"),
-        (483063.0681662313, "4.8306306816623133e+5"),
-        (1234.5, "1234.5"),
-        (f64::MAX, "1.7976931348623157e+308"),
-        (-f64::MIN_POSITIVE, "-2.2250738585072014e-308"),
-        (f64::INFINITY, "inf"),
-        (f64::NEG_INFINITY, "-inf"),
-        (f64::NAN, "nan"),
-    ];
-    for (score, text) in cases {
-        assert_eq!(score_text(score, &mut ScoreText::default()), text.as_bytes());
-    }
-}
