@@ -1,30 +1,31 @@
 //! The text of `--help`, generated from the table of directives.
 
 use super::directives::GROUPS;
-use super::row::{Effect, Row};
+use super::row::Row;
 
 const USAGE: &str = "\
 Usage: ringmaster [CONFIG_FILE] [-] [--directive value ...]
 
-One process, many masters: each core is a node of a Redis cluster.
+A Redis-compatible server that runs one Redis Cluster node on each CPU core.
 
-  CONFIG_FILE      a file in redis.conf syntax
-  -                read configuration from standard input
-  -v, --version    show the version
-  -h, --help       show this
+  CONFIG_FILE      Read this configuration file, in redis.conf syntax.
+  -                Read configuration from standard input.
+  -v, --version    Print the version.
+  -h, --help       Print this help.
 
-Every directive of a configuration file is also an option, and the reverse; an option wins over the file.
-Sizes take units: 1k is 1000, 1kb is 1024, and so on with m, mb, g, gb.
+Every configuration directive is also a command-line option. Options override the file.
+Sizes accept the units k, m and g (powers of 1000) and kb, mb and gb (powers of 1024).
 ";
+
+/// The most characters in a line of a description.
+const WIDTH: usize = 100;
 
 /// The help text: every directive with its values, default and purpose.
 pub fn help() -> String {
     let mut out = USAGE.to_owned();
     for (heading, rows) in GROUPS {
         out.push_str(&format!("\n{heading}:\n"));
-        for row in *rows {
-            out.push_str(&describe(row));
-        }
+        out.extend(rows.iter().map(describe));
     }
     out
 }
@@ -32,11 +33,14 @@ pub fn help() -> String {
 fn describe(row: &Row) -> String {
     let alias = row.alias.map(|alias| format!(" (or --{alias})")).unwrap_or_default();
     let default = if row.default.is_empty() { "\"\"" } else { row.default };
-    let fixed = if row.startup_only { "; only at start" } else { "" };
-    let effect = match row.effect {
-        Effect::Full => String::new(),
-        Effect::Never(reason) => format!(": {reason}"),
-    };
-    let help = row.help.trim();
-    format!("  --{} {}{alias}\n      {help}{effect} [{default}{fixed}]\n", row.name, row.kind.placeholder())
+    let fixed = if row.startup_only { "; startup only" } else { "" };
+    let text = row.description().replace('`', "'");
+    let mut lines = vec![String::new()];
+    for word in text.split(' ').chain([format!("[default: {default}{fixed}]").as_str()]) {
+        match lines.last_mut() {
+            Some(line) if line.len() + word.len() < WIDTH => line.extend([" ", word]),
+            _ => lines.push(format!(" {word}")),
+        }
+    }
+    format!("  --{} {}{alias}\n     {}\n", row.name, row.kind.placeholder(), lines.join("\n     "))
 }

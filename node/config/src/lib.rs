@@ -39,6 +39,7 @@ mod text_tests;
 mod value;
 
 pub use announced_ports::{AnnouncedPorts, is_per_core_port};
+pub use directives::GROUPS;
 pub use directives::cluster::Cluster;
 pub use directives::encodings::Encodings;
 pub use directives::general::General;
@@ -53,8 +54,10 @@ pub use directives::security::Security;
 pub use directives::tls::Tls;
 pub use files::{Disk, Files, Replacement, read_text, reason, write_atomically, write_without_sync};
 pub use help::help;
+pub use kind::{Kind, Unit};
 pub use load::{ConfigError, Loaded, load};
 pub use rewrite::rewrite;
+pub use row::Row;
 pub use run_time::{Change, SetContext, SetError, is_secret};
 pub use shared::SharedConfig;
 pub use special::CORES_MAX;
@@ -159,18 +162,18 @@ impl Config {
             [("databases", &mut general.databases), ("cluster-databases", &mut general.cluster_databases)]
         {
             if *count > DATABASES_MAX {
-                warnings.push(format!("{name} {count} is taken as {DATABASES_MAX}, the most there can be"));
+                warnings.push(format!("{name} {count} is treated as {DATABASES_MAX}, which is the maximum"));
                 *count = DATABASES_MAX;
             }
         }
         if !self.cluster.enabled {
             warnings
-                .push("cluster-enabled no is taken as yes: every core is always a cluster node".to_owned());
+                .push("cluster-enabled no is treated as yes: every core is always a cluster node".to_owned());
             self.cluster.enabled = true;
         }
         let silent = special::show_notify(self.keyspace.notify_keyspace_events & notify::NEVER_SENT);
         if !silent.is_empty() {
-            warnings.push(format!("notify-keyspace-events has no events for '{silent}'; the classes of the types report every write"));
+            warnings.push(format!("notify-keyspace-events never sends events for '{silent}'; the data type classes report every write"));
         }
         self.general.hz = self.general.hz.clamp(*HZ.start(), *HZ.end());
         warnings
@@ -188,7 +191,7 @@ mod tests {
         let mut names = HashSet::new();
         for row in directives::rows() {
             assert!(row.names().all(|name| names.insert(name)), "{} twice", row.name);
-            assert!(!row.help.is_empty(), "{} has no help", row.name);
+            assert!(row.description().ends_with('.'), "{} has no description", row.name);
             assert_eq!(row.read(&config), row.default_value(), "{}", row.name);
             assert!(row.place.is_some() || matches!(row.effect, row::Effect::Never(_)), "{}", row.name);
         }

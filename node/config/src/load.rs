@@ -173,7 +173,7 @@ impl Loader<'_> {
         self.files_read += 1;
         if let Some(at) = included_at.filter(|_| depth > INCLUDE_DEPTH_MAX || self.files_read > FILES_MAX) {
             return Err(at.error(format!(
-                "include nests more than {INCLUDE_DEPTH_MAX} deep or reads more than {FILES_MAX} files"
+                "include is nested more than {INCLUDE_DEPTH_MAX} levels deep or reads more than {FILES_MAX} files"
             )));
         }
         let text = self.files.read(path).map_err(|e| cannot_open(path, &e, included_at))?;
@@ -211,7 +211,7 @@ impl Loader<'_> {
     fn load_row(&mut self, row: &'static Row, args: &[String]) -> Result<(), String> {
         let given = args.join(" ");
         if let Some(nearest) = newer::nearest_value(row, &given) {
-            self.warnings.push(format!("{} {given} is taken as {nearest}", row.name));
+            self.warnings.push(format!("{} {given} is treated as {nearest}", row.name));
             return self.load_row(row, &[nearest]);
         }
         let many = row.kind.takes_many();
@@ -245,7 +245,7 @@ impl Loader<'_> {
         const BAD: &str = "Bad directive or wrong number of arguments";
         if let Some(commands) = newer::module_commands(name, args) {
             self.warnings.push(format!(
-                "{name} is accepted and has no effect: there are no modules, so {commands} are missing"
+                "{name} is accepted and has no effect: modules are not supported, so {commands} are not available"
             ));
             return Ok(());
         }
@@ -255,16 +255,17 @@ impl Loader<'_> {
             }
             ("include", [path]) => return self.include(path, at),
             (_, [_]) if IGNORED.contains(&name) => {
-                self.warnings
-                    .push(format!("{name} is accepted and has no effect: it belongs to an older version"));
+                self.warnings.push(format!("{name} is accepted and has no effect: it is obsolete"));
                 return Ok(());
             }
             _ => {}
         }
         Err(at.error(match (name, args.len()) {
-            ("loadmodule", 1..) => "loadmodule is not supported: there are no modules",
+            ("loadmodule", 1..) => "loadmodule is not supported: this server cannot load modules",
             ("sentinel", _) => "sentinel directive while not in sentinel mode",
-            (_, 1..) if name.contains('.') => "directives of modules are not supported: there are no modules",
+            (_, 1..) if name.contains('.') => {
+                "module directives are not supported: this server cannot load modules"
+            }
             _ => BAD,
         }))
     }

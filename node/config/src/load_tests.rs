@@ -212,7 +212,7 @@ fn file_errors() {
         "loadmodule /x.so",
         &[],
         "loadmodule /x.so",
-        "loadmodule is not supported: there are no modules",
+        "loadmodule is not supported: this server cannot load modules",
     );
     check_error("user", &[], "user", "Bad directive or wrong number of arguments");
     let declared = "Error in user declaration";
@@ -239,7 +239,7 @@ fn includes() {
     let config = load_with(&[&files[..], &more].concat(), &["f"]).unwrap().config;
     assert_eq!((config.network.port, config.general.hz, config.network.timeout), (2, 7, 2));
     let message = load_with(&[("f", "include f\ninclude f")], &["f"]).unwrap_err();
-    assert!(message.contains("include nests more than 16 deep"), "{message}");
+    assert!(message.contains("include is nested more than 16 levels deep"), "{message}");
     let message = load_with(&[("f", "include a"), ("a", "\nbad")], &["f"]).unwrap_err();
     assert!(message.contains("at line 2 (a)\n>>> 'bad'\n"), "{message}");
     let message = load_with(&[("f", "include a")], &["f"]).unwrap_err();
@@ -317,10 +317,13 @@ fn random_bytes_never_panic() {
 #[test]
 fn newer_values_and_shipped_modules_are_warnings() {
     for (line, warning) in [
-        ("loadmodule /usr/lib/redis/modules/rejson.so", "JSON.* are missing"),
-        ("search-timeout 500", "FT.* are missing"),
-        ("cluster-slot-stats-enabled CPU net", "CPU net is taken as yes"),
-        ("notify-keyspace-events KEoS", "no events for 'oS'; the classes of the types report every write"),
+        ("loadmodule /usr/lib/redis/modules/rejson.so", "JSON.* are not available"),
+        ("search-timeout 500", "FT.* are not available"),
+        ("cluster-slot-stats-enabled CPU net", "CPU net is treated as yes"),
+        (
+            "notify-keyspace-events KEoS",
+            "never sends events for 'oS'; the data type classes report every write",
+        ),
         ("hotkeys-top-k 5", "use HOTKEYS START"),
     ] {
         let warnings = loaded(line, &[]).warnings;

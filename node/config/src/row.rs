@@ -21,7 +21,7 @@ pub struct Row {
     pub kind: Kind,
     /// The default, as in a configuration file.
     pub default: &'static str,
-    /// A one-line description for `--help`.
+    /// What it does, in whole sentences; see [`Row::description`].
     pub help: &'static str,
     /// The field; `None` if the value is only stored to be shown again.
     pub place: Option<FieldAccess>,
@@ -101,11 +101,19 @@ impl Row {
     }
     /// Marks it as accepted without effect. The reason is part of a sentence.
     pub const fn without_effect(self, reason: &'static str) -> Row {
-        Row { effect: Effect::Never(reason), help: "accepted, no effect", ..self }
+        Row { effect: Effect::Never(reason), ..self }
     }
     /// Connects the row with its field; used by `group!`.
     pub const fn at(self, help: &'static str, place: FieldAccess) -> Row {
         Row { help, place: Some(place), ..self }
+    }
+
+    /// What it does, or why it has no effect, for `--help` and `configuration.md`.
+    pub fn description(&self) -> String {
+        match self.effect {
+            Effect::Full => self.help.trim().to_owned(),
+            Effect::Never(reason) => format!("No effect: {reason}."),
+        }
     }
 
     /// Whether `name` is the name or alias of this directive, ignoring case.
@@ -192,7 +200,7 @@ pub const LONG_MAX: i128 = i64::MAX as i128;
 pub const ULONG_MAX: i128 = u64::MAX as i128;
 
 /// Defines a group of directives: a struct with a public field for each, and `ROWS`. Entries have the form `/// help`
-/// `field: type = row;`. The one-line help text is also the documentation of the field.
+/// `field: type = row;`. The help text is also the documentation of the field.
 macro_rules! group {
     ($(#[doc = $about:literal])+ $Group:ident in config.$path:ident;
      $($(#[doc = $help:literal])+ $field:ident: $type:ty = $row:expr;)+) => {

@@ -10,19 +10,18 @@ use crate::row::{
 };
 
 const ALLOCATOR: &str = "the allocator needs no defragmentation";
-const FOREGROUND: &str = "ringmaster stays in the foreground; let systemd or a container run it, or set logfile and start it with 'setsid -f'";
-const MODULES: &str = "there are no modules";
-const NO_FORK: &str = "nothing is forked: the cores take snapshots themselves";
-const NO_SYNC_FILES: &str = "files made for a full sync are always deleted";
-const OOM_SCORE: &str = "the process's out-of-memory score stays as it was started with";
-const PINNED: &str = "cores are pinned by cores";
-const RING: &str = "each core's io_uring takes all that waits";
-const RDMA: &str = "there is no RDMA";
-const SYSLOG: &str = "the log goes to logfile or stdout";
-const THREADS: &str = "every core does its own input and output; see cores";
-const TITLE: &str = "the process keeps its name";
-const CRASH: &str = "a panic is reported on stderr and ends the process";
-const LATER_TLS: &str = "it is not part of the TLS that is planned";
+const FOREGROUND: &str = "the server runs in the foreground; use systemd or a container, or set logfile and start it with 'setsid -f'";
+const MODULES: &str = "modules are not supported";
+const NO_FORK: &str = "the server never forks";
+const NO_SYNC_FILES: &str = "RDB files written for a full sync are always deleted";
+const OOM_SCORE: &str = "the process keeps the OOM score that it was started with";
+const PINNED: &str = "the server pins its threads itself; see the cores directive";
+const RING: &str = "io_uring accepts all pending connections";
+const RDMA: &str = "RDMA is not supported";
+const SYSLOG: &str = "the server logs to logfile or standard output";
+const THREADS: &str = "each core does its own I/O; use the cores directive instead";
+const TITLE: &str = "the process title never changes";
+const CRASH: &str = "a panic is reported on standard error and terminates the process";
 
 const FACILITIES: &[&str] =
     &["user", "local0", "local1", "local2", "local3", "local4", "local5", "local6", "local7"];
@@ -40,27 +39,27 @@ pub const ROWS: &[Row] = &[
     yes_no("enable-debug-assert", "no")
         .fixed()
         .hidden()
-        .without_effect("the build decides which assertions are in it"),
+        .without_effect("assertions are chosen at build time"),
     text("debug-context", "").hidden().without_effect(CRASH),
     number("watchdog-period", 0, INT_MAX, "0")
         .hidden()
-        .without_effect("SLOWLOG and LATENCY show what stalls a core"),
+        .without_effect("use SLOWLOG and LATENCY to find what stalls a core"),
     yes_no("syslog-enabled", "no").fixed().without_effect(SYSLOG),
     text("syslog-ident", "ringmaster").fixed().without_effect(SYSLOG),
     one_of("syslog-facility", FACILITIES, "local0").fixed().without_effect(SYSLOG),
     text("locale-collate", "").without_effect("SORT ALPHA compares bytes"),
-    text("ignore-warnings", "").without_effect("nothing is refused at start that it could allow"),
+    text("ignore-warnings", "").without_effect("none of its warnings prevents startup"),
     one_of("oom-score-adj", &["no", "yes", "relative", "absolute"], "no").without_effect(OOM_SCORE),
     special("oom-score-adj-values", Kind::OomScores, "0 200 800").without_effect(OOM_SCORE),
-    yes_no("dynamic-hz", "yes").without_effect("background work is cut into slices by time, not by hz"),
-    yes_no("extended-redis-compatibility", "no").without_effect("replies have Redis's words already"),
-    text("hash-seed", "").fixed().hidden().without_effect("every start draws its own seed"),
-    yes_no("import-mode", "no").without_effect("expired keys are never visible, imported or not"),
+    yes_no("dynamic-hz", "yes").without_effect("background work runs in time slices"),
+    yes_no("extended-redis-compatibility", "no").without_effect("replies already use the wording of Redis"),
+    text("hash-seed", "").fixed().hidden().without_effect("the seed is chosen at random at startup"),
+    yes_no("import-mode", "no").without_effect("expired keys are never visible, even during an import"),
     // Files.
     yes_no("rdb-del-sync-files", "no").without_effect(NO_SYNC_FILES),
     number("loading-process-events-interval-bytes", 1024, INT_MAX, "2097152")
         .hidden()
-        .without_effect("loading looks at clients by time"),
+        .without_effect("clients are served at time intervals while data is loaded"),
     // Threads and CPUs.
     number("io-threads", 1, 128, "1").fixed().without_effect(THREADS),
     yes_no("io-threads-do-reads", "yes").fixed().without_effect(THREADS),
@@ -74,14 +73,16 @@ pub const ROWS: &[Row] = &[
     number("socket-mark-id", 0, UINT_MAX, "0").fixed().without_effect("sockets are not marked"),
     number("max-new-connections-per-cycle", 1, 1000, "10").without_effect(RING),
     number("max-new-tls-connections-per-cycle", 1, 1000, "1").without_effect(RING),
-    yes_no("mptcp", "no").fixed().hidden().without_effect("connections are plain TCP"),
-    yes_no("repl-mptcp", "no").fixed().hidden().without_effect("connections are plain TCP"),
+    yes_no("mptcp", "no").fixed().hidden().without_effect("Multipath TCP is not supported"),
+    yes_no("repl-mptcp", "no").fixed().hidden().without_effect("Multipath TCP is not supported"),
     special("rdma-bind", Kind::Bind, "").fixed().hidden().without_effect(RDMA),
     number("rdma-port", 0, PORT_MAX, "0").fixed().hidden().without_effect(RDMA),
     number("rdma-rx-size", 65536, 16777216, "1048576").fixed().hidden().without_effect(RDMA),
     number("rdma-completion-vector", -1, 1024, "-1").fixed().hidden().without_effect(RDMA),
-    optional("tls-dh-params-file").without_effect("TLS 1.3 and elliptic curves need no parameters"),
-    one_of("tls-auth-clients-user", &["off", "cn"], "off").without_effect(LATER_TLS),
+    optional("tls-dh-params-file")
+        .without_effect("the key exchange uses elliptic curves, which need no DH parameters"),
+    one_of("tls-auth-clients-user", &["off", "cn"], "off")
+        .without_effect("client certificates are not mapped to users"),
     // Memory.
     yes_no("jemalloc-bg-thread", "yes").without_effect("the allocator is mimalloc"),
     yes_no("activedefrag", "no").without_effect(ALLOCATOR),
@@ -96,9 +97,9 @@ pub const ROWS: &[Row] = &[
     one_of("enable-module-command", &["no", "yes", "local"], "no").fixed().without_effect(MODULES),
     // Replication, files and the cluster.
     yes_no("dual-channel-replication-enabled", "no")
-        .without_effect("a full sync keeps no second copy of the stream"),
+        .without_effect("a full sync does not buffer a second copy of the replication stream"),
     one_of("cluster-config-save-behavior", &["sync", "best-effort"], "sync")
-        .without_effect("nodes.conf is always synced"),
+        .without_effect("nodes.conf is always synced to disk"),
     memory("slot-migration-max-failover-repl-bytes", 0, LONG_MAX, "0")
-        .without_effect("a slot changes hands when its stream is through"),
+        .without_effect("a slot changes owner once its whole migration stream is transferred"),
 ];

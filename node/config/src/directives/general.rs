@@ -9,34 +9,37 @@ group! {
     /// Process settings.
     General in config.general;
 
-    /// Folder of the data files; with several cores each has a folder of its own in it
+    /// Data directory. With several cores, each core uses its own subdirectory.
     dir: String = checked("dir", ".", checks::dir).protected().not_while_loading();
-    /// File for the log; empty is stdout
+    /// Path of the log file. If empty, the server logs to standard output.
     logfile: String = text("logfile", "").fixed();
-    /// How much is logged
+    /// Verbosity of the log.
     loglevel: LogLevel = one_of("loglevel", LogLevel::WORDS, "notice");
-    /// Form of a line of the log
+    /// Format of log lines.
     log_format: LogFormat = one_of("log-format", LogFormat::WORDS, "legacy");
-    /// Form of its time
+    /// Format of the timestamps in the log.
     log_timestamp_format: LogTimestamp = one_of("log-timestamp-format", LogTimestamp::WORDS, "legacy");
-    /// Tell systemd when the data are loaded, that all cores answer, and when the process ends
+    /// Notify systemd when the data is loaded and when the server shuts down, and send watchdog pings while all cores
+    /// respond.
     supervised: Supervised = one_of("supervised", Supervised::WORDS, "no").fixed();
-    /// File for the process's number; empty is none
+    /// Path of the PID file. If empty, none is written.
     pidfile: String = optional("pidfile").fixed();
-    /// Keep the kernel from making huge pages of its memory
+    /// Disable transparent huge pages for this process.
     disable_thp: bool = yes_no("disable-thp", "yes").fixed();
-    /// Databases on the ingress
+    /// Number of databases on the ingress.
     databases: u32 = number("databases", 1, INT_MAX, "16").fixed();
-    /// Databases on the ports of the cores
+    /// Number of databases on the ports of the cores.
     cluster_databases: u32 = number("cluster-databases", 1, INT_MAX, "1").hidden().fixed();
-    /// How often a second background work runs, from 1 to 500
+    /// No effect: background work runs in the time that requests leave free. INFO shows the value, clamped to the
+    /// range 1 to 500.
     hz: u32 = number("hz", 0, INT_MAX, "10");
-    /// Seconds a shutdown waits for replicas that lag
+    /// Maximum number of seconds that a shutdown waits for lagging replicas.
     shutdown_timeout: u32 = number("shutdown-timeout", 0, INT_MAX, "10");
-    /// What SIGINT does: any of save or nosave, now, force, safe, failover
+    /// Options of the shutdown that SIGINT starts, as for the SHUTDOWN command.
     shutdown_on_sigint: u32 = special("shutdown-on-sigint", Kind::Flags(SHUTDOWN_NAMES), "default");
-    /// What SIGTERM does: any of save or nosave, now, force, safe, failover
+    /// Options of the shutdown that SIGTERM starts, as for the SHUTDOWN command.
     shutdown_on_sigterm: u32 = special("shutdown-on-sigterm", Kind::Flags(SHUTDOWN_NAMES), "default");
-    /// Where this server stands, told to clients by INFO and HELLO, and to other nodes where nodes.conf can hold it
+    /// Availability zone of this server. INFO and HELLO report it. Other nodes learn it too if the name is valid in
+    /// `nodes.conf`.
     availability_zone: String = checked("availability-zone", "", checks::zone);
 }

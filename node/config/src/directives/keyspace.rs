@@ -7,20 +7,21 @@ group! {
     /// Expiry, background freeing and keyspace events.
     Keyspace in config.keyspace;
 
-    /// How much work goes into finding expired keys, from 1 to 10
+    /// How much CPU time is spent on finding expired keys. A higher value frees them sooner.
     active_expire_effort: u32 = number("active-expire-effort", 1, 10, "1");
-    /// Grow tables in the background too, and not only by writes
+    /// No effect: background work runs in the time that requests leave free.
     activerehashing: bool = yes_no("activerehashing", "yes");
-    /// Free evicted keys in the background
+    /// Free evicted keys in the background.
     lazyfree_lazy_eviction: bool = yes_no("lazyfree-lazy-eviction", "yes");
-    /// Free expired keys in the background
+    /// Free expired keys in the background.
     lazyfree_lazy_expire: bool = yes_no("lazyfree-lazy-expire", "yes");
-    /// Free keys that a command overwrites in the background
+    /// Free values in the background when a command deletes or overwrites them as a side effect.
     lazyfree_lazy_server_del: bool = yes_no("lazyfree-lazy-server-del", "yes");
-    /// Let DEL free in the background, as UNLINK does
+    /// Make DEL free values in the background, like UNLINK.
     lazyfree_lazy_user_del: bool = yes_no("lazyfree-lazy-user-del", "yes");
-    /// Let FLUSHALL and FLUSHDB free in the background unless told SYNC
+    /// No effect: FLUSHALL and FLUSHDB always free the data in the background.
     lazyfree_lazy_user_flush: bool = yes_no("lazyfree-lazy-user-flush", "yes");
-    /// Which keyspace events are published; bits of `value::notify`
+    /// Classes of keyspace notifications to publish, one letter each, such as `Ex` for expired keys. If empty, none
+    /// are published.
     notify_keyspace_events: u32 = special("notify-keyspace-events", Kind::Notify, "");
 }

@@ -21,9 +21,9 @@ pub mod tls;
 
 use super::row::Row;
 
-/// The groups with their headings in `--help`. The order is that of `--help` and CONFIG GET.
+/// The groups with their headings in `--help` and `configuration.md`. CONFIG GET has the same order.
 pub const GROUPS: &[(&str, &[Row])] = &[
-    ("Ringmaster's own", ringmaster::ROWS),
+    ("Ringmaster only", ringmaster::ROWS),
     ("Network", network::ROWS),
     ("TLS", tls::ROWS),
     ("General", general::ROWS),
@@ -31,12 +31,12 @@ pub const GROUPS: &[(&str, &[Row])] = &[
     ("Limits", limits::ROWS),
     ("Keyspace", keyspace::ROWS),
     ("Encodings", encodings::ROWS),
-    ("Insight", monitoring::ROWS),
+    ("Monitoring", monitoring::ROWS),
     ("Cluster", cluster::ROWS),
     ("Replication", replication::ROWS),
     ("Persistence", persistence::ROWS),
-    ("Accepted, without effect", accepted::ROWS),
-    ("Of Redis 8 and Valkey 9.2, without effect", newer::ROWS),
+    ("Ignored directives", accepted::ROWS),
+    ("Ignored directives of Redis 8 and Valkey 9.2", newer::ROWS),
 ];
 
 /// All directives.

@@ -7,27 +7,29 @@ group! {
     /// Listening addresses and connection settings.
     Network in config.network;
 
-    /// Addresses to listen on; `-` before one lets it be missing, `*` is all of IPv4, `::*` all of IPv6
+    /// Addresses to listen on. `*` means all IPv4 addresses and `::*` all IPv6 addresses. An address prefixed with
+    /// `-` is skipped if it is not available.
     bind: Vec<String> = special("bind", Kind::Bind, "* -::*");
-    /// Local address for connections the server opens itself; empty leaves it to the system
+    /// Local address for outgoing connections. If empty, the operating system chooses it.
     bind_source_addr: String = optional("bind-source-addr");
-    /// TCP port for clients, of the first core; 0 is off
+    /// TCP port of the first core. The other cores use the ports that follow. 0 disables plaintext connections.
     port: u16 = number("port", 0, PORT_MAX, "6379");
-    /// Refuse clients from other machines while the default user has no password
+    /// Reject clients from other hosts while the default user has no password.
     protected_mode: bool = yes_no("protected-mode", "yes");
-    /// Connections the system may queue before they are accepted
+    /// Maximum number of connections that wait to be accepted.
     tcp_backlog: u32 = number("tcp-backlog", 0, INT_MAX, "511").fixed();
-    /// Seconds after which a silent connection is probed; 0 is never
+    /// Seconds of inactivity before TCP keepalive probes are sent. 0 disables them.
     tcp_keepalive: u32 = number("tcp-keepalive", 0, INT_MAX, "300");
-    /// Seconds after which an idle client is closed; 0 is never
+    /// Close a client connection after it has been idle for this many seconds. 0 disables the timeout.
     timeout: u32 = number("timeout", 0, INT_MAX, "0");
-    /// Microseconds a busy core lets requests of many clients gather before it wakes for them, pipelines twice as long: less CPU, more latency; 0 is none
+    /// Microseconds that a busy core waits to collect requests from many clients, or twice as long for pipelines.
+    /// This saves CPU time and adds latency. 0 disables it.
     coalesce_usec: u32 = number("coalesce-usec", 0, 10_000, "0");
-    /// Path of a Unix socket for clients; empty is off
+    /// Path of a Unix socket to listen on. If empty, there is none.
     unixsocket: String = optional("unixsocket").fixed();
-    /// Permissions of the Unix socket, in octal; 0 leaves them to the umask
+    /// Permissions of the Unix socket, in octal. With 0, the umask decides.
     unixsocketperm: u32 =
         special("unixsocketperm", Kind::Int { min: 0, max: 0o777, unit: Unit::Octal }, "0").fixed();
-    /// Group that owns the Unix socket; empty leaves it as it is
+    /// No effect: the Unix socket belongs to the group of the process.
     unixsocketgroup: String = optional("unixsocketgroup").fixed();
 }

@@ -2,22 +2,22 @@
 
 use crate::row::{INT_MAX, LONG_MAX, Row, memory, number, optional, text, yes_no};
 
-const ARRAYS: &str = "there are no arrays";
-const BACKUP: &str = "there is no BACKUP; use BGSAVE and copy the files";
-const HANDOFF: &str = "a slot changes hands when its stream is through; see cluster-manual-failover-timeout";
+const ARRAYS: &str = "the array type is not supported";
+const BACKUP: &str = "BACKUP is not supported; use BGSAVE and copy the files";
+const HANDOFF: &str = "a slot changes owner once its whole migration stream is transferred; see cluster-manual-failover-timeout";
 const HOTKEYS: &str = "use HOTKEYS START";
-const NO_FORK: &str = "snapshots never fork";
-const ONE_CERTIFICATE: &str = "there is one certificate, tls-cert-file";
-const ONE_STREAM: &str = "a full sync has one connection; see client-output-buffer-limit on the master";
-const PRIORITY: &str = "all connections take turns; leave room in maxclients";
+const NO_FORK: &str = "the server never forks";
+const ONE_CERTIFICATE: &str = "only one certificate is supported; see tls-cert-file";
+const ONE_STREAM: &str = "a full sync uses one connection; see client-output-buffer-limit on the master";
+const PRIORITY: &str = "all connections have the same priority; leave headroom in maxclients";
 const SLOWLOG: &str = "the slow log keeps 32 arguments of 128 bytes";
-const TEMPLATES: &str = "small hashes share their common field names without a setting";
+const TEMPLATES: &str = "small hashes share common field names automatically";
 
 /// The directives of this group.
 pub const ROWS: &[Row] = &[
     // Redis.
     memory("aof-load-corrupt-tail-max-size", 0, LONG_MAX, "0")
-        .without_effect("only a cut-off end is dropped; mend other damage with redis-check-aof"),
+        .without_effect("only a truncated last command is dropped; repair other damage with redis-check-aof"),
     number("array-slice-size", 256, 65536, "4096").without_effect(ARRAYS),
     number("array-sparse-kmax", 0, 256, "10").without_effect(ARRAYS),
     number("array-sparse-kmin", 0, 256, "5").without_effect(ARRAYS),
@@ -36,18 +36,23 @@ pub const ROWS: &[Row] = &[
     number("hash-rdb-load-max-template-entries", 0, LONG_MAX, "0").without_effect(TEMPLATES),
     number("hash-rdb-load-template-disassembly-threshold", 0, LONG_MAX, "0").without_effect(TEMPLATES),
     yes_no("key-memory-histograms", "no").without_effect("use INFO keysizes or redis-cli --memkeys"),
-    number("lookahead", 1, INT_MAX, "16").without_effect("the requests of a round are always read ahead"),
-    optional("preload-file").fixed().hidden().without_effect("put the file into dir, as dbfilename"),
+    number("lookahead", 1, INT_MAX, "16")
+        .without_effect("the requests of an event loop iteration are always parsed ahead"),
+    optional("preload-file")
+        .fixed()
+        .hidden()
+        .without_effect("copy the file to dir and name it as in dbfilename"),
     yes_no("repl-rdb-channel", "no").hidden().without_effect(ONE_STREAM),
     memory("replica-full-sync-buffer-limit", 0, LONG_MAX, "0").without_effect(ONE_STREAM),
     number("slowlog-entry-max-argc", 2, INT_MAX, "32").without_effect(SLOWLOG),
     number("slowlog-entry-max-string-len", 1, LONG_MAX, "128").without_effect(SLOWLOG),
     optional("tls-expected-peer-name")
-        .without_effect("the names of peers are not checked; give the cluster a CA of its own"),
-    yes_no("vset-force-single-threaded-execution", "no").without_effect("there are no vector sets"),
+        .without_effect("peer names are not verified; use a dedicated CA for the cluster"),
+    yes_no("vset-force-single-threaded-execution", "no").without_effect("vector sets are not supported"),
     // Valkey.
-    number("cluster-replica-priority", 0, LONG_MAX, "0")
-        .without_effect("the replica with the most data stands first; see cluster-replica-no-failover"),
+    number("cluster-replica-priority", 0, LONG_MAX, "0").without_effect(
+        "the replica with the most data starts its election first; see cluster-replica-no-failover",
+    ),
     yes_no("forkless-infrastructure-enabled", "no").fixed().hidden().without_effect(NO_FORK),
     optional("forkless-policy").without_effect(NO_FORK),
     number("hotkeys-sampling-percentage", 0, 100, "1").without_effect(HOTKEYS),
@@ -57,7 +62,7 @@ pub const ROWS: &[Row] = &[
     text("maxmemory-scripts", "0").without_effect("see lua-memory-limit"),
     number("priority-preemptive-poll-interval-us", 0, LONG_MAX, "0").without_effect(PRIORITY),
     optional("priority-subnets").without_effect(PRIORITY),
-    text("repl-compression", "no").without_effect("the stream to replicas is not compressed"),
+    text("repl-compression", "no").without_effect("the replication stream is not compressed"),
     yes_no("repl-throttling-enabled", "no").without_effect("writes do not wait for replicas; see WAIT"),
     optional("tls-alt-cert-file").without_effect(ONE_CERTIFICATE),
     optional("tls-alt-key-file").without_effect(ONE_CERTIFICATE),

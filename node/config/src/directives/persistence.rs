@@ -9,55 +9,59 @@ group! {
     /// Snapshots and the append-only file.
     Persistence in config.persistence;
 
-    /// When to take a snapshot: seconds and writes, as many pairs as wanted; "" is never
+    /// Save a snapshot after this many seconds if there were at least this many changes. Several pairs are allowed.
+    /// An empty string disables automatic snapshots.
     save: Vec<SavePoint> = special("save", Kind::Save, "3600 1 300 100 60 10000");
-    /// Name of the snapshot's file
+    /// Name of the RDB file.
     dbfilename: String = checked("dbfilename", "dump.rdb", checks::db_filename).protected();
-    /// Compress strings in snapshots
+    /// Compress strings in RDB files.
     rdbcompression: bool = yes_no("rdbcompression", "yes");
-    /// Who can read files and payloads with hash fields that expire; auto is where the data came from, else valkey
+    /// Whether RDB files and DUMP payloads store hash field expiration in the format of Redis or of Valkey. `auto`
+    /// uses the format of the loaded data, and otherwise Valkey's.
     rdb_family: RdbFamily = one_of("rdb-family", RdbFamily::WORDS, "auto");
-    /// Write and check a checksum of snapshots
+    /// Write a checksum to RDB files, and verify it when loading.
     rdbchecksum: bool = yes_no("rdbchecksum", "yes").fixed();
-    /// Read snapshots and DUMP payloads of known versions only (strict), or newer ones as far as they are known
+    /// `strict` rejects RDB files and DUMP payloads of unknown versions. `relaxed` loads them as long as their
+    /// content is understood.
     rdb_version_check: RdbVersionCheck =
         one_of("rdb-version-check", RdbVersionCheck::WORDS, "strict");
-    /// Write snapshots to the disk as they grow
+    /// Sync an RDB file to disk in steps while it is written.
     rdb_save_incremental_fsync: bool = yes_no("rdb-save-incremental-fsync", "yes");
-    /// Refuse writes after a failed snapshot
+    /// Reject writes after a background save has failed.
     stop_writes_on_bgsave_error: bool = yes_no("stop-writes-on-bgsave-error", "yes");
-    /// Log every write
+    /// Log every write to the append-only file (AOF).
     appendonly: bool = yes_no("appendonly", "no").not_while_loading();
-    /// Beginning of the log's file names
+    /// Prefix of the AOF file names.
     appendfilename: String =
         checked("appendfilename", "appendonly.aof", checks::append_filename).fixed();
-    /// Folder of the log, within dir
+    /// Name of the AOF directory, inside `dir`.
     appenddirname: String =
         checked("appenddirname", "appendonlydir", checks::append_dirname).fixed();
-    /// When the log reaches the disk
+    /// When the AOF is synced to disk: once per second, before each reply to a write, or when the operating system
+    /// decides.
     appendfsync: AppendFsync = one_of("appendfsync", AppendFsync::WORDS, "everysec");
-    /// Leave the disk alone while the log is rewritten
+    /// Do not sync the AOF to disk while it is being rewritten.
     no_appendfsync_on_rewrite: bool = yes_no("no-appendfsync-on-rewrite", "no");
-    /// Growth in percent since the last rewrite that asks for another; 0 is never
+    /// Rewrite the AOF when it has grown by this percentage since the last rewrite. 0 disables automatic rewrites.
     auto_aof_rewrite_percentage: u32 =
         number("auto-aof-rewrite-percentage", 0, INT_MAX, "100");
-    /// Size in bytes below which the log is not rewritten
+    /// Minimum size of the AOF for an automatic rewrite.
     auto_aof_rewrite_min_size: u64 =
         memory("auto-aof-rewrite-min-size", 0, LONG_MAX, "64mb");
-    /// Write the rewritten log to the disk as it grows
+    /// Sync a rewritten AOF to disk in steps while it is written.
     aof_rewrite_incremental_fsync: bool =
         yes_no("aof-rewrite-incremental-fsync", "yes");
-    /// Load a log whose end is torn
+    /// Load an AOF even if its last command is incomplete.
     aof_load_truncated: bool = yes_no("aof-load-truncated", "yes");
-    /// Begin a rewritten log with a snapshot
+    /// Write the base file of the AOF in RDB format.
     aof_use_rdb_preamble: bool = yes_no("aof-use-rdb-preamble", "yes");
-    /// Note the time in the log
+    /// Write timestamp annotations to the AOF.
     aof_timestamp_enabled: bool = yes_no("aof-timestamp-enabled", "no");
-    /// Keep files of the log that are no longer needed (for tests)
+    /// For tests: keep AOF files that are no longer needed.
     aof_disable_auto_gc: bool = yes_no("aof-disable-auto-gc", "no").hidden();
-    /// Microseconds to wait after each saved key (for tests); negative is a part of a microsecond
+    /// For tests: microseconds to wait after saving each key. A negative value means a fraction of a microsecond.
     rdb_key_save_delay: i32 =
         number("rdb-key-save-delay", INT_MIN, INT_MAX, "0").hidden();
-    /// Microseconds to wait after each loaded key (for tests); negative is a part of a microsecond
+    /// For tests: microseconds to wait after loading each key. A negative value means a fraction of a microsecond.
     key_load_delay: i32 = number("key-load-delay", INT_MIN, INT_MAX, "0").hidden();
 }

@@ -8,36 +8,43 @@ group! {
     /// Settings for a process with several cores.
     Ringmaster in config.ringmaster;
 
-    /// Cores to run, each a master of its own on `port`, `port` + 1, ...; `auto` is one for each CPU
+    /// Number of cores to run. Each is a cluster node with its own port, counting up from `port`. `auto` runs one per
+    /// CPU.
     cores: Cores = special("cores", Kind::Cores, "1").fixed().hidden();
-    /// Let the cores of a fresh folder meet and share all slots out
+    /// On the first start with an empty data directory, form a cluster of the cores and divide all slots among them.
     bootstrap: bool = yes_no("bootstrap", "no").fixed().hidden();
-    /// Port on which any core accepts and commands are carried to the core that owns the key; 0 is off
+    /// Port on which the process acts as one standalone server. Commands are forwarded to the core that owns the key.
+    /// 0 disables it.
     ingress_port: u16 = number("ingress-port", 0, PORT_MAX, "0").fixed().hidden();
-    /// The same for TLS, beside ingress-port; with port 0 and a certificate, ingress-port speaks TLS itself
+    /// TLS port of the ingress. 0 disables it. With `port 0` and a certificate, `ingress-port` itself uses TLS.
     ingress_tls_port: u16 = number("ingress-tls-port", 0, PORT_MAX, "0").fixed().hidden();
-    /// Run MGET, MSET, DEL, UNLINK, EXISTS and TOUCH on the ingress key by key: they scale with the cores and are not atomic
+    /// Run MGET, MSET, DEL, UNLINK, EXISTS and TOUCH on the ingress separately for each key. They then scale with the
+    /// cores, but are not atomic.
     ingress_split_commands: bool = yes_no("ingress-split-commands", "no");
-    /// Run a script whose keys are in one slot on that core alone: such scripts scale with the cores and reach no other core
+    /// Run a script whose keys are in one slot only on the core that owns the slot. Such scripts scale with the
+    /// cores, but cannot access keys of other cores.
     ingress_parallel_scripts: bool = yes_no("ingress-parallel-scripts", "no");
-    /// Port of the dashboard and of the metrics for Prometheus; 0 is off
+    /// HTTP port of the Prometheus metrics and the dashboard. 0 disables it.
     metrics_port: u16 = number("metrics-port", 0, PORT_MAX, "0").fixed().hidden();
-    /// Addresses on which that port listens
+    /// Addresses that `metrics-port` listens on, in the syntax of `bind`.
     metrics_bind: Vec<String> = special("metrics-bind", Kind::Bind, "127.0.0.1 -::1").fixed().hidden();
-    /// Move slots between cores so that all have about the same to do, or only say in the log which
+    /// `auto` moves slots between cores to even out their load. `advise` only logs these moves.
     slot_balance: SlotBalance = one_of("slot-balance", SlotBalance::WORDS, "off");
-    /// Most moves a minute that a core makes for that
+    /// Maximum number of moves that each core starts per minute for `slot-balance`.
     slot_balance_moves_per_minute: u64 = number("slot-balance-moves-per-minute", 1, 1000, "10");
-    /// Addresses or host names of processes to meet: at the start, and again while a peer is missing
+    /// Addresses or hostnames of the processes to meet. They are contacted at startup, and again while a peer is
+    /// missing.
     cluster_seeds: Vec<String> = special("cluster-seeds", Kind::Seeds, "");
-    /// Let the empty processes of cluster-seeds form a cluster with this many replicas for each master; -1 is off
+    /// Create a cluster from the empty processes in `cluster-seeds`, with this many replicas per master. -1 disables
+    /// automatic cluster creation.
     cluster_replicas: i32 = number("cluster-replicas", -1, 100, "-1");
-    /// Processes that must have met before that; 0 is one for each entry of cluster-seeds
+    /// Number of processes that must meet before the cluster is created. 0 means one per entry in `cluster-seeds`.
     cluster_processes: u16 = number("cluster-processes", 0, 16384, "0");
-    /// Let replicas take over until all machines have about as many masters, or only say in the log which
+    /// `auto` promotes replicas until all machines have about the same number of masters. `advise` only logs these
+    /// failovers.
     cluster_role_balance: SlotBalance = one_of("cluster-role-balance", SlotBalance::WORDS, "advise");
-    /// Let replicas in other processes take over before a shutdown
+    /// Fail over to replicas in other processes before a graceful shutdown.
     shutdown_failover: bool = yes_no("shutdown-failover", "yes");
-    /// Probe a peer at once when its links are refused or reset, and not only after cluster-node-timeout
+    /// Probe a peer as soon as its connections are refused or reset, without waiting for `cluster-node-timeout`.
     cluster_fast_failure_detection: bool = yes_no("cluster-fast-failure-detection", "yes");
 }

@@ -7,44 +7,44 @@ group! {
     /// TLS for clients, replication and the bus.
     Tls in config.tls;
 
-    /// TLS port for clients, of the first core; 0 is off
+    /// TLS port of the first core. The other cores use the ports that follow. 0 disables it.
     port: u16 = number("tls-port", 0, PORT_MAX, "0");
-    /// Encrypt the cluster bus
+    /// Use TLS on the cluster bus.
     cluster: bool = yes_no("tls-cluster", "no");
-    /// Encrypt connections to masters
+    /// Use TLS for connections from a replica to its master.
     replication: bool = yes_no("tls-replication", "no");
-    /// Whether clients must, may or need not show a certificate
+    /// Whether clients must present a certificate. With `optional`, a certificate is verified if there is one.
     auth_clients: TlsAuthClients = one_of("tls-auth-clients", TlsAuthClients::WORDS, "yes");
-    /// Path of the certificate, PEM
+    /// Path of the server certificate, in PEM format.
     cert_file: String = optional("tls-cert-file");
-    /// Path of its private key, PEM
+    /// Path of the private key for `tls-cert-file`, in PEM format.
     key_file: String = optional("tls-key-file");
-    /// Password of the private key
+    /// Passphrase of `tls-key-file`.
     key_file_pass: String = optional("tls-key-file-pass").secret();
-    /// Certificate for connections the server opens; empty is tls-cert-file
+    /// Path of the certificate for outgoing connections. If empty, `tls-cert-file` is used.
     client_cert_file: String = optional("tls-client-cert-file");
-    /// Private key for connections the server opens; empty is tls-key-file
+    /// Path of the private key for outgoing connections. If empty, `tls-key-file` is used.
     client_key_file: String = optional("tls-client-key-file");
-    /// Password of that private key
+    /// Passphrase of `tls-client-key-file`.
     client_key_file_pass: String = optional("tls-client-key-file-pass").secret();
-    /// File of certificates of trusted authorities
+    /// Path of a file with trusted CA certificates.
     ca_cert_file: String = optional("tls-ca-cert-file");
-    /// Folder of certificates of trusted authorities
+    /// Path of a directory with trusted CA certificates.
     ca_cert_dir: String = optional("tls-ca-cert-dir");
-    /// Protocol versions to offer; empty is 1.2 and 1.3
+    /// Allowed TLS versions. If empty, TLS 1.2 and 1.3 are allowed.
     protocols: String = optional("tls-protocols");
-    /// Cipher suites of TLS 1.2 to offer; empty is the library's choice
+    /// Allowed cipher suites for TLS 1.2. If empty, the defaults of the TLS library apply.
     ciphers: String = optional("tls-ciphers");
-    /// Cipher suites of TLS 1.3 to offer; empty is the library's choice
+    /// Allowed cipher suites for TLS 1.3. If empty, the defaults of the TLS library apply.
     ciphersuites: String = optional("tls-ciphersuites");
-    /// Choose the cipher by the server's order
+    /// Choose the cipher suite by the server's preference instead of the client's.
     prefer_server_ciphers: bool = yes_no("tls-prefer-server-ciphers", "no");
-    /// Let clients resume sessions
+    /// Allow clients to resume TLS sessions.
     session_caching: bool = yes_no("tls-session-caching", "yes");
-    /// Sessions to remember; 0 is no bound
+    /// Maximum number of cached TLS sessions. 0 means no limit.
     session_cache_size: u32 = number("tls-session-cache-size", 0, INT_MAX, "20480");
-    /// Seconds a session is remembered
+    /// Seconds until a cached TLS session expires.
     session_cache_timeout: u32 = number("tls-session-cache-timeout", 0, INT_MAX, "300");
-    /// Seconds between looks for changed certificates and keys; 0 is never
+    /// Seconds between checks for changed certificate and key files. 0 disables automatic reloading.
     auto_reload_interval: u32 = number("tls-auto-reload-interval", 0, INT_MAX, "0");
 }
