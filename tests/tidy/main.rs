@@ -2,18 +2,19 @@
 //! comments.
 
 mod pages;
+mod reference;
 mod rooms;
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The crates of the project that each crate may use (DESIGN, "The tree").
+/// The crates of the project that each crate may use (ARCHITECTURE.md, "Crates").
 const EDGES: &[(&str, &[&str])] = &[
     ("node/base", &[]),
     ("node/resp", &["base"]),
     ("node/aof", &["resp"]),
-    ("node/store", &["base"]),
+    ("node/store", &["base", "resp"]),
     ("node/cluster", &["base"]),
     ("node/replication", &["base", "resp"]),
     ("node/rdb", &["base", "store"]),

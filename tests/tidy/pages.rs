@@ -38,7 +38,7 @@ fn pages(folder: &Path) -> Vec<PathBuf> {
 }
 
 /// The name that a heading has in links: `## Sends and receives` is `#sends-and-receives`.
-fn anchor(heading: &str) -> String {
+pub fn anchor(heading: &str) -> String {
     let heading = heading.trim_start_matches('#').trim().to_lowercase();
     let kept = heading.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
     kept.map(|c| if c == ' ' { '-' } else { c }).collect()
