@@ -8,8 +8,8 @@ use std::time::Duration;
 use resp::{NotResp, ReplyHeader, parse_header};
 use rustls::StreamOwned;
 
+use crate::encode::encode_command;
 use crate::tls::Tls;
-use crate::workload::template::encode_command;
 
 /// Maximum string length and number of elements in a reply.
 const BULK_MAX: usize = 512 * 1024 * 1024;

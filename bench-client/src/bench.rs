@@ -5,17 +5,17 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::admin::Login;
-use crate::cli::Options;
-use crate::commands::Ending;
 use crate::distributed::{self, Order, PeerGenerators, SharedSettings};
 use crate::draft;
 use crate::engine::{Load, Run};
 use crate::machine::{Machine, rfc3339};
+use crate::options::Options;
 use crate::output::{files, table};
-use crate::process::{end_with_stdin, raise_file_limit, watch_interrupts};
-use crate::report::{FORM, LoadFacts, Report, RunReport, run_report};
-use crate::session::{self, INTERRUPTED, Observation, Outcome, Second};
+use crate::process::{Ending, INTERRUPTED, end_with_stdin, raise_file_limit, watch_interrupts};
+use crate::report::{FORM, LoadFacts, Report, RunReport, Try, run_report};
+use crate::session::{self, Observation, Outcome};
 use crate::slo::{self, Slo};
+use crate::stats::Second;
 use crate::target::Target;
 use crate::tls::{Tls, TlsOptions};
 use crate::topology::Topology;
@@ -222,7 +222,7 @@ impl Bench<'_> {
             return Err("the server answered nothing".into());
         }
         let options = self.options;
-        let tell = |result: &slo::Try| files::show(options, &slo::line(slo, result));
+        let tell = |result: &Try| files::show(options, &slo::line(slo, result));
         let attempt = |rate: f64| self.measure(Load { rate: Some(rate), ..closed.clone() }, turn);
         let (tries, best) = slo.search(SLO_START * reached, attempt, tell)?;
         report.tries.extend(tries);

@@ -4,30 +4,9 @@ use crate::bench;
 use crate::cli::{Cli, Task};
 use crate::compare;
 use crate::output::files;
+use crate::process::Ending;
 use crate::scale;
 use crate::workload::file::{self, Overrides, PRESETS};
-
-/// The outcome of the program, which determines its exit status.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ending {
-    /// Success.
-    Good,
-    /// The result is bad: requests failed, writes were lost, or a limit was exceeded.
-    Failed,
-    /// The user interrupted the run.
-    Interrupted,
-}
-
-impl From<Ending> for std::process::ExitCode {
-    fn from(ending: Ending) -> std::process::ExitCode {
-        match ending {
-            Ending::Good => 0,
-            Ending::Failed => 2,
-            Ending::Interrupted => 130, // the shell convention for SIGINT
-        }
-        .into()
-    }
-}
 
 /// Runs what the command line requests. The error is one line for the user.
 pub fn execute(cli: Cli) -> Result<Ending, String> {

@@ -14,9 +14,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::report::{FORM, Percentiles, Point, Report, RunReport};
+use crate::stats::median;
 use crate::text::{count, wrap};
 use crate::verdict::{Limit, problems};
-pub use spread::median;
 use spread::{Ratio, SAMPLES_MIN, ratio};
 
 /// Minimum length of such a part, in whole seconds.

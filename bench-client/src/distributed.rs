@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
 use crate::engine::{self, Load, Run};
-use crate::session::INTERRUPTED;
+use crate::process::INTERRUPTED;
 use crate::stats::Tick;
 use crate::topology::Topology;
 use crate::workload::Workload;

@@ -1,14 +1,12 @@
-//! Signals, resource limits and children of the process.
+//! Signals, exit status, resource limits and children of the process.
 
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::engine::cpu_usage::pin;
-use crate::session::INTERRUPTED;
 use crate::text::COLUMNS;
 
 /// Number of open files in addition to the load's sockets: io_urings, standard streams, and connections being
@@ -16,6 +14,44 @@ use crate::text::COLUMNS;
 const OTHER_FILES: u64 = 256;
 /// Lines of a child's log that are shown when it ends.
 const LOG_LINES: usize = 3;
+
+/// Set by SIGINT and SIGTERM. The current run then ends early and is reported.
+pub static INTERRUPTED: AtomicBool = AtomicBool::new(false);
+
+/// The outcome of the program, which determines its exit status.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Ending {
+    /// Success.
+    Good,
+    /// The result is bad: requests failed, writes were lost, or a limit was exceeded.
+    Failed,
+    /// The user interrupted the run.
+    Interrupted,
+}
+
+impl From<Ending> for std::process::ExitCode {
+    fn from(ending: Ending) -> std::process::ExitCode {
+        match ending {
+            Ending::Good => 0,
+            Ending::Failed => 2,
+            Ending::Interrupted => 130, // the shell convention for SIGINT
+        }
+        .into()
+    }
+}
+
+/// Binds the calling thread to `cpus`. Returns `false` if that fails.
+pub fn pin(cpus: &[usize]) -> bool {
+    // SAFETY: an all-zero cpu_set_t is the empty set; CPU_SET checks nothing, so the bound is checked first.
+    unsafe {
+        let mut set: libc::cpu_set_t = std::mem::zeroed();
+        if cpus.iter().any(|cpu| *cpu >= libc::CPU_SETSIZE as usize) {
+            return false;
+        }
+        cpus.iter().for_each(|cpu| libc::CPU_SET(*cpu, &mut set));
+        libc::sched_setaffinity(0, size_of::<libc::cpu_set_t>(), &set) == 0
+    }
+}
 
 /// Makes the first SIGINT or SIGTERM stop the load. A second one ends the process as usual.
 pub fn watch_interrupts() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::engine::Load;
 use crate::process::terminal_width;
-use crate::session::Second;
+use crate::stats::Second;
 use crate::text::{count, milliseconds};
 
 /// Maximum and minimum width of the progress bar.

@@ -14,7 +14,7 @@ use std::path::Path;
 
 use base::key_slot;
 
-use crate::workload::template::encode_command;
+use crate::encode::encode_command;
 use line::Line;
 
 /// Maximum length of a line, in bytes.

@@ -12,8 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::engine::{Load, Run};
 use crate::machine::Machine;
-use crate::session::{INTERRUPTED, Outcome, Second};
-use crate::stats::{Counts, Latencies};
+use crate::process::INTERRUPTED;
+use crate::session::Outcome;
+use crate::stats::{Counts, Latencies, Second};
 use crate::text::count;
 pub use generator::Generator;
 
@@ -42,7 +43,7 @@ pub struct Report {
     /// One report per turn of the workload, repeated for each `--repeat`.
     pub runs: Vec<RunReport>,
     /// The rates tried by `--find-slo`.
-    pub tries: Vec<crate::slo::Try>,
+    pub tries: Vec<Try>,
     /// The reasons for a failure, worst first. Empty if the run was successful.
     #[serde(default)]
     pub problems: Vec<String>,
@@ -118,6 +119,19 @@ impl From<&Load> for LoadFacts {
     }
 }
 
+/// The result of trying one rate in the search of `--slo`.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Try {
+    /// Requests per second.
+    pub rate: f64,
+    /// Latency at the objective's percentile, in milliseconds.
+    pub latency_ms: f64,
+    /// Whether the objective was met.
+    pub holds: bool,
+    /// Problems other than latency; empty if there were none.
+    pub note: String,
+}
+
 /// The result of one run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct RunReport {
@@ -146,7 +160,7 @@ pub struct RunReport {
     /// The state of the generator itself.
     pub generator: Generator,
     /// The findings of verify mode.
-    pub verify: Option<crate::verify::Findings>,
+    pub verify: Option<crate::ledger::Findings>,
     /// Whether it was interrupted.
     #[serde(default)]
     pub interrupted: bool,

@@ -15,12 +15,10 @@ use std::time::{Duration, SystemTime};
 use serde::Serialize;
 
 use crate::bench::{command_line, unix_seconds};
-use crate::commands::Ending;
 use crate::machine::{Machine, rfc3339};
 use crate::output::files;
-use crate::process::watch_interrupts;
+use crate::process::{Ending, INTERRUPTED, watch_interrupts};
 use crate::report::{Generator, Percentiles, RunReport};
-use crate::session::INTERRUPTED;
 use crate::workload::file::{self, Overrides};
 use cpus::{Cpus, Step};
 pub use options::Options;

@@ -2,48 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use crate::distributed::{Order, PeerGenerators};
 use crate::engine::{self, Run};
+use crate::ledger::Ledger;
+use crate::process::INTERRUPTED;
 use crate::progress::Live;
-use crate::stats::{Cell, Counts, CpuUsage, Latencies, RangeTick, Tick, latencies};
-use crate::verify::Ledger;
+use crate::stats::{Cell, Counts, CpuUsage, Latencies, RangeTick, Second, Tick, encode, latencies};
 
-/// Set by SIGINT and SIGTERM. The current run then ends early and is reported.
-pub static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 /// Maximum number of seconds in a timeline. A longer run continues without one.
 const SECONDS_MAX: usize = 100_000;
-
-/// One second of the timeline, for all threads.
-#[derive(Debug, Clone)]
-pub struct Second {
-    /// Total counters of all nodes.
-    pub counts: Counts,
-    /// Latencies as seen by users.
-    pub felt: Option<Latencies>,
-    /// p50, p99 and maximum, in nanoseconds.
-    pub quantiles: (u64, u64, u64),
-    /// The histogram in HdrHistogram's compressed format, if an interval log was requested.
-    pub encoded: Vec<u8>,
-    /// Number of threads whose data is included.
-    threads: usize,
-}
-
-impl Second {
-    /// Creates an empty second.
-    pub fn empty() -> Second {
-        Second {
-            counts: Counts::default(),
-            felt: Some(latencies()),
-            quantiles: (0, 0, 0),
-            encoded: Vec::new(),
-            threads: 0,
-        }
-    }
-}
 
 /// The results of a run.
 #[derive(Debug)]
@@ -203,7 +174,7 @@ impl<'a> Collector<'a> {
         if second.threads == self.run.load.threads {
             let felt = second.felt.take();
             if let Some(felt) = felt.filter(|_| self.follow.encode) {
-                second.encoded = crate::output::hdr::encode(&felt);
+                second.encoded = encode(&felt);
             }
             self.live.show(index, &self.outcome.timeline[index]);
         }

@@ -12,9 +12,7 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
-use crate::report::RunReport;
+use crate::report::{RunReport, Try};
 use crate::text::{count, wrap};
 
 /// The search ends when the highest good rate and the lowest bad rate differ by less than this factor,
@@ -60,25 +58,12 @@ impl FromStr for Slo {
         let wrong = || format!("'{text}' is no promise: write p99=1ms or p99.9=500us");
         let (percentile, limit) = text.strip_prefix('p').and_then(|t| t.split_once('=')).ok_or_else(wrong)?;
         let percentile: f64 = percentile.parse().map_err(|_| wrong())?;
-        let limit: Duration = crate::cli::duration(limit).map_err(|_| wrong())?;
+        let limit: Duration = crate::parse::duration(limit).map_err(|_| wrong())?;
         if !(percentile > 0.0 && percentile <= 100.0) {
             return Err(wrong());
         }
         Ok(Slo { percentile, limit_ms: limit.as_secs_f64() * 1e3 })
     }
-}
-
-/// The result of trying one rate.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Try {
-    /// Requests per second.
-    pub rate: f64,
-    /// Latency at the objective's percentile, in milliseconds.
-    pub latency_ms: f64,
-    /// Whether the objective was met.
-    pub holds: bool,
-    /// Problems other than latency; empty if there were none.
-    pub note: String,
 }
 
 impl Slo {

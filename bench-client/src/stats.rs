@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 use std::ops::AddAssign;
 
 use hdrhistogram::Histogram;
+use hdrhistogram::serialization::{Serializer, V2Serializer};
 
-use crate::verify::Ledger;
+use crate::ledger::Ledger;
 
 /// Maximum recorded latency, in nanoseconds: one hour. Longer ones are recorded as this.
 const LATENCY_MAX_NS: u64 = 3_600_000_000_000;
@@ -227,6 +228,52 @@ impl Tick {
         let kind: String = text.split(ends).next().unwrap_or("").trim_end().chars().take(60).collect();
         let known = self.errors.len() < ERROR_KINDS_MAX || self.errors.contains_key(&kind);
         *self.errors.entry(if known { kind } else { "other".into() }).or_default() += 1;
+    }
+}
+
+/// One second of the timeline, for all threads.
+#[derive(Debug, Clone)]
+pub struct Second {
+    /// Total counters of all nodes.
+    pub counts: Counts,
+    /// Latencies as seen by users.
+    pub felt: Option<Latencies>,
+    /// p50, p99 and maximum, in nanoseconds.
+    pub quantiles: (u64, u64, u64),
+    /// The histogram in HdrHistogram's compressed format, if an interval log was requested.
+    pub encoded: Vec<u8>,
+    /// Number of threads whose data is included.
+    pub threads: usize,
+}
+
+impl Second {
+    /// Creates an empty second.
+    pub fn empty() -> Second {
+        Second {
+            counts: Counts::default(),
+            felt: Some(latencies()),
+            quantiles: (0, 0, 0),
+            encoded: Vec::new(),
+            threads: 0,
+        }
+    }
+}
+
+/// Encodes a histogram in the "V2" format, without compression.
+pub fn encode(latencies: &Latencies) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    let encoded = V2Serializer::new().serialize(latencies, &mut bytes);
+    encoded.expect("a vector takes every byte, and the histogram fits the form");
+    bytes
+}
+
+/// The median, or 0 if there are no values.
+pub fn median(mut values: Vec<f64>) -> f64 {
+    values.sort_by(f64::total_cmp);
+    match values.len() {
+        0 => 0.0,
+        n if n.is_multiple_of(2) => (values[n / 2 - 1] + values[n / 2]) / 2.0,
+        n => values[n / 2],
     }
 }
 

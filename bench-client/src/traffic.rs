@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::admin::Admin;
-use crate::cli::Options;
+use crate::options::Options;
+use crate::process::INTERRUPTED;
 use crate::recording::Recording;
-use crate::session::INTERRUPTED;
 use crate::target::Target;
 use crate::text::{count, wrap};
 use crate::workload::Workload;

@@ -6,9 +6,8 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::compare::median;
 use crate::report::{Report, RunReport};
-use crate::stats::Counts;
+use crate::stats::{Counts, median};
 use crate::text::{count, milliseconds, percent};
 
 /// A run fails if more than this share of the requests had no successful reply, unless `--fail-if` sets another limit.
@@ -136,10 +135,10 @@ impl FromStr for Limit {
             (Some(change), _) if change.starts_with(['+', '-']) => Bound::Change(number(change)? / 100.0),
             (Some(share), Unit::Requests(_)) => Bound::Share(number(share)? / 100.0),
             (None, Unit::Time(_)) if value.ends_with('s') => {
-                let limit: Duration = crate::cli::duration(value).map_err(|_| wrong())?;
+                let limit: Duration = crate::parse::duration(value).map_err(|_| wrong())?;
                 Bound::Value(limit.as_secs_f64() * 1e3)
             }
-            (None, Unit::Rate) => Bound::Value(crate::cli::rate(value)?),
+            (None, Unit::Rate) => Bound::Value(crate::parse::rate(value)?),
             (None, Unit::Requests(_)) => Bound::Value(number(value)?),
             _ => return Err(wrong()),
         };
@@ -192,8 +191,8 @@ impl Limit {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ledger::Findings;
     use crate::report::tests::sample_run;
-    use crate::verify::Findings;
 
     fn limit(text: &str) -> Limit {
         text.parse().unwrap_or_else(|e| panic!("{text}: {e}"))

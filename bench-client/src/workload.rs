@@ -65,7 +65,7 @@ pub struct Workload {
     /// Range of `__ttl__` in seconds.
     pub expiry: (u64, u64),
     /// Set in verify mode, to the number of threads. Values are then verifiable, and each thread has its own keys (see
-    /// [`crate::verify`]).
+    /// [`crate::ledger`]).
     pub verify_threads: Option<u64>,
     /// Commands that write every key before the run (`SET __key__ __data__`). Empty if unknown.
     pub preload: Vec<Template>,
@@ -215,7 +215,7 @@ impl Workload {
     pub fn write_value(&self, draw: &mut Drawn, out: &mut Vec<u8>) {
         let size = self.values.pick(&mut draw.random);
         if self.verify_threads.is_some() {
-            return crate::verify::write_value(draw.key, draw.number, size, out);
+            return crate::ledger::write_value(draw.key, draw.number, size, out);
         }
         let start = draw.random.below((self.pool.len() - size) as u64) as usize;
         out.extend_from_slice(&self.pool[start..start + size]);

@@ -1,6 +1,7 @@
 //! Project rules that can be checked automatically: dependencies between crates, maximum file length, and SAFETY
 //! comments.
 
+mod cycles;
 mod pages;
 mod reference;
 mod rooms;

@@ -6,6 +6,8 @@
 //! [`ERROR_MAX`]. The values may have any distribution. They only have to be independent and identically distributed
 //! within each side (Hollander and Wolfe, "Nonparametric Statistical Methods", chapter 4).
 
+use crate::stats::median;
+
 /// Minimum number of values per side with which a difference can be significant at all: of the 70 orders of 4 and 4
 /// values only two are extreme.
 pub const SAMPLES_MIN: usize = 4;
@@ -41,16 +43,6 @@ pub fn ratio(a: &[f64], b: &[f64]) -> Option<Ratio> {
     let left_out = excluded_per_end(a.len(), b.len());
     let (low, high) = (quotients[left_out], quotients[quotients.len() - 1 - left_out]);
     Some(Ratio { value: median(quotients), low, high })
-}
-
-/// The median, or 0 if there are no values.
-pub fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    match values.len() {
-        0 => 0.0,
-        n if n.is_multiple_of(2) => (values[n / 2 - 1] + values[n / 2]) / 2.0,
-        n => values[n / 2],
-    }
 }
 
 /// The largest `u` with `P(U <= u) <= ERROR_MAX / 2` if both samples have the same distribution. This many quotients

@@ -9,8 +9,7 @@ use hdrhistogram::serialization::Deserializer;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::Run;
-use crate::output::hdr::encode;
-use crate::stats::{Cell, Counts, CpuUsage, Latencies, RangeTick, Tick};
+use crate::stats::{Cell, Counts, CpuUsage, Latencies, RangeTick, Tick, encode};
 
 /// The counters of one thread for one second, in transmitted form.
 #[derive(Debug, Serialize, Deserialize)]

@@ -49,19 +49,6 @@ fn thread_cpu_ns() -> u64 {
     time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
 }
 
-/// Binds the calling thread to `cpus`. Returns `false` if that fails.
-pub fn pin(cpus: &[usize]) -> bool {
-    // SAFETY: an all-zero cpu_set_t is the empty set; CPU_SET checks nothing, so the bound is checked first.
-    unsafe {
-        let mut set: libc::cpu_set_t = std::mem::zeroed();
-        if cpus.iter().any(|cpu| *cpu >= libc::CPU_SETSIZE as usize) {
-            return false;
-        }
-        cpus.iter().for_each(|cpu| libc::CPU_SET(*cpu, &mut set));
-        libc::sched_setaffinity(0, size_of::<libc::cpu_set_t>(), &set) == 0
-    }
-}
-
 /// Sets the timer slack of the calling thread to the minimum. By default, timers fire up to 50 us late.
 pub fn sharpen_timers() {
     // SAFETY: PR_SET_TIMERSLACK takes a number and touches no memory.

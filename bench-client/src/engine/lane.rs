@@ -25,7 +25,7 @@ pub struct Pending {
     pub told_range: bool,
     /// The error because of which it waits.
     pub why: &'static str,
-    /// In verify mode, the oldest write that a read may return (see [`crate::verify::Ledger::floor`]).
+    /// In verify mode, the oldest write that a read may return (see [`crate::ledger::Ledger::newest_acknowledged`]).
     pub floor: u64,
     /// Whether it must be preceded by ASKING (cluster specification, "ASK redirection").
     pub asking: bool,

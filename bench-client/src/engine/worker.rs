@@ -15,18 +15,19 @@ use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 use super::clients::Clients;
-use super::cpu_usage::{CpuMeter, pin, sharpen_timers};
+use super::cpu_usage::{CpuMeter, sharpen_timers};
 use super::lane::{InFlight, Lane, Node, Pending, State};
 use super::retry::Retries;
 use super::schedule::Schedule;
 use super::{Load, Run};
+use crate::encode::encode_command;
+use crate::ledger::Ledger;
+use crate::process::pin;
 use crate::random::mix;
 use crate::reply::Reply;
 use crate::ring::{Event, Gather, Ring};
 use crate::stats::Tick;
 use crate::topology::{Map, NO_OWNER};
-use crate::verify::Ledger;
-use crate::workload::template::encode_command;
 
 /// Interval between two ticks, in nanoseconds.
 pub const TICK_NS: u64 = 1_000_000_000;

@@ -6,10 +6,10 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use crate::cli::Options;
+use crate::options::Options;
 use crate::output::{csv, hdr, html};
 use crate::report::Report;
-use crate::session::Second;
+use crate::stats::Second;
 
 fn named(options: &Options) -> impl Iterator<Item = &PathBuf> + Clone {
     [&options.json, &options.csv, &options.hdr, &options.html].into_iter().flatten()

@@ -6,18 +6,9 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use hdrhistogram::serialization::interval_log::{IntervalLogWriterBuilder, Tag};
-use hdrhistogram::serialization::{Deserializer, Serializer, V2DeflateSerializer, V2Serializer};
+use hdrhistogram::serialization::{Deserializer, V2DeflateSerializer};
 
-use crate::session::Second;
-use crate::stats::Latencies;
-
-/// Encodes a histogram in the "V2" format, without compression.
-pub fn encode(latencies: &Latencies) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    let encoded = V2Serializer::new().serialize(latencies, &mut bytes);
-    encoded.expect("a vector takes every byte, and the histogram fits the form");
-    bytes
-}
+use crate::stats::Second;
 
 /// Renders the log of `runs`, each with its label and its seconds. `start` is the start time in the log's header.
 pub fn render(start: SystemTime, runs: &[(String, Vec<Second>)]) -> Result<Vec<u8>, String> {
@@ -51,7 +42,7 @@ pub fn render(start: SystemTime, runs: &[(String, Vec<Second>)]) -> Result<Vec<u
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stats::latencies;
+    use crate::stats::{encode, latencies};
     use hdrhistogram::serialization::interval_log::{IntervalLogIterator, LogEntry};
 
     #[test]

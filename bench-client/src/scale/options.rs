@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::cpus::CpuList;
-use crate::cli::{duration, within};
+use crate::parse::{duration, within};
 
 /// Which servers, on which CPUs, under which load.
 #[derive(Debug, clap::Args)]

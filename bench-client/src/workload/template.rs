@@ -15,7 +15,7 @@
 
 use base::key_slot;
 
-use crate::workload::keys::push_digits;
+use crate::encode::push_digits;
 use crate::workload::{Drawn, Workload};
 
 /// Maximum number of arguments in a command.
@@ -188,13 +188,6 @@ fn push_bulk_header(len: usize, out: &mut Vec<u8>) {
     out.push(b'$');
     push_digits(len as u64, 1, out);
     out.extend_from_slice(b"\r\n");
-}
-
-/// Encodes a command in RESP.
-pub fn encode_command<T: AsRef<[u8]>>(words: &[T]) -> Vec<u8> {
-    let mut out = format!("*{}\r\n", words.len()).into_bytes();
-    words.iter().for_each(|word| push_bulk(word.as_ref(), &mut out));
-    out
 }
 
 fn encode_bulk(bytes: &[u8]) -> Vec<u8> {
