@@ -3,39 +3,35 @@
 
 use std::fs;
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use kit::{Client, Process, Value, encode, ringmaster, run, standalone_peer, wait_until};
+use kit::{Client, Process, Value, copy_folder, encode, ringmaster, run, standalone_peer, wait_until};
 
-use crate::dataset::{connect, digest, fill, info, server};
+use crate::dataset::{digest, fill, server};
 
 const ALWAYS: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
 
-fn folder(process: &Process) -> PathBuf {
-    process.folder.join("appendonlydir")
-}
-
 /// The file that is being appended to.
 fn growing(process: &Process) -> PathBuf {
-    let manifest = fs::read_to_string(folder(process).join("appendonly.aof.manifest")).unwrap();
+    let manifest = fs::read_to_string(process.aof_folder().join("appendonly.aof.manifest")).unwrap();
     let last = manifest.lines().last().unwrap().split(' ').nth(1).unwrap().to_owned();
-    folder(process).join(last)
+    process.aof_folder().join(last)
 }
 
 /// Replaces the append-only files of a stopped server by a single incremental file with this content.
 fn put_log(process: &Process, content: &[u8]) {
-    let _ = fs::remove_dir_all(folder(process));
-    fs::create_dir_all(folder(process)).unwrap();
-    fs::write(folder(process).join("appendonly.aof.1.incr.aof"), content).unwrap();
+    let _ = fs::remove_dir_all(process.aof_folder());
+    fs::create_dir_all(process.aof_folder()).unwrap();
+    fs::write(process.aof_folder().join("appendonly.aof.1.incr.aof"), content).unwrap();
     put_manifest(process, "file appendonly.aof.1.incr.aof seq 1 type i\n");
 }
 
 fn put_manifest(process: &Process, text: &str) {
-    fs::create_dir_all(folder(process)).unwrap();
-    fs::write(folder(process).join("appendonly.aof.manifest"), text).unwrap();
+    fs::create_dir_all(process.aof_folder()).unwrap();
+    fs::write(process.aof_folder().join("appendonly.aof.manifest"), text).unwrap();
 }
 
 fn command(line: &str) -> Vec<u8> {
@@ -50,18 +46,18 @@ fn commands(lines: &[&str]) -> Vec<u8> {
 fn every_type_is_there_after_a_crash() {
     for policy in ["always", "everysec", "no"] {
         let mut server = server(&["--appendonly", "yes", "--appendfsync", policy]);
-        let mut client = connect(&server);
+        let mut client = server.connect_when_ok();
         fill(&mut client);
         let before = digest(&mut client);
         server.kill();
         server.restart(&[]).unwrap();
-        let mut client = connect(&server);
+        let mut client = server.connect_when_ok();
         assert_eq!(digest(&mut client), before, "appendfsync {policy}");
         client.line("SET more 1");
         assert!(server.end(), "{}", server.log());
         assert!(server.log().contains("Calling fsync() on the AOF file."));
         server.restart(&["--cores", "1"]).unwrap();
-        assert_eq!(connect(&server).line("GET more").text(), "1");
+        assert_eq!(server.connect_when_ok().line("GET more").text(), "1");
     }
 }
 
@@ -73,7 +69,7 @@ fn each_core_has_its_own_log() {
     let set_all = |port: u16| {
         let done = names.iter().filter(|name| {
             let reply = Client::connect(port).line(&format!("SET {name} {name}"));
-            reply == Value::Simple("OK".to_owned())
+            reply == Value::ok()
         });
         done.count()
     };
@@ -155,7 +151,7 @@ fn killed_at_any_point_it_keeps_what_it_acknowledged() {
             writers.join().unwrap()
         });
         server.restart(&[]).unwrap_or_else(|why| panic!("round {round}: {why}"));
-        let mut client = connect(&server);
+        let mut client = server.connect_when_ok();
         for (i, acknowledged) in acknowledged.iter().enumerate() {
             let kept: u64 = client.line(&format!("GET key:{i}")).text().parse().unwrap_or(0);
             assert!(
@@ -182,17 +178,17 @@ fn a_torn_end_is_cut_or_refused_as_asked() {
         server.restart(&["--aof-load-truncated", "yes"]).unwrap();
         let log = server.log();
         assert!(log.contains("loaded anyway because aof-load-truncated is enabled"), "{log}");
-        let mut client = connect(&server);
+        let mut client = server.connect_when_ok();
         let kept = ["GET a", "GET b"].map(|line| client.line(line).text());
         assert_eq!(kept, ["1", "2"], "cut by {cut}");
         server.kill();
         assert_eq!(fs::metadata(growing(&server)).unwrap().len() as usize, two, "cut by {cut}");
         // The repaired file is valid and can be appended to.
         server.restart(&["--aof-load-truncated", "no"]).unwrap();
-        connect(&server).line("SET c 5");
+        server.connect_when_ok().line("SET c 5");
         server.kill();
         server.restart(&["--aof-load-truncated", "no"]).unwrap();
-        assert_eq!(connect(&server).line("GET c").text(), "5");
+        assert_eq!(server.connect_when_ok().line("GET c").text(), "5");
         server.kill();
     }
 }
@@ -224,7 +220,7 @@ fn what_is_no_log_ends_the_start() {
     }
     let last = "file appendonly.aof.1.incr.aof seq 1 type i\nfile appendonly.aof.2.incr.aof seq 2 type i\n";
     put_log(&server, &good[..good.len() - 1]);
-    fs::write(folder(&server).join("appendonly.aof.2.incr.aof"), &good).unwrap();
+    fs::write(server.aof_folder().join("appendonly.aof.2.incr.aof"), &good).unwrap();
     put_manifest(&server, last);
     let log = server.restart(&[]).unwrap_err();
     assert!(log.contains("the truncated file is not the last file"), "{log}");
@@ -248,7 +244,7 @@ fn what_others_wrote_by_hand_loads() {
     ]));
     put_log(&server, &log);
     server.restart(&["--aof-load-truncated", "no"]).unwrap();
-    let mut client = connect(&server);
+    let mut client = server.connect_when_ok();
     for (line, expected) in [
         // Expired keys must not be deleted during loading. Otherwise the second RPUSH would create a list without an
         // expiry.
@@ -262,12 +258,12 @@ fn what_others_wrote_by_hand_loads() {
     }
     // The single file of a version before 7 is moved into the folder and becomes the base file.
     server.kill();
-    fs::remove_dir_all(folder(&server)).unwrap();
+    fs::remove_dir_all(server.aof_folder()).unwrap();
     fs::write(server.folder.join("appendonly.aof"), commands(&["SET old 1"])).unwrap();
     server.restart(&[]).unwrap();
     assert!(server.log().contains("Successfully migrated an old-style AOF file (appendonly.aof)"));
-    assert_eq!(connect(&server).line("GET old").text(), "1");
-    let manifest = fs::read_to_string(folder(&server).join("appendonly.aof.manifest")).unwrap();
+    assert_eq!(server.connect_when_ok().line("GET old").text(), "1");
+    let manifest = fs::read_to_string(server.aof_folder().join("appendonly.aof.manifest")).unwrap();
     assert_eq!(manifest, "file appendonly.aof seq 1 type b\nfile appendonly.aof.1.incr.aof seq 1 type i\n");
 }
 
@@ -275,17 +271,17 @@ fn what_others_wrote_by_hand_loads() {
 fn real_servers_load_our_log_and_we_theirs() {
     for peer in ["REDIS_SERVER", "VALKEY_SERVER"] {
         let mut ours = server(&["--appendonly", "yes"]);
-        let mut client = connect(&ours);
+        let mut client = ours.connect_when_ok();
         fill(&mut client);
         let written = digest(&mut client);
         ours.end();
-        let manifest = folder(&ours).join("appendonly.aof.manifest");
+        let manifest = ours.aof_folder().join("appendonly.aof.manifest");
         let check = run("redis-check-aof", &[manifest.to_str().unwrap()]);
         let text = String::from_utf8_lossy(&check.stdout).into_owned();
         assert!(text.contains("All AOF files and manifest are valid"), "{text}");
         let mut theirs = standalone_peer(peer, &["--appendonly", "no"]);
         theirs.end();
-        copy_folder(&folder(&ours), &folder(&theirs));
+        copy_folder(&ours.aof_folder(), &theirs.aof_folder());
         theirs.restart(&["--appendonly", "yes"]).unwrap();
         let mut client = Client::connect(theirs.port);
         assert_eq!(digest(&mut client), written, "{peer} loads ours");
@@ -293,22 +289,14 @@ fn real_servers_load_our_log_and_we_theirs() {
         client.line("FLUSHALL");
         client.line("CONFIG SET aof-use-rdb-preamble no");
         client.line("BGREWRITEAOF");
-        wait_until("the rewrite is done", || info(&mut client, "aof_rewrite_in_progress") == "0");
+        wait_until("the rewrite is done", || client.info("aof_rewrite_in_progress") == "0");
         fill(&mut client);
         let written = digest(&mut client);
         theirs.end();
-        fs::remove_dir_all(folder(&ours)).unwrap();
-        copy_folder(&folder(&theirs), &folder(&ours));
+        fs::remove_dir_all(ours.aof_folder()).unwrap();
+        copy_folder(&theirs.aof_folder(), &ours.aof_folder());
         ours.restart(&[]).unwrap();
-        assert_eq!(digest(&mut connect(&ours)), written, "we load what {peer} wrote");
-    }
-}
-
-fn copy_folder(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap() {
-        let path = entry.unwrap().path();
-        fs::copy(&path, to.join(path.file_name().unwrap())).unwrap();
+        assert_eq!(digest(&mut ours.connect_when_ok()), written, "we load what {peer} wrote");
     }
 }
 
@@ -340,7 +328,7 @@ fn a_full_disk_stops_writes_until_there_is_room() {
     let Some(disk) = SmallDisk::new(2 << 20) else { return };
     let dir = disk.0.display().to_string();
     let mut server = server(&["--appendonly", "yes", "--appendfsync", "no", "--dir", &dir]);
-    let mut client = connect(&server);
+    let mut client = server.connect_when_ok();
     client.line("SET before 1");
     let ballast = disk.0.join("ballast");
     let mut file = fs::File::create(&ballast).unwrap();
@@ -353,17 +341,17 @@ fn a_full_disk_stops_writes_until_there_is_room() {
         let reply = client.line("SET refused 1").text();
         reply == "MISCONF Errors writing to the AOF file: No space left on device"
     });
-    assert_eq!(info(&mut client, "aof_last_write_status"), "err");
+    assert_eq!(client.info("aof_last_write_status"), "err");
     assert_eq!(client.line("GET before").text(), "1", "reads are served");
     assert!(client.line("PING").text().starts_with("MISCONF"));
     fs::remove_file(&ballast).unwrap();
     wait_until("writes are taken again", || client.line("SET after 1").text() == "OK");
-    assert_eq!(info(&mut client, "aof_last_write_status"), "ok");
+    assert_eq!(client.info("aof_last_write_status"), "ok");
     assert!(server.log().contains("AOF write error looks solved. The server can write again."));
     let before = digest(&mut client);
     server.kill();
     server.restart(&["--aof-load-truncated", "no"]).unwrap();
-    assert_eq!(digest(&mut connect(&server)), before, "nothing is lost, nothing is there twice");
+    assert_eq!(digest(&mut server.connect_when_ok()), before, "nothing is lost, nothing is there twice");
     server.kill();
 }
 
@@ -372,10 +360,10 @@ fn a_full_disk_ends_a_server_that_must_not_lose_a_write() {
     let Some(disk) = SmallDisk::new(1 << 20) else { return };
     let dir = disk.0.display().to_string();
     let mut server = server(&[&ALWAYS[..], &["--dir", &dir]].concat());
-    let mut client = connect(&server);
+    let mut client = server.connect_when_ok();
     let (value, mut acknowledged) = ("x".repeat(10_000), 0);
     while client.try_send(&command(&format!("SET key:{} {value}", acknowledged + 1))).is_some()
-        && client.read() == Some(Value::Simple("OK".to_owned()))
+        && client.read() == Some(Value::ok())
     {
         acknowledged += 1;
     }
@@ -387,7 +375,7 @@ fn a_full_disk_ends_a_server_that_must_not_lose_a_write() {
     wait_until("it has ended", || !kit::answers(server.port));
     server.kill();
     server.restart(&["--dir", &room.0.display().to_string()]).unwrap();
-    let mut client = connect(&server);
+    let mut client = server.connect_when_ok();
     assert_eq!(client.line(&format!("EXISTS key:{acknowledged}")), Value::Integer(1));
     server.kill();
 }
@@ -395,7 +383,7 @@ fn a_full_disk_ends_a_server_that_must_not_lose_a_write() {
 #[test]
 fn what_one_command_did_is_one_in_the_log() {
     let mut server = server(&["--appendonly", "yes", "--appendfsync", "no"]);
-    let mut client = connect(&server);
+    let mut client = server.connect_when_ok();
     for line in
         ["MULTI", "SET a 1", "INCR a", "EXEC", "GET a", "DEL nothing", "SPOP nothing", "FLUSHALL", "FLUSHALL"]
     {

@@ -42,12 +42,6 @@ fn ranges(port: u16) -> Vec<(u16, u16)> {
     me.split(' ').skip(8).filter_map(range).collect()
 }
 
-fn uptime(client: &mut Client) -> u64 {
-    let text = client.line("INFO server").text();
-    let field = text.lines().find_map(|line| line.strip_prefix("uptime_in_seconds:"));
-    field.and_then(|number| number.trim().parse().ok()).expect("a number")
-}
-
 fn moves(server: &Process) -> usize {
     server.log().matches("slot-balance: ").count()
 }
@@ -80,9 +74,9 @@ fn a_skewed_load_is_spread_and_then_stays() {
     // The cost of commands is measured, and varies on a busy machine.
     let even = |first: usize| (32..=48).contains(&first);
     wait_until("the load is spread", || even(first_has()));
-    let (at, before) = (uptime(&mut client), moves(&server));
+    let (at, before) = (client.info_number::<u64>("uptime_in_seconds"), moves(&server));
     assert!((1..=4).contains(&before), "{}", server.log());
-    wait_until("some time goes by", || uptime(&mut client) >= at + 10);
+    wait_until("some time goes by", || client.info_number::<u64>("uptime_in_seconds") >= at + 10);
     assert!(even(first_has()) && moves(&server) <= before + 2, "{}", server.log());
     stop.store(true, Ordering::Relaxed);
     loader.join().expect("every request is answered");

@@ -1,17 +1,10 @@
 //! A data set with values of all types, and helpers for persistence tests.
 
-use kit::{Client, Process, Value, ringmaster, wait_until};
+use kit::{Client, Process, Value, ringmaster};
 
 /// Starts a single-core server that owns all slots.
 pub fn server(args: &[&str]) -> Process {
     ringmaster(1, &[&["--bootstrap", "yes", "--enable-debug-command", "yes"], args].concat())
-}
-
-/// Connects to a server once its cluster is up, which takes a moment after a start.
-pub fn connect(process: &Process) -> Client {
-    let mut client = Client::connect(process.port);
-    wait_until("the cluster serves", || client.line("CLUSTER INFO").text().contains("cluster_state:ok"));
-    client
 }
 
 /// Creates keys of each type and encoding, some with expiries. Some commands are not deterministic and must be
@@ -72,11 +65,4 @@ pub fn fill(client: &mut Client) {
 /// A digest of all data.
 pub fn digest(client: &mut Client) -> String {
     client.line("DEBUG DIGEST").text()
-}
-
-/// Reads a field of INFO.
-pub fn info(client: &mut Client, field: &str) -> String {
-    let text = client.line("INFO").text();
-    let line = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':').map(str::to_owned));
-    line.unwrap_or_else(|| panic!("INFO has no {field}"))
 }

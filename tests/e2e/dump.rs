@@ -116,7 +116,7 @@ impl Side {
             let copy = format!("{{k}}copy:{name}");
             let words: [&[u8]; 4] = [b"RESTORE", copy.as_bytes(), b"0", &payload];
             let reply = self.client.call(&words);
-            assert_eq!(reply, Value::Simple("OK".to_owned()), "{} takes {name} of {}", self.name, other.name);
+            assert_eq!(reply, Value::ok(), "{} takes {name} of {}", self.name, other.name);
             let (mine, theirs) = (self.describe(&own(name)), self.describe(&copy));
             assert_eq!(mine, theirs, "{name} of {} at {}", other.name, self.name);
         }

@@ -8,18 +8,10 @@ use kit::{Client, Process, Value, free_ports, ringmaster, wait_until};
 /// Slot of `foo`.
 const FOO: u16 = 12182;
 
-fn ok() -> Value {
-    Value::Simple("OK".into())
-}
-
 fn process(cores: u16) -> (Process, u16) {
     let ingress = free_ports(1);
     let server = ringmaster(cores, &["--bootstrap", "yes", "--ingress-port", &ingress.to_string()]);
     (server, ingress)
-}
-
-fn ids(server: &Process, cores: u16) -> Vec<String> {
-    (0..cores).map(|i| Client::connect(server.port + i).line("CLUSTER MYID").text()).collect()
 }
 
 /// The core that serves `slot`, according to core `asked`.
@@ -40,7 +32,7 @@ fn hand(server: &Process, ids: &[String], first: u16, last: u16, to: usize) {
     let mut client = Client::connect(server.port + from as u16);
     assert_eq!(
         client.line(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {first} {last} NODE {}", ids[to])),
-        ok()
+        Value::ok()
     );
     wait_until("all see the new owner", || (0..ids.len()).all(|i| owner(server, ids, last, i as u16) == to));
 }
@@ -48,7 +40,7 @@ fn hand(server: &Process, ids: &[String], first: u16, last: u16, to: usize) {
 #[test]
 fn a_slot_moves_with_its_keys_and_their_times() {
     let (server, ingress) = process(2);
-    let ids = ids(&server, 2);
+    let ids = server.node_ids(2);
     let (mut old, mut new) = (Client::connect(server.port + 1), Client::connect(server.port));
     for i in 0..1000 {
         old.line(&format!("SET {{foo}}{i} {i}"));
@@ -56,7 +48,7 @@ fn a_slot_moves_with_its_keys_and_their_times() {
     old.line("PEXPIRE {foo}1 100000");
     old.line("PEXPIRE {foo}2 1");
     let mut watcher = Client::connect(ingress);
-    assert_eq!(watcher.line("WATCH {foo}5"), ok());
+    assert_eq!(watcher.line("WATCH {foo}5"), Value::ok());
     hand(&server, &ids, FOO, FOO, 0);
     assert_eq!(old.line("GET {foo}1"), Value::Error(format!("MOVED {FOO} 127.0.0.1:{}", server.port)));
     assert_eq!(old.line("DBSIZE"), Value::Integer(0));
@@ -66,11 +58,11 @@ fn a_slot_moves_with_its_keys_and_their_times() {
     assert!(matches!(new.line("PTTL {foo}1"), Value::Integer(1000..=100_000)));
     assert_eq!(Client::connect(ingress).line("GET {foo}999"), Value::Bulk("999".into()));
     // The transaction of a client that watches a moved key fails. The client can then watch it again.
-    assert_eq!(watcher.line("MULTI"), ok());
+    assert_eq!(watcher.line("MULTI"), Value::ok());
     assert_eq!(watcher.line("SET {foo}5 other"), Value::Simple("QUEUED".into()));
     assert_eq!(watcher.line("EXEC"), Value::Null);
-    assert_eq!(watcher.line("WATCH {foo}5"), ok());
-    assert_eq!(watcher.line("MULTI"), ok());
+    assert_eq!(watcher.line("WATCH {foo}5"), Value::ok());
+    assert_eq!(watcher.line("MULTI"), Value::ok());
     watcher.line("GET {foo}5");
     assert_eq!(watcher.line("EXEC"), Value::Array(vec![Value::Bulk("5".into())]));
     // Both cores have the migration in their log.
@@ -78,14 +70,14 @@ fn a_slot_moves_with_its_keys_and_their_times() {
     wait_until("it has ended", || log(&mut old).contains(&format!("{:?}", Value::Bulk("success".into()))));
     assert!(log(&mut new).contains(&format!("{:?}", Value::Bulk("IMPORT".into()))));
     // SETSLOT NODE does the same for a single slot.
-    assert_eq!(new.line(&format!("CLUSTER SETSLOT {FOO} NODE {}", ids[1])), ok());
+    assert_eq!(new.line(&format!("CLUSTER SETSLOT {FOO} NODE {}", ids[1])), Value::ok());
     wait_until("it is back", || old.line("GET {foo}7") == Value::Bulk("7".into()));
 }
 
 #[test]
 fn who_waits_for_a_key_goes_with_its_slot() {
     let (server, ingress) = process(2);
-    let ids = ids(&server, 2);
+    let ids = server.node_ids(2);
     let mut direct = Client::connect(server.port + 1);
     direct.send(b"BLPOP foo 0\r\n");
     // Some of these clients are accepted by the core that has the slot, some by the other.
@@ -116,7 +108,7 @@ fn who_waits_for_a_key_goes_with_its_slot() {
 #[test]
 fn no_command_is_lost_doubled_or_overtaken_while_slots_move() {
     let (server, ingress) = process(3);
-    let ids = ids(&server, 3);
+    let ids = server.node_ids(3);
     let done = AtomicBool::new(false);
     thread::scope(|scope| {
         let counters: Vec<_> = (0..6)
@@ -158,7 +150,7 @@ fn no_command_is_lost_doubled_or_overtaken_while_slots_move() {
 #[test]
 fn half_of_all_slots_at_once() {
     let (server, ingress) = process(2);
-    let ids = ids(&server, 2);
+    let ids = server.node_ids(2);
     let mut client = Client::connect(ingress);
     for i in 0..2000 {
         client.line(&format!("SET key:{i} {i}"));

@@ -18,7 +18,7 @@ fn commands_run_wherever_their_keys_are() {
         get.extend(format!("GET key:{i}\r\nECHO {i}\r\n").bytes());
     }
     client.send(&set);
-    (0..1000).for_each(|_| assert_eq!(client.read(), Some(Value::Simple("OK".into()))));
+    (0..1000).for_each(|_| assert_eq!(client.read(), Some(Value::ok())));
     client.send(&get);
     for i in 0..1000 {
         // Replies come in the order of the requests, although two cores produce them.
@@ -146,7 +146,7 @@ fn waits_end_also_while_their_slot_moves() {
 fn many_keys_are_taken_apart() {
     let (_server, port) = process();
     let mut client = Client::connect(port);
-    assert_eq!(client.line("MSET a 1 b 2 c 3 d 4"), Value::Simple("OK".into()));
+    assert_eq!(client.line("MSET a 1 b 2 c 3 d 4"), Value::ok());
     let bulk = |text: &str| Value::Bulk(text.into());
     let expect = vec![bulk("1"), bulk("4"), Value::Null, bulk("2"), bulk("3")];
     assert_eq!(client.line("MGET a d nothing b c"), Value::Array(expect));
@@ -181,7 +181,7 @@ fn the_whole_process_is_scanned_and_flushed() {
     let Value::Array(keys) = client.line("KEYS key:1*") else { panic!("KEYS is an array") };
     assert_eq!(keys.len(), 111);
     assert!(matches!(client.line("RANDOMKEY"), Value::Bulk(_)));
-    assert_eq!(client.line("FLUSHALL"), Value::Simple("OK".into()));
+    assert_eq!(client.line("FLUSHALL"), Value::ok());
     assert_eq!(client.line("DBSIZE"), Value::Integer(0));
     assert_eq!(client.line("RANDOMKEY"), Value::Null);
 }
@@ -193,11 +193,11 @@ fn transactions_run_on_the_core_of_their_keys() {
     // some on the other.
     for key in ["a", "b", "foo", "bar"] {
         let (mut client, mut other) = (Client::connect(port), Client::connect(port));
-        assert_eq!(client.line(&format!("WATCH {key}")), Value::Simple("OK".into()));
+        assert_eq!(client.line(&format!("WATCH {key}")), Value::ok());
         client.line("MULTI");
         assert_eq!(client.line(&format!("SET {key} 1")), Value::Simple("QUEUED".into()));
         assert_eq!(client.line(&format!("INCR {key}")), Value::Simple("QUEUED".into()));
-        assert_eq!(client.line("EXEC"), Value::Array(vec![Value::Simple("OK".into()), Value::Integer(2)]));
+        assert_eq!(client.line("EXEC"), Value::Array(vec![Value::ok(), Value::Integer(2)]));
         // If another client changes a watched key, the transaction fails.
         client.line(&format!("WATCH {key}"));
         other.line(&format!("SET {key} 5"));

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use kit::{Client, Process, Value, encode, free_ports, ringmaster, wait_until};
 
-use crate::nodes::info;
 use crate::reshard::add;
 use crate::slot_migration::{migrate, state};
 
@@ -118,11 +117,11 @@ fn what_happens_meanwhile_counts() {
     // The client disconnects. Its commands are run nevertheless.
     begin(&mut client, &mut other, "{foo}gone", &restore("{foo}gone", &payload, &[]));
     drop(client);
-    wait_until("its command is over", || info(&server, "blocked_clients") == "0");
+    wait_until("its command is over", || server.info("blocked_clients") == "0");
     assert_eq!(other.line("EXISTS {foo}gone"), Value::Integer(1));
     other.call(&["UNLINK", KEY, "{foo}copy", "{foo}late", "{foo}gone"]);
     wait_until("memory is counted as what it is", || {
-        (1..20_000_000).contains(&info(&server, "used_memory").parse::<u64>().unwrap())
+        (1..20_000_000).contains(&server.info("used_memory").parse::<u64>().unwrap())
     });
 }
 

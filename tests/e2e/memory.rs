@@ -7,13 +7,6 @@ use kit::{Client, Value, ringmaster, wait_until};
 
 const MIB: u64 = 1 << 20;
 
-/// Reads a number from INFO.
-fn info(client: &mut Client, field: &str) -> u64 {
-    let text = client.line("INFO everything").text();
-    let line = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
-    line.unwrap_or_else(|| panic!("{field} is not in INFO")).trim().parse().expect("a number")
-}
-
 /// Sets the keys `from..to` to 1 KiB each. Returns the errors among the replies.
 fn fill(client: &mut Client, from: u64, to: u64) -> Vec<String> {
     let value = vec![b'x'; 1024];
@@ -30,16 +23,16 @@ fn fill(client: &mut Client, from: u64, to: u64) -> Vec<String> {
 fn least_recently_used_keys_go_and_memory_stays_below_its_limit() {
     let server = ringmaster(1, &["--bootstrap", "yes", "--maxmemory-policy", "allkeys-lru"]);
     let mut client = Client::connect(server.port);
-    let limit = info(&mut client, "used_memory") + 8 * MIB;
+    let limit = client.info_number::<u64>("used_memory") + 8 * MIB;
     client.line(&format!("CONFIG SET maxmemory {limit}"));
     assert!(fill(&mut client, 0, 20_000).is_empty());
-    wait_until("memory is below the limit", || info(&mut client, "used_memory") <= limit);
+    wait_until("memory is below the limit", || client.info_number::<u64>("used_memory") <= limit);
     let left = match client.line("DBSIZE") {
         Value::Integer(left) => left as u64,
         other => panic!("{other}"),
     };
     // INFO itself needs memory, so more keys may be evicted in the meantime.
-    assert!(info(&mut client, "evicted_keys") >= 20_000 - left);
+    assert!(client.info_number::<u64>("evicted_keys") >= 20_000 - left);
     assert!((4000..8200).contains(&left), "{left} keys of a KiB in 8 MiB");
 }
 
@@ -54,7 +47,7 @@ fn without_a_policy_writes_are_refused_and_reads_are_not() {
     assert_eq!(client.line("GET before"), Value::Bulk("1".into()));
     assert_eq!(client.line("DEL before"), Value::Integer(1));
     client.line("CONFIG SET maxmemory 0");
-    assert_eq!(client.line("SET key value"), Value::Simple("OK".into()));
+    assert_eq!(client.line("SET key value"), Value::ok());
 }
 
 #[test]
@@ -65,9 +58,9 @@ fn only_keys_that_expire_go_where_the_policy_says_so() {
     for key in 0..500 {
         client.line(&format!("EXPIRE key:{key} {}", 10_000 + key));
     }
-    let used = info(&mut client, "used_memory");
+    let used = client.info_number::<u64>("used_memory");
     client.line(&format!("CONFIG SET maxmemory {}", used - MIB / 4));
-    wait_until("keys were evicted", || info(&mut client, "evicted_keys") > 200);
+    wait_until("keys were evicted", || client.info_number::<u64>("evicted_keys") > 200);
     assert_eq!(client.line("EXISTS key:500"), Value::Integer(1), "it does not expire");
     client.line("CONFIG SET maxmemory 1");
     let refused = |client: &mut Client| matches!(client.line("SET key:500 value"), Value::Error(_));
@@ -79,14 +72,14 @@ fn only_keys_that_expire_go_where_the_policy_says_so() {
 fn one_core_uses_what_its_siblings_do_not_need() {
     let server = ringmaster(2, &["--bootstrap", "yes", "--maxmemory-policy", "allkeys-lru"]);
     let mut cores = [Client::connect(server.port), Client::connect(server.port + 1)];
-    let start = info(&mut cores[0], "used_memory") + info(&mut cores[1], "used_memory");
+    let start = cores[0].info_number::<u64>("used_memory") + cores[1].info_number::<u64>("used_memory");
     cores[0].line(&format!("CONFIG SET maxmemory {}", start + 8 * MIB));
     // All keys of a core are in one slot.
     let mut fill = |core: usize, tag: &str, count: u64| {
         let value = vec![b'x'; 1024];
         for key in 0..count {
             let reply = cores[core].call(&[b"SET", format!("{{{tag}}}{key}").as_bytes(), &value]);
-            assert_eq!(reply, Value::Simple("OK".into()));
+            assert_eq!(reply, Value::ok());
         }
         [0, 1].map(|i| match cores[i].line("DBSIZE") {
             Value::Integer(keys) => keys,
@@ -112,7 +105,7 @@ fn the_greediest_client_goes_first() {
     let mut half = format!("*2\r\n$4\r\nECHO\r\n${}\r\n", 8 * MIB).into_bytes();
     half.resize(4 * MIB as usize, b'x');
     let _ = greedy.write_all(&half);
-    wait_until("a client was evicted", || info(&mut modest, "evicted_clients") == 1);
+    wait_until("a client was evicted", || modest.info_number::<u64>("evicted_clients") == 1);
     let end = greedy.read(&mut [0]);
     assert!(matches!(end, Ok(0) | Err(_)), "{end:?}");
     assert_eq!(modest.line("PING"), Value::Simple("PONG".into()));
@@ -134,7 +127,7 @@ fn what_a_client_watches_hears_and_tracks_counts() {
             sent.is_none() || greedy.read().is_none()
         });
         assert!(gone, "{way}");
-        assert_eq!(info(&mut modest, "evicted_clients"), evicted as u64 + 1);
+        assert_eq!(modest.info_number::<u64>("evicted_clients"), evicted as u64 + 1);
     }
 }
 
@@ -146,7 +139,7 @@ fn fields_and_their_hash_go_when_their_time_is_over() {
     client.line("HSET all a 1");
     client.line("HPEXPIRE some 20 FIELDS 1 a");
     client.line("HPEXPIRE all 20 FIELDS 1 a");
-    wait_until("both fields are deleted", || info(&mut client, "expired_fields") == 2);
+    wait_until("both fields are deleted", || client.info_number::<u64>("expired_fields") == 2);
     assert_eq!(client.line("DBSIZE"), Value::Integer(1));
     assert_eq!(
         client.line("HGETALL some"),

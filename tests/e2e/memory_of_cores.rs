@@ -279,7 +279,7 @@ fn slots_take_their_memory_along() {
     let before = cores.used();
     let keys = cores.ingress().line("DBSIZE");
     let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 8191 NODE {}", cores.id(1));
-    assert_eq!(cores.core(0).line(&line), Value::Simple("OK".into()));
+    assert_eq!(cores.core(0).line(&line), Value::ok());
     wait_until("the slots are there", || cores.core(1).line("DBSIZE") == keys);
     let [first, second] = cores.used();
     assert!(first < before[0] / 2, "{before:?} became {first} and {second}");

@@ -46,21 +46,13 @@ fn samples(port: u16) -> HashMap<String, f64> {
         .collect()
 }
 
-fn info(client: &mut Client, section: &str, field: &str) -> f64 {
-    let text = client.line(&format!("INFO {section}")).text();
-    let prefix = format!("{field}:");
-    let line = text.lines().find_map(|line| line.strip_prefix(&prefix)).expect("the field is there");
-    line.trim().parse().expect("a number")
-}
-
 #[test]
 fn figures_agree_with_info_on_every_core() {
     let (server, port) = server(3, &[]);
     for core in 0..3u16 {
         let mut client = Client::connect(server.port + core);
         // Whatever slots this core has, some of these keys are in them.
-        let set =
-            |client: &mut Client, i| client.line(&format!("SET key:{i} v")) == Value::Simple("OK".into());
+        let set = |client: &mut Client, i| client.line(&format!("SET key:{i} v")) == Value::ok();
         let keys = (0..60).filter(|i| set(&mut client, *i)).count();
         assert!(keys > 0);
         client.line("GET key:0");
@@ -83,9 +75,9 @@ fn figures_agree_with_info_on_every_core() {
         );
         assert_eq!(labelled("command_rejected_total", "command=\"set\"").map(|n| n >= 1.0), Some(true));
         // Each INFO is one more command.
-        assert_eq!(of("commands_total"), info(&mut client, "stats", "total_commands_processed"));
-        assert_eq!(of("keyspace_misses_total"), info(&mut client, "stats", "keyspace_misses"));
-        assert_eq!(of("clients"), info(&mut client, "clients", "connected_clients"));
+        assert_eq!(of("commands_total"), client.info_number::<f64>("total_commands_processed"));
+        assert_eq!(of("keyspace_misses_total"), client.info_number::<f64>("keyspace_misses"));
+        assert_eq!(of("clients"), client.info_number::<f64>("connected_clients"));
     }
     let samples = samples(port);
     let slots: f64 =
@@ -104,7 +96,7 @@ fn a_busy_core_is_missed_and_the_others_are_told() {
         assert_eq!(samples["ringmaster_core_up{core=\"0\"}"], 1.0);
         !samples.contains_key("ringmaster_core_up{core=\"1\"}")
     });
-    assert_eq!(client.read(), Some(Value::Simple("OK".into())));
+    assert_eq!(client.read(), Some(Value::ok()));
     assert!(samples(port).contains_key("ringmaster_core_up{core=\"1\"}"));
 }
 
@@ -115,9 +107,7 @@ fn a_replica_and_its_lag_are_shown() {
     let mut client = Client::connect(replica.port);
     client.line(&format!("CLUSTER MEET 127.0.0.1 {}", server.port));
     let id = Client::connect(server.port).line("CLUSTER MYID").text();
-    wait_until("the replica follows", || {
-        client.line(&format!("CLUSTER REPLICATE {id}")) == Value::Simple("OK".into())
-    });
+    wait_until("the replica follows", || client.line(&format!("CLUSTER REPLICATE {id}")) == Value::ok());
     let label = format!("{{core=\"0\",replica=\"127.0.0.1:{}\"}}", replica.port);
     wait_until("the master knows its replica, and that it is in step", || {
         samples(port).get(&format!("ringmaster_replication_replica_lag_bytes{label}")) == Some(&0.0)
@@ -142,7 +132,7 @@ fn a_password_is_asked_for() {
     for line in
         ["ACL SETUSER ops on >word +info", "ACL SETUSER other on >word +get", "CONFIG SET requirepass secret"]
     {
-        assert_eq!(client.line(line), Value::Simple("OK".into()));
+        assert_eq!(client.line(line), Value::ok());
     }
     let status = |login: &str| {
         let header =
@@ -165,7 +155,7 @@ fn a_password_is_asked_for() {
     for (login, expect) in cases {
         assert_eq!(status(login), expect, "{login}");
     }
-    assert_eq!(info(&mut client, "stats", "acl_access_denied_auth"), 2.0);
+    assert_eq!(client.info_number::<f64>("acl_access_denied_auth"), 2.0);
     assert!(client.line("ACL LOG").to_string().contains("metrics-port"));
 }
 
@@ -296,8 +286,7 @@ fn the_dashboard_in_a_browser() {
     let mut keys = [0, 0];
     for core in 0..2u16 {
         let mut client = Client::connect(server.port + core);
-        let set =
-            |client: &mut Client, i| client.line(&format!("SET key:{i} v")) == Value::Simple("OK".into());
+        let set = |client: &mut Client, i| client.line(&format!("SET key:{i} v")) == Value::ok();
         keys[usize::from(core)] = (0..100).filter(|i| set(&mut client, *i)).count();
     }
     let page = browse(port);
@@ -337,9 +326,9 @@ fn every_core_tells_its_part_of_the_fragmentation() {
     let (server, _) = server(2, &[]);
     let mut cores = [0, 1].map(|core| Client::connect(server.port + core));
     wait_until("both have about the ratio of the process", || {
-        let ratios = cores.each_mut().map(|core| info(core, "memory", "mem_fragmentation_ratio"));
-        let used: f64 = cores.iter_mut().map(|core| info(core, "memory", "used_memory")).sum();
-        let whole = info(&mut cores[0], "memory", "used_memory_rss") / used;
+        let ratios = cores.each_mut().map(|core| core.info_number::<f64>("mem_fragmentation_ratio"));
+        let used: f64 = cores.iter_mut().map(|core| core.info_number::<f64>("used_memory")).sum();
+        let whole = cores[0].info_number::<f64>("used_memory_rss") / used;
         ratios.iter().all(|ratio| (ratio / whole - 1.0).abs() < 0.1)
     });
 }

@@ -7,10 +7,6 @@ use kit::{Client, Process, Value, free_ports, peer, ringmaster, wait_until};
 
 use crate::replication::writer::fill;
 
-fn ok() -> Value {
-    Value::Simple("OK".into())
-}
-
 fn ours() -> Process {
     ringmaster(1, &["--bootstrap", "yes", "--enable-debug-command", "yes"])
 }
@@ -31,7 +27,7 @@ fn all_go(from: &Process, to: &Process) {
     let before = digests(&mut here, &names);
     for key in &names {
         let port = to.port.to_string();
-        assert_eq!(here.call(&["MIGRATE", "127.0.0.1", &port, key, "0", "20000"]), ok(), "{key}");
+        assert_eq!(here.call(&["MIGRATE", "127.0.0.1", &port, key, "0", "20000"]), Value::ok(), "{key}");
     }
     assert_eq!(here.line("DBSIZE"), Value::Integer(0));
     assert_eq!(there.line("DBSIZE"), Value::Integer(names.len() as i64));
@@ -142,14 +138,14 @@ fn others_are_served_and_writes_to_the_key_wait() {
     // The lines are: *2 $6 SELECT $1 0 *4 $14 RESTORE-ASKING
     target.answer_after(7, "+OK\r\n+OK\r\n", || {
         assert_eq!(client.line("GET foo").text(), "1");
-        assert_eq!(client.line("SET bar 1"), ok());
+        assert_eq!(client.line("SET bar 1"), Value::ok());
         writers[0].send(b"SET foo 2 GET\r\n");
         writers[1].send(b"EVAL \"return redis.call('append', KEYS[1], 'x')\" 1 foo\r\n");
         writers[2].send(b"MULTI\r\nAPPEND foo y\r\nEXEC\r\n");
         wait_until("three wait", || client.line("INFO clients").text().contains("blocked_clients:3"));
         assert_eq!(client.line("GET foo").text(), "1");
     });
-    assert_eq!(mover.read(), Some(ok()));
+    assert_eq!(mover.read(), Some(Value::ok()));
     for writer in &mut writers[..2] {
         assert!(!matches!(writer.read(), None | Some(Value::Error(_))));
     }
@@ -170,7 +166,7 @@ fn silence_is_an_error_and_the_key_stays() {
     );
     drop(target);
     assert_eq!(client.line("GET foo").text(), "1");
-    assert_eq!(client.line("SET foo 2"), ok());
+    assert_eq!(client.line("SET foo 2"), Value::ok());
 }
 
 #[test]
@@ -196,8 +192,8 @@ fn giving(count: usize) -> (Process, Client, Client) {
         from.line(&format!("SET {{foo}}{number} {number}"));
     }
     let (source, target) = (from.line("CLUSTER MYID").text(), to.line("CLUSTER MYID").text());
-    assert_eq!(to.line(&format!("CLUSTER SETSLOT {FOO} IMPORTING {source}")), ok());
-    assert_eq!(from.line(&format!("CLUSTER SETSLOT {FOO} MIGRATING {target}")), ok());
+    assert_eq!(to.line(&format!("CLUSTER SETSLOT {FOO} IMPORTING {source}")), Value::ok());
+    assert_eq!(from.line(&format!("CLUSTER SETSLOT {FOO} MIGRATING {target}")), Value::ok());
     (server, from, to)
 }
 
@@ -219,13 +215,13 @@ fn who_walks_a_slot_is_met_half_way() {
     // When a tool moves a slot with CLUSTER GETKEYSINSLOT and MIGRATE, each MIGRATE also moves keys that would be next.
     // Not so in these cases: few keys, keys that differ from the last reply, and COPY.
     let few = names(&mut from, 3);
-    assert_eq!(move_keys(&mut from, server.port, "", &few), ok());
+    assert_eq!(move_keys(&mut from, server.port, "", &few), Value::ok());
     assert_eq!((count(&mut from), count(&mut to)), (Value::Integer(197), Value::Integer(3)));
     let ten = names(&mut from, 10);
-    assert_eq!(move_keys(&mut from, server.port, "", &ten[..9]), ok());
+    assert_eq!(move_keys(&mut from, server.port, "", &ten[..9]), Value::ok());
     assert_eq!((count(&mut from), count(&mut to)), (Value::Integer(188), Value::Integer(12)));
     let ten = names(&mut from, 10);
-    assert_eq!(move_keys(&mut from, server.port, "COPY ", &ten), ok());
+    assert_eq!(move_keys(&mut from, server.port, "COPY ", &ten), Value::ok());
     assert_eq!((count(&mut from), count(&mut to)), (Value::Integer(188), Value::Integer(22)));
     // With REPLACE, all keys are moved, including one that already exists at the target and was not named.
     let ten = names(&mut from, 10);
@@ -236,7 +232,7 @@ fn who_walks_a_slot_is_met_half_way() {
     to.line("ASKING");
     to.line(&format!("SET {stays} other"));
     assert_eq!(names(&mut from, 10), ten);
-    assert_eq!(move_keys(&mut from, server.port, "REPLACE ", &ten), ok(), "with REPLACE all goes");
+    assert_eq!(move_keys(&mut from, server.port, "REPLACE ", &ten), Value::ok(), "with REPLACE all goes");
     assert_eq!((count(&mut from), count(&mut to)), (Value::Integer(0), Value::Integer(200)));
     to.line("ASKING");
     assert_eq!(format!("{{foo}}{}", to.line(&format!("GET {stays}")).text()), stays);
@@ -249,8 +245,8 @@ fn what_goes_along_and_is_refused_stays() {
     let busy = (0..30).map(|number| format!("{{foo}}{number}")).find(|key| !ten.contains(key));
     let busy = busy.expect("twenty others");
     to.line("ASKING");
-    assert_eq!(to.line(&format!("SET {busy} other")), ok());
-    assert_eq!(move_keys(&mut from, server.port, "", &ten), ok());
+    assert_eq!(to.line(&format!("SET {busy} other")), Value::ok());
+    assert_eq!(move_keys(&mut from, server.port, "", &ten), Value::ok());
     assert_eq!(names(&mut from, 10), std::slice::from_ref(&busy));
     let error = move_keys(&mut from, server.port, "", &[busy]).to_string();
     assert!(error.contains("BUSYKEY"), "{error}");

@@ -47,15 +47,8 @@ pub fn ask(node: &Process, line: &str) -> String {
     Client::connect(node.port).line(line).text()
 }
 
-/// Reads a field of INFO.
-pub fn info(node: &Process, name: &str) -> String {
-    let text = ask(node, "INFO");
-    let field = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-    field.unwrap_or_default().trim().to_owned()
-}
-
 pub fn is_master(node: &Process) -> bool {
-    info(node, "role") == "master"
+    node.info("role") == "master"
 }
 
 /// The address of a node's first core.
@@ -70,15 +63,15 @@ pub fn attach(replica: &Process, master: &Process) {
     let mut client = Client::connect(replica.port);
     let command = format!("CLUSTER REPLICATE {id}");
     wait_until("the replica knows its master", || client.line(&command).text() == "OK");
-    wait_until("the link is up", || info(replica, "master_link_status") == "up");
+    wait_until("the link is up", || replica.info("master_link_status") == "up");
 }
 
 /// Waits until `replica` has received everything from `master`, which must not get further writes. Then compares all
 /// keys.
 pub fn same_data(master: &Process, replica: &Process) {
     wait_until("the replica has caught up", || {
-        let offset = info(master, "master_repl_offset");
-        info(replica, "master_link_status") == "up" && info(replica, "slave_repl_offset") == offset
+        let offset = master.info("master_repl_offset");
+        replica.info("master_link_status") == "up" && replica.info("slave_repl_offset") == offset
     });
     // The deletion of expired keys may still be on its way.
     wait_until("master and replica hold the same", || {

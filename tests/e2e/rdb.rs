@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use kit::{Client, Process, Value, answers, ringmaster, run, standalone_peer, wait_until};
 
-use crate::dataset::{connect, digest, fill, info, server};
+use crate::dataset::{digest, fill, server};
 
 const LIBRARY: &str = "#!lua name=kept\nredis.register_function('f', function() return 7 end)";
 
@@ -21,7 +21,7 @@ fn is_true_dump(process: &Process) -> bool {
 #[test]
 fn what_was_saved_is_there_after_a_crash_and_what_was_ended_too() {
     let mut server = server(&[]);
-    let mut client = connect(&server);
+    let mut client = server.connect_when_ok();
     fill(&mut client);
     client.call(&["FUNCTION", "LOAD", LIBRARY]);
     let saved = digest(&mut client);
@@ -30,24 +30,24 @@ fn what_was_saved_is_there_after_a_crash_and_what_was_ended_too() {
     client.line("SET unsaved 1");
     server.kill();
     server.restart(&[]).unwrap();
-    let mut client = connect(&server);
+    let mut client = server.connect_when_ok();
     assert_eq!(digest(&mut client), saved);
     assert_eq!(client.line("FCALL f 0"), Value::Integer(7));
-    let keys: u64 = info(&mut client, "rdb_last_load_keys_loaded").parse().unwrap();
+    let keys: u64 = client.info("rdb_last_load_keys_loaded").parse().unwrap();
     assert_eq!(client.line("DBSIZE"), Value::Integer(keys as i64));
     // With save points, a clean shutdown saves the data. SHUTDOWN NOSAVE does not.
     client.line("SET ended 1");
     assert!(server.end(), "{}", server.log());
     assert!(server.log().contains("Saving the final RDB snapshot before exiting."));
     server.restart(&[]).unwrap();
-    let mut client = connect(&server);
+    let mut client = server.connect_when_ok();
     assert_eq!(client.line("GET ended").text(), "1");
     client.line("SET dropped 1");
     client.send(b"SHUTDOWN NOSAVE\r\n");
     wait_until("it has ended", || !answers(server.port));
     server.kill();
     server.restart(&["--save", ""]).unwrap();
-    let mut client = connect(&server);
+    let mut client = server.connect_when_ok();
     assert_eq!(client.line("EXISTS ended"), Value::Integer(1));
     assert_eq!(client.line("EXISTS dropped"), Value::Integer(0));
     client.line("SET forced 1");
@@ -55,7 +55,7 @@ fn what_was_saved_is_there_after_a_crash_and_what_was_ended_too() {
     wait_until("it has ended", || !answers(server.port));
     server.kill();
     server.restart(&[]).unwrap();
-    assert_eq!(connect(&server).line("EXISTS forced"), Value::Integer(1));
+    assert_eq!(server.connect_when_ok().line("EXISTS forced"), Value::Integer(1));
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn each_core_loads_its_own_file() {
 fn real_servers_load_our_file_and_we_theirs() {
     for peer in ["REDIS_SERVER", "VALKEY_SERVER"] {
         let mut ours = server(&[]);
-        let mut client = connect(&ours);
+        let mut client = ours.connect_when_ok();
         fill(&mut client);
         let written = digest(&mut client);
         assert!(ours.end());
@@ -102,14 +102,14 @@ fn real_servers_load_our_file_and_we_theirs() {
         theirs.kill();
         fs::copy(dump(&theirs), dump(&ours)).unwrap();
         ours.restart(&[]).unwrap();
-        assert_eq!(digest(&mut connect(&ours)), written, "we load what {peer} wrote");
+        assert_eq!(digest(&mut ours.connect_when_ok()), written, "we load what {peer} wrote");
     }
 }
 
 #[test]
 fn a_damaged_file_is_refused_with_the_place() {
     let mut server = server(&[]);
-    let mut client = connect(&server);
+    let mut client = server.connect_when_ok();
     fill(&mut client);
     assert!(server.end());
     let good = fs::read(dump(&server)).unwrap();
@@ -138,22 +138,22 @@ fn a_damaged_file_is_refused_with_the_place() {
 #[test]
 fn keys_whose_time_is_over_are_not_loaded() {
     let mut server = server(&[]);
-    let mut client = connect(&server);
+    let mut client = server.connect_when_ok();
     client.line("DEBUG SET-ACTIVE-EXPIRE 0");
     client.line("SET soon v PX 1");
     client.line("SET late v EX 1000");
     // Do not access the key, because that would delete it.
     assert!(server.end());
     server.restart(&[]).unwrap();
-    let mut client = connect(&server);
+    let mut client = server.connect_when_ok();
     assert_eq!(client.line("DBSIZE"), Value::Integer(1));
-    assert_eq!(info(&mut client, "rdb_last_load_keys_expired"), "1");
+    assert_eq!(client.info("rdb_last_load_keys_expired"), "1");
 }
 
 #[test]
 fn reloaded_by_debug() {
     let server = server(&[]);
-    let mut client = connect(&server);
+    let mut client = server.connect_when_ok();
     fill(&mut client);
     let before = digest(&mut client);
     assert_eq!(client.line("DEBUG RELOAD").text(), "OK");
@@ -170,7 +170,7 @@ fn reloaded_by_debug() {
 #[test]
 fn an_end_that_cannot_save_does_not_come() {
     let server = server(&["--dbfilename", "dump.rdb"]);
-    let mut client = connect(&server);
+    let mut client = server.connect_when_ok();
     client.line("SET k v");
     // A folder in place of the file makes saving fail.
     fs::create_dir(dump(&server)).unwrap();

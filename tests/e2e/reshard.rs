@@ -170,7 +170,7 @@ fn a_move_that_was_interrupted_is_repaired() {
     let mut words = vec!["MIGRATE".to_owned(), "127.0.0.1".into(), nodes[0].port.to_string(), String::new()];
     words.extend(["0", "5000", "KEYS"].map(str::to_owned));
     words.extend(some.split_whitespace().map(str::to_owned));
-    assert_eq!(giver.call(&words), Value::Simple("OK".into()));
+    assert_eq!(giver.call(&words), Value::ok());
     assert!(giver.line("GET {foo}:1").text().starts_with("ASK "));
     assert!(giver.line("MGET {foo}:1 {foo}:19").text().starts_with("TRYAGAIN"));
     assert!(manage(&["check", &address(&nodes[1])]).is_err(), "a slot is open");

@@ -4,10 +4,6 @@ use kit::{Client, Value, ringmaster, wait_until};
 
 use crate::nodes::{Implementation, ask, attach, same_data};
 
-fn ok() -> Value {
-    Value::Simple("OK".into())
-}
-
 /// The figures in CLUSTER SLOT-STATS for a single slot.
 fn cost_of(client: &mut Client, slot: u16) -> Vec<i64> {
     let Value::Array(slots) = client.line(&format!("CLUSTER SLOT-STATS SLOTSRANGE {slot} {slot}")) else {
@@ -99,7 +95,7 @@ fn transactions_go_where_their_slot_goes() {
     let mut client = Client::connect(here);
     client.line("SET bar 1");
     let begin = |client: &mut Client, lines: &[&str]| {
-        assert_eq!(client.line("MULTI"), ok());
+        assert_eq!(client.line("MULTI"), Value::ok());
         lines.iter().for_each(|line| assert_eq!(client.line(line), Value::Simple("QUEUED".into())));
     };
     begin(&mut client, &["GET bar", "GET bar{bar}"]);
@@ -114,9 +110,9 @@ fn transactions_go_where_their_slot_goes() {
     // ASKING applies to the whole transaction.
     let mut client = Client::connect(there);
     client.line(&format!("CLUSTER SETSLOT {BAR} IMPORTING {}", ids[0]));
-    assert_eq!(client.line("ASKING"), ok());
+    assert_eq!(client.line("ASKING"), Value::ok());
     begin(&mut client, &["SET bar 2"]);
-    assert_eq!(client.line("EXEC"), Value::Array(vec![ok()]));
+    assert_eq!(client.line("EXEC"), Value::Array(vec![Value::ok()]));
     assert_eq!(client.line("GET bar"), Value::Error(format!("MOVED {BAR} 127.0.0.1:{here}")));
 }
 

@@ -223,10 +223,10 @@ fn a_certificate_is_replaced_while_running() {
         ])
     };
     let stranger = TestAuthority::new();
-    assert_eq!(set(&mut client, &stranger.path("own")), Value::Simple("OK".into()));
+    assert_eq!(set(&mut client, &stranger.path("own")), Value::ok());
     assert!(!paper.cli(port, &["PING"]).contains("PONG"), "its authority is unknown");
     paper.sign("next");
-    assert_eq!(set(&mut client, &paper.path("next")), Value::Simple("OK".into()));
+    assert_eq!(set(&mut client, &paper.path("next")), Value::ok());
     assert_eq!(paper.cli(port, &["PING"]).trim(), "PONG");
     let refused = set(&mut client, &paper.path("nothing")).text();
     assert!(refused.starts_with("ERR CONFIG SET failed"), "{refused}");

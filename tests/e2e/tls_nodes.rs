@@ -69,7 +69,7 @@ fn cluster(first: &Node, second: &Node, others: &[&Node]) {
 fn write(master: &Node) -> usize {
     let mut client = Client::connect(master.process.port);
     let value = "x".repeat(30_000);
-    let set = |i: &usize| client.line(&format!("SET key:{i} {value}")) == Value::Simple("OK".into());
+    let set = |i: &usize| client.line(&format!("SET key:{i} {value}")) == Value::ok();
     (0..200).filter(set).count()
 }
 

@@ -30,6 +30,11 @@ pub enum Value {
 }
 
 impl Value {
+    /// `+OK`.
+    pub fn ok() -> Value {
+        Value::Simple("OK".into())
+    }
+
     /// The text of a bulk string, simple string or error.
     pub fn text(&self) -> String {
         match self {

@@ -6,10 +6,11 @@
 mod client;
 mod contents;
 mod process;
+mod status;
 
 pub use client::{Client, Value, encode};
 pub use contents::{Contents, Stored, ask};
 pub use process::{
-    Process, answers, binary, empty_peer, empty_peer_with, free_ports, peer, ringmaster, ringmaster_under,
-    ringmaster_with_file, run, standalone_peer, wait_until,
+    Process, answers, binary, copy_folder, empty_peer, empty_peer_with, free_ports, peer, ringmaster,
+    ringmaster_under, ringmaster_with_file, run, standalone_peer, wait_until,
 };

@@ -192,6 +192,11 @@ impl Process {
         fs::read_to_string(self.folder.join("log")).unwrap_or_default()
     }
 
+    /// The folder of its append-only file, if it has one core.
+    pub fn aof_folder(&self) -> PathBuf {
+        self.folder.join("appendonlydir")
+    }
+
     /// Its process ID.
     pub fn pid(&self) -> u32 {
         self.child.id()
@@ -249,6 +254,14 @@ impl Drop for Process {
         let _ = self.child.kill();
         let _ = self.child.wait();
         let _ = fs::remove_dir_all(&self.folder);
+    }
+}
+
+/// Copies the files in `from` to the folder `to`, which is created if necessary.
+pub fn copy_folder(from: &Path, to: &Path) {
+    fs::create_dir_all(to).expect("the folder can be created");
+    for entry in fs::read_dir(from).expect("the folder exists").flatten() {
+        fs::copy(entry.path(), to.join(entry.file_name())).expect("the file can be copied");
     }
 }
 

@@ -5,13 +5,9 @@ use kit::{Client, Value, ringmaster, wait_until};
 /// Slot of `bar`.
 const BAR: u16 = 5061;
 
-fn ok() -> Value {
-    Value::Simple("OK".into())
-}
-
 /// The reply of EXEC to a client that watches keys.
 fn exec(client: &mut Client) -> Value {
-    assert_eq!(client.line("MULTI"), ok());
+    assert_eq!(client.line("MULTI"), Value::ok());
     assert_eq!(client.line("PING"), Value::Simple("QUEUED".into()));
     client.line("EXEC")
 }
@@ -32,16 +28,16 @@ fn who_watches_a_key_of_a_lost_slot_hears_of_it() {
     let mut reader = Client::connect(server.port);
     reader.line("HELLO 3");
     for line in ["SET bar 1", "SET foo 1"] {
-        assert_eq!(client.line(line), ok());
+        assert_eq!(client.line(line), Value::ok());
     }
-    assert_eq!(reader.line("CLIENT TRACKING ON"), ok());
+    assert_eq!(reader.line("CLIENT TRACKING ON"), Value::ok());
     reader.line("GET bar");
     let mut unconcerned = Client::connect(server.port);
-    assert_eq!(client.line("WATCH bar"), ok());
-    assert_eq!(unconcerned.line("WATCH foo"), ok());
+    assert_eq!(client.line("WATCH bar"), Value::ok());
+    assert_eq!(unconcerned.line("WATCH foo"), Value::ok());
     other.line(&format!("CLUSTER SETSLOT {BAR} IMPORTING {}", ids[0]));
     other.line("CLUSTER BUMPEPOCH");
-    assert_eq!(other.line(&format!("CLUSTER SETSLOT {BAR} NODE {}", ids[1])), ok());
+    assert_eq!(other.line(&format!("CLUSTER SETSLOT {BAR} NODE {}", ids[1])), Value::ok());
     let mut looker = Client::connect(server.port);
     wait_until("its keys are deleted", || looker.line("DBSIZE") == Value::Integer(1));
     assert_eq!(exec(&mut client), Value::Null);
@@ -55,10 +51,10 @@ fn who_watches_a_key_hears_of_an_image() {
     let server = ringmaster(1, &["--bootstrap", "yes", "--enable-debug-command", "yes"]);
     let (mut watcher, mut client) = (Client::connect(server.port), Client::connect(server.port));
     client.line("SET bar 1");
-    assert_eq!(client.line("SAVE"), ok());
+    assert_eq!(client.line("SAVE"), Value::ok());
     client.line("DEL bar");
-    assert_eq!(watcher.line("WATCH bar"), ok());
-    assert_eq!(client.line("DEBUG RELOAD NOSAVE"), ok());
+    assert_eq!(watcher.line("WATCH bar"), Value::ok());
+    assert_eq!(client.line("DEBUG RELOAD NOSAVE"), Value::ok());
     assert_eq!(client.line("GET bar"), Value::Bulk("1".into()));
     assert_eq!(exec(&mut watcher), Value::Null);
 }

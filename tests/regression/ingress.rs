@@ -25,16 +25,6 @@ fn greeted(mut client: Client) -> Client {
     client
 }
 
-fn ok() -> Value {
-    Value::Simple("OK".into())
-}
-
-fn info(client: &mut Client, section: &str, field: &str) -> String {
-    let text = client.line(&format!("INFO {section}")).text();
-    let value = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
-    value.unwrap_or_else(|| panic!("no {field} in {text}")).to_owned()
-}
-
 /// INFO must include the keys, clients and calls of all cores.
 #[test]
 fn info_is_of_the_process() {
@@ -45,21 +35,21 @@ fn info_is_of_the_process() {
     }
     let client = &mut clients[0];
     client.line("EXPIRE key:1 1000");
-    let keyspace = info(client, "keyspace", "db0");
+    let keyspace = client.info_in("keyspace", "db0");
     assert!(keyspace.starts_with("keys=16,expires=1,avg_ttl="), "{keyspace}");
-    assert_eq!(info(client, "clients", "connected_clients"), "16");
-    assert_eq!(info(client, "persistence", "rdb_changes_since_last_save"), "17");
-    assert!(info(client, "commandstats", "cmdstat_set").starts_with("calls=16,"));
+    assert_eq!(client.info_in("clients", "connected_clients"), "16");
+    assert_eq!(client.info_in("persistence", "rdb_changes_since_last_save"), "17");
+    assert!(client.info_in("commandstats", "cmdstat_set").starts_with("calls=16,"));
     client.line("MGET key:1 key:2 key:3 key:4");
     client.line("DBSIZE");
     for call in ["cmdstat_mget", "cmdstat_dbsize"] {
         // It is one call, even if several cores handled parts of it.
-        assert!(info(client, "commandstats", call).starts_with("calls=1,"));
+        assert!(client.info_in("commandstats", call).starts_with("calls=1,"));
     }
     client.line("LPUSH key:1 x");
     client.line("LPUSH key:3 x");
-    assert_eq!(info(client, "errorstats", "errorstat_WRONGTYPE"), "count=2");
-    assert_eq!(client.line("CONFIG RESETSTAT"), ok());
+    assert_eq!(client.info_in("errorstats", "errorstat_WRONGTYPE"), "count=2");
+    assert_eq!(client.line("CONFIG RESETSTAT"), Value::ok());
     assert!(!client.line("INFO commandstats").text().contains("cmdstat_set"));
     assert!(client.line("MEMORY STATS").to_string().contains("\"keys.count\", :16,"));
     assert!(client.line("LATENCY HISTOGRAM ping").to_string().starts_with("*["));
@@ -74,7 +64,7 @@ fn waiting_clients_are_seen_and_unblocked() {
         let mut waiting = Client::connect(port);
         let id = waiting.line("CLIENT ID").to_string().trim_start_matches(':').to_owned();
         waiting.send(format!("BLPOP {key} 0\r\n").as_bytes());
-        wait_until("a client waits", || info(&mut client, "clients", "blocked_clients") == "1");
+        wait_until("a client waits", || client.info_in("clients", "blocked_clients") == "1");
         assert_eq!(client.line(&format!("CLIENT UNBLOCK {id} ERROR")), Value::Integer(1));
         assert!(waiting.read().expect("an answer").text().starts_with("UNBLOCKED"));
         assert_eq!(client.line(&format!("CLIENT UNBLOCK {id}")), Value::Integer(0));
@@ -89,7 +79,7 @@ fn waiting_clients_come_before_the_next_command() {
     let (mut waiting, mut client) = (Client::connect(port), Client::connect(port));
     for key in KEYS {
         waiting.send(format!("BLPOP {key} 0\r\n").as_bytes());
-        wait_until("a client waits", || info(&mut client, "clients", "blocked_clients") == "1");
+        wait_until("a client waits", || client.info_in("clients", "blocked_clients") == "1");
         client.send(format!("RPUSH {key} x\r\nLPOP {key}\r\n").as_bytes());
         assert_eq!(client.read(), Some(Value::Integer(1)));
         assert_eq!(client.read(), Some(Value::Null));
@@ -120,11 +110,11 @@ fn a_pause_is_for_all_clients() {
     let (_server, port) = process();
     let mut clients = clients(port);
     let mut client = clients.pop().expect("there are many");
-    assert_eq!(client.line("CLIENT PAUSE 100000 WRITE"), ok());
+    assert_eq!(client.line("CLIENT PAUSE 100000 WRITE"), Value::ok());
     clients.iter_mut().for_each(|client| client.send(b"SET a x\r\n"));
-    wait_until("all wait", || info(&mut client, "clients", "blocked_clients") == "15");
-    assert_eq!(client.line("CLIENT UNPAUSE"), ok());
-    clients.iter_mut().for_each(|client| assert_eq!(client.read(), Some(ok())));
+    wait_until("all wait", || client.info_in("clients", "blocked_clients") == "15");
+    assert_eq!(client.line("CLIENT UNPAUSE"), Value::ok());
+    clients.iter_mut().for_each(|client| assert_eq!(client.read(), Some(Value::ok())));
 }
 
 /// A paused node, for example during a failover, must not run writes that arrive through the ingress.
@@ -137,11 +127,11 @@ fn a_paused_core_writes_nothing_for_its_siblings() {
         let Some(key) = KEYS.iter().find(|key| node.line(&format!("GET {key}")) == Value::Null) else {
             panic!("each core has one of the keys")
         };
-        assert_eq!(node.line("CLIENT PAUSE 100000 WRITE"), ok());
+        assert_eq!(node.line("CLIENT PAUSE 100000 WRITE"), Value::ok());
         // The following requests of the same connection wait too.
         let requests = format!("ECHO first\r\nSET {key} x\r\nGET {key}\r\n");
         clients.iter_mut().for_each(|client| client.send(requests.as_bytes()));
-        wait_until("all wait", || info(&mut node, "clients", "blocked_clients") == "16");
+        wait_until("all wait", || node.info_in("clients", "blocked_clients") == "16");
         // Earlier requests are answered, although another core still owes the rest.
         clients.iter_mut().for_each(|client| assert_eq!(client.read(), Some(Value::Bulk("first".into()))));
         assert_eq!(node.line(&format!("GET {key}")), Value::Null);
@@ -149,9 +139,9 @@ fn a_paused_core_writes_nothing_for_its_siblings() {
         reader.send(format!("MULTI\r\nGET {key}\r\nEXEC\r\n").as_bytes());
         let replies: Vec<String> = (0..3).map(|_| reader.read().expect("a reply").to_string()).collect();
         assert_eq!(replies, ["+OK", "+QUEUED", "*[null]"]);
-        assert_eq!(node.line("CLIENT UNPAUSE"), ok());
+        assert_eq!(node.line("CLIENT UNPAUSE"), Value::ok());
         for client in &mut clients {
-            assert_eq!(client.read(), Some(ok()));
+            assert_eq!(client.read(), Some(Value::ok()));
             assert_eq!(client.read(), Some(Value::Bulk("x".into())));
         }
     }
@@ -162,7 +152,7 @@ fn a_paused_core_writes_nothing_for_its_siblings() {
 fn debug_is_of_the_process() {
     let (server, port) = process();
     let mut client = Client::connect(port);
-    assert_eq!(client.line("DEBUG POPULATE 100"), ok());
+    assert_eq!(client.line("DEBUG POPULATE 100"), Value::ok());
     assert_eq!(client.line("DBSIZE"), Value::Integer(100));
     for key in KEYS {
         client.line(&format!("SET {key} x"));
@@ -173,7 +163,7 @@ fn debug_is_of_the_process() {
     let values = client.line("DEBUG DIGEST-VALUE a b foo nothing");
     let Value::Array(values) = values else { panic!("an array") };
     assert!(values[0] == values[1] && values[1] == values[2] && values[3].text() == "0".repeat(40));
-    assert_eq!(client.line("DEBUG RELOAD"), ok());
+    assert_eq!(client.line("DEBUG RELOAD"), Value::ok());
     assert_eq!(client.line("DEBUG DIGEST"), digest);
     assert_eq!(client.line("DBSIZE"), Value::Integer(104));
     for core in 0..2 {
@@ -206,7 +196,7 @@ fn logs_are_of_the_process() {
     let Value::Array(newest) = client.line("SLOWLOG GET 2") else { panic!("an array") };
     assert_eq!(newest.len(), 2);
     assert!(client.line("SLOWLOG GET -2").text().contains("count should be greater"));
-    assert_eq!(client.line("ACL SETUSER someone on nopass +auth"), ok());
+    assert_eq!(client.line("ACL SETUSER someone on nopass +auth"), Value::ok());
     for client in &mut clients[1..] {
         client.line("AUTH someone x");
         assert!(client.line("GET a").text().starts_with("NOPERM"));
@@ -215,7 +205,7 @@ fn logs_are_of_the_process() {
     // Equal refusals on different cores are combined into one entry with a count.
     assert_eq!(refused.matches("\"username\", \"someone\"").count(), 1, "{refused}");
     assert!(refused.contains(&format!("\"count\", :{},", clients.len() - 1)), "{refused}");
-    assert_eq!(clients[0].line("ACL LOG RESET"), ok());
+    assert_eq!(clients[0].line("ACL LOG RESET"), Value::ok());
     assert_eq!(clients[0].line("ACL LOG").to_string(), "*[]");
 }
 
@@ -333,8 +323,8 @@ fn a_directive_is_set_when_it_is_said_so() {
     let mut clients = clients(port);
     for i in 1..200 {
         let (one, other) = (i % 16, (i + 1 + i / 16) % 16);
-        assert_eq!(clients[one].line(&format!("CONFIG SET slowlog-max-len {i}")), ok());
-        assert_eq!(clients[other].line(&format!("CONFIG SET timeout {i}")), ok());
+        assert_eq!(clients[one].line(&format!("CONFIG SET slowlog-max-len {i}")), Value::ok());
+        assert_eq!(clients[other].line(&format!("CONFIG SET timeout {i}")), Value::ok());
         for client in &mut clients {
             let shown = client.line("CONFIG GET slowlog-max-len timeout").to_string();
             assert_eq!(shown.matches(&format!("\"{i}\"")).count(), 2, "{shown}");
@@ -360,7 +350,7 @@ fn a_transaction_does_not_meddle_with_a_script() {
             // On the busy core itself, MULTI and ECHO may be refused as well.
             assert!(replies[2].contains("BUSY") || replies[2].contains("without MULTI"), "{replies:?}");
         }
-        assert_eq!(clients[0].line("SCRIPT KILL"), ok());
+        assert_eq!(clients[0].line("SCRIPT KILL"), Value::ok());
         assert!(busy.read().expect("an answer").text().contains("killed by user"));
         assert_eq!(clients[0].line(&format!("GET {key}")), Value::Null);
     }
@@ -371,7 +361,7 @@ fn a_transaction_does_not_meddle_with_a_script() {
 fn nothing_is_queued_when_memory_is_short() {
     let (_server, port) = process();
     let mut client = Client::connect(port);
-    assert_eq!(client.line("CONFIG SET maxmemory 1"), ok());
+    assert_eq!(client.line("CONFIG SET maxmemory 1"), Value::ok());
     for key in KEYS {
         client.line("MULTI");
         assert!(client.line(&format!("SET {key} x")).text().starts_with("OOM"));
@@ -421,7 +411,7 @@ fn a_pipeline_is_answered_in_order() {
     let value = |i: usize| char::from(b'a' + (i % 26) as u8).to_string().repeat(sizes[i % sizes.len()]);
     let keys = 200;
     for i in 0..keys {
-        assert_eq!(client.call(&["SET", &format!("key:{i}"), &value(i)]), ok());
+        assert_eq!(client.call(&["SET", &format!("key:{i}"), &value(i)]), Value::ok());
     }
     let gets: String = (0..3 * keys).map(|i| format!("GET key:{}\r\n", i % keys)).collect();
     client.send(gets.as_bytes());

@@ -18,7 +18,7 @@ fn a_big_last_argument_ends_its_request() {
     let server = ringmaster(1, &["--bootstrap", "yes"]);
     let mut client = Client::connect(server.port);
     let big = vec![b'x'; 1_000_000];
-    assert_eq!(client.call(&[&b"SET"[..], b"k", &big]), Value::Simple("OK".into()));
+    assert_eq!(client.call(&[&b"SET"[..], b"k", &big]), Value::ok());
     assert_eq!(client.call(&["GET", "k"]), Value::Bulk(big));
 }
 
@@ -239,7 +239,7 @@ fn the_limit_of_clients_changes_under_its_client() {
     let server = ringmaster(1, &["--bootstrap", "yes"]);
     let mut client = Client::connect(server.port);
     for limit in ["100mb", "200mb", "0", "100mb"] {
-        assert_eq!(client.line(&format!("CONFIG SET maxmemory-clients {limit}")), Value::Simple("OK".into()));
+        assert_eq!(client.line(&format!("CONFIG SET maxmemory-clients {limit}")), Value::ok());
         assert_eq!(client.line("PING"), Value::Simple("PONG".into()));
     }
     assert!(client.line("INFO stats").text().contains("evicted_clients:0"));
@@ -250,9 +250,9 @@ fn the_limit_of_clients_changes_under_its_client() {
 fn a_pause_ends_for_all() {
     let server = ringmaster(1, &["--bootstrap", "yes"]);
     let (mut paused, mut other) = (Client::connect(server.port), Client::connect(server.port));
-    assert_eq!(other.line("CLIENT PAUSE 100000 WRITE"), Value::Simple("OK".into()));
+    assert_eq!(other.line("CLIENT PAUSE 100000 WRITE"), Value::ok());
     paused.send(b"SET key value\r\n");
     assert_eq!(other.line("GET key"), Value::Null);
-    assert_eq!(other.line("CLIENT UNPAUSE"), Value::Simple("OK".into()));
-    assert_eq!(paused.read().expect("an answer"), Value::Simple("OK".into()));
+    assert_eq!(other.line("CLIENT UNPAUSE"), Value::ok());
+    assert_eq!(paused.read().expect("an answer"), Value::ok());
 }

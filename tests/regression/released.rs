@@ -56,12 +56,6 @@ fn open(mut server: Process, sample: &str, options: &[&str]) -> Process {
     server
 }
 
-fn connect(port: u16) -> Client {
-    let mut client = Client::connect(port);
-    wait_until("the cluster serves", || client.line("CLUSTER INFO").text().contains("cluster_state:ok"));
-    client
-}
-
 /// The commands that created the samples, except for the string `big`, which has random content.
 fn fill(client: &mut Client) {
     let mut commands: Vec<Vec<String>> = Vec::new();
@@ -121,18 +115,18 @@ fn fill(client: &mut Client) {
 /// Checks that the cores from `port` on together have the data of `fill`.
 fn holds_what_was_filled(port: u16, cores: u16) {
     let fresh = ringmaster(1, &["--bootstrap", "yes", "--save", ""]);
-    let mut client = connect(fresh.port);
+    let mut client = Client::connect_when_ok(fresh.port);
     fill(&mut client);
     let mut expected = Contents::read(&mut client);
     let mut found = Contents::default();
-    (0..cores).for_each(|core| found.0.extend(Contents::read(&mut connect(port + core)).0));
+    (0..cores).for_each(|core| found.0.extend(Contents::read(&mut Client::connect_when_ok(port + core)).0));
     assert_eq!(found.0.remove(&b"big"[..]).map(|big| big.kind), Some("string".to_owned()));
     // Delivery times of stream entries differ.
     assert_eq!(found.0.remove(&b"stream"[..]).map(|stream| stream.kind), Some("stream".to_owned()));
     expected.0.remove(&b"stream"[..]);
     found.0.remove(&b"after"[..]);
     assert_eq!(found.difference(&expected).map(|(_, told)| told), None);
-    let owner = (0..cores).map(|core| connect(port + core));
+    let owner = (0..cores).map(|core| Client::connect_when_ok(port + core));
     let mut owner =
         owner.filter_map(|mut client| (client.line("EXISTS stream") == Value::Integer(1)).then_some(client));
     let mut owner = owner.next().expect("the stream is somewhere");
@@ -145,7 +139,7 @@ fn holds_what_was_filled(port: u16, cores: u16) {
 fn a_file_of_one_core() {
     let server = open(ringmaster_with_file(1, "bootstrap yes"), "0.1.0/one-core-rdb", &[]);
     holds_what_was_filled(server.port, 1);
-    let mut client = connect(server.port);
+    let mut client = Client::connect_when_ok(server.port);
     assert!(client.line("ACL USERS").to_string().contains("app"), "the users are there, too");
     assert_eq!(client.line("CONFIG GET maxmemory").to_string(), "*[\"maxmemory\", \"524288000\"]");
 }
@@ -160,7 +154,7 @@ fn a_log_of_one_core() {
 fn logs_of_two_cores() {
     let server = open(ringmaster(2, &["--bootstrap", "yes"]), "0.1.0/two-cores", &["--appendonly", "yes"]);
     holds_what_was_filled(server.port, 2);
-    let after = [0, 1].map(|core| connect(server.port + core).line("GET after").text());
+    let after = [0, 1].map(|core| Client::connect_when_ok(server.port + core).line("GET after").text());
     assert!(after.contains(&"rewrite".to_owned()), "{after:?}");
 }
 
@@ -172,9 +166,11 @@ fn databases_of_two_cores() {
         let options = ["--appendonly", appendonly, "--ingress-port", &ingress.to_string()];
         let server = open(ringmaster(2, &["--bootstrap", "yes"]), "bdd3810/two-cores-databases", &options);
         for core in 0..2 {
-            wait_until("the core has loaded", || connect(server.port + core).line("PING").text() == "PONG");
+            wait_until("the core has loaded", || {
+                Client::connect_when_ok(server.port + core).line("PING").text() == "PONG"
+            });
         }
-        let mut client = connect(ingress);
+        let mut client = Client::connect_when_ok(ingress);
         for (line, reply) in [
             ("DBSIZE", ":131"),
             ("MGET a b", r#"*["70", "30"]"#),
@@ -198,7 +194,7 @@ fn databases_of_two_cores() {
 fn a_slot_in_a_replaced_file() {
     let server = open(ringmaster(2, &["--bootstrap", "yes"]), "unreleased/moved-slot", &[]);
     for (core, key) in [(0, "c"), (1, "a"), (1, "b")] {
-        let mut client = connect(server.port + core);
+        let mut client = Client::connect_when_ok(server.port + core);
         wait_until("the core has loaded", || client.line("PING").text() == "PONG");
         assert_eq!(client.call(&["GET", key]).text(), "saved", "{key}");
     }
@@ -208,7 +204,7 @@ fn a_slot_in_a_replaced_file() {
 #[test]
 fn a_hash_whose_fields_had_an_expiry() {
     let server = open(ringmaster(1, &["--bootstrap", "yes"]), "0.1.0/mislabelled-hash", &[]);
-    let mut client = connect(server.port);
+    let mut client = Client::connect_when_ok(server.port);
     assert_eq!(client.line("GET other").text(), "kept");
     assert_eq!(client.line("HMGET h a b").to_string(), "*[\"1\", \"1\"]");
     assert_eq!(client.line("DBSIZE"), Value::Integer(2));
@@ -218,7 +214,7 @@ fn a_hash_whose_fields_had_an_expiry() {
 #[test]
 fn a_log_with_deletions_of_nothing() {
     let mut server = ringmaster(1, &["--bootstrap", "yes", "--appendonly", "yes"]);
-    let mut client = connect(server.port);
+    let mut client = Client::connect_when_ok(server.port);
     client.line("HSET session user 1 token 1");
     server.kill();
     let log = server.folder.join("appendonlydir/appendonly.aof.1.incr.aof");
@@ -227,6 +223,9 @@ fn a_log_with_deletions_of_nothing() {
     bytes.extend(kit::encode(&["HDEL", "session", "token"]));
     fs::write(&log, bytes).expect("the folder is the test's own");
     server.restart(&[]).expect("it starts");
-    assert_eq!(connect(server.port).line("HGETALL session").to_string(), "*[\"user\", \"1\"]");
+    assert_eq!(
+        Client::connect_when_ok(server.port).line("HGETALL session").to_string(),
+        "*[\"user\", \"1\"]"
+    );
     assert_eq!(server.log().matches("Skipping HDEL").count(), 1, "{}", server.log());
 }

@@ -5,16 +5,10 @@ use std::fs;
 
 use kit::{Client, Process, Value, ringmaster, wait_until};
 
-fn connect(process: &Process) -> Client {
-    let mut client = Client::connect(process.port);
-    wait_until("the cluster serves", || client.line("CLUSTER INFO").text().contains("cluster_state:ok"));
-    client
-}
-
 fn restart(server: &mut Process) -> Client {
     server.kill();
     server.restart(&[]).unwrap_or_else(|log| panic!("it does not start again: {log}"));
-    connect(server)
+    server.connect_when_ok()
 }
 
 fn expired_fields(client: &mut Client) -> bool {
@@ -26,7 +20,7 @@ fn expired_fields(client: &mut Client) -> bool {
 #[test]
 fn a_hash_whose_expiries_are_gone_is_saved() {
     let mut server = ringmaster(1, &["--bootstrap", "yes"]);
-    let mut client = connect(&server);
+    let mut client = server.connect_when_ok();
     for line in [
         "HSET expired a 1 b 1",
         "HPEXPIRE expired 1 FIELDS 1 a",
@@ -55,7 +49,7 @@ fn a_hash_whose_expiries_are_gone_is_saved() {
 #[test]
 fn the_end_of_a_field_is_told_once() {
     let mut server = ringmaster(1, &["--bootstrap", "yes", "--appendonly", "yes"]);
-    let mut client = connect(&server);
+    let mut client = server.connect_when_ok();
     client.line("HSET session user 1 token 1");
     client.line("HPEXPIRE session 1 FIELDS 1 token");
     wait_until("the field is gone", || expired_fields(&mut client));
@@ -72,7 +66,7 @@ fn the_end_of_a_field_is_told_once() {
 fn a_deleted_field_leaves_the_key_with_those_that_expired() {
     let options = ["--bootstrap", "yes", "--appendonly", "yes", "--enable-debug-command", "yes"];
     let mut server = ringmaster(1, &options);
-    let mut client = connect(&server);
+    let mut client = server.connect_when_ok();
     client.line("DEBUG SET-ACTIVE-EXPIRE 0");
     client.line("HSET h a 1 b 1");
     client.line("HPEXPIRE h 1 FIELDS 1 b");

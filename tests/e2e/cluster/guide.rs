@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use kit::{Client, Process, Value, ringmaster, ringmaster_with_file, run, wait_until};
 
-use crate::nodes::{address, all_agree, answer, ask, info, is_master, manage};
+use crate::nodes::{address, all_agree, answer, ask, is_master, manage};
 
 /// The settings of the tutorial without the port. The name of the cluster state file contains the port.
 const SETTINGS: &str = "cluster-enabled yes
@@ -47,13 +47,13 @@ fn build() -> Vec<Process> {
         assert!(node.folder.join(format!("nodes-{}.conf", node.port)).exists());
     }
     nodes[3..].iter().for_each(|replica| {
-        wait_until("the replica is in step", || info(replica, "master_link_status") == "up");
+        wait_until("the replica is in step", || replica.info("master_link_status") == "up");
     });
     nodes
 }
 
 fn master_of<'a>(nodes: &'a [Process], replica: &Process) -> &'a Process {
-    let port = info(replica, "master_port");
+    let port = replica.info("master_port");
     nodes.iter().find(|node| node.port.to_string() == port).expect("one of ours")
 }
 
@@ -143,7 +143,7 @@ fn failovers() {
             wait_until("it is master", || is_master(node));
             all_agree(&nodes.iter().collect::<Vec<_>>());
         }
-        wait_until("it follows again", || info(replica, "master_link_status") == "up");
+        wait_until("it follows again", || replica.info("master_link_status") == "up");
     }
     // Automatic failover: the master dies, and its replica continues with its data.
     let port = master_of(&nodes, &nodes[5]).port;

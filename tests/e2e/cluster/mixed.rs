@@ -3,13 +3,13 @@
 
 use kit::{Process, wait_until};
 
-use crate::nodes::{Implementation, all_agree, ask, cluster, info, is_master, same_data, topology};
+use crate::nodes::{Implementation, all_agree, ask, cluster, is_master, same_data, topology};
 
 /// Makes the replica take over with a manual failover (`how`), and waits until its master follows it.
 fn fail_over(master: &Process, replica: &Process, how: &str) {
     assert_eq!(ask(replica, &format!("CLUSTER FAILOVER {how}")), "OK");
     wait_until("the replica is master", || is_master(replica));
-    wait_until("the master follows it", || !is_master(master) && info(master, "master_link_status") == "up");
+    wait_until("the master follows it", || !is_master(master) && master.info("master_link_status") == "up");
 }
 
 /// Each replica takes over from its master, which is of another implementation, and then hands the role back.
@@ -58,7 +58,7 @@ fn a_replica_moves(masters: [Implementation; 3], replicas: Implementation) {
     });
     let stays = ask(&masters[0], "CLUSTER MYID");
     assert_eq!(replicas[..2].iter().filter(|replica| follows(replica, &stays)).count(), 1);
-    wait_until("it is in step", || info(&masters[1], "connected_slaves") == "1");
+    wait_until("it is in step", || masters[1].info("connected_slaves") == "1");
 }
 
 #[test]

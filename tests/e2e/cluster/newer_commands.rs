@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kit::{Client, Value, encode, ringmaster, ringmaster_with_file, wait_until};
 
 use super::create;
-use crate::dataset::{connect, server};
+use crate::dataset::server;
 use crate::nodes::Implementation::{Ours, Valkey};
 use crate::nodes::{all_agree, ask};
 
@@ -66,7 +66,7 @@ fn slots_are_fetched_and_the_whole_cluster_is_scanned() {
 #[test]
 fn a_core_fetches_from_its_sibling() {
     let process = ringmaster(2, &["--bootstrap", "yes"]);
-    connect(&process).line("SET {06S}a 1");
+    process.connect_when_ok().line("SET {06S}a 1");
     import(process.port + 1, "0 9");
     let mut taker = Client::connect(process.port + 1);
     assert_eq!(taker.line("TRIMSLOTS RANGES 1 0 9").text(), "ERR the slot 0 is served by this node");
@@ -78,7 +78,7 @@ fn a_core_fetches_from_its_sibling() {
 #[test]
 fn a_blocked_reader_claims_what_becomes_due() {
     let process = server(&[]);
-    let (mut client, mut reader) = (connect(&process), connect(&process));
+    let (mut client, mut reader) = (process.connect_when_ok(), process.connect_when_ok());
     for line in ["XADD s 1 a 1", "XGROUP CREATE s g 0", "XREADGROUP GROUP g c STREAMS s >"] {
         client.line(line);
     }
@@ -95,7 +95,7 @@ fn a_blocked_reader_claims_what_becomes_due() {
 fn clients_are_filtered() {
     let process = server(&[]);
     let [mut a, mut b, mut c] = ["a", "b", "c"].map(|name| {
-        let mut client = connect(&process);
+        let mut client = process.connect_when_ok();
         client.call(&["CLIENT", "SETNAME", name]);
         client
     });
@@ -126,7 +126,7 @@ fn renamed_commands_have_only_their_new_names() {
         1,
         "bootstrap yes\nappendonly yes\nrename-command FLUSHALL \"\"\nrename-command SET Put\n",
     );
-    let mut client = connect(&process);
+    let mut client = process.connect_when_ok();
     for line in ["FLUSHALL", "SET a 1"] {
         assert!(client.line(line).text().starts_with("ERR unknown command"), "{line}");
     }
@@ -137,13 +137,13 @@ fn renamed_commands_have_only_their_new_names() {
     client.line("put {k}b 2 EX 9999");
     process.kill();
     process.restart(&[]).expect("it starts");
-    assert_eq!(connect(&process).line("EXISTS {k}a {k}b"), Value::Integer(2));
+    assert_eq!(process.connect_when_ok().line("EXISTS {k}a {k}b"), Value::Integer(2));
 }
 
 #[test]
 fn reads_do_not_protect_a_key_under_lrm() {
     let process = server(&["--maxmemory-policy", "allkeys-lrm"]);
-    let mut client = connect(&process);
+    let mut client = process.connect_when_ok();
     client.line("SET a 1");
     let Value::Bulk(payload) = client.line("DUMP a") else { panic!("a payload") };
     client.call(&[&b"RESTORE"[..], b"b", b"0", &payload, b"IDLETIME", b"1000"]);

@@ -4,19 +4,22 @@ use std::fs;
 
 use kit::{Client, Process, Value, wait_until};
 
-use crate::dataset::{connect, fill};
+use crate::dataset::fill;
 use crate::nodes::Implementation::{self, Ours, Redis8, Valkey};
-use crate::nodes::{address, all_agree, ask, attach, cluster, info, is_master, manage, same_data};
+use crate::nodes::{address, all_agree, ask, attach, cluster, is_master, manage, same_data};
 use crate::replication::writer::Writer;
 
 /// A hash in slot 0 with a field that expires, which each family stores in a way of its own.
 fn add_timed_hash(node: &Process) {
-    assert_eq!(connect(node).line("HSETEX {06S}timed PXAT 9999999999999 FIELDS 1 a 1"), Value::Integer(1));
+    assert_eq!(
+        node.connect_when_ok().line("HSETEX {06S}timed PXAT 9999999999999 FIELDS 1 a 1"),
+        Value::Integer(1)
+    );
     ask(node, "HSET {06S}timed b 2");
 }
 
 fn check_timed_hash(node: &Process) {
-    let mut client = connect(node);
+    let mut client = node.connect_when_ok();
     client.line("READONLY");
     let expiries = Value::Array(vec![Value::Integer(9_999_999_999_999), Value::Integer(-1)]);
     assert_eq!(client.line("HPEXPIRETIME {06S}timed FIELDS 2 a b"), expiries);
@@ -24,7 +27,7 @@ fn check_timed_hash(node: &Process) {
 
 /// Compares all keys but the timed hash, of which Redis has another digest.
 fn same_other_data(master: &Process, replica: &Process) {
-    connect(master).line("DEL {06S}timed");
+    master.connect_when_ok().line("DEL {06S}timed");
     same_data(master, replica);
 }
 
@@ -56,7 +59,7 @@ fn life_of_a_shard(first: Implementation, second: Implementation) {
         ])
         .expect("slot 0 moves");
         all_agree(&masters.iter().collect::<Vec<_>>());
-        assert_eq!(connect(to).line("CLUSTER COUNTKEYSINSLOT 0"), Value::Integer(6));
+        assert_eq!(to.connect_when_ok().line("CLUSTER COUNTKEYSINSLOT 0"), Value::Integer(6));
         check_timed_hash(to);
     }
 
@@ -67,15 +70,15 @@ fn life_of_a_shard(first: Implementation, second: Implementation) {
     ask(&masters[0], "CLIENT KILL TYPE replica");
     ask(&masters[0], "RPUSH {06S}l b");
     same_data(&masters[0], &replica);
-    assert_eq!([info(&masters[0], "sync_full"), info(&masters[0], "sync_partial_ok")], ["1", "1"]);
+    assert_eq!([masters[0].info("sync_full"), masters[0].info("sync_partial_ok")], ["1", "1"]);
 
     masters[0].kill();
     wait_until("the replica takes over", || is_master(&replica));
     masters[0].restart(&["--cluster-node-timeout", "2000"]).expect("it starts");
-    wait_until("the old master follows", || info(&masters[0], "master_link_status") == "up");
+    wait_until("the old master follows", || masters[0].info("master_link_status") == "up");
     all_agree(&masters.iter().chain([&replica]).collect::<Vec<_>>());
 
-    let (writer, mut client, mut count) = (Writer::start(replica.port), connect(&replica), 0);
+    let (writer, mut client, mut count) = (Writer::start(replica.port), replica.connect_when_ok(), 0);
     wait_until("writes go on", || writer.rounds() > 2);
     wait_until("the old master is back", || {
         // Voters that have just voted for this shard refuse for a while, so the request is repeated.
@@ -87,8 +90,8 @@ fn life_of_a_shard(first: Implementation, second: Implementation) {
         !is_served && is_master(&masters[0])
     });
     writer.stop();
-    assert_eq!(connect(&masters[0]).line("GET {06S}count").text(), count.to_string());
-    assert_eq!(connect(&masters[0]).line("LLEN {06S}l"), Value::Integer(2));
+    assert_eq!(masters[0].connect_when_ok().line("GET {06S}count").text(), count.to_string());
+    assert_eq!(masters[0].connect_when_ok().line("LLEN {06S}l"), Value::Integer(2));
     same_data(&masters[0], &replica);
 }
 
@@ -124,7 +127,7 @@ fn carry(from: &Process, to: &Process) -> String {
 #[test]
 fn files_go_back_to_where_they_came_from() {
     let [ours, redis, valkey] = [Ours, Redis8, Valkey].map(Implementation::master);
-    fill(&mut connect(&redis));
+    fill(&mut redis.connect_when_ok());
     ask(&ours, "DEBUG SET-ACTIVE-EXPIRE 0");
     carry(&redis, &ours);
     assert_eq!(carry(&ours, &valkey), "REDIS0010");
@@ -154,10 +157,10 @@ fn an_unknown_command_stops_replication() {
         let before = ask(&replica, "DEBUG DIGEST");
         client.line(&format!("DEBUG REPLICATE {unknown}"));
         client.line("INCR after");
-        wait_until("it stops", || info(&replica, "master_link_stop_reason").contains(name));
+        wait_until("it stops", || replica.info("master_link_stop_reason").contains(name));
         assert_eq!(client.line("WAIT 1 50"), Value::Integer(0));
         assert_eq!(
-            (info(&replica, "master_link_status"), ask(&replica, "DEBUG DIGEST")),
+            (replica.info("master_link_status"), ask(&replica, "DEBUG DIGEST")),
             ("down".into(), before)
         );
         attach(&replica, &master);
@@ -165,5 +168,5 @@ fn an_unknown_command_stops_replication() {
     same_data(&master, &replica);
     assert_eq!(ask(&replica, "CLUSTER REPLICATE NO ONE"), "OK");
     all_agree(&[&master, &replica]);
-    assert!(is_master(&replica) && connect(&replica).line("DBSIZE") == Value::Integer(0));
+    assert!(is_master(&replica) && replica.connect_when_ok().line("DBSIZE") == Value::Integer(0));
 }

@@ -4,7 +4,7 @@ use std::fs;
 
 use kit::{Client, Process, ringmaster, ringmaster_with_file, wait_until};
 
-use crate::nodes::{Implementation, ask, attach, info, same_data};
+use crate::nodes::{Implementation, ask, attach, same_data};
 
 /// Waits until each of three cores lists all `addresses`.
 fn lists(server: &Process, addresses: [&str; 3]) {
@@ -52,7 +52,7 @@ fn a_host_name_as_address_and_a_port_for_clients_work_with_valkey() {
         assert_eq!(ask(&master, set), "OK");
         attach(&replica, &master);
         wait_until("clients are sent there", || ask(&replica, "GET a") == "MOVED 15495 localhost:4600");
-        wait_until("the name is followed", || info(&replica, "master_host") == "localhost");
+        wait_until("the name is followed", || replica.info("master_host") == "localhost");
         assert_eq!(ask(&master, "SET a 1"), "OK");
         same_data(&master, &replica);
         wait_until("the bus is linked", || !ask(&replica, "CLUSTER NODES").contains("disconnected"));

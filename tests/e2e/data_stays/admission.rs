@@ -4,7 +4,6 @@ use std::fs;
 
 use kit::{Client, free_ports, run, wait_until};
 
-use crate::dataset::info;
 use crate::one_server::{Server, expect, next, send};
 
 const LIBRARY: &str =
@@ -74,7 +73,7 @@ fn break_saves(server: &Server, core: u16) {
         .unwrap();
     let mut core = server.core(core);
     expect(&mut core, "BGSAVE", "+Background");
-    wait_until("the save has failed", || info(&mut core, "rdb_last_bgsave_status") == "err");
+    wait_until("the save has failed", || core.info("rdb_last_bgsave_status") == "err");
 }
 
 /// Runs `check` on a server with the keys `a` and `b`, with and without split commands. It returns how many requests
@@ -166,10 +165,10 @@ fn a_transaction_that_fills_the_memory_runs_to_its_end() {
         "MULTI;SETRANGE {a}large 8000000 x;SET a new;EXEC",
         "MULTI;SETRANGE {a}large 8000000 x;SET b new;EXEC",
     ];
-    let empty: u64 = info(&mut client, "used_memory").parse().unwrap();
+    let empty: u64 = client.info("used_memory").parse().unwrap();
     for request in requests {
         expect(&mut client, "CONFIG SET maxmemory 0;DEL {a}large {b}large", ":");
-        let mut used = || info(&mut client, "used_memory").parse::<u64>().unwrap();
+        let mut used = || client.info("used_memory").parse::<u64>().unwrap();
         wait_until("the memory is free", || used() < empty + 1_000_000);
         expect(&mut client, &format!("CONFIG SET maxmemory {}", empty + 4_000_000), "+OK");
         // A core hears of the memory of the others a moment later.

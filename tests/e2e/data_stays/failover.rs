@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use kit::{Client, Process, Value, ringmaster, wait_until};
 
-use crate::nodes::{address, all_agree, ask, attach, info, is_master, manage};
+use crate::nodes::{address, all_agree, ask, attach, is_master, manage};
 
 /// Three masters, of which the first has the key `b`, and a replica of that one.
 fn shard(args: &[&str]) -> ([Process; 3], Process) {
@@ -31,7 +31,7 @@ fn leave_replica_behind(master: &Process) {
         assert_eq!(ask(master, line), "OK");
     }
     ask(master, "CLIENT KILL TYPE replica");
-    wait_until("the replica waits", || info(master, "slave0").contains("wait_bgsave"));
+    wait_until("the replica waits", || master.info("slave0").contains("wait_bgsave"));
     assert_eq!(ask(master, "SET b new"), "OK");
 }
 
@@ -97,7 +97,7 @@ fn a_restarted_master_does_not_give_way_to_a_replica_that_its_backlog_has_not_ou
     let (mut master, replica) = pair(&["--repl-backlog-ttl", "1", "--repl-diskless-sync-delay", "0"]);
     assert_eq!(ask(&replica, "CONFIG SET masterauth wrong masteruser nobody"), "OK");
     ask(&master, "CLIENT KILL TYPE replica");
-    wait_until("the backlog is freed", || info(&master, "repl_backlog_active") == "0");
+    wait_until("the backlog is freed", || master.info("repl_backlog_active") == "0");
     assert_eq!(ask(&master, "SET b new"), "OK");
     assert!(master.end());
     master.restart(&[]).expect("it starts");
@@ -109,10 +109,6 @@ fn state_of(server: &Process, core: u16) -> PathBuf {
     server.folder.join(format!("{}/nodes.conf", server.port + core))
 }
 
-fn ids(server: &Process, cores: u16) -> Vec<String> {
-    (0..cores).map(|core| Client::connect(server.port + core).line("CLUSTER MYID").text()).collect()
-}
-
 #[test]
 fn a_core_whose_nodes_conf_is_lost_or_replaced_comes_back_with_its_keys() {
     let ingress = kit::free_ports(1);
@@ -122,7 +118,7 @@ fn a_core_whose_nodes_conf_is_lost_or_replaced_comes_back_with_its_keys() {
     for key in &keys {
         wait_until("the key is set", || Client::connect(ingress).call(&["SET", key, "1"]).text() == "OK");
     }
-    let (before, sibling, foreign) = (ids(&server, 3), state_of(&server, 1), state_of(&other, 1));
+    let (before, sibling, foreign) = (server.node_ids(3), state_of(&server, 1), state_of(&other, 1));
     let lone = |port: u16| {
         format!("{} 127.0.0.1:{port}@{} myself,master - 0 0 0 connected\n", "a".repeat(40), port + 10_000)
     };
@@ -140,7 +136,7 @@ fn a_core_whose_nodes_conf_is_lost_or_replaced_comes_back_with_its_keys() {
         assert!(server.end());
         cores.iter().for_each(|core| mishap(&state_of(&server, *core)));
         server.restart(&[]).expect("it starts");
-        assert_eq!(ids(&server, 3), before, "case {case}");
+        assert_eq!(server.node_ids(3), before, "case {case}");
         let exists = format!("EXISTS {}", keys.join(" "));
         wait_until("all keys are there", || Client::connect(ingress).line(&exists) == Value::Integer(100));
         assert_eq!(ask(&server, "CLUSTER NODES").lines().count(), 3);
@@ -186,12 +182,12 @@ fn wait_until_formed(processes: &[Process]) {
 fn so_does_one_in_a_cluster_with_replicas() {
     let mut processes = trio();
     wait_until_formed(&processes);
-    let before = ids(&processes[0], 2);
+    let before = processes[0].node_ids(2);
     for core in 0..2 {
         assert!(processes[0].end());
         fs::remove_file(state_of(&processes[0], core)).unwrap();
         processes[0].restart(&[]).expect("it starts");
-        assert_eq!(ids(&processes[0], 2), before);
+        assert_eq!(processes[0].node_ids(2), before);
         wait_until_formed(&processes);
     }
 }

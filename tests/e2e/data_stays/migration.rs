@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use kit::{Client, Process, Value, encode, free_ports, ringmaster, wait_until};
 
-use crate::nodes::{Implementation, ask, attach, info};
+use crate::nodes::{Implementation, ask, attach};
 use crate::slot_migration::{migrate, state};
 
 /// The slots of the hash tags `{b}` and `{a}`. The first of two nodes has `b`.
@@ -162,7 +162,7 @@ fn a_manual_failover_ends_an_import() {
     let mut sender = Sender::begin(&source, &target);
     assert!(sender.run("SET b 1"));
     assert_eq!(ask(&replica, "CLUSTER FAILOVER"), "OK");
-    wait_until("the roles have changed", || info(&target, "role") == "slave");
+    wait_until("the roles have changed", || target.info("role") == "slave");
     assert!(!sender.run("SET {b}2 2"));
     wait_until("the keys are gone", || {
         [&target, &replica].map(|node| count(node, B)) == [0, 0].map(Value::Integer)
@@ -232,7 +232,7 @@ fn the_ingress_counts_each_key_once_while_slots_are_copied() {
             looks_after += u32::from(has_moved());
         }
     }
-    assert_eq!(info(&process, "role"), "master");
+    assert_eq!(process.info("role"), "master");
 }
 
 #[test]
@@ -278,7 +278,7 @@ fn a_scan_of_the_ingress_finds_both_parts_of_a_slot_that_migrate_has_split() {
 fn a_copy_between_cores_evicts_nothing() {
     let (process, mut client) = two_cores("yes");
     (0..20).for_each(|i| fill(&mut client, &format!("{{b}}{i}:"), 50, &"x".repeat(30_000)));
-    let limit = crate::dataset::info(&mut client, "used_memory").parse::<u64>().unwrap() + (15 << 20);
+    let limit = client.info("used_memory").parse::<u64>().unwrap() + (15 << 20);
     assert_eq!(
         client.line(&format!("CONFIG SET maxmemory {limit} maxmemory-policy allkeys-lru")).text(),
         "OK"

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use kit::{Client, Process, Value, ringmaster, standalone_peer, wait_until};
 
-use crate::nodes::{ask, info};
+use crate::nodes::ask;
 
 /// The slots of `{b}`, `{c}` and `{a}`. Of three cores, the first, the second and the third begin with them.
 const B: u16 = 3300;
@@ -54,7 +54,7 @@ impl Cores {
 
     fn move_slot(&self, slot: u16, from: u16, to: u16) {
         assert_eq!(self.migrate(slot, from, to), "OK");
-        wait_until("the slot has moved", || last_migration(&mut self.client(from)) == "success");
+        wait_until("the slot has moved", || self.client(from).last_migration_state() == "success");
         let agrees = |core| self.client(core).line("CLUSTER SLOTS") == self.client(to).line("CLUSTER SLOTS");
         wait_until("all know that", || (0..3).all(agrees));
     }
@@ -127,13 +127,6 @@ impl Cores {
     }
 }
 
-/// The state of a node's newest migration.
-fn last_migration(client: &mut Client) -> String {
-    let Value::Array(jobs) = client.line("CLUSTER GETSLOTMIGRATIONS") else { panic!("a list") };
-    let Some(Value::Array(fields)) = jobs.first() else { return String::new() };
-    fields.iter().skip_while(|field| field.text() != "state").nth(1).expect("a state").text()
-}
-
 #[test]
 fn saved_keys_survive_when_only_their_old_owner_has_saved_again() {
     let mut cores = Cores::start(&[]);
@@ -192,7 +185,7 @@ fn a_background_save_has_the_slots_that_leave_meanwhile() {
         ["Background saving started", "OK"]
     );
     wait_until("both have ended", || {
-        info(&cores.0, "rdb_bgsave_in_progress") == "0" && last_migration(&mut client) == "success"
+        cores.0.info("rdb_bgsave_in_progress") == "0" && client.last_migration_state() == "success"
     });
     cores.crash();
     assert_eq!([cores.run(1, &["GET b"]), cores.run(1, &["SELECT 3", "GET b"])], ["\"zero\"", "\"three\""]);
@@ -204,7 +197,7 @@ fn saved_keys_survive_a_move_by_copying() {
     cores.run(0, &["SET b 1", "SAVE"]);
     let mut replica = cores.client(0);
     replica.send(b"PSYNC ? -1\r\n");
-    wait_until("there is a replica", || info(&cores.0, "connected_slaves") == "1");
+    wait_until("there is a replica", || cores.0.info("connected_slaves") == "1");
     cores.move_slot(B, 0, 1);
     cores.run(0, &["SAVE"]);
     cores.crash();
@@ -350,7 +343,7 @@ fn lend_slot(cores: &Cores) -> (Process, String) {
     });
     let to = |id| format!("CLUSTER MIGRATESLOTS SLOTSRANGE {B} {B} NODE {id}");
     cores.run(0, &[&to(&ids[1])]);
-    wait_until("the slot has left", || last_migration(&mut cores.client(0)) == "success");
+    wait_until("the slot has left", || cores.client(0).last_migration_state() == "success");
     (other, to(&ids[0]))
 }
 
@@ -358,8 +351,8 @@ fn lend_slot(cores: &Cores) -> (Process, String) {
 fn migrate_from(source: &Process, command: &str) -> String {
     let mut source = Client::connect(source.port);
     assert_eq!(source.line(command).text(), "OK");
-    wait_until("the move has ended", || ["failed", "success"].contains(&&*last_migration(&mut source)));
-    last_migration(&mut source)
+    wait_until("the move has ended", || ["failed", "success"].contains(&&*source.last_migration_state()));
+    source.last_migration_state()
 }
 
 #[test]
@@ -379,7 +372,7 @@ fn keys_from_another_process_are_saved_before_their_slot_is_taken() {
     // A background save that outlasts the test keeps the core from beginning another.
     assert_eq!(cores.client(0).call(&["CONFIG", "SET", "save", "3600 1"]).text(), "OK");
     cores.run(0, &["MSET {3}slow 1 {3}slower 2", "CONFIG SET rdb-key-save-delay 1000000000", "BGSAVE"]);
-    wait_until("the save has stalled", || info(&cores.0, "current_save_keys_processed") == "1");
+    wait_until("the save has stalled", || cores.0.info("current_save_keys_processed") == "1");
     cores.run(0, &["CONFIG SET rdb-key-save-delay 0"]);
     assert_eq!(migrate_from(&other, &back), "success");
     cores.crash();
@@ -396,7 +389,7 @@ fn a_removed_core_leaves_its_saved_keys_to_their_new_owner() {
     let range = nodes.lines().find(|line| line.contains("myself")).and_then(|line| line.rsplit(' ').next());
     let (range, taker) = (range.expect("a range").replace('-', " "), cores.ask(0, "CLUSTER MYID"));
     cores.run(2, &[&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {range} NODE {taker}")]);
-    wait_until("the slots have moved", || last_migration(&mut cores.client(2)) == "success");
+    wait_until("the slots have moved", || cores.client(2).last_migration_state() == "success");
     assert!(cores.0.end());
     cores.0.restart(&["--cores", "2"]).unwrap();
     wait_until("the cluster is up", || cores.ask(0, "CLUSTER INFO").contains("state:ok"));

@@ -3,15 +3,10 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use kit::{Client, Value, ringmaster, wait_until};
+use kit::{Value, ringmaster, wait_until};
 
-use crate::dataset::info;
 use crate::nodes::attach;
 use crate::one_server::{Server, expect, next, send};
-
-fn wait_for_blocked(client: &mut Client, count: &str) {
-    wait_until("they wait", || info(client, "blocked_clients") == count);
-}
 
 #[test]
 fn a_client_that_is_woken_twice_in_one_iteration_goes_on() {
@@ -19,7 +14,7 @@ fn a_client_that_is_woken_twice_in_one_iteration_goes_on() {
     let [mut worker, mut relay, mut client] = [(); 3].map(|()| server.core(0));
     send(&mut worker, "BLPOP {q}1 0;BLPOP {q}2 0;ECHO last");
     send(&mut relay, "BLPOP {q}signal 0;RPUSH {q}2 y");
-    wait_for_blocked(&mut client, "2");
+    client.wait_for_blocked(2);
     expect(&mut client, "MULTI;RPUSH {q}1 x;RPUSH {q}signal go;EXEC", "*[:1, :1]");
     assert_eq!([(); 3].map(|()| next(&mut worker)), ["*[{q}1, x]", "*[{q}2, y]", "last"]);
 }
@@ -86,7 +81,7 @@ fn a_command_for_all_cores_follows_a_write_that_is_held_back() {
     let (mut client, mut owner) = (server.client_on(0), server.core(1));
     expect(&mut owner, "CLIENT PAUSE 100000 WRITE", "+OK");
     send(&mut client, "SET a 1;CLUSTER COUNTKEYSINSLOT 15495");
-    wait_for_blocked(&mut owner, "1");
+    owner.wait_for_blocked(1);
     expect(&mut owner, "CLIENT UNPAUSE", "+OK");
     assert_eq!([(); 2].map(|()| next(&mut client)), ["+OK", ":1"]);
 }
@@ -97,7 +92,7 @@ fn held_writes_do_not_run_inside_the_transaction_that_ends_the_pause() {
     let (mut client, mut owner) = (server.client_on(0), server.core(1));
     expect(&mut owner, "CLIENT PAUSE 100000 WRITE", "+OK");
     send(&mut client, "SET a 1");
-    wait_for_blocked(&mut owner, "1");
+    owner.wait_for_blocked(1);
     expect(&mut owner, "MULTI;GET a;CLIENT UNPAUSE;GET a;EXEC", "*[null, +OK, null]");
     assert_eq!(next(&mut client), "+OK");
 }
@@ -110,7 +105,7 @@ fn wait_covers_the_write_of_a_blocked_command() {
     for worker in &mut workers {
         send(worker, "BLMOVE {q}todo {q}doing LEFT LEFT 0");
     }
-    wait_for_blocked(&mut client, "2");
+    client.wait_for_blocked(2);
     expect(&mut client, "SET k v;WAIT 1 0", ":1");
     replica.freeze();
     expect(&mut client, "RPUSH {q}todo job job", ":2");

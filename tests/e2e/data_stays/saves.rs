@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use kit::{Client, Process, Value, ringmaster, ringmaster_under, wait_until};
 
-use crate::nodes::{ask, info};
+use crate::nodes::ask;
 
 const SERVING: [&str; 4] = ["--bootstrap", "yes", "--enable-debug-command", "yes"];
 
@@ -17,7 +17,7 @@ fn server(cores: u16, more: &[&str]) -> Process {
 
 fn serves(server: &Process) {
     wait_until("the cluster is up", || {
-        info(server, "loading") == "0" && ask(server, "EXISTS b").contains("Integer")
+        server.info("loading") == "0" && ask(server, "EXISTS b").contains("Integer")
     });
 }
 
@@ -53,7 +53,7 @@ fn a_background_save_does_not_replace_the_file_of_debug_reload() {
     for round in 0..20 {
         at_once(&mut client, &["BGSAVE", &format!("SET b {round}")]);
         at_once(&mut client, &["DEBUG RELOAD NOFLUSH MERGE"]);
-        wait_until("no save runs", || info(&server, "rdb_bgsave_in_progress") == "0");
+        wait_until("no save runs", || server.info("rdb_bgsave_in_progress") == "0");
         at_once(&mut client, &["DEBUG RELOAD NOSAVE"]);
         assert_eq!(client.line("GET b").text(), round.to_string());
     }
@@ -64,7 +64,7 @@ fn a_reload_during_a_rewrite_leaves_all_keys_in_the_log() {
     for reload in ["DEBUG RELOAD", "DEBUG LOADAOF"] {
         let mut server = server(1, &["--appendonly", "yes"]);
         at_once(&mut Client::connect(server.port), &["SET b kept", "BGREWRITEAOF", reload]);
-        wait_until("the rewrite has ended", || info(&server, "aof_rewrite_in_progress") == "0");
+        wait_until("the rewrite has ended", || server.info("aof_rewrite_in_progress") == "0");
         server.kill();
         server.restart(&[]).unwrap();
         serves(&server);
@@ -92,7 +92,7 @@ fn the_log_follows_a_change_of_dir() {
     let other = server.folder.join("other").display().to_string();
     fs::create_dir(&other).unwrap();
     at_once(&mut Client::connect(server.port), &["SET a 1", &format!("CONFIG SET dir {other}"), "SET b 2"]);
-    wait_until("no rewrite runs", || info(&server, "aof_rewrite_in_progress") == "0");
+    wait_until("no rewrite runs", || server.info("aof_rewrite_in_progress") == "0");
     assert!(server.end());
     server.restart(&["--dir", &other]).unwrap();
     serves(&server);

@@ -2,7 +2,6 @@
 
 use kit::{Client, Process, ringmaster, wait_until};
 
-use crate::dataset::info;
 use crate::nodes::{self, ask, attach, is_master, same_data};
 use crate::one_server::{Server, expect, next, send};
 
@@ -57,7 +56,7 @@ fn a_rewrite_that_falls_due_waits() {
     assert_eq!(Script::start(server.ingress, &filler, "2 a b", 0.4).finish().unwrap(), ":1");
     for mut core in [server.core(0), server.core(1)] {
         wait_until("the file is rewritten", || {
-            info(&mut core, "aof_rewrites") != "0" && info(&mut core, "aof_rewrite_in_progress") == "0"
+            core.info("aof_rewrites") != "0" && core.info("aof_rewrite_in_progress") == "0"
         });
     }
     server.crash_and_restart(&[]);

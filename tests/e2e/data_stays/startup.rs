@@ -7,8 +7,6 @@ use std::process::{Child, Command, Stdio};
 
 use kit::{Client, Process, Value, answers, binary, free_ports, ringmaster, run, wait_until};
 
-use crate::dataset::info;
-
 /// A process with an ingress, with room for three cores. With two or three, `b` is a key of the first and `a` is not.
 struct Server {
     process: Process,
@@ -255,7 +253,7 @@ fn a_log_that_is_off_outlasts_a_rewrite() {
     assert_eq!(server.ask("MGET a b"), OWN);
     server.restart(&["--appendonly", "no"]);
     server.ask("CONFIG SET appendonly yes");
-    wait_until("it is rewritten", || info(&mut server.core(0), "aof_rewrites") == "1");
+    wait_until("it is rewritten", || server.core(0).info("aof_rewrites") == "1");
     server.stop();
     let [kept] = &server.kept("appendonlydir")[..] else { panic!("it is not kept once: {log}") };
     fs::remove_dir_all(server.path("appendonlydir")).unwrap();

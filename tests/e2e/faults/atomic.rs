@@ -20,7 +20,7 @@ const STEPS: [(&str, From, &str); 7] = [
 
 fn begin(stage: &Stage, keys: &Keys) {
     let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {0} {0} NODE {1}", keys.slot, stage.id(TARGET));
-    assert_eq!(stage.client(SOURCE).line(&line), Value::Simple("OK".into()));
+    assert_eq!(stage.client(SOURCE).line(&line), Value::ok());
 }
 
 /// Starts a migration that stops at `word`. Writes during that time are acknowledged, unless the slots are paused.
@@ -84,7 +84,7 @@ fn the_network_stalls_at_each_step() {
         // While writes are paused, this command waits for the end of the pause.
         let name = keys.name("d");
         let set = super::call(stage.nodes[OTHER].port, &["SET", &name, "written while it stalls"]);
-        assert_eq!(set, Value::Simple("OK".into()));
+        assert_eq!(set, Value::ok());
         keys.note(name, Some("written while it stalls".into()));
         stage.gate.release();
         wait_until("both have ended it", || stage.nodes[..=TARGET].iter().all(has_ended));

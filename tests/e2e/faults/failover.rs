@@ -5,7 +5,7 @@ use kit::{Process, wait_until};
 use super::gate::From;
 use super::standard::{Step, advance};
 use super::{Keys, OTHER, SOURCE, Stage, TARGET, atomic};
-use crate::nodes::{all_agree, ask, attach, info, is_master, same_data};
+use crate::nodes::{all_agree, ask, attach, is_master, same_data};
 
 /// Masters and their replicas, as indices of nodes.
 const REPLICA_OF: [(usize, usize); 2] = [(SOURCE, 3), (TARGET, 4)];
@@ -25,13 +25,13 @@ fn stage() -> Stage {
 fn replaced(stage: &mut Stage, victim: usize) {
     let replica = REPLICA_OF.iter().find(|(master, _)| *master == victim).expect("it has one").1;
     wait_until("its replica has all", || {
-        info(&stage.nodes[victim], "master_repl_offset") == info(&stage.nodes[replica], "slave_repl_offset")
+        stage.nodes[victim].info("master_repl_offset") == stage.nodes[replica].info("slave_repl_offset")
     });
     stage.nodes[victim].kill();
     wait_until("its replica takes over", || is_master(&stage.nodes[replica]));
     stage.gate.release();
     stage.nodes[victim].restart(&[]).expect("it starts again");
-    wait_until("it follows", || info(&stage.nodes[victim], "master_link_status") == "up");
+    wait_until("it follows", || stage.nodes[victim].info("master_link_status") == "up");
 }
 
 fn check(stage: &Stage, keys: &Keys, row: &str) {

@@ -127,7 +127,7 @@ impl Keys {
     fn set(&mut self, port: u16, keys: &[&str], value: &str) {
         for key in keys {
             let name = self.name(key);
-            assert_eq!(call(port, &["SET", &name, value]), Value::Simple("OK".into()), "{name}");
+            assert_eq!(call(port, &["SET", &name, value]), Value::ok(), "{name}");
             self.note(name, Some(value.to_owned()));
         }
     }

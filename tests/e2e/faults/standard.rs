@@ -38,12 +38,12 @@ fn migrate(stage: &Stage, keys: &Keys, names: &[&str]) -> Vec<u8> {
 fn moved(stage: &Stage, keys: &Keys, names: &[&str]) {
     let mut mover = stage.client(SOURCE);
     mover.send(&migrate(stage, keys, names));
-    assert_eq!(mover.read(), Some(Value::Simple("OK".into())));
+    assert_eq!(mover.read(), Some(Value::ok()));
 }
 
 fn set_slot(stage: &Stage, keys: &Keys, node: usize, state: &str, other: usize) {
     let line = format!("CLUSTER SETSLOT {} {state} {}", keys.slot, stage.id(other));
-    assert_eq!(stage.client(node).line(&line), Value::Simple("OK".into()));
+    assert_eq!(stage.client(node).line(&line), Value::ok());
 }
 
 /// Moves the slot as far as `step`. Returns the tool's connection if it still waits for a reply.

@@ -2,10 +2,6 @@
 
 use super::*;
 
-fn wait_for_blocked(client: &mut Client, count: usize) {
-    wait_until("so many clients are blocked", || info(client, "blocked_clients") == count.to_string());
-}
-
 #[test]
 fn clients_are_served_in_their_order_and_before_the_next_command() {
     for files in ["no", "yes"] {
@@ -16,7 +12,7 @@ fn clients_are_served_in_their_order_and_before_the_next_command() {
         {
             waiting.push(server.client_on(core));
             send(waiting.last_mut().unwrap(), &format!("{line};PING"));
-            wait_for_blocked(&mut pusher, waiting.len());
+            pusher.wait_for_blocked(waiting.len());
         }
         expect(&mut server.core(2), "RPUSH a 1 2 3 4;LRANGE a 0 -1", "*[4]");
         assert_eq!(
@@ -25,7 +21,7 @@ fn clients_are_served_in_their_order_and_before_the_next_command() {
         );
         waiting.iter_mut().for_each(|client| assert_eq!(next(client), "+PONG"));
         send(&mut waiting[0], "BZPOPMIN {a}z {b}z 0");
-        wait_for_blocked(&mut pusher, 1);
+        pusher.wait_for_blocked(1);
         expect(&mut pusher, "MULTI;ZADD {b}z 1 x;ZADD {a}z 2 y;EXEC;EXISTS {a}z {b}z", ":1");
         assert_eq!(next(&mut waiting[0]), "*[{a}z, y, 2]");
     }
@@ -38,13 +34,13 @@ fn a_wait_that_has_ended_takes_nothing() {
     expect(&mut client, "BRPOP a b 0.01", "null");
     let id = client.line("CLIENT ID").to_string();
     send(&mut client, "BRPOP a b 0");
-    wait_for_blocked(&mut other, 1);
+    other.wait_for_blocked(1);
     expect(&mut other, &format!("CLIENT UNBLOCK {} ERROR", &id[1..]), ":1");
     assert!(next(&mut client).starts_with("-UNBLOCKED"));
     send(&mut client, "BRPOP a b 0");
-    wait_for_blocked(&mut other, 1);
+    other.wait_for_blocked(1);
     drop(client);
-    wait_until("no core has the wait", || info(&mut other, "total_blocking_keys") == "0");
+    wait_until("no core has the wait", || other.info("total_blocking_keys") == "0");
     expect(&mut other, "RPUSH a 1;RPUSH b 1;EXISTS a b", ":2");
 }
 
@@ -55,12 +51,12 @@ fn a_woken_client_comes_after_all_that_was_pipelined_before() {
         let (mut worker, mut pusher) = (server.client_on(waits_on), server.client_on(pushes_on));
         let id = worker.line("CLIENT ID").to_string();
         send(&mut worker, "BLMOVE a b LEFT LEFT 0");
-        wait_for_blocked(&mut pusher, 1);
+        pusher.wait_for_blocked(1);
         expect(&mut pusher, "DEL b;RPUSH a 1", ":1");
         assert_eq!(next(&mut worker), "1");
         expect(&mut pusher, "LLEN b", ":1");
         send(&mut worker, "BLPOP a 0");
-        wait_for_blocked(&mut pusher, 1);
+        pusher.wait_for_blocked(1);
         expect(&mut pusher, &format!("CLIENT KILL ID {};RPUSH a 1;DEL a", &id[1..]), ":1");
     }
 }
@@ -72,7 +68,7 @@ fn readers_of_streams_follow_their_slots() {
     expect(&mut writer, "XADD a 1 old x;XGROUP CREATE a g $;XGROUP CREATE b g $ MKSTREAM", "+OK");
     send(&mut reader, "XREAD BLOCK 0 STREAMS b a $ $");
     send(&mut consumer, "XREADGROUP GROUP g c BLOCK 0 STREAMS b a > >");
-    wait_for_blocked(&mut writer, 2);
+    writer.wait_for_blocked(2);
     server.move_slot("a", 2, 1);
     expect(&mut writer, "XADD a 2 new y", "2-0");
     assert_eq!([next(&mut reader), next(&mut consumer)], ["*[*[a, *[*[2-0, *[new, y]]]]]"; 2]);

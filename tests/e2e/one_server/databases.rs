@@ -14,7 +14,7 @@ fn files_and_moving_slots_keep_all_databases() {
         expect(&mut client, "MSET a 0 b 0;SELECT 3;MSET a 3 b 3;COPY b a DB 15;MOVE b 7;SWAPDB 7 8", "+OK");
         server.move_slot("a", 1, 0);
         expect(&mut client, save, "+");
-        wait_until("it is saved", || info(&mut client, "aof_rewrite_in_progress") == "0");
+        wait_until("it is saved", || client.info("aof_rewrite_in_progress") == "0");
         server.crash_and_restart(&[]);
         for (db, values) in
             [(0, "*[0, 0]"), (3, "*[3, null]"), (7, "*[null, null]"), (8, "*[null, 3]"), (15, "*[3, null]")]
@@ -32,7 +32,7 @@ fn saved_keys_outlast_a_crash_after_their_slot_has_moved() {
     let mut server = Server::start(2, &[]);
     expect(&mut server.client(), "SET b 1;SAVE", "+OK");
     server.move_slot("b", 0, 1);
-    wait_until("it is saved", || info(&mut server.client(), "rdb_changes_since_last_save") == "0");
+    wait_until("it is saved", || server.client().info("rdb_changes_since_last_save") == "0");
     server.crash_and_restart(&["--save", ""]);
     expect(&mut server.client(), "GET b", "1");
     // Without save points the only copy is in the file of the old core.
@@ -72,9 +72,7 @@ fn keys_expire_and_are_evicted_in_every_database() {
     expect(&mut client, "SELECT 5;SET a 1 PX 50", "+OK");
     assert_eq!(next(&mut listener), "*[message, __keyevent@5__:expired, a]");
     fill(&mut client);
-    assert!(
-        info(&mut client, "db5").starts_with("keys=") && client.line("CLIENT INFO").text().contains(" db=5 ")
-    );
+    assert!(client.info("db5").starts_with("keys=") && client.line("CLIENT INFO").text().contains(" db=5 "));
     expect(&mut client, "CONFIG SET maxmemory 1", "+OK");
     wait_until("all keys are evicted", || client.line("DBSIZE") == Value::Integer(0));
 }

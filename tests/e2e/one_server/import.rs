@@ -51,12 +51,12 @@ fn the_ingress_follows_a_standalone_server_until_the_switch() {
             (source(variable, &[]), Server::start(3, &["--appendonly", "yes"]));
         let mut client = server.client();
         expect(&mut client, &format!("SET stale 1;REPLICAOF 127.0.0.1 {};SET a 1", source.port), "-READONLY");
-        wait_until("the link is up", || info(&mut client, "master_link_status") == "up");
+        wait_until("the link is up", || client.info("master_link_status") == "up");
         expect(&mut writer, &format!("{WRITES};WAIT 1 0"), ":1");
         expect(&mut writer, "CLIENT KILL TYPE replica;INCR a;WAIT 1 0", ":1");
-        assert_eq!(info(&mut writer, "sync_partial_ok"), "1");
+        assert_eq!(writer.info("sync_partial_ok"), "1");
         expect(&mut server.client(), "REPLICAOF NO ONE;DEL nothing;ROLE", "*[master");
-        wait_until("the link is closed", || info(&mut writer, "connected_slaves") == "0");
+        wait_until("the link is closed", || writer.info("connected_slaves") == "0");
         server.crash_and_restart(&[]);
         assert_same(&source, &server);
     }
@@ -66,7 +66,7 @@ fn the_ingress_follows_a_standalone_server_until_the_switch() {
 fn a_first_start_shares_out_the_files_of_a_standalone_server() {
     let (source, mut writer) = source("REDIS_SERVER", &["--appendonly", "yes", "--appendfsync", "always"]);
     writer.line("BGREWRITEAOF");
-    wait_until("it is rewritten", || info(&mut writer, "aof_rewrite_in_progress") == "0");
+    wait_until("it is rewritten", || writer.info("aof_rewrite_in_progress") == "0");
     expect(&mut writer, &format!("{WRITES};SAVE"), "+OK");
     for (file, log) in [("dump.rdb", "no"), ("appendonlydir", "yes")] {
         let mut server = Server::start(2, &["--appendonly", log]);

@@ -9,8 +9,6 @@ mod transfers;
 
 use kit::{Client, Process, Value, free_ports, ringmaster, wait_until};
 
-use crate::dataset::info;
-
 /// A process with an ingress. With two cores or three, `b` is a key of the first and `a` of the last.
 pub struct Server {
     pub process: Process,
@@ -39,8 +37,7 @@ impl Server {
     pub fn wait_until_ready(&self) {
         for mut core in (0..self.cores).map(|core| self.core(core)) {
             wait_until("the core serves", || {
-                info(&mut core, "loading") == "0"
-                    && core.line("CLUSTER INFO").text().contains("cluster_state:ok")
+                core.info("loading") == "0" && core.line("CLUSTER INFO").text().contains("cluster_state:ok")
             });
         }
     }

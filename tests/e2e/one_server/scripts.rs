@@ -50,7 +50,7 @@ fn units_wait_for_a_paused_core_as_a_whole() {
         let mut client = server.client_on(0);
         expect(&mut paused, "CLIENT PAUSE 100000 WRITE", "+OK");
         send(&mut client, write);
-        wait_until("it waits", || info(&mut other, "blocked_clients") == "1");
+        wait_until("it waits", || other.info("blocked_clients") == "1");
         expect(&mut other, "MGET a b", "*[null, null]");
         expect(&mut paused, "CLIENT UNPAUSE", "+OK");
         assert_eq!(next(&mut client), "+OK");
@@ -131,7 +131,7 @@ fn memory_stays_booked_on_the_core_that_holds_it() {
                 ":2",
             );
         }
-        cores.each_mut().map(|core| info(core, "used_memory").parse::<i64>().unwrap())
+        cores.each_mut().map(|core| core.info("used_memory").parse::<i64>().unwrap())
     };
     let (before, after) = (traffic(20), traffic(200));
     assert!((0..2).all(|core| (after[core] - before[core]).abs() < 1 << 20), "{before:?}, then {after:?}");

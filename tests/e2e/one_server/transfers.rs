@@ -65,7 +65,7 @@ fn the_sum_holds_while_slots_change_cores_and_in_snapshots() {
         server.move_slot("a", (round + 2) % 3, round % 3);
         let mut client = server.client();
         expect(&mut client, "BGSAVE", "+Background saving started");
-        wait_until("it is saved", || info(&mut client, "rdb_bgsave_in_progress") == "0");
+        wait_until("it is saved", || client.info("rdb_bgsave_in_progress") == "0");
     });
     server.crash_and_restart(&[]);
     expect(&mut server.client(), "DBSIZE", ":6");

@@ -3,7 +3,7 @@
 
 use kit::{Client, Process, wait_until};
 
-use crate::nodes::{Implementation, all_agree, ask, cluster, info, is_master, same_data};
+use crate::nodes::{Implementation, all_agree, ask, cluster, is_master, same_data};
 
 /// Writes keys that belong to the first master's slots.
 fn write_keys(port: u16, from: u32) -> Vec<String> {
@@ -49,10 +49,10 @@ fn master_dies(masters: [Implementation; 3], replicas: [Implementation; 2]) {
     check_keys(new.port, &keys);
     let more = write_keys(new.port, 1000);
     assert!(!more.is_empty());
-    wait_until("the other follows it", || info(new, "connected_slaves") == "1");
+    wait_until("the other follows it", || new.info("connected_slaves") == "1");
     same_data(new, other);
-    assert_eq!(info(new, "sync_full"), "0", "the stream went on: {}", new.log());
-    assert_ne!(info(new, "sync_partial_ok"), "0");
+    assert_eq!(new.info("sync_full"), "0", "the stream went on: {}", new.log());
+    assert_ne!(new.info("sync_partial_ok"), "0");
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn roles_are_swapped() {
         check_keys(replicas[0].port, &keys);
         write_keys(replicas[0].port, 1000);
         same_data(&replicas[0], &masters[0]);
-        assert_eq!(info(&replicas[0], "sync_full"), "0", "{}", replicas[0].log());
+        assert_eq!(replicas[0].info("sync_full"), "0", "{}", replicas[0].log());
     }
 }
 

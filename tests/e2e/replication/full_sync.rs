@@ -2,7 +2,7 @@
 
 use kit::{Client, Process, run, wait_until};
 
-use crate::nodes::{Implementation, ask, attach, info};
+use crate::nodes::{Implementation, ask, attach};
 
 /// Slot of `foo`.
 const FOO: u16 = 12182;
@@ -23,7 +23,7 @@ fn begin_image(master: &Process, replica: &Process) {
     ask(master, "CONFIG SET rdb-key-save-delay 50000");
     ask(master, "DEBUG CHANGE-REPL-ID");
     ask(master, "CLIENT KILL TYPE replica");
-    wait_until("an image comes in", || info(replica, "master_sync_in_progress") == "1");
+    wait_until("an image comes in", || replica.info("master_sync_in_progress") == "1");
 }
 
 fn is_shown(asked: &Process, replica: &Process) -> bool {
@@ -40,17 +40,17 @@ fn a_replica_that_loads_is_hidden() {
 
     begin_image(&master, &replica);
     wait_until("the replica is hidden", || !is_shown(&master, &replica) && !is_shown(&replica, &replica));
-    assert_eq!((info(&replica, "loading"), info(&replica, "async_loading")), ("1".into(), "0".into()));
-    assert_ne!(info(&replica, "loading_start_time"), "");
-    assert_eq!(info(&master, "rdb_bgsave_in_progress"), "1");
+    assert_eq!((replica.info("loading"), replica.info("async_loading")), ("1".into(), "0".into()));
+    assert_ne!(replica.info("loading_start_time"), "");
+    assert_eq!(master.info("rdb_bgsave_in_progress"), "1");
     ask(&master, "CONFIG SET rdb-key-save-delay 0");
-    wait_until("the link is up", || info(&replica, "master_link_status") == "up");
-    assert_eq!(info(&replica, "loading"), "0");
+    wait_until("the link is up", || replica.info("master_link_status") == "up");
+    assert_eq!(replica.info("loading"), "0");
     wait_until("the replica is shown again", || is_shown(&master, &replica));
 
     ask(&replica, "CONFIG SET repl-diskless-load swapdb");
     begin_image(&master, &replica);
-    assert_eq!((info(&replica, "loading"), info(&replica, "async_loading")), ("0".into(), "1".into()));
+    assert_eq!((replica.info("loading"), replica.info("async_loading")), ("0".into(), "1".into()));
     let mut client = Client::connect(replica.port);
     client.line("READONLY");
     assert_eq!(client.line("GET k").text(), "v");
@@ -64,11 +64,11 @@ fn the_image_of_a_lost_master_is_given_up() {
     ask(&replica, "CONFIG SET repl-diskless-load swapdb");
     ask(&replica, "CONFIG SET cluster-node-timeout 1000");
     begin_image(&master, &replica);
-    assert_eq!(info(&replica, "async_loading"), "1");
+    assert_eq!(replica.info("async_loading"), "1");
     master.freeze();
-    wait_until("the image is given up", || info(&replica, "async_loading") == "0");
+    wait_until("the image is given up", || replica.info("async_loading") == "0");
     assert!(replica.log().contains("bulk data is given up"));
-    assert_ne!(info(&replica, "master_link_status"), "up");
+    assert_ne!(replica.info("master_link_status"), "up");
     // This master is the only one, so without it there is no majority.
     ask(&replica, "CONFIG SET cluster-allow-reads-when-down yes");
     let mut client = Client::connect(replica.port);

@@ -2,7 +2,7 @@
 
 use kit::{Client, Process, Value, encode, ringmaster, wait_until};
 
-use crate::nodes::{Implementation, ask, attach, info, same_data};
+use crate::nodes::{Implementation, ask, attach, same_data};
 
 const MIB: usize = 1 << 20;
 
@@ -60,7 +60,7 @@ fn they_reach_replicas_in_the_stream() {
         let replica = replica_of(&master, replica);
         write_everything(&master);
         same_data(&master, &replica);
-        assert_eq!([info(&master, "sync_full"), info(&master, "sync_partial_ok")], ["1", "0"]);
+        assert_eq!([master.info("sync_full"), master.info("sync_partial_ok")], ["1", "0"]);
     }
 }
 
@@ -78,7 +78,7 @@ fn they_come_back_from_the_log() {
 fn a_deleted_value_leaves_no_more_than_the_backlog() {
     let master = Implementation::Ours.master();
     let replica = replica_of(&master, Implementation::Ours);
-    let used = |node: &Process| info(node, "used_memory").parse::<usize>().unwrap();
+    let used = |node: &Process| node.info("used_memory").parse::<usize>().unwrap();
     let before = [&master, &replica].map(|node| (node, used(node)));
     write(&mut Client::connect(master.port), "SET k $; DEL k", &vec![7; 48 * MIB]);
     same_data(&master, &replica);

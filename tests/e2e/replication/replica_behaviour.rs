@@ -2,7 +2,7 @@
 
 use kit::{Client, Process, Value, wait_until};
 
-use crate::nodes::{Implementation, ask, attach, info, same_data};
+use crate::nodes::{Implementation, ask, attach, same_data};
 
 #[test]
 fn a_replica_reads_and_refuses_writes() {
@@ -25,8 +25,8 @@ fn a_replica_reads_and_refuses_writes() {
     assert!(matches!(&role[2], Value::Array(replicas) if replicas.len() == 1));
     assert!(ask(&master, "CLIENT LIST TYPE replica").contains("flags=S"));
     assert!(ask(&replica, "CLIENT LIST TYPE master").contains("flags=M"));
-    assert!(info(&master, "slave0").contains("state=online"));
-    assert_eq!(info(&master, "connected_clients"), "1", "who asks, and not the replica");
+    assert!(master.info("slave0").contains("state=online"));
+    assert_eq!(master.info("connected_clients"), "1", "who asks, and not the replica");
 }
 
 /// An expired key is hidden on the replica, and deleted when the master says so.
@@ -110,18 +110,18 @@ fn a_slow_replica_is_cut() {
     assert_eq!(admin.call(&limit).text(), "OK");
     let mut deaf = Client::connect(master.port);
     deaf.send(b"SYNC\r\n");
-    wait_until("it follows", || info(&master, "slave0").contains("state=online"));
+    wait_until("it follows", || master.info("slave0").contains("state=online"));
     let value = "x".repeat(1 << 20);
     wait_until("it is cut", || {
         admin.call(&["SET", "k", &value]);
-        info(&master, "connected_slaves") == "0"
+        master.info("connected_slaves") == "0"
     });
-    assert_eq!(info(&master, "client_output_buffer_limit_disconnections"), "1");
+    assert_eq!(master.info("client_output_buffer_limit_disconnections"), "1");
     // Without further writes: the part of the stream that no replica needs any more is freed at once.
     wait_until("what it held back is freed", || {
-        info(&master, "repl_backlog_histlen").parse::<u64>().unwrap() < 2 << 20
+        master.info("repl_backlog_histlen").parse::<u64>().unwrap() < 2 << 20
     });
-    assert_ne!(info(&master, "repl_backlog_histlen"), "0");
+    assert_ne!(master.info("repl_backlog_histlen"), "0");
 }
 
 /// A SETSLOT in the stream takes the last slot from the master, and its replica follows another master. The link to the
@@ -144,9 +144,9 @@ fn a_replica_that_changes_masters_leaves_the_old_one() {
     wait_until("the replica knows the heir", || ask(&replica, "CLUSTER NODES").contains(&ids[0]));
     assert_eq!(ask(&master, &format!("CLUSTER SETSLOT 0 NODE {}", ids[0])), "OK");
     wait_until("the replica follows the heir", || {
-        info(&replica, "master_port") == heir.port.to_string() && info(&replica, "master_link_status") == "up"
+        replica.info("master_port") == heir.port.to_string() && replica.info("master_link_status") == "up"
     });
-    wait_until("the old link is closed", || info(&master, "connected_slaves") == "0");
+    wait_until("the old link is closed", || master.info("connected_slaves") == "0");
 }
 
 /// Clients that may read from a replica can also block there. Cluster bus packets must not disconnect them.
@@ -159,7 +159,7 @@ fn a_reader_waits_on_a_replica() {
     let mut reader = Client::connect(replica.port);
     reader.line("READONLY");
     reader.send(b"XREAD BLOCK 0 STREAMS s $\r\n");
-    wait_until("it waits", || info(&replica, "blocked_clients") == "1");
+    wait_until("it waits", || replica.info("blocked_clients") == "1");
     let packets = || {
         let text = ask(&replica, "CLUSTER INFO");
         let field = text.lines().find_map(|line| line.strip_prefix("cluster_stats_messages_received:"));
@@ -167,7 +167,7 @@ fn a_reader_waits_on_a_replica() {
     };
     let before = packets();
     wait_until("the bus was heard", || packets() > before + 2);
-    assert_eq!(info(&replica, "blocked_clients"), "1");
+    assert_eq!(replica.info("blocked_clients"), "1");
     ask(&master, "XADD s 1-1 a b");
     assert!(matches!(reader.read(), Some(Value::Array(_))));
 }

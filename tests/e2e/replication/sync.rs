@@ -3,7 +3,7 @@
 use kit::{Client, Process, encode, ringmaster, wait_until};
 
 use super::writer::{Writer, fill};
-use crate::nodes::{Implementation, ask, attach, info, same_data};
+use crate::nodes::{Implementation, ask, attach, same_data};
 
 /// Starts a master with data, and a replica that is attached while the master receives writes.
 fn pair(master: Implementation, replica: Implementation) -> (Process, Process) {
@@ -21,22 +21,20 @@ fn pair(master: Implementation, replica: Implementation) -> (Process, Process) {
 
 /// Disconnects the replica during writes. It must continue with a partial synchronization.
 fn cut(master: &Process, replica: &Process) {
-    let (full, partial) = (info(master, "sync_full"), info(master, "sync_partial_ok"));
+    let (full, partial) = (master.info("sync_full"), master.info("sync_partial_ok"));
     let writer = Writer::start(master.port);
     for _ in 0..3 {
         let rounds = writer.rounds();
         wait_until("writes go on", || writer.rounds() > rounds + 10);
         // Read first, because the replica may reconnect before the next request.
-        let before: u64 = info(master, "sync_partial_ok").parse().unwrap();
+        let before: u64 = master.info("sync_partial_ok").parse().unwrap();
         ask(master, "CLIENT KILL TYPE replica");
-        wait_until("the replica is back", || {
-            info(master, "sync_partial_ok").parse::<u64>().unwrap() > before
-        });
+        wait_until("the replica is back", || master.info("sync_partial_ok").parse::<u64>().unwrap() > before);
     }
     writer.stop();
     same_data(master, replica);
-    assert_eq!(info(master, "sync_full"), full, "no full synchronisation was needed");
-    assert_ne!(info(master, "sync_partial_ok"), partial);
+    assert_eq!(master.info("sync_full"), full, "no full synchronisation was needed");
+    assert_ne!(master.info("sync_partial_ok"), partial);
 }
 
 #[test]
@@ -120,7 +118,7 @@ fn a_restarted_replica_reads_its_files_before_it_follows() {
 #[test]
 fn replication_traffic_is_counted_apart() {
     let (master, replica) = pair(Implementation::Ours, Implementation::Ours);
-    let number = |node: &Process, field: &str| info(node, field).parse::<u64>().expect("a number");
+    let number = |node: &Process, field: &str| node.info(field).parse::<u64>().expect("a number");
     let received = number(&replica, "total_net_repl_input_bytes");
     assert!(received > 0 && received <= number(&replica, "total_net_input_bytes"));
     let sent = number(&master, "total_net_repl_output_bytes");

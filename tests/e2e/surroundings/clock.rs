@@ -5,8 +5,7 @@ use std::path::Path;
 
 use kit::{Client, Process, Value, encode, ringmaster_under, wait_until};
 
-use crate::dataset::connect;
-use crate::nodes::{Implementation, ask, attach, info, is_master};
+use crate::nodes::{Implementation, ask, attach, is_master};
 
 fn server_with_own_clock(args: &[&str]) -> Process {
     let library = format!("/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1", std::env::consts::ARCH);
@@ -19,7 +18,7 @@ fn server_with_own_clock(args: &[&str]) -> Process {
 }
 
 fn step(server: &Process, hours: i64) {
-    let now_s = || info(server, "server_time_usec").parse::<i64>().unwrap() / 1_000_000;
+    let now_s = || server.info("server_time_usec").parse::<i64>().unwrap() / 1_000_000;
     let expected = now_s() + hours * 3600;
     fs::write(server.folder.join("next"), format!("{hours:+}h\n")).unwrap();
     fs::rename(server.folder.join("next"), server.folder.join("clock")).unwrap();
@@ -29,7 +28,7 @@ fn step(server: &Process, hours: i64) {
 #[test]
 fn syncs_and_saves_go_on_after_a_step_back() {
     let server = server_with_own_clock(&["--appendonly", "yes", "--save", "1 1"]);
-    let mut client = connect(&server);
+    let mut client = server.connect_when_ok();
     step(&server, -1);
     client.line("SET k v");
     assert_eq!(client.line("WAITAOF 1 0 0").to_string(), "*[:1, :0]");
@@ -43,7 +42,8 @@ fn a_manual_failover_loses_no_write_after_a_step_forward() {
     step(&master, 1);
     attach(&replica, &master);
     wait_until("the master knows its replica", || ask(&master, "CLUSTER NODES").contains("slave"));
-    let (mut client, mut operator, mut confirmed) = (connect(&master), Client::connect(replica.port), 0);
+    let (mut client, mut operator, mut confirmed) =
+        (master.connect_when_ok(), Client::connect(replica.port), 0);
     while let Value::Integer(count) = client.line("INCR n") {
         confirmed = count;
         if count == 10 {
@@ -52,5 +52,5 @@ fn a_manual_failover_loses_no_write_after_a_step_forward() {
         assert!(count < 200_000, "writes are not paused");
     }
     assert!(is_master(&replica));
-    assert_eq!(connect(&replica).line("GET n").text(), confirmed.to_string());
+    assert_eq!(replica.connect_when_ok().line("GET n").text(), confirmed.to_string());
 }

@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 
 use kit::{Process, encode, wait_until};
 
-use crate::dataset::{connect, info, server};
+use crate::dataset::server;
 
 fn server_with_a_bad_file(policy: &str) -> Process {
     let mut server = server(&["--appendonly", "yes", "--appendfsync", policy, "--save", ""]);
@@ -22,12 +22,12 @@ fn nothing_is_confirmed_between_a_failed_fsync_and_a_rewrite() {
     let mut server = server_with_a_bad_file("everysec");
     let in_the_way = server.folder.join("appendonlydir/appendonly.aof.2.base.rdb");
     fs::create_dir(&in_the_way).unwrap();
-    let mut client = connect(&server);
+    let mut client = server.connect_when_ok();
     assert_eq!(client.line("INCR n").to_string(), ":1");
-    wait_until("a rewrite has failed", || info(&mut client, "aof_last_bgrewrite_status") == "err");
+    wait_until("a rewrite has failed", || client.info("aof_last_bgrewrite_status") == "err");
     assert_eq!(client.line("WAITAOF 1 0 1200").to_string(), "*[:0, :0]");
     assert!(client.line("INCR n").text().starts_with("MISCONF Errors writing to the AOF file"));
-    assert_eq!(info(&mut client, "aof_last_write_status"), "err");
+    assert_eq!(client.info("aof_last_write_status"), "err");
     assert!(client.line("SHUTDOWN").text().starts_with("ERR Errors trying to SHUTDOWN"));
     fs::remove_dir(&in_the_way).unwrap();
     assert_eq!(client.line("WAITAOF 1 0 0").to_string(), "*[:1, :0]");
@@ -35,7 +35,7 @@ fn nothing_is_confirmed_between_a_failed_fsync_and_a_rewrite() {
     assert_eq!(client.line("WAITAOF 1 0 0").to_string(), "*[:1, :0]");
     server.kill();
     server.restart(&[]).unwrap();
-    assert_eq!(connect(&server).line("GET n").text(), "2");
+    assert_eq!(server.connect_when_ok().line("GET n").text(), "2");
 }
 
 #[test]
@@ -43,7 +43,7 @@ fn under_always_a_failed_fsync_ends_the_server_without_a_reply() {
     // BGREWRITEAOF makes an fsync of its own.
     for next in ["PING", "BGREWRITEAOF"] {
         let server = server_with_a_bad_file("always");
-        let mut client = connect(&server);
+        let mut client = server.connect_when_ok();
         client.send(&[encode(&["INCR", "n"]), encode(&[next])].concat());
         assert_eq!(client.read(), None);
         assert!(server.log().contains("Can't persist AOF for fsync error"));

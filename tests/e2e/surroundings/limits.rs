@@ -4,7 +4,7 @@ use std::fs;
 
 use kit::{Client, Process, answers, ringmaster, ringmaster_under, run, wait_until};
 
-use crate::dataset::{connect, server};
+use crate::dataset::server;
 use crate::nodes::ask;
 
 /// Changes a limit of a running server, by an option of prlimit.
@@ -48,8 +48,7 @@ fn accepting_pauses_while_no_descriptor_is_left() {
     let mut waiting = Client::connect(server.port);
     let complaints = || server.log().matches("Error accepting a client connection").count();
     wait_until("it says so", || complaints() > 0);
-    let cycles =
-        |client: &mut Client| crate::dataset::info(client, "eventloop_cycles").parse::<u64>().unwrap();
+    let cycles = |client: &mut Client| client.info("eventloop_cycles").parse::<u64>().unwrap();
     let before = cycles(&mut client);
     assert_eq!(client.line("WAIT 1 300").to_string(), ":0");
     assert!(cycles(&mut client) - before < 300, "it spins");
@@ -90,7 +89,7 @@ fn a_closed_terminal_and_a_limit_of_file_size_end_nothing() {
     let mut server = server(&[]);
     // SAFETY: sends a signal to a child that has not been waited for, so its process ID is still valid.
     assert_eq!(unsafe { libc::kill(server.pid() as i32, libc::SIGHUP) }, 0);
-    let mut client = connect(&server);
+    let mut client = server.connect_when_ok();
     limit(&server, "--fsize=10:");
     assert!(client.line("SAVE").text().starts_with("ERR"));
     limit(&server, "--fsize=10000000:");

@@ -2,13 +2,13 @@
 
 use kit::{Client, Value, encode, wait_until};
 
-use crate::dataset::{connect, server};
-use crate::nodes::{Implementation, ask, attach, info, same_data};
+use crate::dataset::server;
+use crate::nodes::{Implementation, ask, attach, same_data};
 
 /// Runs each script and checks that its reply contains the text beside it.
 fn check(cases: &[(&str, &str)]) {
     let server = server(&["--lua-memory-limit", "4mb", "--busy-reply-threshold", "600000"]);
-    let mut client = connect(&server);
+    let mut client = server.connect_when_ok();
     for (script, expected) in cases {
         let reply = client.call(&["EVAL", script, "0"]).to_string();
         assert!(reply.contains(expected), "{script}: {reply}");
@@ -100,7 +100,7 @@ fn what_the_master_sends_waits_for_a_script_on_the_replica() {
     ask(&master, "CONFIG SET repl-diskless-sync-delay 0 repl-ping-replica-period 3600");
     ask(&replica, "CONFIG SET busy-reply-threshold 1");
     attach(&replica, &master);
-    let (mut writer, mut caller) = (connect(&master), connect(&replica));
+    let (mut writer, mut caller) = (master.connect_when_ok(), replica.connect_when_ok());
     for full_sync in [false, true] {
         assert_eq!(writer.call(&["FUNCTION", "LOAD", LIBRARY]).text(), "slow");
         same_data(&master, &replica);
@@ -119,5 +119,5 @@ fn what_the_master_sends_waits_for_a_script_on_the_replica() {
         assert!(caller.read().unwrap().text().contains("killed"));
         same_data(&master, &replica);
     }
-    assert_eq!(info(&master, "sync_full"), "2");
+    assert_eq!(master.info("sync_full"), "2");
 }

@@ -1,11 +1,11 @@
 //! Passwords in unusual places stay out of SLOWLOG and MONITOR.
 
-use crate::dataset::{connect, server};
+use crate::dataset::server;
 
 #[test]
 fn passwords_are_not_logged() {
     let server = server(&["--slowlog-log-slower-than", "0"]);
-    let (mut client, mut monitor) = (connect(&server), connect(&server));
+    let (mut client, mut monitor) = (server.connect_when_ok(), server.connect_when_ok());
     monitor.line("MONITOR");
     for line in [
         "CONFIG SET requirepas hush",

@@ -84,10 +84,10 @@ impl Source {
             .collect();
         self.run(&format!("CONFIG SET list-compress-depth {}", seed % 3));
         // In each round a field expires by itself, and not only where a command finds it.
-        let (swept, before) = (format!("{}swept", self.tags[0]), self.info("expired_fields"));
+        let (swept, before) = (format!("{}swept", self.tags[0]), self.client.info("expired_fields"));
         self.run(&format!("HSET {swept} field value other value"));
         self.run(&format!("HPEXPIRE {swept} 1 FIELDS 1 field"));
-        wait_until("the field is swept", || self.info("expired_fields") != before);
+        wait_until("the field is swept", || self.client.info("expired_fields") != before);
         let mut meanwhile = Some(meanwhile);
         for (i, piece) in requests.chunks(PIECE).enumerate() {
             if i * PIECE >= requests.len() / 4
@@ -122,7 +122,7 @@ impl Source {
 
     /// Sets the memory limit so that keys are evicted from now on.
     fn limit_memory(&mut self) {
-        let used: u64 = self.info("used_memory").parse().expect("a number");
+        let used: u64 = self.client.info("used_memory").parse().expect("a number");
         self.client.line("CONFIG SET maxmemory-policy allkeys-random");
         self.client.line(&format!("CONFIG SET maxmemory {}", used - SHORTAGE));
     }
@@ -133,17 +133,11 @@ impl Source {
         assert!(!matches!(reply, Value::Error(_)), "{line}: {reply}");
     }
 
-    fn info(&mut self, field: &str) -> String {
-        let text = self.client.line("INFO").text();
-        let value = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
-        value.unwrap_or_else(|| panic!("INFO has no {field}")).to_owned()
-    }
-
     /// Prints how many keys and fields were expired and evicted. Each must have happened, except in a single round that
     /// repeats a failure.
     fn sum_up(&mut self) {
         let counts =
-            ["expired_keys", "expired_fields", "evicted_keys"].map(|field| (field, self.info(field)));
+            ["expired_keys", "expired_fields", "evicted_keys"].map(|field| (field, self.client.info(field)));
         println!("{counts:?}");
         assert!(seeds().count() == 1 || counts.iter().all(|(_, count)| count != "0"), "{counts:?}");
     }

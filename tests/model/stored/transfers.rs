@@ -69,8 +69,8 @@ fn connect(process: &Process) -> Client {
 pub fn rewrite(source: &mut Source) {
     source.run("BGREWRITEAOF");
     let idle = ["aof_rewrite_in_progress", "aof_rewrite_scheduled"];
-    wait_until("the log is rewritten", || idle.iter().all(|field| source.info(field) == "0"));
-    assert_eq!(source.info("aof_last_bgrewrite_status"), "ok");
+    wait_until("the log is rewritten", || idle.iter().all(|field| source.client.info(field) == "0"));
+    assert_eq!(source.client.info("aof_last_bgrewrite_status"), "ok");
 }
 
 /// Restores all keys of `source` on `target` and returns the result.
@@ -131,10 +131,10 @@ impl Replica {
 
     /// Forces a full synchronization.
     pub fn sync_anew(&self, source: &mut Source) {
-        let before = source.info("sync_full");
+        let before = source.client.info("sync_full");
         source.run("DEBUG CHANGE-REPL-ID");
         source.run("CLIENT KILL TYPE replica");
-        wait_until("a full sync", || source.info("sync_full") != before);
+        wait_until("a full sync", || source.client.info("sync_full") != before);
     }
 }
 
@@ -148,12 +148,5 @@ pub fn move_slots(from: &Process, core: u16, to: &Process, other: u16) {
 /// Moves slots from `giver` to the node with this ID.
 fn give(giver: &mut Client, slots: &str, id: &str) {
     assert_eq!(giver.line(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slots} NODE {id}")).text(), "OK");
-    wait_until("the slots have moved", || last_migration(giver) == "success");
-}
-
-/// The state of the last migration, as reported by this node.
-fn last_migration(client: &mut Client) -> String {
-    let text = client.line("CLUSTER GETSLOTMIGRATIONS").to_string();
-    let state = text.split_once("\"state\", \"").and_then(|(_, rest)| rest.split('"').next());
-    state.unwrap_or_default().to_owned()
+    wait_until("the slots have moved", || giver.last_migration_state() == "success");
 }
