@@ -138,7 +138,7 @@ impl Admin {
     /// Sends a command and returns its reply. An error reply becomes an `Err`.
     pub fn call(&mut self, words: &[&str]) -> Result<Value, String> {
         match self.try_call(words)? {
-            Value::Error(text) => Err(format!("{}: {} answers: {text}", self.address, words[0])),
+            Value::Error(text) => Err(format!("{}: {} failed: {text}", self.address, words[0])),
             value => Ok(value),
         }
     }
@@ -177,7 +177,7 @@ impl Admin {
     /// Receives a reply.
     pub fn receive(&mut self) -> Result<Value, String> {
         self.value(0).map_err(|e| match e.kind() {
-            std::io::ErrorKind::WouldBlock => format!("{}: no answer in time", self.address),
+            std::io::ErrorKind::WouldBlock => format!("{}: timed out waiting for a reply", self.address),
             // TLS errors have their own message.
             std::io::ErrorKind::InvalidData if e.get_ref().is_none() => {
                 format!("{}: does not speak the Redis protocol", self.address)

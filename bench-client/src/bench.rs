@@ -219,7 +219,7 @@ impl Bench<'_> {
         let closed = Load { rate: None, duration, ..self.load.clone() };
         let reached = self.run(closed.clone(), turn)?.1.throughput();
         if reached == 0.0 && !is_interrupted() {
-            return Err("the server answered nothing".into());
+            return Err("the server sent no replies".into());
         }
         let options = self.options;
         let tell = |result: &Try| files::show(options, &slo::line(slo, result));

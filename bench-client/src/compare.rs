@@ -54,7 +54,10 @@ impl Comparison {
 /// Reads the files, given alternately (A, B, A, B, ...), and compares the two sides.
 pub fn compare(files: &[PathBuf], limits: &[Limit]) -> Result<Comparison, String> {
     if !files.len().is_multiple_of(2) {
-        return Err("give the files in turn: A.json B.json, or A1.json B1.json A2.json B2.json ...".into());
+        return Err(
+            "give the files in alternating order: A.json B.json, or A1.json B1.json A2.json B2.json ..."
+                .into(),
+        );
     }
     let reports = files.iter().map(|file| read(file)).collect::<Result<Vec<_>, _>>()?;
     let side = |first: usize| reports.iter().skip(first).step_by(2).collect::<Vec<_>>();
@@ -66,9 +69,12 @@ fn read(path: &Path) -> Result<Report, String> {
     let failed = |e: &dyn std::fmt::Display| format!("{}: {e}", path.display());
     let text = fs::read_to_string(path).map_err(|e| failed(&e))?;
     let report: Report = serde_json::from_str(&text)
-        .map_err(|e| failed(&format!("not the --json of a run or a replay ({e})")))?;
+        .map_err(|e| failed(&format!("not a --json result of a run or a replay ({e})")))?;
     if report.form != FORM {
-        return Err(failed(&format!("has form {}, this program reads {FORM}", report.form)));
+        return Err(failed(&format!(
+            "has format version {}, but this program reads version {FORM}",
+            report.form
+        )));
     }
     Ok(report)
 }
@@ -254,11 +260,13 @@ fn compare_runs(a: &[RunReport], b: &[RunReport]) -> String {
         ));
     }
     if any_disturbed {
-        out.push_str(&wrap(&format!("  ! {UNTRUSTED}: a generator was a bottleneck, or late by as much")));
+        out.push_str(&wrap(&format!(
+            "  ! {UNTRUSTED}: a generator was a bottleneck, or its lag explains the difference"
+        )));
     }
     if a.len().min(b.len()) < SAMPLES_MIN {
         out.push_str(&wrap(&format!(
-            "  ! ranges come from parts of runs; how much runs differ shows only with {SAMPLES_MIN} or more \
+            "  ! ranges are estimated within runs; the variation between runs requires {SAMPLES_MIN} or more \
              (--repeat)"
         )));
     }

@@ -120,7 +120,7 @@ impl PeerGenerators {
         let (mut peers, mut next) = (Vec::<Peer>::new(), threads);
         while peers.len() < count {
             if INTERRUPTED.load(Ordering::Relaxed) {
-                return Err("interrupted before all generators were there".into());
+                return Err("interrupted before all generators had joined".into());
             }
             let Ok((stream, address)) = listener.accept() else {
                 thread::sleep(PAUSE);
@@ -128,10 +128,10 @@ impl PeerGenerators {
             };
             match greet(&stream) {
                 // Not a generator, or one that gave up. Continue to wait.
-                Err(e) => eprintln!("{address} is no generator: {e}"),
+                Err(e) => eprintln!("{address} is not a generator: {e}"),
                 Ok((threads, theirs)) => {
                     if let Some((name, _)) = facts.iter().find(|fact| !theirs.contains(fact)) {
-                        return Err(format!("the generator at {address} was given another {name}"));
+                        return Err(format!("the generator at {address} has a different {name}"));
                     }
                     peers.push(Peer { stream: Arc::new(stream), address, threads: next..next + threads });
                     next += threads;
@@ -224,7 +224,7 @@ pub fn join(
     send(&stream, &Message::Hello { threads: load.own.len(), facts }).map_err(failed)?;
     let mut lines = BufReader::new(stream.try_clone().map_err(failed)?);
     let Message::Welcome { first, threads } =
-        receive(&mut lines).map_err(|_| format!("{address} did not let us in"))?
+        receive(&mut lines).map_err(|_| format!("{address} did not accept this generator"))?
     else {
         return Err(failed(io::ErrorKind::InvalidData.into()));
     };

@@ -185,9 +185,7 @@ impl TrafficStats {
             }
         }
         if known.is_empty() {
-            return Err(
-                "the server has run no commands that a draft could be made of (INFO commandstats)".into()
-            );
+            return Err("INFO commandstats has no commands to draft a workload from".into());
         }
         known.sort_by(|a, b| b.cmp(a));
         let types: Vec<_> =
@@ -197,7 +195,7 @@ impl TrafficStats {
         let mut line = |text: String| writeln!(out, "{text}").expect("writing to a string cannot fail");
         line(format!("# Drafted from the command statistics of {server} and a sample of its keys."));
         line(
-            "# Which keys are asked for most, a server does not know: try distribution = \"zipf:0.99\"."
+            "# A server does not report which keys are popular. For a skewed load, try distribution = \"zipf:0.99\"."
                 .into(),
         );
         if !left_out.is_empty() {

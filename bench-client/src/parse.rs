@@ -47,7 +47,7 @@ pub fn rate(text: &str) -> Result<f64, String> {
     if rate > 0.0 && rate <= 1e9 {
         Ok(rate)
     } else {
-        Err("a rate is a number of requests per second, such as 20000, 20k or 1.5m".into())
+        Err("expected a number of requests per second, such as 20000, 20k or 1.5m".into())
     }
 }
 

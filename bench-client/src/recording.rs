@@ -214,7 +214,7 @@ impl Reader {
     fn finish(mut self) -> Result<Recording, String> {
         let recording = &mut self.recording;
         if recording.commands.is_empty() {
-            return Err("no commands to repeat".into());
+            return Err("no commands to replay".into());
         }
         recording.clients = self.clients.len();
         // Lines from several servers may be out of order. Those of one client are not.

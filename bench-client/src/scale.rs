@@ -95,10 +95,10 @@ pub fn run(options: &Options) -> Result<Ending, String> {
     watch_interrupts();
     let mut table = Table::new(options, &steps);
     if peer.is_none() {
-        table.notes.push("Neither valkey-server nor redis-server was found: name one with --peer.".into());
+        table.notes.push("Neither valkey-server nor redis-server was found: specify one with --peer.".into());
     }
     if table.machine.cpus < cpus.count() {
-        table.notes.push(format!("A quota allows the time of only {} CPUs.", table.machine.cpus));
+        table.notes.push(format!("A CPU quota limits the run to {} CPUs.", table.machine.cpus));
     }
     let ended = steps.iter().try_for_each(|step| {
         table.measure(options, step, Servers::ringmaster(&server, options, step)?)?;
@@ -128,15 +128,15 @@ impl Table {
     fn new(options: &Options, steps: &[Step]) -> Table {
         let (commands, keys) = (options.command.join(", "), crate::text::count(options.keys));
         let Options { size, duration, .. } = options;
-        let mut notes = vec!["Latency is that of a closed loop at full load.".to_string()];
+        let mut notes = vec!["Latency was measured in a closed loop at full load.".to_string()];
         if options.via.is_none() {
-            notes.push("The generator ran on the same machine: no network card took part.".into());
+            notes.push("The generator ran on the same machine, so no network card was involved.".into());
         }
         Table {
             date: rfc3339(unix_seconds(SystemTime::now())),
             command_line: command_line(std::env::args().skip(1)),
             machine: Machine::read(),
-            workload: format!("{commands}; {keys} keys, values of {size} bytes, {duration:?} a row"),
+            workload: format!("{commands}; {keys} keys, values of {size} bytes, {duration:?} per row"),
             servers: Vec::new(),
             steps: steps.to_vec(),
             rows: Vec::new(),

@@ -113,11 +113,11 @@ pub fn run(
 fn explain(error: &std::io::Error) -> String {
     match error.raw_os_error() {
         Some(libc::EPERM | libc::ENOSYS) => {
-            "io_uring is not available here: kernel 6.1 or newer, allowed by seccomp and by \
-             /proc/sys/kernel/io_uring_disabled, is needed"
+            "io_uring is not available: it requires Linux 6.1 or newer, and must be allowed by seccomp and by \
+             /proc/sys/kernel/io_uring_disabled"
                 .into()
         }
-        Some(libc::ENOMEM) => "too little locked memory for io_uring: raise it (ulimit -l)".into(),
+        Some(libc::ENOMEM) => "not enough locked memory for io_uring: raise the limit (ulimit -l)".into(),
         Some(libc::EMFILE) => "too many connections for the open-file limit: raise it (ulimit -n)".into(),
         Some(_) => format!("a load thread failed: {error}"),
         // An error created by this program, which is already a complete sentence.

@@ -55,7 +55,9 @@ impl FromStr for Slo {
 
     /// Parses `p99=1ms` or `p99.9=500us`.
     fn from_str(text: &str) -> Result<Slo, String> {
-        let wrong = || format!("'{text}' is no promise: write p99=1ms or p99.9=500us");
+        let wrong = || {
+            format!("'{text}' is not a latency objective: expected a value such as p99=1ms or p99.9=500us")
+        };
         let (percentile, limit) = text.strip_prefix('p').and_then(|t| t.split_once('=')).ok_or_else(wrong)?;
         let percentile: f64 = percentile.parse().map_err(|_| wrong())?;
         let limit: Duration = crate::parse::duration(limit).map_err(|_| wrong())?;

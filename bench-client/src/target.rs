@@ -40,7 +40,7 @@ impl Target {
         let address = resolve(host, port)?;
         let mut admin = Admin::connect(address, &login, ADMIN_LIMIT)?;
         if let Value::Error(text) = admin.try_call(&["PING"])? {
-            return Err(format!("{address} refuses: {text}"));
+            return Err(format!("{address} replied with an error: {text}"));
         }
         if login.resp == 3 {
             check_resp3(&mut admin)?;
@@ -96,7 +96,7 @@ fn check_resp3(admin: &mut Admin) -> Result<(), String> {
     {
         return Ok(());
     }
-    Err(format!("{} does not know HELLO: use --resp 2", admin.address()))
+    Err(format!("{} does not support HELLO: use --resp 2", admin.address()))
 }
 
 fn server_name<'a>(field: impl Fn(&str) -> Option<&'a str>) -> String {

@@ -50,7 +50,7 @@ impl Tls {
                 verifier.build().map_err(|e| format!("{}: {e}", path.display()))?
             }
             None if papers.insecure => Arc::new(TrustAnyone(provider)),
-            None => return Err("--tls needs --cacert, to know whom to trust, or --insecure".into()),
+            None => return Err("--tls requires --cacert or --insecure".into()),
         };
         let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
         let config = match (papers.certificate, papers.key) {
@@ -62,7 +62,7 @@ impl Tls {
             _ => builder.with_no_client_auth(),
         };
         let name = |name: &str| {
-            ServerName::try_from(name.to_owned()).map_err(|_| format!("'{name}' is no server's name"))
+            ServerName::try_from(name.to_owned()).map_err(|_| format!("'{name}' is not a valid server name"))
         };
         Ok(Tls { config: Arc::new(config), name: papers.name.map(name).transpose()? })
     }
@@ -93,7 +93,11 @@ fn authorities(path: &Path) -> Result<Arc<RootCertStore>, String> {
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let failed = |e| format!("{}: {e}", path.display());
     let found: Vec<_> = CertificateDer::pem_file_iter(path).and_then(Iterator::collect).map_err(failed)?;
-    if found.is_empty() { Err(format!("{}: no certificate in it", path.display())) } else { Ok(found) }
+    if found.is_empty() {
+        Err(format!("{}: the file contains no certificate", path.display()))
+    } else {
+        Ok(found)
+    }
 }
 
 /// A TLS session without I/O.

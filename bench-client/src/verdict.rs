@@ -33,7 +33,7 @@ pub fn problems(run: &RunReport, limits: &[Limit]) -> Vec<String> {
     let counts = &run.counts;
     let mut found = Vec::new();
     if counts.offered == 0 {
-        let warmup = "no request was answered, refused or lost in the time that is measured";
+        let warmup = "no request completed or failed during the measurement";
         found.push(if run.interrupted {
             "interrupted before anything was measured".into()
         } else {
@@ -48,7 +48,10 @@ pub fn problems(run: &RunReport, limits: &[Limit]) -> Vec<String> {
         let seen = [
             (f.lost, "keys lost an acknowledged write"),
             (f.corrupt, "values were corrupt"),
-            (if f.replicas_read { 0 } else { f.stale }, "reads gave an older value than was acknowledged"),
+            (
+                if f.replicas_read { 0 } else { f.stale },
+                "reads returned an older value than was acknowledged",
+            ),
             (f.unreadable, "keys could not be read back"),
         ];
         let seen = seen.iter().filter(|(number, _)| *number > 0);
@@ -126,7 +129,12 @@ impl FromStr for Limit {
     /// Parses `errors>0.1%`, `p99>5ms`, `throughput<10000` or, for `compare`, `p99>+10%`.
     fn from_str(text: &str) -> Result<Limit, String> {
         let names = || FIGURES.map(|figure| figure.name).join(", ");
-        let wrong = || format!("write errors>0.1%, p99>5ms or throughput<10000; there are {}", names());
+        let wrong = || {
+            format!(
+                "expected a condition such as errors>0.1%, p99>5ms or throughput<10000; the metrics are {}",
+                names()
+            )
+        };
         let at = text.find(['<', '>']).ok_or_else(wrong)?;
         let (name, value) = (text[..at].trim(), text[at + 1..].trim());
         let figure = *FIGURES.iter().find(|figure| figure.name == name).ok_or_else(wrong)?;
@@ -150,9 +158,7 @@ impl Limit {
     /// Returns an error if the limit needs a second result to compare with.
     pub fn check_alone(&self) -> Result<(), String> {
         match self.bound {
-            Bound::Change(_) => {
-                Err(format!("'{}' needs a result to compare with: give it to `compare`", self.text))
-            }
+            Bound::Change(_) => Err(format!("'{}' needs a baseline: use it with `compare`", self.text)),
             _ => Ok(()),
         }
     }
@@ -184,7 +190,7 @@ impl Limit {
             (_, Unit::Time(_)) => format!("{} ms", milliseconds((found * 1e6) as u64)),
             _ => count(found as u64),
         };
-        is_broken.then(|| format!("{}: it is {shown}", self.text))
+        is_broken.then(|| format!("{}: measured {shown}", self.text))
     }
 }
 
@@ -210,7 +216,7 @@ mod tests {
         for text in ["errors>1%", "errors>100", "p99>3ms", "throughput<1000", "misses>0", "p99>+1%"] {
             assert_eq!(broken(text), None, "{text}");
         }
-        assert_eq!(broken("p99>1ms").unwrap(), "p99>1ms: it is 2.00 ms");
+        assert_eq!(broken("p99>1ms").unwrap(), "p99>1ms: measured 2.00 ms");
         for wrong in ["", "p99", "p99>5", "p99>5%", "p98>5ms", "errors>x", "errors>5ms", "throughput<5%"] {
             assert!(wrong.parse::<Limit>().is_err(), "{wrong}");
         }
@@ -242,7 +248,8 @@ mod tests {
         assert_eq!(found(Findings::default()), "");
         let bad = Findings { lost: 1, corrupt: 2, stale: 3, ..Findings::default() };
         assert!(
-            found(bad.clone()).starts_with("1 keys lost") && found(bad).contains("; 3 reads gave an older")
+            found(bad.clone()).starts_with("1 keys lost")
+                && found(bad).contains("; 3 reads returned an older")
         );
         assert_eq!(
             found(Findings { stale: 3, replicas_read: true, ..Findings::default() }),

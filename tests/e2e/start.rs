@@ -64,7 +64,7 @@ fn a_damaged_nodes_conf_is_refused() {
         ("myself,master", "myself,monarch", "line 1: unknown flag 'monarch'"),
         ("0-16383", "0-16384", "line 1: '16384' is not a slot"),
         ("lastVoteEpoch 0", "lastVoteEpoch x", "line 2: lastVoteEpoch 'x' is not a number in range"),
-        ("myself,", "", "no node is called myself"),
+        ("myself,", "", "no node has the myself flag"),
     ];
     for (right, wrong, why) in damages {
         let bad = good.replacen(right, wrong, 1);

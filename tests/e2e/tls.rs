@@ -121,7 +121,7 @@ fn our_generator_over_tls() {
     assert!(done.matches("127.0.0.1:").count() >= 3 && !done.contains("counted:"), "{done}");
     assert!(bench(&["--insecure", "--cert", &own, "--key", &key]).contains("SET: "));
     for (papers, expected) in [
-        (vec![], "--tls needs --cacert"),
+        (vec![], "--tls requires --cacert"),
         (vec!["--cacert", &ca], "CertificateRequired"),
         (vec!["--cacert", "/nowhere/ca.crt"], "/nowhere/ca.crt"),
     ] {

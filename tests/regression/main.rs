@@ -230,7 +230,7 @@ fn too_little_locked_memory_is_one_clear_sentence() {
     }
     assert_eq!(output.status.code(), Some(1));
     let text = String::from_utf8_lossy(&output.stderr);
-    assert!(text.contains("may lock 160 KiB together, and 1 core needs 256 KiB; raise the limit"), "{text}");
+    assert!(text.contains("may lock 160 KiB in total, and 1 core needs 256 KiB; raise the limit"), "{text}");
 }
 
 /// The limit for clients' memory can change while clients are connected: the one that changes it is counted once.

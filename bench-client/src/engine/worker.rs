@@ -466,7 +466,7 @@ impl<'a> Worker<'a> {
             return Ok(());
         }
         let (rate, threads) = (self.load().rate.unwrap_or_default(), self.load().threads);
-        let text = format!("--rate {rate} is more than --threads {threads} can even draw here");
+        let text = format!("--rate {rate} is more than --threads {threads} can generate on this machine");
         Err(io::Error::other(text))
     }
 }

@@ -48,7 +48,7 @@ pub fn paragraphs(class: &str, texts: impl Iterator<Item = String>) -> String {
 
 /// The failures, which are shown before any figure.
 fn failures(report: &Report) -> String {
-    let interrupted = report.interrupted.then(|| "Interrupted: these are the figures until then".into());
+    let interrupted = report.interrupted.then(|| "Interrupted: these are partial results".into());
     let failed = report.problems.iter().map(|problem| format!("Failed: {problem}"));
     paragraphs("failed", interrupted.into_iter().chain(failed))
 }

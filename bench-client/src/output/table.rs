@@ -13,7 +13,7 @@ const NAME_WIDTH: usize = 18;
 pub fn render(report: &Report) -> String {
     let mut out = String::new();
     if report.interrupted {
-        out.push_str("INTERRUPTED: these are the figures until then\n");
+        out.push_str("INTERRUPTED: these are partial results\n");
     }
     report.problems.iter().for_each(|problem| out.push_str(&wrap(&format!("FAILED: {problem}"))));
     out.push_str(&header(report));
@@ -139,7 +139,7 @@ fn counters(counts: &Counts, run: &RunReport) -> String {
     }
     if counts.unfinished > 0 {
         let number = count(counts.unfinished);
-        out += &wrap(&format!("under way at the end, and in no figure: {number} requests"));
+        out += &wrap(&format!("in flight at the end and not counted: {number} requests"));
     }
     out
 }

@@ -49,7 +49,7 @@ fn split(text: &[u8]) -> Result<Vec<Vec<u8>>, String> {
     while let Some(byte) = rest.next() {
         match (quote, byte) {
             (Some(b'"'), b'\\') => {
-                let escaped = unescape(&mut rest).ok_or("an escape is not complete")?;
+                let escaped = unescape(&mut rest).ok_or("incomplete escape sequence")?;
                 word.get_or_insert_default().push(escaped);
             }
             (Some(end), _) if byte == end => quote = None,
@@ -63,7 +63,7 @@ fn split(text: &[u8]) -> Result<Vec<Vec<u8>>, String> {
         }
     }
     words.extend(word.take());
-    if quote.is_some() { Err("a quote is not closed".into()) } else { Ok(words) }
+    if quote.is_some() { Err("unbalanced quotes".into()) } else { Ok(words) }
 }
 
 /// Decodes an escape sequence of MONITOR's output after its backslash (Redis, `sdscatrepr`).

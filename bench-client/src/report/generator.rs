@@ -81,7 +81,7 @@ impl Generator {
         }
         for (name, lag, value) in [("p50", self.lag_p50, latency.p50), ("p99", self.lag_p99, latency.p99)] {
             if lag > LAG_LIMIT * value && latency.count > 0 {
-                warnings.push(format!("{name} is more its own lateness ({lag:.3} ms) than the server's"));
+                warnings.push(format!("{name} is dominated by the generator's own lag ({lag:.3} ms)"));
             }
         }
         warnings

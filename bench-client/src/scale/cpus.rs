@@ -21,9 +21,9 @@ impl FromStr for CpuList {
         for part in text.trim().split(',') {
             let (first, last) = part.split_once('-').unwrap_or((part, part));
             let range = number(first).zip(number(last)).filter(|(first, last)| first <= last);
-            let (first, last) = range.ok_or("write CPUs as 0-3,8")?;
+            let (first, last) = range.ok_or("expected a CPU list such as 0-3,8")?;
             if let Some(twice) = (first..=last).find(|cpu| cpus.contains(cpu)) {
-                return Err(format!("CPU {twice} is named twice"));
+                return Err(format!("CPU {twice} is listed twice"));
             }
             cpus.extend(first..=last);
         }
@@ -192,7 +192,7 @@ mod tests {
     fn mistakes_are_named() {
         for (line, expected) in [
             ("--server-cpus 3-1", "0-3,8"),
-            ("--server-cpus 0-2,1", "CPU 1 is named twice"),
+            ("--server-cpus 0-2,1", "CPU 1 is listed twice"),
             ("--generator-cpus 4", "only on 0-3"),
             ("--cores 3", "--server-cpus, not 2"),
             ("--via ssh --generator-cpus 0", "--bind"),

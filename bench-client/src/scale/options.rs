@@ -8,61 +8,61 @@ use std::time::Duration;
 use super::cpus::CpuList;
 use crate::parse::{duration, within};
 
-/// Which servers, on which CPUs, under which load.
+/// The servers, CPUs and load of `scale`.
 #[derive(Debug, clap::Args)]
 pub struct Options {
-    /// The program ringmaster. [default: beside this one, or in PATH]
+    /// Path of the ringmaster binary. [default: next to this program, or in PATH]
     #[arg(long, help_heading = "Servers")]
     server: Option<PathBuf>,
-    /// The program to compare with. [default: valkey-server or redis-server in PATH]
+    /// Path of the server to compare with. [default: valkey-server or redis-server in PATH]
     #[arg(long, help_heading = "Servers")]
     peer: Option<PathBuf>,
-    /// CPUs of the servers, in the order of use, e.g. 0-31. [default: half of the physical cores; with --via all]
+    /// CPUs for the servers, in the order in which they are used, e.g. 0-31. [default: half of the physical cores; all of them with --via]
     #[arg(long, help_heading = "Servers")]
     pub server_cpus: Option<CpuList>,
-    /// Numbers of cores to measure, e.g. 8,24. [default: 1, 2, 4, ... and all of --server-cpus]
+    /// Core counts to measure, e.g. 8,24. [default: 1, 2, 4, ... and all of --server-cpus]
     #[arg(long, value_delimiter = ',', value_parser = within::<1, 1024>, help_heading = "Servers")]
     pub cores: Vec<usize>,
-    /// Address of this machine on which the servers listen.
+    /// Local address that the servers listen on.
     #[arg(long, default_value = "127.0.0.1", value_parser = address, help_heading = "Servers")]
     pub bind: IpAddr,
-    /// First port: one is used for each core and one for the ingress, and those 10000 above.
+    /// First port to use. Each core and the ingress need one port, and the cluster bus uses those 10000 higher.
     #[arg(short, long, default_value_t = 7400, value_parser = clap::value_parser!(u16).range(1..=54_000), help_heading = "Servers")]
     pub port: u16,
 
-    /// CPUs of the generator, which runs a thread on each. [default: the others]
+    /// CPUs for the generator, which runs one thread on each. [default: the remaining CPUs]
     #[arg(long, help_heading = "Generator")]
     pub generator_cpus: Option<CpuList>,
     /// Run the generator on a second host, which has ringmaster-bench in its PATH, e.g. 'ssh 10.0.0.2'.
     #[arg(long, requires_all = ["bind", "generator_cpus"], help_heading = "Generator")]
     pub via: Option<String>,
 
-    /// Command to send; repeat for a mix. Every key holds a string at the start.
+    /// Command to send. Repeat the option for a mix. Every key initially holds a string.
     #[arg(long, default_value = "GET __key__", help_heading = "Load")]
     pub command: Vec<String>,
     /// Number of keys.
     #[arg(short = 'r', long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..), help_heading = "Load")]
     pub keys: u64,
-    /// Length of values in bytes.
+    /// Value size in bytes.
     #[arg(short = 'd', long, default_value_t = 32, help_heading = "Load")]
     pub size: usize,
-    /// Connections for each core, rounded up to a multiple of the generator's threads.
+    /// Connections per core, rounded up to a multiple of the generator's threads.
     #[arg(short = 'c', long, default_value_t = 50, value_parser = within::<1, 10_000>, help_heading = "Load")]
     pub connections: usize,
-    /// Depths of the pipeline to measure.
+    /// Pipeline depths to measure.
     #[arg(short = 'P', long, default_value = "1,32", value_delimiter = ',', value_parser = within::<1, 65_536>, help_heading = "Load")]
     pub pipeline: Vec<usize>,
-    /// How long each row is measured.
+    /// Duration of each measurement.
     #[arg(short = 'D', long, default_value = "10s", value_parser = duration, help_heading = "Load")]
     pub duration: Duration,
 
-    /// Write the result as JSON; - is standard output.
+    /// Write the result as JSON. Use - for standard output.
     #[arg(long, help_heading = "Output")]
     pub json: Option<PathBuf>,
-    /// Write a page with charts, whole in one file.
+    /// Write a self-contained HTML report with charts.
     #[arg(long, help_heading = "Output")]
     pub html: Option<PathBuf>,
-    /// Show no progress.
+    /// Do not show progress.
     #[arg(short, long, help_heading = "Output")]
     pub quiet: bool,
 }
@@ -74,7 +74,7 @@ impl Options {
             return find(server);
         }
         let beside = env::current_exe().unwrap_or_default().with_file_name("ringmaster");
-        find(&beside).or_else(|_| find(Path::new("ringmaster"))).map_err(|e| e + ": name it with --server")
+        find(&beside).or_else(|_| find(Path::new("ringmaster"))).map_err(|e| e + ": specify it with --server")
     }
 
     /// The path of the other server, if there is one.
@@ -100,5 +100,5 @@ fn find(program: &Path) -> Result<PathBuf, String> {
 
 fn address(text: &str) -> Result<IpAddr, String> {
     let address = text.parse().ok().filter(|address: &IpAddr| !address.is_unspecified());
-    address.ok_or_else(|| "an IP address that the generator can connect to is needed".into())
+    address.ok_or_else(|| "expected an IP address that the generator can connect to".into())
 }

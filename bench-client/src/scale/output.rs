@@ -29,7 +29,7 @@ impl Limit {
             Limit::GeneratorWaited => ('W', "the generator waited for its CPUs: something else ran on them"),
             Limit::ServerIdle => (
                 'I',
-                "the servers did not use their CPUs fully: the generator, the network, too few --connections or other processes may have set the rate",
+                "the servers did not use their CPUs fully: the generator, the network, too few --connections or other processes may have limited the rate",
             ),
         }
     }
@@ -74,7 +74,7 @@ impl Row {
 
 impl Table {
     fn failures(&self) -> impl Iterator<Item = String> {
-        let interrupted = self.interrupted.then(|| "INTERRUPTED: these are the rows until then".into());
+        let interrupted = self.interrupted.then(|| "INTERRUPTED: these are partial results".into());
         interrupted.into_iter().chain(self.problems.iter().map(|problem| format!("FAILED: {problem}")))
     }
 

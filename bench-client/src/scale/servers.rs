@@ -76,7 +76,7 @@ impl Servers {
         addresses(options.port).chain(addresses(options.port + BUS_OFFSET)).try_for_each(wait_for_port)?;
         let password = random_word()?;
         let folder = std::env::temp_dir().join(format!("ringmaster-bench-{}", random_word()?));
-        fs::create_dir(&folder).map_err(|e| format!("cannot make {}: {e}", folder.display()))?;
+        fs::create_dir(&folder).map_err(|e| format!("cannot create {}: {e}", folder.display()))?;
         Ok(Servers {
             ways,
             folder,
@@ -143,7 +143,7 @@ impl Servers {
             let info = self.admin(*node)?.call(&["INFO", "cpu"])?.text();
             for name in ["used_cpu_sys:", "used_cpu_user:"] {
                 let value = info.lines().find_map(|line| line.strip_prefix(name)?.parse::<f64>().ok());
-                seconds += value.ok_or_else(|| format!("{node} does not tell its CPU time"))?;
+                seconds += value.ok_or_else(|| format!("{node} does not report its CPU time"))?;
             }
         }
         Ok(seconds)

@@ -63,7 +63,7 @@ struct File {
 
 /// A size or a time: `24`, or a text such as `"16-64"`.
 #[derive(Debug, Deserialize)]
-#[serde(untagged, expecting = "expected a whole number, or a text such as \"16-64\"")]
+#[serde(untagged, expecting = "expected an integer, or a string such as \"16-64\"")]
 enum Amount {
     Number(u64),
     Text(String),
@@ -249,12 +249,16 @@ fn seconds(text: &Sizes) -> Result<(u64, u64), String> {
     match text {
         Sizes::Fixed(s) if *s > 0 => Ok((*s as u64, *s as u64)),
         Sizes::Range(low, high) if *low > 0 => Ok((*low as u64, *high as u64)),
-        _ => Err("an expiry is 60 or 60-3600, in seconds, at least 1".into()),
+        _ => Err("expected an expiry of at least 1 second, such as 60 or 60-3600".into()),
     }
 }
 
 fn share(value: f64) -> Result<f64, String> {
-    if (0.0..=1.0).contains(&value) { Ok(value) } else { Err("a replica share lies between 0 and 1".into()) }
+    if (0.0..=1.0).contains(&value) {
+        Ok(value)
+    } else {
+        Err("the replica share must be between 0 and 1".into())
+    }
 }
 
 /// Formats an error of the TOML parser on one line, with the line number.

@@ -51,7 +51,11 @@ impl FromStr for Sizes {
 
     /// Parses `64`, `16-1024`, or `64:80,1024:15,16kb:5` (size:weight). Sizes may end in `kb` or `mb`.
     fn from_str(text: &str) -> Result<Sizes, String> {
-        let wrong = || format!("'{text}' is no size: write 64, 16-1024 or 64:80,1kb:20 (size:weight)");
+        let wrong = || {
+            format!(
+                "'{text}' is not a valid size: expected a value such as 64, 16-1024 or 64:80,1kb:20 (size:weight)"
+            )
+        };
         if text.contains(':') {
             let mut sum = 0u64;
             let mut steps = Vec::new();
@@ -80,7 +84,7 @@ fn size(text: &str) -> Result<usize, String> {
         None => lower.strip_suffix("mb").map_or((&lower[..], 1), |digits| (digits, 1024 * 1024)),
     };
     let bytes = digits.parse::<usize>().ok().and_then(|n| n.checked_mul(unit));
-    bytes.filter(|&n| n <= SIZE_MAX).ok_or_else(|| format!("'{text}' is no size of at most 512mb"))
+    bytes.filter(|&n| n <= SIZE_MAX).ok_or_else(|| format!("'{text}' is not a valid size of at most 512mb"))
 }
 
 #[cfg(test)]

@@ -65,7 +65,7 @@ impl Template {
     pub fn parse(line: &str) -> Result<Template, String> {
         let words = split_words(line)?;
         if words.is_empty() || words.len() > ARGUMENTS_MAX {
-            return Err(format!("'{line}': a command has 1 to {ARGUMENTS_MAX} words"));
+            return Err(format!("'{line}': a command must have 1 to {ARGUMENTS_MAX} words"));
         }
         let mut template = Template { pieces: Vec::new(), has_key: false, slot: SlotRule::Any, words };
         template.add_bytes(format!("*{}\r\n", template.words.len()).into_bytes());
@@ -207,7 +207,7 @@ fn parse_parts(word: &str) -> Result<Vec<Part>, String> {
         }
         parts.push(placeholder(name).ok_or_else(|| {
             format!(
-                "unknown placeholder '__{name}__': there are __key__, __data__, __ttl__, __rand:N__, __number__ and \
+                "unknown placeholder '__{name}__': the placeholders are __key__, __data__, __ttl__, __rand:N__, __number__ and \
                  __rand_int__"
             )
         })?);
@@ -245,7 +245,7 @@ fn split_words(line: &str) -> Result<Vec<String>, String> {
         }
     }
     words.extend(word.take());
-    if quote.is_some() { Err(format!("'{line}': a quote is not closed")) } else { Ok(words) }
+    if quote.is_some() { Err(format!("'{line}': unbalanced quotes")) } else { Ok(words) }
 }
 
 #[cfg(test)]

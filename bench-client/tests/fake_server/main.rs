@@ -260,9 +260,9 @@ fn mistakes_are_one_line() {
         (&port[..], vec!["-t", "nowhere.toml"], "nowhere.toml"),
         (&port[..], vec!["-t", &file], "line 3: unknown field `cuont`"),
         (&port[..], vec!["--verify", "-r", "10"], "--keys"),
-        (&port[..], vec!["--rate", "0"], "a rate is"),
+        (&port[..], vec!["--rate", "0"], "requests per second"),
         (&port[..], vec!["--json", "/nowhere/x"], "cannot write /nowhere/x"),
-        (&honest_port[..], vec!["--rate", "900m", "-D", "9s", "-r", "10"], "can even draw here"),
+        (&honest_port[..], vec!["--rate", "900m", "-D", "9s", "-r", "10"], "can generate"),
         (&honest_port[..], vec!["--cpus", "1000"], "cannot run on CPU 1000"),
     ] {
         let output = bench(port, &arguments);

@@ -106,6 +106,6 @@ fn generators_of_different_loads_do_not_mix() {
         .spawn()
         .unwrap();
     let output = bench(&port, &["--others", "1", "--listen", &meeting]);
-    assert!(text(&output).contains("was given another --pipeline"), "{}", text(&output));
+    assert!(text(&output).contains("has a different --pipeline"), "{}", text(&output));
     assert_eq!((output.status.code(), other.wait().unwrap().code()), (Some(1), Some(1)));
 }

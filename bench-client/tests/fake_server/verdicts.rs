@@ -43,7 +43,7 @@ fn limits_give_an_exit_status() {
     let run = |limit| bench(&port, &["-n", "40", "-c", "4", "--fail-if", limit]);
     let (broken, kept) = (run("p50>5ms"), run("p50>5s"));
     assert_eq!((broken.status.code(), kept.status.code()), (Some(2), Some(0)), "{}", text(&kept));
-    assert!(text(&broken).starts_with("FAILED: p50>5ms: it is "), "{}", text(&broken));
+    assert!(text(&broken).starts_with("FAILED: p50>5ms: measured "), "{}", text(&broken));
     let wrong = run("p99>+5%");
     assert_eq!(wrong.status.code(), Some(1));
     assert!(text(&wrong).contains("compare"), "{}", text(&wrong));

@@ -65,7 +65,11 @@ pub fn bootstrap(siblings: Vec<(String, Config)>, random: &mut Random, now: u64)
             }
         }
         cluster.current_epoch = siblings.len() as u64;
-        cluster.log_notice(format!("Bootstrap: I'm {}, one of {} masters", names[me].0, siblings.len()));
+        cluster.log_notice(format!(
+            "Bootstrapping a new cluster, I'm {}, one of {} primaries",
+            names[me].0,
+            siblings.len()
+        ));
         cluster.update_myself();
         cluster.set_siblings(names.iter().map(|(id, _)| *id), now);
         cluster.start_ok();
@@ -85,7 +89,7 @@ pub fn join_siblings(newcomer: &mut Cluster, host: &mut Cluster, now: u64) {
     newcomer.nodes[newcomer.me].address.ip.clone_from(&host.myself().address.ip);
     let rows = [newcomer.row_for_sibling(now), host.row_for_sibling(now)];
     for (cluster, row) in [host, newcomer].into_iter().zip(rows) {
-        cluster.log_notice(format!("Sibling {} joins", row.id));
+        cluster.log_notice(format!("Adding node {} of this process to the cluster", row.id));
         cluster.nodes.insert(row);
         cluster.save_later(true);
         cluster.finish(now);

@@ -316,8 +316,12 @@ impl Cluster {
                 "Disconnected from primary for longer than allowed. Please check the \
                  'cluster-replica-validity-factor' configuration option."
             }
-            Obstacle::Empty => "I have no data of my primary, and 'cluster-replica-no-failover' is if-empty.",
-            Obstacle::OutOfStep => "I may lack writes of my primary. It has the node timeout to come back.",
+            Obstacle::Empty => {
+                "I have no data from my primary, and 'cluster-replica-no-failover' is if-empty."
+            }
+            Obstacle::OutOfStep => {
+                "I may be missing writes from my primary. Waiting up to the node timeout for it to come back."
+            }
             Obstacle::WaitingDelay => "Waiting the delay before I can start a new failover.",
             Obstacle::Expired => "Failover attempt expired.",
             Obstacle::WaitingVotes => "Waiting for votes, but majority still not reached.",

@@ -59,13 +59,13 @@ impl Cluster {
     fn try_to_form(&mut self, processes: usize, replicas: usize, now: u64) -> Result<(), String> {
         let is_heard = |node: &Node| node.has_sent_packet && !node.is_unreachable();
         if !self.knows_all_siblings() || !self.others().iter().all(|node| is_heard(&self.nodes[*node])) {
-            return Err("not all nodes have answered".into());
+            return Err("not all nodes have replied yet".into());
         }
         let known = self.processes().len();
         if known < processes {
-            return Err(format!("{known} of {processes} processes have met"));
+            return Err(format!("only {known} of {processes} processes have joined"));
         }
-        let too_few = || format!("cluster-replicas {replicas} needs {} machines", replicas + 1);
+        let too_few = || format!("cluster-replicas {replicas} requires {} machines", replicas + 1);
         let shards = plan(&self.machines(), replicas).ok_or_else(too_few)?;
         let digest = self.digest_of(&shards);
         if std::mem::replace(&mut self.formation.digest, digest) != digest {
@@ -74,7 +74,7 @@ impl Cluster {
         // A node that has slots by this plan has seen that all agreed.
         let has_begun = self.nodes().any(|node| node.is_voter() && node.plan == digest);
         if !has_begun && !self.others().iter().all(|node| self.nodes[*node].plan == digest) {
-            return Err("not all nodes are empty and agree on the processes and on cluster-replicas".into());
+            return Err("all nodes must be empty and agree on the processes and on cluster-replicas".into());
         }
         self.take_role(&shards)
     }
@@ -97,21 +97,24 @@ impl Cluster {
         if master == self.me {
             let slots = (first.number()..=last.number()).filter_map(Slot::new);
             if slots.clone().any(|slot| self.slots.owner(slot).is_some()) {
-                return Err("my slots have an owner".into());
+                return Err("the slots planned for this node are already assigned".into());
             }
             for slot in slots {
                 self.slots.bind(&mut self.nodes, slot, self.me);
             }
             self.nodes[self.me].config_epoch = self.take_epoch(place, shards.len());
             self.log_notice(format!(
-                "Forming a cluster of {} masters: I serve slots {first}-{last}.",
+                "Forming a cluster of {} primaries: serving slots {first}-{last}.",
                 shards.len()
             ));
         } else if self.nodes[master].is_voter() {
-            self.log_notice(format!("Forming a cluster: I replicate {}.", self.nodes[master].label()));
+            self.log_notice(format!(
+                "Forming a cluster: configuring myself as a replica of node {}.",
+                self.nodes[master].label()
+            ));
             self.become_replica_of(master, true, true);
         } else {
-            return Err("my master has no slots yet".into());
+            return Err("my primary has no slots yet".into());
         }
         // Once only: what an operator does with this node later stays.
         self.formation.next_step = u64::MAX;

@@ -113,7 +113,7 @@ impl Cluster {
         for &slot in &slots {
             self.slots.rebind(&mut self.nodes, slot, self.me);
         }
-        self.log_notice(format!("{} taken back: no other node has taken over", slot_count_text(&slots)));
+        self.log_notice(format!("Reclaimed {} that no other node has claimed", slot_count_text(&slots)));
         self.bump_epoch();
         self.todo.update_state = true;
         self.todo.announce = true;

@@ -54,7 +54,11 @@ impl Cluster {
         for &slot in slots {
             self.slots.rebind(&mut self.nodes, slot, taker);
         }
-        self.log_notice(format!("{} given to sibling {}", slot_count_text(slots), self.nodes[taker].label()));
+        self.log_notice(format!(
+            "Moved {} to node {} of this process",
+            slot_count_text(slots),
+            self.nodes[taker].label()
+        ));
         self.todo.update_state = true;
         self.finish(now);
         Ok(())
@@ -75,7 +79,7 @@ impl Cluster {
             self.slots.rebind(&mut self.nodes, slot, self.me);
         }
         self.bump_epoch();
-        self.log_notice(format!("{} taken over from node {from}", slot_count_text(slots)));
+        self.log_notice(format!("Took over {} from node {from}", slot_count_text(slots)));
         self.todo.update_state = true;
         // Between siblings there is no need to wait for fsync. If the process crashes, written data is not lost. If
         // the machine crashes, the siblings agree on an owner at the next start, whichever of their files is older.

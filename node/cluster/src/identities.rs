@@ -122,7 +122,7 @@ impl Cluster {
         view.last_vote_epoch = view.current_epoch;
         view.used_epochs = UsedEpochs::up_to(view.current_epoch);
         view.log_warning(format!(
-            "Node configuration restored from that of sibling {}, I'm {id}",
+            "Node configuration restored from the configuration of node {} of this process, I'm {id}",
             self.my_id()
         ));
         view.save_config(now);

@@ -115,7 +115,7 @@ impl Cluster {
             restart.declined.insert(self.nodes[replica].id);
         }
         if self.successor().is_some_and(|(id, _)| id == self.nodes[replica].id) {
-            self.log_notice(format!("Replica {} cannot take over.", self.nodes[replica].label()));
+            self.log_notice(format!("Replica {} is unable to take over.", self.nodes[replica].label()));
             self.ask_next_successor(now);
         }
     }

@@ -220,11 +220,11 @@ impl Parsed {
         now: u64,
     ) -> Result<(), String> {
         if words.len() < NODE_WORDS {
-            return Err(format!("{} fields where a node has at least {NODE_WORDS}", words.len()));
+            return Err(format!("{} fields, but a node line requires at least {NODE_WORDS}", words.len()));
         }
         let id = node_id(words[0])?;
         if !self.ids.insert(id) {
-            return Err(format!("node {id} is described twice"));
+            return Err(format!("duplicate entry for node {id}"));
         }
         let mut node = Node::new(id, random.node_id(), flags(words[2])?, now);
         let has_shard = address(words[1], config.tls_cluster, &mut node)?;
@@ -234,7 +234,7 @@ impl Parsed {
             node.fail_time = now;
         }
         if node.is_myself() && self.myself.replace(id).is_some() {
-            return Err("a second node is called myself".into());
+            return Err("more than one node has the myself flag".into());
         }
         if words[3] != "-" {
             self.masters.push((id, node_id(words[3])?, line));
@@ -255,11 +255,11 @@ impl Parsed {
     /// Parses `N`, `N-M`, `[N->-NODE]` or `[N-<-NODE]`.
     fn slots(&mut self, word: &str, id: NodeId, line: usize) -> Result<(), String> {
         if let Some(inner) = word.strip_prefix('[') {
-            let inner = inner.strip_suffix(']').ok_or_else(|| format!("'{word}' is not closed"))?;
+            let inner = inner.strip_suffix(']').ok_or_else(|| format!("'{word}' has no closing bracket"))?;
             let (text, migrating, other) = match (inner.split_once("->-"), inner.split_once("-<-")) {
                 (Some((text, other)), _) => (text, true, other),
                 (None, Some((text, other))) => (text, false, other),
-                (None, None) => return Err(format!("'{word}' is no slot on the move")),
+                (None, None) => return Err(format!("'{word}' is not a valid migrating or importing slot")),
             };
             self.moves.push(Move { slot: slot(text)?, migrating, other: node_id(other)?, line });
             return Ok(());
@@ -271,21 +271,21 @@ impl Parsed {
 
     fn build(self, config: Config, random: Random, now: u64) -> Result<Cluster, ConfError> {
         let whole = |reason: &str| ConfError { line: 0, reason: reason.into() };
-        let myself = self.myself.ok_or_else(|| whole("no node is called myself"))?;
+        let myself = self.myself.ok_or_else(|| whole("no node has the myself flag"))?;
         let mut cluster = Cluster::empty(config, random, now);
         let has_shard: Vec<(NodeId, bool)> = self.nodes.iter().map(|(node, has)| (node.id, *has)).collect();
         for (node, _) in self.nodes {
             cluster.nodes.insert(node).ok_or_else(|| whole("too many nodes"))?;
         }
         let find = |cluster: &Cluster, id: NodeId, line: usize| {
-            let reason = format!("node {id} is named but not described");
+            let reason = format!("node {id} is referenced but has no entry");
             cluster.nodes.find(id).ok_or(ConfError { line, reason })
         };
         cluster.me = find(&cluster, myself, 0)?;
         for (replica, master, line) in self.masters {
             let (replica, master) = (find(&cluster, replica, line)?, find(&cluster, master, line)?);
             if replica == master {
-                return Err(ConfError { line, reason: "a node replicates itself".into() });
+                return Err(ConfError { line, reason: "a node is listed as its own replica".into() });
             }
             cluster.set_master_of(replica, Some(master));
         }
@@ -302,7 +302,7 @@ impl Parsed {
                 if !cluster.slots.bind(&mut cluster.nodes, slot, owner) {
                     return Err(ConfError {
                         line: range.line,
-                        reason: format!("slot {slot} has an owner already"),
+                        reason: format!("slot {slot} is assigned twice"),
                     });
                 }
             }
@@ -441,7 +441,7 @@ fn slot_range(word: &str) -> Result<(Slot, Slot), String> {
     let (first, last) = word.split_once('-').unwrap_or((word, word));
     let (first, last) = (slot(first)?, slot(last)?);
     if first > last {
-        return Err(format!("slots '{word}' run backwards"));
+        return Err(format!("slot range '{word}' ends before it starts"));
     }
     Ok((first, last))
 }

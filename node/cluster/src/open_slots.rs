@@ -55,7 +55,7 @@ impl Cluster {
 }
 
 fn parse(entry: &str) -> Result<Open, String> {
-    let bad = || format!("'{entry}' is no slot on the move");
+    let bad = || format!("'{entry}' is not a valid migrating or importing slot");
     let at = entry.find(['<', '>']).ok_or_else(bad)?;
     let slot = entry[..at].parse().ok().and_then(Slot::new).ok_or_else(bad)?;
     let other = entry[at + 1..].parse().map_err(|_| bad())?;

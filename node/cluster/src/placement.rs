@@ -138,13 +138,14 @@ impl Cluster {
         if acts {
             self.role_balance.due = Some(now + RETRY_MS);
             self.log_notice(
-                "Taking over from my primary, whose machine has more than its share of masters.".into(),
+                "Starting a failover to rebalance roles: the machine of my primary runs too many primaries."
+                    .into(),
             );
             self.start_graceful_failover(master, now);
         } else if !std::mem::replace(&mut self.role_balance.advised, true) {
             let port = self.myself().main_port(self.config.tls_cluster);
             self.log_warning(format!(
-                "The machine of my primary has more than its share of masters. Send CLUSTER FAILOVER to this replica \
+                "The machine of my primary runs too many primaries. Send CLUSTER FAILOVER to this replica \
                  (port {port}), or set cluster-role-balance to auto."
             ));
         }

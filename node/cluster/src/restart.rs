@@ -73,7 +73,7 @@ impl Cluster {
         }
         // A vote that went to another replica binds its voter for two node timeouts.
         if now > restart.since + 2 * self.config.node_timeout + self.config.manual_failover_timeout {
-            self.log_warning("No replica has taken over: going on as a master with older data.".into());
+            self.log_warning("No replica has taken over. Continuing as a primary with older data.".into());
             return false;
         }
         if now >= restart.next_request {
@@ -94,7 +94,7 @@ impl Cluster {
             && self.replication.offset > 0
             && !self.is_data_too_old(now);
         if has_data && self.is_willing() {
-            self.log_notice("Taking over from my primary, which has restarted with older data.".into());
+            self.log_notice("Starting a failover because my primary has restarted with older data.".into());
             self.start_forced_failover(now);
         } else {
             self.decline(master, now);

@@ -125,7 +125,7 @@ impl Cluster {
         if !slots.is_empty() {
             let label = self.nodes[from].label();
             self.log_notice(format!(
-                "{} of node {label}, which replicates me, taken back",
+                "Reclaimed {} from node {label}, which is now my replica",
                 slot_count_text(&slots)
             ));
             self.todo.update_state = true;

@@ -276,14 +276,14 @@ impl Cluster {
         if half && !half_before {
             let (votes, all) = (self.process_votes(), self.size());
             self.log_warning(format!(
-                "This process holds {votes} of the cluster's {all} votes: if it dies, no majority is left to \
-                 replace its masters. Run masters in at least three processes."
+                "This process holds {votes} of the cluster's {all} votes: if it fails, no majority is left to \
+                 fail over its primaries. Run primaries in at least three processes."
             ));
         }
         if beside && !beside_before {
             self.log_warning(
-                "This replica runs in the same process as its master and will die with it. Let it replicate a \
-                 master of another process."
+                "This replica runs in the same process as its primary and will fail with it. Make it a replica of a \
+                 primary in another process."
                     .into(),
             );
         }

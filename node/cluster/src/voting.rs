@@ -101,7 +101,9 @@ impl Cluster {
             return Some(format!("for epoch {asked}: its primary is up"));
         }
         if !manual && !standard && self.is_too_early(candidate, master, now) {
-            return Some(format!("for epoch {asked}: it lacks writes of its primary, which may come back"));
+            return Some(format!(
+                "for epoch {asked}: it is missing writes from its primary, which may come back"
+            ));
         }
         // The pause keeps a second winner from overruling the first. There is none if the same replica asks again, or
         // if the master has a newer epoch than that vote.

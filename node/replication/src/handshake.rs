@@ -130,7 +130,7 @@ impl Handshake {
         }
         self.line.extend_from_slice(&data[used..]);
         if self.line.len() > LINE_MAX {
-            return Err(Failure("The answer of PRIMARY is no line: too long".into()));
+            return Err(Failure("Protocol error reading from PRIMARY: the reply line is too long".into()));
         }
         Ok(None)
     }
@@ -225,7 +225,9 @@ impl Handshake {
     fn handle_psync_reply(&mut self, line: &[u8], text: &str) -> Result<Option<SyncReply>, Failure> {
         if let Some(rest) = line.strip_prefix(b"+CONTINUE") {
             if self.greeting.resume.is_none() {
-                return Err(Failure("PRIMARY continues a stream that this replica does not have".into()));
+                return Err(Failure(
+                    "PRIMARY replied +CONTINUE, but this replica has no cached primary".into(),
+                ));
             }
             self.note("Successful partial resynchronization with primary.");
             return Ok(Some(SyncReply::Continue(Id::parse(rest.trim_ascii()))));

@@ -71,7 +71,7 @@ fn a_master_that_leaves_passes_over_replicas_that_leave_or_are_silent() {
     net.with(3, |node, now| node.leave(true, now));
     net.silent.insert(6);
     net.with(0, |node, now| node.leave(true, now));
-    assert!(net.logged(0, "cannot take over") && net.nodes[0].awaits_successor());
+    assert!(net.logged(0, "unable to take over") && net.nodes[0].awaits_successor());
     until(&mut net, "the third replica", 1600, |net| masters(net) == [1, 2, 9]);
     assert!(!net.nodes[0].awaits_successor());
 }

@@ -118,7 +118,7 @@ fn a_replica_beside_its_master_is_warned_of() {
     net.ok(1, &format!("replicate {id}"));
     net.advance(1500);
     assert!(net.nodes[1].is_beside_its_master());
-    assert!(net.logged(1, "same process as its master"));
+    assert!(net.logged(1, "same process as its primary"));
     assert!(net.nodes[1].info_text().contains("cluster_replica_beside_its_master:1\r\n"));
     assert!(net.seen.iter().any(|(i, e)| *i == 1 && matches!(e, Effect::BecomeReplicaOf { .. })));
 }

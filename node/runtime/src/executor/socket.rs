@@ -59,7 +59,7 @@ impl Stream {
         if let Some(source) = source
             && let Err(e) = socket.bind(&SocketAddr::new(source, 0).into())
         {
-            verbose!("bind-source-addr {source} is left out: {e}");
+            verbose!("Unable to bind to bind-source-addr {source}, connecting without it: {e}");
         }
         socket.set_tcp_nodelay(true)?;
         let stream = Stream(prepare(socket.into()));

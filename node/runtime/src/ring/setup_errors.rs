@@ -39,23 +39,23 @@ fn explain_on(release: &str, error: &io::Error, cores: usize) -> String {
         release.split(['.', '-']).map_while(|number| number.trim().parse().ok()).collect();
     let is_old = !version.is_empty() && version < vec![6, 1];
     match error.raw_os_error() {
-        Some(libc::ENOSYS) if is_old => "io_uring is missing: Ringmaster needs Linux 6.1 or newer".to_owned(),
+        Some(libc::ENOSYS) if is_old => "io_uring is not available: Ringmaster requires Linux 6.1 or newer".to_owned(),
         Some(libc::EPERM | libc::EACCES | libc::ENOSYS) => "io_uring is not allowed here: set the sysctl \
-            kernel.io_uring_disabled=0 and let the container's seccomp profile pass io_uring_setup, io_uring_enter \
-            and io_uring_register. For Docker and Podman, Ringmaster's source has such a profile: \
-            --security-opt seccomp=tuning/containers/seccomp.json. There is no mode without io_uring"
+            kernel.io_uring_disabled=0 and let the container's seccomp profile allow io_uring_setup, io_uring_enter \
+            and io_uring_register. For Docker and Podman, the Ringmaster source includes such a profile: \
+            --security-opt seccomp=tuning/containers/seccomp.json. Ringmaster cannot run without io_uring"
             .to_owned(),
         Some(libc::ENOMEM) => too_little_locked(cores),
         Some(libc::EINVAL) if is_old => {
-            "this kernel's io_uring is too old: Ringmaster needs Linux 6.1 or newer".to_owned()
+            "this kernel's io_uring is too old: Ringmaster requires Linux 6.1 or newer".to_owned()
         }
-        _ => format!("io_uring cannot be set up: {error}"),
+        _ => format!("failed to set up io_uring: {error}"),
     }
 }
 
 fn too_little_locked(cores: usize) -> String {
     format!(
-        "too little locked memory for io_uring: this user's processes may lock {} KiB together, and {cores} core{} \
+        "not enough locked memory for io_uring: this user's processes may lock {} KiB in total, and {cores} core{} \
          {} KiB; raise the limit with 'ulimit -l unlimited', or LimitMEMLOCK=infinity in the systemd unit, \
          or --ulimit memlock=-1 for a container",
         memlock_limit() >> 10,
