@@ -8,7 +8,7 @@ use kit::{Client, Value, ringmaster};
 /// subcommands.
 const ELSEWHERE: &[(&str, &[&str])] = &[
     ("users are not Valkey's own: tests/e2e, node/acl", &["acl"]),
-    ("about this cluster, not that one: tests/e2e/cluster.rs", &["cluster", "clusterscan", "trimslots"]),
+    ("about this cluster, not that one: tests/e2e/cluster", &["cluster", "clusterscan", "trimslots"]),
     (
         "files and replicas: tests/e2e",
         &["bgrewriteaof", "bgsave", "save", "lastsave", "shutdown", "failover", "replicaof", "slaveof"],
@@ -36,17 +36,14 @@ const ELSEWHERE: &[(&str, &[&str])] = &[
             "client|caching",
         ],
     ),
-    (
-        "scripts: the public suite's unit/scripting and unit/functions, node/scripting",
-        &["eval", "eval_ro", "evalsha", "evalsha_ro", "script", "fcall", "fcall_ro", "function"],
-    ),
+    ("they manage what runs and is loaded: tests/e2e, node/scripting/tests", &["script", "function"]),
     ("end or silence the connection: tests/e2e", &["quit", "client|reply", "client|capa"]),
     (
         "about the machine or the moment: unit tests of node/server",
         &["latency", "hotkeys", "memory", "client|list", "command|docs", "config|rewrite", "slowlog"],
     ),
     ("Valkey does not have it: tests/e2e/failover", &["client|maint_notifications"]),
-    ("their words are ours", &["help"]),
+    ("the help texts are our own", &["help"]),
 ];
 
 /// Whether the list above contains the command.
