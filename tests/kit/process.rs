@@ -1,11 +1,13 @@
 //! Server processes: Ringmaster, Redis and Valkey.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Timeout for starting a server and for waiting for a condition.
@@ -52,12 +54,28 @@ pub fn free_ports(count: u16) -> u16 {
     }
 }
 
-/// The path of one of the project's binaries.
+/// The path of one of the project's binaries. It must be newer than its sources.
 pub fn binary(name: &str) -> PathBuf {
     let test = std::env::current_exe().expect("a running test has a path");
     let binary = test.parent().and_then(Path::parent).expect("target/debug/deps").join(name);
     assert!(binary.exists(), "{} is missing: run tests/run, or cargo build", binary.display());
+    // Once per run, so that a file may be edited while the tests run.
+    static CHECKED: Mutex<BTreeMap<PathBuf, Option<PathBuf>>> = Mutex::new(BTreeMap::new());
+    let mut checked = CHECKED.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(source) = checked.entry(binary.clone()).or_insert_with(|| changed_source(&binary)) {
+        panic!("{name} is older than {}: use tests/run one, or cargo build first", source.display());
+    }
     binary
+}
+
+/// A source file that has changed since `binary` was built. `cargo test` does not rebuild the programs of other
+/// packages, so a test could pass on old code. Cargo lists the sources of a program beside it, as a rule for `make`.
+fn changed_source(binary: &Path) -> Option<PathBuf> {
+    let modified = |path: &Path| fs::metadata(path).and_then(|file| file.modified()).ok();
+    let (built, rule) = (modified(binary)?, fs::read_to_string(binary.with_extension("d")).ok()?);
+    let sources = rule.split_once(": ")?.1.replace("\\ ", "\0");
+    let mut sources = sources.split_whitespace().map(|path| PathBuf::from(path.replace('\0', " ")));
+    sources.find(|source| modified(source).is_none_or(|changed| changed > built))
 }
 
 /// Starts `ringmaster` on a free port. `args` may contain `{port}` and `{dir}`.
@@ -102,7 +120,7 @@ pub fn empty_peer(variable: &str) -> Process {
 
 /// Like [`empty_peer`], with additional arguments.
 pub fn empty_peer_with(variable: &str, further: &[&str]) -> Process {
-    let binary = std::env::var(variable).unwrap_or_else(|_| panic!("{variable} is not set: run tests/run"));
+    let binary = peer_binary(variable);
     let args = [
         "--port",
         "{port}",
@@ -116,14 +134,19 @@ pub fn empty_peer_with(variable: &str, further: &[&str]) -> Process {
         "no",
     ];
     let more = ["--enable-debug-command", "yes", "--cluster-require-full-coverage", "no"];
-    start(Path::new(&binary), 1, &[&args[..], &more, further].concat(), None)
+    start(&binary, 1, &[&args[..], &more, further].concat(), None)
 }
 
 /// Starts Valkey or Redis without cluster mode. `args` may contain `{port}` and `{dir}`.
 pub fn standalone_peer(variable: &str, args: &[&str]) -> Process {
-    let binary = std::env::var(variable).unwrap_or_else(|_| panic!("{variable} is not set: run tests/run"));
+    let binary = peer_binary(variable);
     let all = ["--port", "{port}", "--dir", "{dir}", "--save", "", "--enable-debug-command", "yes"];
-    start(Path::new(&binary), 1, &[&all[..], args].concat(), None)
+    start(&binary, 1, &[&all[..], args].concat(), None)
+}
+
+fn peer_binary(variable: &str) -> PathBuf {
+    let path = std::env::var_os(variable).filter(|path| !path.is_empty());
+    path.unwrap_or_else(|| panic!("{variable} is not set: use tests/run install, then tests/run one")).into()
 }
 
 fn start(binary: &Path, ports: u16, args: &[&str], file: Option<&str>) -> Process {
@@ -268,4 +291,31 @@ pub fn copy_folder(from: &Path, to: &Path) {
 /// Runs a program and returns its output. Panics if it cannot be started.
 pub fn run(program: &str, args: &[&str]) -> Output {
     Command::new(program).args(args).output().unwrap_or_else(|e| panic!("{program} does not run: {e}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use super::*;
+
+    #[test]
+    fn a_binary_is_stale_when_a_source_is_newer_or_gone() {
+        let folder = std::env::temp_dir().join(format!("ringmaster-kit-{}", std::process::id()));
+        fs::create_dir_all(&folder).unwrap();
+        let (binary, source) = (folder.join("program"), folder.join("a source.rs"));
+        let touch = |path: &Path, seconds| {
+            let time = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+            fs::File::create(path).unwrap().set_modified(time).unwrap();
+        };
+        let rule = format!("program: {}\n", source.display().to_string().replace(' ', "\\ "));
+        fs::write(folder.join("program.d"), rule).unwrap();
+        touch(&binary, 2);
+        assert_eq!(changed_source(&binary), Some(source.clone()));
+        touch(&source, 1);
+        assert_eq!(changed_source(&binary), None);
+        touch(&source, 3);
+        assert_eq!(changed_source(&binary), Some(source));
+        fs::remove_dir_all(folder).unwrap();
+    }
 }
