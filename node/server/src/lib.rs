@@ -2,13 +2,13 @@
 //!
 //! The path of a request:
 //!
-//! 1. `event_loop::accept` accepts the connection, and `runtime::ring` receives its bytes.
-//! 2. `dispatch::request` splits the bytes into requests, with the parser of `resp`.
+//! 1. `client::accept` accepts the connection, and `runtime::ring` receives its bytes.
+//! 2. `exec::request` splits the bytes into requests, with the parser of `resp`.
 //! 3. `dispatch` looks the command up in `commands::table` and checks whether the client may run it.
-//! 4. `node::route` decides where it runs: on this core, on another core of the process (through `siblings::mesh` and
+//! 4. `cluster_node::route` decides where it runs: on this core, on another core of the process (through `mesh` and
 //!    `ingress`), or on another node (MOVED).
 //! 5. The handler in `commands` runs it on `store`.
-//! 6. `connections::output` sends the reply.
+//! 6. `client::output` sends the reply.
 //!
 //! `event_loop` drives all of this. Only `runtime::executor` runs tasks, and only `runtime::ring` uses io_uring.
 //!
@@ -17,25 +17,33 @@
 //! `turn`; `core`; `event_loop` and `server_commands`; `dispatch` and `metrics`; `start`. Up to `turn` they hold state
 //! and do not use `core::Core`; the methods of `Core` are in `core` and above.
 
-mod connections;
+mod admin;
+mod blocking;
+mod client;
+mod cluster_node;
+mod coordinator;
 mod core;
-mod data;
-mod dispatch;
-mod event_loop;
+mod eviction;
+mod exec;
 mod ingress;
+mod keyspace;
+mod mesh;
 mod metrics;
-mod node;
+mod migration;
 mod observers;
 mod process;
 mod propagation;
+mod pubsub;
+mod replication;
+mod scheduler;
 mod scripts;
-mod server_commands;
+mod shutdown;
 mod siblings;
 mod start;
+mod storage;
 mod telemetry;
 mod tls;
-mod transaction;
-mod turn;
+mod tracking;
 
 pub use metrics::http;
 pub use runtime::Allocator;

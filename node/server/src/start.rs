@@ -19,24 +19,35 @@ use runtime::log::{notice, warning};
 use runtime::ring::ClientRing;
 use runtime::{allocator, clock, executor, log, ring};
 
-use crate::core::aof::load::load_aof;
-use crate::core::persist::load::load_rdb_file;
-use crate::core::persist::moved_slots::gather_slots;
-use crate::core::{Core, bus, cron};
-use crate::dispatch::import::files::import_files;
-use crate::dispatch::import::functions::share_functions;
-use crate::event_loop::EventLoop;
-use crate::metrics::{probes, serve};
-use crate::node::nodes_file::restore_lost;
+use crate::cluster_node::bus;
+use crate::cluster_node::nodes_file_state::restore_lost;
+use crate::core::Core;
+use crate::core::cron;
+use crate::core::event_loop::EventLoop;
+use crate::ingress::import::files::import_files;
+use crate::ingress::import::functions::share_functions;
+use crate::mesh;
+use crate::mesh::Mesh;
+use crate::metrics::probes;
+use crate::metrics::serve;
+use crate::process::descriptors;
+use crate::process::first_start;
+use crate::process::folders;
 use crate::process::folders::DataFiles;
+use crate::process::host_warnings;
+use crate::process::import;
+use crate::process::listen;
 use crate::process::listeners::Listeners;
+use crate::process::own_address;
+use crate::process::resize;
+use crate::process::settings;
 use crate::process::shutdown::{Outcome, ShutdownRequest};
-use crate::process::{
-    CoreLocation, Process, WAKE_MAIN_SIGNAL, configure_log, descriptors, fatal, first_start, folders,
-    host_warnings, import, listen, own_address, random_u64, resize, settings, supervisor, users,
-};
-use crate::siblings::mesh;
-use crate::siblings::mesh::Mesh;
+use crate::process::supervisor;
+use crate::process::users;
+use crate::process::{CoreLocation, Process, WAKE_MAIN_SIGNAL, configure_log, fatal, random_u64};
+use crate::storage::aof::load::load_aof;
+use crate::storage::rdb::load::load_rdb_file;
+use crate::storage::rdb::moved_slots::gather_slots;
 use crate::tls;
 
 /// Runs the process until it shuts down.

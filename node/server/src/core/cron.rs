@@ -12,10 +12,10 @@ use runtime::clock::TscInstant;
 use runtime::{clock, executor};
 use store::Keyspace;
 
-use crate::connections::client::Role;
+use crate::client::connection::Role;
 use crate::core::Core;
-use crate::core::idle_sleep::idle_sleep;
-use crate::data::eviction::EvictionResult;
+use crate::eviction::EvictionResult;
+use crate::scheduler::sleep::idle_sleep;
 use crate::telemetry::cpu::Cpu;
 
 /// Maximum length of one slice of background work.
@@ -207,7 +207,7 @@ impl Core {
         gone.into_iter().for_each(|index| self.queue_flush(index));
     }
 
-    /// Resumes clients when a pause has expired (`connections::pause`).
+    /// Resumes clients when a pause has expired (`client::pause`).
     fn end_pause(&mut self) {
         if self.connections.pause.take_expired(self.now_ms) {
             self.update_expired_keys_mode();

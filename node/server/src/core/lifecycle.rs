@@ -10,28 +10,29 @@ use config::{Config, SlotBalance};
 use runtime::clock;
 use store::DbIndex;
 
-use crate::connections::Connections;
-use crate::connections::access::Access;
-use crate::connections::client::{Client, Closing, Role};
-use crate::connections::exec_context::ExecContext;
-use crate::connections::pushes::close_slow_reader;
+use crate::client::Connections;
+use crate::client::access::Access;
+use crate::client::connection::{Client, Closing, Role};
+use crate::client::exec_context::ExecContext;
+use crate::client::pushes::close_slow_reader;
+use crate::cluster_node::ClusterNode;
 use crate::core::Core;
-use crate::data::Data;
-use crate::node::ClusterNode;
+use crate::keyspace::Data;
+use crate::keyspace::watch::WatchedKey;
+use crate::mesh::Mesh;
 use crate::observers::Observers;
-use crate::observers::watch::WatchedKey;
+use crate::process::folders;
 use crate::process::session::SessionId;
 use crate::process::settings::data_settings;
 use crate::process::settings::rdb_family;
 use crate::process::shutdown::CoreShutdown;
-use crate::process::{Process, folders, random_u64};
+use crate::process::{Process, random_u64};
 use crate::propagation::Propagation;
+use crate::scheduler::LoopIteration;
 use crate::scripts::Scripting;
 use crate::siblings::Siblings;
-use crate::siblings::mesh::Mesh;
 use crate::telemetry::Telemetry;
 use crate::tls;
-use crate::turn::LoopIteration;
 
 impl Core {
     /// Creates the core with number `index` of `process`.

@@ -7,49 +7,11 @@
 //! `siblings`, `turn`). The files here implement the work that involves several of these parts. `event_loop` and
 //! `dispatch` call it.
 
-pub mod access;
-pub mod admission;
-pub mod aof;
-pub mod balance;
-pub mod bus;
-pub mod certificates;
-pub mod client_eviction;
-pub mod cluster;
-pub mod coalesce;
-pub mod commandlog;
+pub mod cluster_effects;
 pub mod cron;
-pub mod databases;
-pub mod deletion;
-pub mod describe_client;
-pub mod eviction;
-pub mod handover;
-pub mod hotkeys;
-pub mod hotkeys_report;
-pub mod idle_sleep;
+pub mod event_loop;
 pub mod key_events;
 pub mod lifecycle;
-pub mod loading;
-pub mod maintenance;
-pub mod memory;
-pub mod migrate;
-pub mod monitor;
-pub mod moving_waits;
-pub mod nodes_file;
-pub mod persist;
-pub mod prefetch;
-pub mod propagate;
-pub mod pubsub;
-pub mod push;
-pub mod replication;
-pub mod restore_offload;
-pub mod scheduling;
-pub mod seeds;
-pub mod shutdown;
-pub mod slot_migration;
-pub mod slot_move_barrier;
-pub mod tracking;
-pub mod unblock;
-pub mod unit;
 
 use std::cell::RefCell;
 use std::future::{Future, poll_fn};
@@ -63,19 +25,20 @@ use base::Random;
 use config::Config;
 use runtime::executor;
 
-use crate::connections::Connections;
-use crate::connections::client::Client;
-use crate::data::Data;
-use crate::node::ClusterNode;
+use crate::client::Connections;
+use crate::client::connection::Client;
+use crate::cluster_node::ClusterNode;
+use crate::keyspace::Data;
 use crate::observers::Observers;
+use crate::process::folders;
 use crate::process::settings::nth_port;
 use crate::process::shutdown::CoreShutdown;
-use crate::process::{CoreLocation, Process, folders};
+use crate::process::{CoreLocation, Process};
 use crate::propagation::Propagation;
+use crate::scheduler::LoopIteration;
 use crate::scripts::Scripting;
 use crate::siblings::Siblings;
 use crate::telemetry::Telemetry;
-use crate::turn::LoopIteration;
 
 /// Maximum number of spare reply buffers.
 const SPARE_BUFFERS: usize = 64;
@@ -96,7 +59,8 @@ pub struct Core {
     pub process: Arc<Process>,
     /// This core's copy of the configuration.
     pub config: Config,
-    config_version: u64,
+    /// Its version.
+    pub config_version: u64,
     /// The shutdown in progress, if any.
     pub shutdown: CoreShutdown,
     /// Random numbers for commands.

@@ -1,15 +1,19 @@
 //! Data structures of the ingress, the port on which the whole process looks like one server. The procedure is
-//! described in `dispatch::ingress`.
+//! described in `ingress::forward`.
 //!
 //! - `frame`: the format of commands and replies sent between cores.
 //! - `reply_queue`: keeps the replies of a client in the order of its requests.
 //! - `gather`: merges the replies of several cores into one.
 //! - `pending_report`: the same for reports such as INFO, which are merged before they are written as a reply.
 
-pub mod frame;
-pub mod gather;
-pub mod pending_report;
-pub mod reply_queue;
+pub mod answers;
+pub mod cross_core;
+pub mod fan_out;
+pub mod forward;
+pub mod forwarded;
+pub mod import;
+pub mod lent_replies;
+pub mod multi;
 
 use commands::Error;
 use commands::table::CommandRef;

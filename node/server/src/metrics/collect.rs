@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use runtime::executor;
 
+use crate::admin::info::snapshot::CoreSnapshot;
 use crate::core::Core;
+use crate::mesh::message::Message;
+use crate::mesh::sized_message::SizedMessage;
 use crate::metrics::probes::health;
+use crate::metrics::questions::{Answer, PendingQuestion, Question};
 use crate::metrics::sample::report;
 use crate::metrics::slots::runs;
 use crate::metrics::table::Scope;
-use crate::server_commands::info::snapshot::CoreSnapshot;
-use crate::siblings::message::Message;
-use crate::siblings::questions::{Answer, PendingQuestion, Question};
-use crate::siblings::sized_message::SizedMessage;
 use crate::telemetry::hotkeys::report;
 
 /// Time limit for the answers of siblings.

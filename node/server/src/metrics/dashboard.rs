@@ -7,9 +7,9 @@ use cluster::Node;
 use serde_json::{Map, Value, json};
 
 use crate::core::Core;
+use crate::metrics::questions::SlotRun;
 use crate::metrics::table::{BUCKETS_US, METRICS};
 use crate::process::settings;
-use crate::siblings::questions::SlotRun;
 use crate::telemetry::sample::{Report, Sample};
 
 /// The HTML page.

@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use crate::observers::monitors::quote;
+use crate::pubsub::monitor::quote;
 use crate::telemetry::hotkeys::report::Report;
 
 /// Number of keys shown.

@@ -14,6 +14,7 @@ pub mod exposition;
 pub mod hot_keys;
 pub mod http;
 pub mod probes;
+pub mod questions;
 pub mod sample;
 pub mod serve;
 pub mod slots;

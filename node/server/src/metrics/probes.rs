@@ -10,8 +10,8 @@ use runtime::executor;
 use crate::core::Core;
 use crate::metrics::collect::ask;
 use crate::metrics::http::{Request, Response};
+use crate::metrics::questions::{Answer, Health, Question};
 use crate::process::supervisor;
-use crate::siblings::questions::{Answer, Health, Question};
 
 /// Something that keeps a core from serving.
 struct Check {

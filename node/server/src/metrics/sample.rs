@@ -1,8 +1,8 @@
 //! Reads the metrics of a core.
 
+use crate::admin::info;
+use crate::admin::info::snapshot::CoreSnapshot;
 use crate::metrics::table::{METRICS, Read, Scope};
-use crate::server_commands::info;
-use crate::server_commands::info::snapshot::CoreSnapshot;
 use crate::telemetry::sample::{Report, Sample};
 
 /// The samples of all metrics with this scope. The others are left empty.

@@ -12,14 +12,18 @@ use runtime::executor;
 use runtime::executor::{Listener, Stream};
 use runtime::log::warning;
 
+use crate::admin::info::snapshot::CoreSnapshot;
 use crate::core::Core;
 use crate::metrics::collect::ask;
+use crate::metrics::dashboard;
+use crate::metrics::exposition;
+use crate::metrics::hot_keys;
+use crate::metrics::http;
 use crate::metrics::http::{HEAD_MAX, Request, Response};
+use crate::metrics::probes;
+use crate::metrics::questions::{Answer, Question, SlotMetric};
 use crate::metrics::sample::report;
 use crate::metrics::table::Scope;
-use crate::metrics::{dashboard, exposition, hot_keys, http, probes};
-use crate::server_commands::info::snapshot::CoreSnapshot;
-use crate::siblings::questions::{Answer, Question, SlotMetric};
 use crate::telemetry::sample::Report;
 
 /// Maximum number of simultaneous connections. Further ones are closed.

@@ -3,7 +3,7 @@
 use base::Slot;
 
 use crate::core::Core;
-use crate::siblings::questions::{SlotMetric, SlotRun};
+use crate::metrics::questions::{SlotMetric, SlotRun};
 
 impl SlotMetric {
     /// All figures, with their names in requests.

@@ -5,9 +5,9 @@
 
 use store::Keyspace;
 
+use crate::admin::info::snapshot::CoreSnapshot;
 use crate::process::REDIS_VERSION;
-use crate::propagation::replication::replicas::Replica;
-use crate::server_commands::info::snapshot::CoreSnapshot;
+use crate::replication::replicas::Replica;
 use crate::telemetry::commandlog::LogReason;
 use crate::telemetry::cpu::Cpu;
 use crate::telemetry::sample::{Sample, Samples};
@@ -427,7 +427,7 @@ fn link(snapshot: &CoreSnapshot<'_>) -> Samples {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server_commands::info;
+    use crate::admin::info;
 
     #[test]
     fn the_page_is_the_table() {

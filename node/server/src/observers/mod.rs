@@ -11,22 +11,13 @@
 //! The methods of `Core` that send the notifications are in `core`, in the modules `key_events`, `unblock`, `pubsub`,
 //! `tracking` and `monitor`.
 
-pub mod blocked;
-pub mod interests;
-pub mod maintenance;
-pub mod monitors;
-pub mod pubsub;
-pub mod pubsub_replies;
-pub mod tracking;
-pub mod watch;
-
-use crate::observers::blocked::BlockedClients;
-use crate::observers::interests::Interests;
-use crate::observers::maintenance::Maintenance;
-use crate::observers::monitors::Monitors;
-use crate::observers::pubsub::PubSub;
-use crate::observers::tracking::Tracking;
-use crate::observers::watch::Watch;
+use crate::blocking::BlockedClients;
+use crate::cluster_node::maintenance::Maintenance;
+use crate::keyspace::watch::Watch;
+use crate::pubsub::PubSub;
+use crate::pubsub::interests::Interests;
+use crate::pubsub::monitor::Monitors;
+use crate::tracking::Tracking;
 
 /// Clients that are notified when keys change or messages are published.
 pub struct Observers {

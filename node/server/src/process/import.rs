@@ -1,11 +1,12 @@
-//! The standalone server whose data the process takes over: a running one, or its files. `dispatch::import` does it.
+//! The standalone server whose data the process takes over: a running one, or its files. `ingress::import` does it.
 
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use config::Config;
 
-use crate::process::{CoreLocation, folders};
+use crate::process::CoreLocation;
+use crate::process::folders;
 
 /// While a file of this name is in the folder of the first core, a start imports the files in `dir`. So an import that
 /// was interrupted begins again.

@@ -1,4 +1,4 @@
-//! The shared state of a shutdown, with which the cores take its steps together. `core::shutdown` has the steps.
+//! The shared state of a shutdown, with which the cores take its steps together. `shutdown` has the steps.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};

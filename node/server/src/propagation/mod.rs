@@ -1,23 +1,22 @@
 //! The state of propagation: the commands written here, on their way to the replicas and the append-only file.
 //!
-//! Both get the same bytes: write commands as RESP. `core::propagate` collects and delivers them.
+//! Both get the same bytes: write commands as RESP. `propagation::deliver` collects and delivers them.
 //!
 //! - `batch`: the commands that are propagated together.
 //! - `replication`: the replication stream, this node's replicas and its link to a master.
 //! - `aof`: the append-only file.
 
-pub mod aof;
 pub mod batch;
-pub mod replication;
+pub mod deliver;
 
 use std::path::Path;
 
 use config::Config;
 use runtime::clock;
 
-use crate::propagation::aof::Aof;
 use crate::propagation::batch::PropagationBatch;
-use crate::propagation::replication::Replication;
+use crate::replication::Replication;
+use crate::storage::aof::Aof;
 
 /// Everything a core needs to propagate its writes.
 pub struct Propagation {

@@ -1,5 +1,7 @@
-//! The scripting state of a core: the Lua engine and the script that runs. `dispatch::script` runs scripts.
+//! The scripting state of a core: the Lua engine and the script that runs. `scripts::run` runs scripts.
 
+pub mod handlers;
+pub mod run;
 pub mod suspended;
 
 use std::collections::VecDeque;
@@ -17,12 +19,12 @@ use runtime::clock::TscInstant;
 use scripting::{Engine, Flags, Settings, Version};
 use store::DbIndex;
 
-use crate::connections::client::Client;
-use crate::connections::exec_context::ExecContext;
-use crate::node::route::RouteFlags;
+use crate::client::connection::Client;
+use crate::client::exec_context::ExecContext;
+use crate::client::transaction::Queued;
+use crate::cluster_node::route::RouteFlags;
 use crate::process::{REDIS_VERSION, random_u64};
 use crate::scripts::suspended::{AfterScript, SuspendedScript};
-use crate::transaction::Queued;
 
 /// [`REDIS_VERSION`] as reported to scripts, one byte per part.
 const REDIS_VERSION_NUMBER: u32 = 0x0007_0400;

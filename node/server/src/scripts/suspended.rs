@@ -1,4 +1,4 @@
-//! The state of a script that was suspended because it exceeded its time limit. `dispatch::script::suspended` resumes
+//! The state of a script that was suspended because it exceeded its time limit. `scripts::run::resume` resumes
 //! it.
 
 use bytes::Bytes;

@@ -6,25 +6,15 @@
 //! - `balance`: the loads of cores and slots, for `slot-balance`.
 //! - `questions`: requests of the metrics port to all cores.
 
-pub mod balance;
-pub mod handover;
-pub mod lent_replies;
-pub mod mesh;
-pub mod message;
-pub mod questions;
-pub mod sized_message;
-pub mod slot_move_barrier;
-pub mod unit;
-
 use base::NodeId;
 use bytes::Bytes;
 
-use crate::ingress::frame::Header;
-use crate::siblings::lent_replies::LentReplies;
-use crate::siblings::mesh::Mesh;
-use crate::siblings::questions::Questions;
-use crate::siblings::slot_move_barrier::SlotMoveBarrier;
-use crate::siblings::unit::Unit;
+use crate::coordinator::Unit;
+use crate::ingress::lent_replies::LentReplies;
+use crate::mesh::Mesh;
+use crate::mesh::frame::Header;
+use crate::metrics::questions::Questions;
+use crate::migration::barrier_state::SlotMoveBarrier;
 
 /// A core's state regarding its siblings.
 pub struct Siblings {

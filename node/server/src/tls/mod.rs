@@ -12,6 +12,7 @@ pub mod channel;
 pub mod files;
 pub mod keys;
 pub mod p521;
+pub mod reload;
 pub mod session;
 pub mod session_cache;
 pub mod suites;

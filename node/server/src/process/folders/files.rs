@@ -10,7 +10,8 @@ use config::Config;
 use runtime::log::notice;
 
 use crate::process::dumps::carry_over;
-use crate::process::folders::{OWN_FOLDER_CONFIG, is_locked, lock, unread};
+use crate::process::folders::unread;
+use crate::process::folders::{OWN_FOLDER_CONFIG, is_locked, lock};
 
 /// Where a core or a single server has its data.
 pub struct DataFiles {

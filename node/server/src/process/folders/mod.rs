@@ -15,7 +15,8 @@ use std::path::{Path, PathBuf};
 
 use config::{Config, reason};
 
-use crate::process::{CoreLocation, import};
+use crate::process::CoreLocation;
+use crate::process::import;
 pub use files::{DataFiles, rename};
 
 /// Name of the cluster state file of a core that has its own folder.

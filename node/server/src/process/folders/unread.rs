@@ -12,8 +12,9 @@ use config::{Config, reason};
 use runtime::clock;
 use runtime::log::warning;
 
+use crate::process::CoreLocation;
 use crate::process::folders::{self, DataFiles};
-use crate::process::{CoreLocation, import};
+use crate::process::import;
 
 /// Names and keeps all that `cores` will not load. Call it before they start.
 ///

@@ -1,0 +1,225 @@
+//! CONFIG GET, SET, REWRITE, RESETSTAT.
+//!
+//! All cores share one configuration (`config::SharedConfig`). The core that gets CONFIG SET checks and applies the
+//! change, then sends the new configuration to its siblings.
+//!
+//! Each core has its own `port`, `tls-port` and announced ports, counted from those of the first core. The
+//! configuration holds the values of the first core; GET and SET convert them. A list of ports is the same on all cores.
+
+use std::path::Path;
+
+use commands::{CommandResult, Error, Origin, error};
+use config;
+use config::{Change, Config, Disk, Files, SetContext, SetError, is_per_core_port, write_atomically};
+use resp::parse_integer;
+use runtime::log::{notice, warning};
+
+use crate::client::handlers::acl::set_default_password;
+use crate::core::Core;
+use crate::exec::server_commands::Call;
+use crate::mesh::message::Message;
+use crate::mesh::sized_message::SizedMessage;
+use crate::process;
+use crate::process::folders;
+use crate::process::listeners::ListenerKind;
+use crate::process::settings::nth_port;
+use crate::telemetry::stats::Stats;
+use crate::tls;
+
+/// CONFIG GET pattern [pattern ...]
+pub fn get(call: &mut Call<'_>) -> CommandResult {
+    let mut found = call.core.config.get(&call.args[2..]);
+    let core = addressed_core(call);
+    for (_, value) in found.iter_mut().filter(|(name, _)| is_per_core_port(name.as_bytes())) {
+        if let Ok(first) = value.parse() {
+            *value = nth_port(first, usize::from(core)).to_string();
+        }
+    }
+    // Tools list the databases by this number, so it is that of the port.
+    for (_, value) in found.iter_mut().filter(|(name, _)| *name == "databases") {
+        if call.client.origin() != Origin::Ingress {
+            *value = call.core.config.general.cluster_databases.to_string();
+        }
+    }
+    call.client.reply.map(found.len());
+    for (name, value) in &found {
+        call.client.reply.bulk(name.as_bytes());
+        call.client.reply.bulk(value.as_bytes());
+    }
+    Ok(())
+}
+
+/// CONFIG SET name value [name value ...]. On the ingress port every core runs a part of this command, but the siblings
+/// only confirm: the new configuration reaches them before the request does.
+pub fn set(call: &mut Call<'_>) -> CommandResult {
+    if call.part.is_some() && call.client.is_internal() {
+        call.client.reply.ok();
+        return Ok(());
+    }
+    let words = &call.args[2..];
+    if !words.len().is_multiple_of(2) {
+        return Err(error::wrong_arity("config|set"));
+    }
+    let core = addressed_core(call);
+    let firsts: Vec<Option<Vec<u8>>> =
+        words.chunks_exact(2).map(|pair| to_first_core_port(pair[0], pair[1], core)).collect();
+    let pairs = words.chunks_exact(2).zip(&firsts);
+    let settings: Vec<(&[u8], &[u8])> =
+        pairs.map(|(pair, first)| (pair[0], first.as_deref().unwrap_or(pair[1]))).collect();
+    let protected = call.core.config.security.enable_protected_configs;
+    let protected_allowed = call.core.allows(call.client, protected);
+    let context = SetContext { protected_allowed, loading: call.core.data.loading.is_some() };
+    let process = call.core.process.clone();
+    let core = &mut *call.core;
+    let mut new_password = false;
+    let (version, config) = process.config.change(|newest| -> Result<Config, Error> {
+        let change = newest.set(&settings, context).map_err(refused)?;
+        let switches_log = change.changed.contains(&"appendonly");
+        new_password = change.changed.contains(&"requirepass");
+        let config = apply(core, newest, change).map_err(refused)?;
+        if switches_log {
+            let failed = |why: &str| refused(SetError::Failed("appendonly".to_owned(), why.to_owned()));
+            core.set_aof_enabled(config.persistence.appendonly).map_err(failed)?;
+        }
+        Ok(config)
+    })?;
+    for sibling in core.siblings.mesh.siblings() {
+        core.siblings
+            .mesh
+            .send(sibling, SizedMessage::new(|| Message::Config(version, Box::new(config.clone()))));
+    }
+    core.adopt_config(version, config);
+    if new_password {
+        set_default_password(call)?;
+    }
+    call.client.reply.ok();
+    Ok(())
+}
+
+/// The core whose ports CONFIG GET and SET refer to: the client's core, or the first one on the ingress port.
+fn addressed_core(call: &Call<'_>) -> u16 {
+    if call.client.listener == ListenerKind::Ingress { 0 } else { call.core.index }
+}
+
+/// Converts the port of `core` to that of the first core. Returns `None` for other directives and for ports that are
+/// not possible.
+fn to_first_core_port(name: &[u8], value: &[u8], core: u16) -> Option<Vec<u8>> {
+    let first = parse_integer(value).filter(|_| is_per_core_port(name))? - i64::from(core);
+    (first > 0).then(|| first.to_string().into_bytes())
+}
+
+fn refused(error: SetError) -> Error {
+    match error {
+        SetError::Loading => Error::text(error.to_string()),
+        _ => Error::text(format!("ERR {error}")),
+    }
+}
+
+/// Applies the changed directives that concern the whole process: TLS, working directory, logging, listeners.
+fn apply(core: &Core, old: &Config, change: Change) -> Result<Config, SetError> {
+    let Change { mut config, changed, named } = change;
+    if changed.iter().any(|name| is_per_core_port(name.as_bytes())) {
+        config
+            .check_announced_ports(core.process.cores.len())
+            .map_err(|(name, why)| SetError::Failed(name.to_owned(), why))?;
+    }
+    // Naming a TLS directive reloads the certificate files even if its value is the same: that is how certificates are
+    // renewed. `port` is checked too, because without it all clients need TLS.
+    if let Some(name) = named.iter().find(|name| name.starts_with("tls-") || **name == "port") {
+        tls::settings(&config).map_err(|e| {
+            warning!("{e}");
+            let reason = "Unable to update TLS configuration. Check server logs.";
+            SetError::Failed((*name).to_owned(), reason.to_owned())
+        })?;
+    }
+    for name in &changed {
+        let failed = |reason: String| SetError::Failed((*name).to_owned(), reason);
+        match *name {
+            "maxclients" => {
+                let nodes = core.node.cluster.nodes().count();
+                process::descriptors::make_room(config.limits.maxclients, core.process.cores.len(), nodes);
+            }
+            "dir" => {
+                let dir = Disk.resolve_dir(&config.general.dir).map_err(|e| failed(e.to_string()))?;
+                let names = core.process.cores.iter().filter_map(|place| place.folder.as_ref());
+                folders::make(Path::new(&dir), names).map_err(failed)?;
+                std::env::set_current_dir(&dir).map_err(|e| failed(e.to_string()))?;
+                config.general.dir = dir;
+            }
+            "loglevel" | "log-format" | "log-timestamp-format" => process::configure_log(&config),
+            _ => {}
+        }
+    }
+    update_listeners(core, &changed, old, &config)?;
+    Ok(config)
+}
+
+/// Reopens the listeners if a directive about them has changed.
+fn update_listeners(
+    core: &Core,
+    changed: &[&'static str],
+    old: &Config,
+    config: &Config,
+) -> Result<(), SetError> {
+    let Some(name) = changed.iter().find(|name| matches!(**name, "port" | "tls-port" | "bind")) else {
+        return Ok(());
+    };
+    let why = match *name {
+        "bind" => "Failed to bind to specified addresses.",
+        _ => "Unable to listen on this port. Check server logs.",
+    };
+    core.process.listeners.change(changed, old, config).map_err(|e| {
+        warning!("{e}");
+        SetError::Failed((*name).to_owned(), why.to_owned())
+    })?;
+    core.process.wake_cores();
+    if changed.contains(&"port") && core.process.cores.len() > 1 {
+        warning!(
+            "The cores' folders keep the names of the old ports: rename them before a start with the new ones"
+        );
+    }
+    Ok(())
+}
+
+/// CONFIG REWRITE
+pub fn rewrite(call: &mut Call<'_>) -> CommandResult {
+    rewrite_file(call, false)
+}
+
+/// DEBUG CONFIG-REWRITE-FORCE-ALL: writes every directive, including those at their default.
+pub fn rewrite_all(call: &mut Call<'_>) -> CommandResult {
+    rewrite_file(call, true)
+}
+
+fn rewrite_file(call: &mut Call<'_>, force_all: bool) -> CommandResult {
+    let Some(path) = &call.core.process.config_file else {
+        return Err(Error::new("ERR The server is running without a config file"));
+    };
+    let process = &call.core.process;
+    let saved = process.config.save_in_turn(|newest| {
+        let old = match Disk.read(&path.to_string_lossy()) {
+            Err(e) if e.kind() == std::io::ErrorKind::NotFound => Vec::new(),
+            old => old?,
+        };
+        let users: Vec<Vec<u8>> = match newest.security.aclfile.is_empty() {
+            true => process.users.read(|users| users.iter().map(|user| user.describe()).collect()),
+            false => Vec::new(),
+        };
+        write_atomically(path, &config::rewrite(&old, newest, &users, force_all))
+    });
+    saved.map_err(|e| Error::text(format!("ERR Rewriting config file: {e}")))?;
+    notice!("CONFIG REWRITE executed with success.");
+    call.client.reply.ok();
+    Ok(())
+}
+
+/// CONFIG RESETSTAT
+pub fn resetstat(call: &mut Call<'_>) -> CommandResult {
+    call.core.telemetry.stats = Stats::default();
+    call.core.data.garbage.reset_freed();
+    call.core.telemetry.slot_stats.reset();
+    call.core.node.cluster.reset_stats();
+    call.core.scripting.engine.reset_statistics();
+    call.client.reply.ok();
+    Ok(())
+}

@@ -1,0 +1,126 @@
+//! DEBUG subcommands for keys: show internals, create many keys.
+
+use std::fmt::Write as _;
+
+use base::{Slot, key_slot};
+use cluster::Owner;
+use commands::{Args, CommandResult, Db, Error, Expire, error, idle_seconds};
+use store::types::List;
+use store::types::list::NodeRef;
+use store::{DbIndex, EntryRef, Keyspace, Value};
+
+use crate::core::Core;
+use crate::exec::server_commands::Call;
+use crate::keyspace::Data;
+
+const NO_SUCH_DB: Error = Error::new("ERR Out of range database");
+
+/// The entry of `key`. The core need not serve its slot, and the key may be expired.
+fn entry<'a>(core: &'a Core, db: DbIndex, key: &[u8]) -> Result<EntryRef<'a>, Error> {
+    core.data.keys.get_in(db, key_slot(key), key).ok_or(error::NO_SUCH_KEY)
+}
+
+/// DEBUG OBJECT key [fast]
+pub fn object(call: &mut Call<'_>) -> CommandResult {
+    let entry = entry(call.core, call.client.db, call.args[2])?;
+    let clock = entry.clock();
+    // A key is stored in the allocation of its value, so its address changes when the value moves.
+    let mut text = format!(
+        "Value at:{:p} refcount:1 encoding:{} lru:{clock} lru_seconds_idle:{}",
+        entry.key().as_ptr(),
+        entry.encoding_name(),
+        idle_seconds(clock, call.core.now_ms)
+    );
+    if let (Some(list), "quicklist") = (entry.get::<List>(), entry.encoding_name()) {
+        describe_quicklist(&mut text, list, call.core, call.args.is(3, "fast"));
+    }
+    call.client.reply.simple(&text);
+    Ok(())
+}
+
+fn describe_quicklist(text: &mut String, list: &List, core: &Core, fast: bool) {
+    let nodes = list.nodes().len();
+    let limits = &core.data.settings.limits;
+    let _ = write!(
+        text,
+        " ql_nodes:{nodes} ql_avg_node:{:.2} ql_listpack_max:{} ql_compressed:{}",
+        list.len() as f64 / nodes.max(1) as f64,
+        limits.list_max_listpack_size,
+        u8::from(limits.list_compress_depth != 0)
+    );
+    if !fast {
+        let size = |node| match node {
+            NodeRef::Packed(listpack) => listpack.byte_len(),
+            NodeRef::Compressed(pressed) => pressed.uncompressed_len(),
+            NodeRef::Plain(value) => value.len(),
+        };
+        let _ = write!(text, " ql_uncompressed_size:{}", list.nodes().map(size).sum::<usize>());
+    }
+}
+
+/// DEBUG HTSTATS db [full]
+pub fn table_stats(call: &mut Call<'_>) -> CommandResult {
+    let db = call
+        .core
+        .data
+        .settings
+        .database(call.client.origin(), call.args.integer(2)?)
+        .map_err(|_| NO_SUCH_DB)?;
+    let text = call.core.in_database(db, |core| describe_tables(&core.data.keys));
+    call.client.reply.verbatim("txt", &text);
+    Ok(())
+}
+
+fn describe_tables(keys: &Keyspace) -> String {
+    let used = Slot::all().filter(|slot| keys.slot_len(*slot) > 0).count();
+    format!(
+        "[Dictionary HT]\n tables in use, one a slot: {used}\n number of elements: {}\n bytes of tables: {}\n\
+         [Expires HT]\n number of elements: {}\n",
+        keys.len(),
+        keys.table_bytes(),
+        keys.expires_len()
+    )
+}
+
+/// DEBUG POPULATE count [prefix] [size]: creates keys with the values `value:0`, `value:1`, ... With `size`, values are
+/// cut or padded with zero bytes.
+///
+/// Only WATCH notices the new keys: they are not propagated, and no notifications are sent. If the command runs on all
+/// cores, each core creates the keys of its own slots.
+pub fn populate(call: &mut Call<'_>) -> CommandResult {
+    let args = call.args;
+    let count = not_negative(args, 2)?;
+    let prefix = args.get(3).copied().unwrap_or(b"key");
+    let size = if args.len() > 4 { not_negative(args, 4)? } else { 0 };
+    if size > call.core.data.settings.string_max as u64 {
+        return Err(error::STRING_TOO_LONG);
+    }
+    for number in 0..count {
+        let key = [prefix, format!(":{number}").as_bytes()].concat();
+        if call.part.is_some() && call.core.node.cluster.owner(key_slot(&key)) != Owner::Me {
+            continue;
+        }
+        let mut value = format!("value:{number}").into_bytes();
+        if size > 0 {
+            value.resize(size as usize, 0);
+        }
+        call.core.in_database(call.client.db, |core| add(core, &key, &value));
+    }
+    call.client.reply.ok();
+    Ok(())
+}
+
+fn not_negative(args: &Args<'_>, index: usize) -> Result<u64, Error> {
+    args.integer(index).ok().and_then(|number| u64::try_from(number).ok()).ok_or(error::NOT_POSITIVE)
+}
+
+/// Sets `key` unless it exists.
+fn add(core: &mut Core, key: &[u8], value: &[u8]) {
+    core.data.effects.reset();
+    let Data { keys, effects, garbage, settings, .. } = &mut core.data;
+    let mut db = Db::new(keys, None, core.now_ms, effects, garbage, settings);
+    if !db.exists(key) {
+        db.set(key, Value::Bytes(value), Expire::Clear);
+        core.observers.watch.written(keys.selected(), key);
+    }
+}

@@ -1,0 +1,135 @@
+//! Section Keysizes: for each type a histogram of key sizes. The size is the number of elements, or of bytes for
+//! strings; bins are powers of two.
+//!
+//! Redis 8 updates these counts with every write. Here they are computed on request, so writes pay nothing for them.
+//! With many keys they are estimated from a sample, so that the request does not block the core for long; the line
+//! `keysizes_sampled_keys` then tells the size of the sample.
+//!
+//! Source: the command page of INFO, for Redis 8.0, "Keysizes".
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use base::Random;
+use store::types::{Hash, List, Set, Zset};
+use store::{EntryRef, Type};
+
+use crate::admin::info::lists::Lines;
+use crate::admin::info::snapshot::CoreSnapshot;
+
+/// Maximum number of keys to examine. This takes about a millisecond.
+const SAMPLE_KEYS: usize = 8192;
+
+/// The types that are counted, and their names in the section.
+const COUNTED_TYPES: [(Type, &str); 5] = [
+    (Type::String, "strings_sizes"),
+    (Type::List, "lists_items"),
+    (Type::Set, "sets_items"),
+    (Type::Zset, "zsets_items"),
+    (Type::Hash, "hashes_items"),
+];
+
+/// The histograms.
+#[derive(Debug, Default)]
+pub struct KeySizes {
+    /// For each type the number of keys per bin. The map's key is the lower bound of the bin.
+    counts: [BTreeMap<usize, f64>; COUNTED_TYPES.len()],
+    /// Number of sampled keys; 0 if all keys were counted.
+    sampled: usize,
+}
+
+/// Section Keysizes.
+pub fn key_sizes(snapshot: &CoreSnapshot<'_>) -> Lines {
+    let keys = &snapshot.core.data.keys;
+    let mut sizes = KeySizes::default();
+    if keys.len() <= SAMPLE_KEYS {
+        keys.iter().for_each(|(_, entry)| sizes.add(entry.value_type(), size_of(entry), 1.0));
+    } else {
+        let mut random = Random::new(snapshot.core.now_ms);
+        let each = keys.len() as f64 / SAMPLE_KEYS as f64;
+        for _ in 0..SAMPLE_KEYS {
+            if let Some((_, entry)) = keys.random_key(&mut || random.next_u64()) {
+                sizes.add(entry.value_type(), size_of(entry), each);
+            }
+        }
+        sizes.sampled = SAMPLE_KEYS;
+    }
+    Lines::KeySizes(sizes)
+}
+
+impl KeySizes {
+    /// Counts a key of this size. A sampled key counts `times` times.
+    fn add(&mut self, kind: Type, size: usize, times: f64) {
+        let Some(kind) = COUNTED_TYPES.iter().position(|(known, _)| *known == kind) else { return };
+        let from = size.checked_ilog2().map_or(0, |power| 1 << power);
+        *self.counts[kind].entry(from).or_default() += times;
+    }
+
+    /// Adds the counts of another core.
+    pub fn merge(&mut self, other: KeySizes) {
+        for (own, more) in self.counts.iter_mut().zip(other.counts) {
+            more.into_iter().for_each(|(from, count)| *own.entry(from).or_default() += count);
+        }
+        self.sampled += other.sampled;
+    }
+
+    pub fn write(&self, text: &mut String) {
+        for ((_, name), counts) in COUNTED_TYPES.iter().zip(&self.counts) {
+            if !counts.is_empty() {
+                let bins: Vec<String> =
+                    counts.iter().map(|(from, count)| format!("{}={count:.0}", label(*from))).collect();
+                let _ = write!(text, "db0_distrib_{name}:{}\r\n", bins.join(","));
+            }
+        }
+        if self.sampled > 0 {
+            let _ = write!(text, "keysizes_sampled_keys:{}\r\n", self.sampled);
+        }
+    }
+}
+
+/// The length of a string in bytes, or the number of elements of a collection.
+fn size_of(entry: EntryRef<'_>) -> usize {
+    match entry.value_type() {
+        Type::String => entry.string().map_or(0, |string| string.len()),
+        Type::List => entry.get().map_or(0, List::len),
+        Type::Set => entry.get().map_or(0, Set::len),
+        Type::Zset => entry.get().map_or(0, Zset::len),
+        Type::Hash => entry.get().map_or(0, |hash: &Hash| hash.len(0)),
+        Type::Stream => 0,
+    }
+}
+
+/// A power of two as the section shows it: 512, 1K, 2K, ... 1M.
+fn label(size: usize) -> String {
+    const UNITS: [(u32, &str); 5] = [(40, "T"), (30, "G"), (20, "M"), (10, "K"), (0, "")];
+    let (shift, unit) = UNITS.into_iter().find(|(shift, _)| size >> shift > 0).unwrap_or((0, ""));
+    format!("{}{unit}", size >> shift)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_fall_between_powers_of_two() {
+        let mut sizes = KeySizes::default();
+        for len in [0, 1, 2, 3, 4, 1023, 1024, 2047, 2048] {
+            sizes.add(Type::String, len, 1.0);
+        }
+        let mut other = KeySizes::default();
+        other.add(Type::String, 6, 2.6);
+        other.add(Type::Stream, 6, 1.0);
+        sizes.merge(other);
+        let mut text = String::new();
+        sizes.write(&mut text);
+        assert_eq!(text, "db0_distrib_strings_sizes:0=1,1=1,2=2,4=4,512=1,1K=2,2K=1\r\n");
+    }
+
+    #[test]
+    fn labels() {
+        assert_eq!(
+            [0, 1, 512, 1 << 10, 1 << 19, 1 << 20, 1 << 31].map(label),
+            ["0", "1", "512", "1K", "512K", "1M", "2G"]
+        );
+    }
+}

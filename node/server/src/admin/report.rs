@@ -1,0 +1,212 @@
+//! Reports: commands that show the state of one core, or of all cores of the process together.
+//!
+//! Such a command has three steps. Each core collects its data ([`CoreReport::collect`]), the data of several cores is
+//! merged ([`CoreReport::merge`]), and the result is written as a reply ([`CoreReport::write`]). On a core's own port
+//! only that core reports. On the ingress port all cores do; their reports cross the mesh as Rust values, not as text
+//! (`ingress::fan_out`).
+
+use commands::table::ServerCommand;
+use commands::{Args, CommandResult, Error};
+use resp::Reply;
+use store::DbIndex;
+
+use crate::admin::debug;
+use crate::admin::debug::digest;
+use crate::admin::debug::digest::Digest;
+use crate::admin::info::Info;
+use crate::admin::info::lists::{ByCommand, merge_commands};
+use crate::admin::info::snapshot::CoreSnapshot;
+use crate::admin::info::value::Figures;
+use crate::admin::memory;
+use crate::client::connection::Client;
+use crate::client::handlers::acl::{is_log_reset, log_entries, write_log};
+use crate::client::handlers::client;
+use crate::core::Core;
+use crate::exec::server_commands::Call;
+use crate::scripts::handlers::function::Functions;
+use crate::telemetry::commandlog::Entry;
+use crate::telemetry::hotkeys::report::Report;
+use crate::telemetry::latency::Latency;
+use crate::telemetry::{commandlog, latency, slot_stats};
+
+/// What one core reports for a command.
+pub enum CoreReport {
+    /// For INFO.
+    Info(Info),
+    /// For MEMORY STATS and DOCTOR.
+    Memory(Figures),
+    /// For CLIENT LIST: client IDs and lines.
+    Clients(Vec<(u64, String)>),
+    /// For CLUSTER SLOT-STATS.
+    Slots(Vec<slot_stats::handlers::Row>),
+    /// For COMMANDLOG GET and SLOWLOG GET.
+    CommandLog(Vec<Entry>),
+    /// For ACL LOG.
+    AclLog(Vec<::acl::Entry>),
+    /// For LATENCY LATEST, HISTORY, GRAPH and DOCTOR.
+    Latency(Latency),
+    /// For LATENCY HISTOGRAM.
+    RunTimes(ByCommand),
+    /// For FUNCTION STATS.
+    Functions(Functions),
+    /// For COMMANDLOG LEN and SLOWLOG LEN.
+    CommandLogLen(usize),
+    /// For HOTKEYS GET.
+    HotKeys(Option<Report>),
+    /// For HOTKEYS START on all cores. It has no data: siblings are told to start before they are asked for a report.
+    Started,
+    /// For DEBUG DIGEST and DIGEST-VALUE.
+    Digests(Vec<Digest>),
+}
+
+/// A request for a core's report.
+#[derive(Clone, Copy)]
+pub struct ReportRequest<'a> {
+    /// The command.
+    pub command: ServerCommand,
+    /// Its arguments.
+    pub args: &'a Args<'a>,
+    /// The client's database.
+    pub db: DbIndex,
+    /// The calling client, if it is connected to this core. While its command runs it is not in the core's list of
+    /// clients.
+    pub client: Option<&'a Client>,
+    /// Whether the report will be merged with those of the other cores.
+    pub of_process: bool,
+}
+
+/// Whether a command shows a report.
+pub fn is_report(command: ServerCommand, args: &Args<'_>) -> bool {
+    match command {
+        ServerCommand::AclLog => !is_log_reset(args),
+        ServerCommand::Debug => debug::is_report(args),
+        ServerCommand::ClientList
+        | ServerCommand::ClusterSlotStats
+        | ServerCommand::CommandlogGet
+        | ServerCommand::CommandlogLen
+        | ServerCommand::FunctionStats
+        | ServerCommand::HotkeysGet
+        | ServerCommand::HotkeysStart
+        | ServerCommand::Info
+        | ServerCommand::LatencyDoctor
+        | ServerCommand::LatencyGraph
+        | ServerCommand::LatencyHistogram
+        | ServerCommand::LatencyHistory
+        | ServerCommand::LatencyLatest
+        | ServerCommand::MemoryDoctor
+        | ServerCommand::MemoryStats
+        | ServerCommand::SlowlogGet
+        | ServerCommand::SlowlogLen => true,
+        _ => false,
+    }
+}
+
+/// Replies with this core's report.
+pub fn show(call: &mut Call<'_>) -> CommandResult {
+    let (command, args) = (call.command, call.args);
+    let report = CoreReport::collect(
+        call.core,
+        ReportRequest { command, args, db: call.client.db, client: Some(call.client), of_process: false },
+    )?;
+    report.write(call.core, command, args, &mut call.client.reply)
+}
+
+impl CoreReport {
+    /// Collects the report of `core`. The command must be one for which [`is_report`] holds.
+    ///
+    /// # Errors
+    /// The arguments are invalid.
+    pub fn collect(core: &Core, request: ReportRequest<'_>) -> Result<CoreReport, Error> {
+        let ReportRequest { command, args, db, client, of_process } = request;
+        let snapshot = || {
+            if of_process { CoreSnapshot::for_process(core, client) } else { CoreSnapshot::of(core, client) }
+        };
+        Ok(match command {
+            ServerCommand::AclLog => CoreReport::AclLog(log_entries(core, args)?),
+            ServerCommand::ClientList => CoreReport::Clients(client::lines(core, client, args)?),
+            ServerCommand::ClusterSlotStats => CoreReport::Slots(slot_stats::handlers::collect(core, args)?),
+            ServerCommand::Debug => CoreReport::Digests(digest::digests(core, db, args)),
+            ServerCommand::FunctionStats => CoreReport::Functions(Functions::collect(core)?),
+            ServerCommand::HotkeysGet => CoreReport::HotKeys(Report::collect(core)),
+            ServerCommand::HotkeysStart => CoreReport::Started,
+            ServerCommand::Info => CoreReport::Info(Info::collect(&snapshot(), args)),
+            ServerCommand::LatencyHistogram => CoreReport::RunTimes(latency::handlers::run_times(core, args)),
+            ServerCommand::MemoryDoctor => CoreReport::Memory(memory::doctor_figures(&snapshot())),
+            ServerCommand::MemoryStats => CoreReport::Memory(memory::stats(&snapshot())),
+            ServerCommand::CommandlogGet | ServerCommand::SlowlogGet => {
+                CoreReport::CommandLog(commandlog::handlers::entries(core, command, args)?)
+            }
+            ServerCommand::CommandlogLen | ServerCommand::SlowlogLen => {
+                CoreReport::CommandLogLen(commandlog::handlers::len(core, command, args)?)
+            }
+            _ => CoreReport::Latency(core.telemetry.latency.clone()),
+        })
+    }
+
+    /// Merges the report of another core for the same command.
+    pub fn merge(&mut self, other: CoreReport) {
+        match (self, other) {
+            (CoreReport::Info(own), CoreReport::Info(other)) => own.merge(other),
+            (CoreReport::Memory(own), CoreReport::Memory(other)) => own.merge(other),
+            (CoreReport::Clients(own), CoreReport::Clients(other)) => own.extend(other),
+            (CoreReport::Slots(own), CoreReport::Slots(other)) => slot_stats::handlers::merge(own, other),
+            (CoreReport::CommandLog(own), CoreReport::CommandLog(other)) => own.extend(other),
+            (CoreReport::AclLog(own), CoreReport::AclLog(other)) => own.extend(other),
+            (CoreReport::Latency(own), CoreReport::Latency(other)) => own.merge(other),
+            (CoreReport::RunTimes(own), CoreReport::RunTimes(other)) => merge_commands(own, other),
+            (CoreReport::Functions(own), CoreReport::Functions(other)) => own.merge(other),
+            (CoreReport::CommandLogLen(own), CoreReport::CommandLogLen(other)) => *own += other,
+            (CoreReport::Started, CoreReport::Started) => {}
+            (CoreReport::HotKeys(Some(own)), CoreReport::HotKeys(Some(other))) => own.merge(other),
+            (CoreReport::HotKeys(_), CoreReport::HotKeys(None)) => {}
+            (own @ CoreReport::HotKeys(None), other @ CoreReport::HotKeys(_)) => *own = other,
+            (CoreReport::Digests(own), CoreReport::Digests(other)) => digest::merge(own, &other),
+            _ => unreachable!("all cores look for the same command"),
+        }
+    }
+
+    /// Writes the reply. `core` is the core of the calling client.
+    pub fn write(
+        &self,
+        core: &Core,
+        command: ServerCommand,
+        args: &Args<'_>,
+        reply: &mut Reply,
+    ) -> CommandResult {
+        let insight = &core.config.insight;
+        match self {
+            CoreReport::Info(info) => info.write(&insight.latency_tracking_info_percentiles, reply),
+            CoreReport::Memory(figures) if command == ServerCommand::MemoryStats => {
+                memory::write_stats(figures, reply)
+            }
+            CoreReport::Memory(figures) => reply.verbatim("txt", &memory::doctor_report(figures)),
+            CoreReport::Clients(lines) => client::write_list(lines, reply),
+            CoreReport::Slots(rows) => slot_stats::handlers::write(rows, core, args, reply)?,
+            CoreReport::CommandLog(entries) => commandlog::handlers::write(
+                entries,
+                commandlog::handlers::max(core, command, args)?,
+                args,
+                reply,
+            )?,
+            CoreReport::CommandLogLen(len) => {
+                reply.integer(commandlog::handlers::max(core, command, args)?.min(*len) as i64)
+            }
+            CoreReport::Started => reply.ok(),
+            CoreReport::AclLog(entries) => write_log(entries, core, args, reply)?,
+            CoreReport::RunTimes(commands) => latency::handlers::histogram(commands, reply),
+            CoreReport::Functions(functions) => functions.write(reply),
+            CoreReport::HotKeys(Some(report)) => report.write(reply),
+            CoreReport::HotKeys(None) => reply.null(),
+            CoreReport::Digests(digests) => digest::write(digests, args, reply),
+            CoreReport::Latency(latency) => match command {
+                ServerCommand::LatencyDoctor => {
+                    reply.verbatim("txt", &latency::handlers::doctor_report(latency, insight))
+                }
+                ServerCommand::LatencyGraph => latency::handlers::graph(latency, args, core.now_ms, reply)?,
+                ServerCommand::LatencyHistory => latency::handlers::history(latency, args, reply),
+                _ => latency::handlers::latest(latency, reply),
+            },
+        }
+        Ok(())
+    }
+}

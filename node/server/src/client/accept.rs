@@ -1,0 +1,163 @@
+//! Accepting clients: on the core's port, the ingress port and the unix socket. Rejects them above `maxclients` and in
+//! protected mode.
+
+use std::cell::Cell;
+use std::collections::HashMap;
+use std::io;
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use runtime::executor;
+use runtime::log::{verbose, warning};
+use runtime::ring::{ClientRing, Completion, Op, Token};
+use socket2::SockRef;
+
+use crate::client::connection::Client;
+use crate::core::Core;
+use crate::process::descriptors;
+use crate::process::listen::addresses;
+use crate::process::listeners::{Listener, Listeners};
+use crate::tls::session::TlsSession;
+
+/// Begins with the text of Redis, which users search for.
+const DENIED: &str = "-DENIED Redis is running in protected mode because protected mode is enabled and no password is \
+    set for the default user. In this mode connections are only accepted from the loopback interface. To accept \
+    others: 1) set a password for the default user, with CONFIG SET requirepass; 2) or, once the port is not reachable \
+    from outside, turn the mode off with CONFIG SET protected-mode no sent from the same host; 3) or restart with \
+    'protected-mode no' in the configuration file or as an option.\r\n";
+
+const TOO_MANY: &str = "-ERR max number of clients reached\r\n";
+
+/// Pause after a failed accept. Without descriptors or memory, the next one would fail at once.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// A version that [`Listeners`] never has.
+const OUTDATED: u64 = u64::MAX;
+
+/// The listeners on which a core accepts clients.
+#[derive(Default)]
+pub struct Acceptor {
+    /// By the index in their ring operations. A closed listener stays until the ring has completed its operation.
+    armed: HashMap<u32, Listener>,
+    next: u32,
+    /// The version of [`Listeners`] that they come from. The end of a pause makes it [`OUTDATED`].
+    version: Rc<Cell<u64>>,
+    /// The last accept failed, and the log says so.
+    is_failing: bool,
+}
+
+impl Acceptor {
+    /// Accepts on the current listeners of `core`. Does nothing unless they have changed.
+    #[inline]
+    pub fn update_listeners(&mut self, listeners: &Listeners, core: u16, ring: &mut ClientRing) {
+        if self.version.get() != listeners.version() {
+            let (listeners, version) = listeners.of(core);
+            self.version.set(version);
+            listeners.into_iter().for_each(|listener| self.add(listener, ring));
+        }
+    }
+
+    fn add(&mut self, listener: Listener, ring: &mut ClientRing) {
+        if self.armed.values().any(|armed| Arc::ptr_eq(&armed.listener, &listener.listener)) {
+            return;
+        }
+        arm(self.next, &listener, ring);
+        self.armed.insert(self.next, listener);
+        self.next = self.next.wrapping_add(1);
+    }
+
+    /// Stops accepting and frees the ports at once, even while the ring holds the listeners.
+    pub fn shut(&self) {
+        for listener in self.armed.values() {
+            // SAFETY: `shutdown` takes no pointers, and the descriptor is open because `listener` owns it.
+            unsafe { libc::shutdown(listener.listener.as_raw_fd(), libc::SHUT_RDWR) };
+        }
+    }
+
+    /// Handles a completed accept.
+    pub fn accepted(&mut self, core: &mut Core, ring: &mut ClientRing, completion: &Completion) {
+        let number = completion.token.index;
+        let Some(listener) = self.armed.get(&number) else { return };
+        match completion.result {
+            socket if socket >= 0 => {
+                // SAFETY: the kernel has just created this descriptor for us, and nothing else owns it.
+                let socket = unsafe { OwnedFd::from_raw_fd(socket) };
+                self.is_failing = false;
+                accept_client(core, ring, listener, socket);
+            }
+            // The listener was shut down.
+            error if error == -libc::EINVAL => {
+                self.armed.remove(&number);
+                return;
+            }
+            // Only one connection has failed.
+            error if completion.more || error == -libc::ECONNABORTED => {}
+            error => return self.pause(number, &io::Error::from_raw_os_error(-error)),
+        }
+        if !completion.more {
+            arm(number, listener, ring);
+        }
+    }
+
+    /// Leaves a listener alone for a while. Its connections wait in the backlog.
+    fn pause(&mut self, number: u32, error: &io::Error) {
+        if !std::mem::replace(&mut self.is_failing, true) {
+            warning!("Error accepting a client connection: {error}");
+        }
+        self.armed.remove(&number);
+        let version = self.version.clone();
+        executor::spawn_local(async move {
+            executor::sleep(ACCEPT_PAUSE).await;
+            version.set(OUTDATED);
+        });
+    }
+}
+
+fn arm(number: u32, listener: &Listener, ring: &mut ClientRing) {
+    ring.accept(Token::of(Op::Accept, number), listener.listener.as_raw_fd());
+}
+
+fn accept_client(core: &mut Core, ring: &mut ClientRing, listener: &Listener, socket: OwnedFd) {
+    let kind = listener.kind();
+    let (peer, local, outside) = addresses(&socket, kind);
+    if core.connections.clients.len() >= core.config.limits.maxclients as usize
+        || !descriptors::has_room(core.process.cores.len(), core.node.cluster.nodes().count())
+    {
+        core.telemetry.stats.rejected_connections += 1;
+        return reject(&socket, TOO_MANY);
+    }
+    if outside
+        && core.config.network.protected_mode
+        && core.connections.users.default_user().needs_no_password()
+    {
+        core.telemetry.stats.rejected_connections += 1;
+        return reject(&socket, DENIED);
+    }
+    core.telemetry.stats.connections += 1;
+    verbose!("Accepted {peer}");
+    let user = core.connections.users.default_user().clone();
+    let mut client = Client::new(socket, kind, peer.into(), local.into(), user, core.now_ms);
+    if listener.needs_tls(&core.config) {
+        let Some(secure) = core.connections.tls.clients.clone().and_then(|tls| TlsSession::accept(tls).ok())
+        else {
+            return;
+        };
+        client.secure = Some(Box::new(secure));
+        client.tls = true;
+    }
+    core.set_default_user(&mut client);
+    let index = core.connections.clients.insert(Box::new(client));
+    if let Some(client) = core.connections.clients.get(index) {
+        client.receiving = true;
+        ring.recv(client.token(Op::Recv), client.fd());
+    }
+}
+
+/// Sends the reason and closes the connection. Does not wait for a client that does not read it.
+fn reject(socket: &OwnedFd, why: &str) {
+    let socket = SockRef::from(socket);
+    let _ = socket.set_nonblocking(true);
+    let _ = socket.send(why.as_bytes());
+}

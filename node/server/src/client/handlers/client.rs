@@ -1,0 +1,240 @@
+//! CLIENT: the connections of this core. Its tracking subcommands are in `tracking`.
+
+use std::time::Duration;
+
+use commands::{Args, CommandResult, Error, error};
+use resp::{Reply, parse_integer};
+
+use crate::client::connection::{Client, Closing, ReplyMode};
+use crate::client::describe::describe;
+use crate::client::handlers::connection;
+use crate::client::handlers::filter::Filter;
+use crate::client::pause::{PauseReason, PauseScope};
+use crate::core::Core;
+use crate::exec::server_commands::Call;
+use crate::mesh::message::Message;
+use crate::mesh::sized_message::SizedMessage;
+
+const NO_SUCH_CLIENT: Error = Error::new("ERR No such client");
+
+const BAD_PAUSE: Error = Error::new("ERR timeout is not an integer or out of range");
+
+const NEGATIVE_PAUSE: Error = Error::new("ERR timeout is negative");
+
+/// CLIENT ID
+pub fn id(call: &mut Call<'_>) -> CommandResult {
+    call.client.reply.integer(call.client.id as i64);
+    Ok(())
+}
+
+/// CLIENT INFO
+pub fn info(call: &mut Call<'_>) -> CommandResult {
+    let line = describe(call.client, call.core) + "\n";
+    call.client.reply.verbatim("txt", &line);
+    Ok(())
+}
+
+/// The lines of CLIENT LIST [filter value ...] for this core, with client IDs. `running` is the calling client,
+/// which is not in the core's list while its command runs.
+pub fn lines(core: &Core, running: Option<&Client>, args: &Args<'_>) -> Result<Vec<(u64, String)>, Error> {
+    let filter = Filter::parse(core, args)?;
+    let running = running.filter(|_| filter.skips_caller != Some(true));
+    let clients = core.connections.clients.iter().chain(running).filter(|client| filter.matches(client));
+    Ok(clients.map(|client| (client.id, describe(client, core))).collect())
+}
+
+/// Writes the reply of CLIENT LIST, the oldest connection first.
+pub fn write_list(lines: &[(u64, String)], reply: &mut Reply) {
+    let mut lines: Vec<&(u64, String)> = lines.iter().collect();
+    lines.sort_by_key(|(id, _)| *id);
+    let text: String = lines.into_iter().flat_map(|(_, line)| [line.as_str(), "\n"]).collect();
+    reply.verbatim("txt", &text);
+}
+
+/// CLIENT KILL address | filter value [filter value ...]
+pub fn kill(call: &mut Call<'_>) -> CommandResult {
+    let args = call.args;
+    let old_form = args.len() == 3;
+    let by_address = [args[0], args[1], b"addr", args[2], b"skipme", b"no"];
+    let filter = Filter::parse(call.core, &Args::new(if old_form { &by_address } else { args }))?;
+    let others = call.core.connections.clients.iter().filter(|client| filter.matches(client));
+    let others: Vec<u32> = others.map(|client| client.index).collect();
+    let kills_caller =
+        filter.skips_caller == Some(false) && !call.client.is_internal() && filter.matches(call.client);
+    drop(filter);
+    let mut killed = others.len() as i64;
+    for index in others {
+        if let Some(client) = call.core.connections.clients.get(index) {
+            client.shut();
+        }
+        call.core.abandon_wait(index);
+        // There may be no further receive completion for it, so queue it for the event loop.
+        call.core.queue_flush(index);
+    }
+    if kills_caller {
+        call.client.closing = Closing::AfterReply;
+        killed += 1;
+    }
+    match (old_form, killed) {
+        (true, 0) => return Err(NO_SUCH_CLIENT),
+        (true, _) => call.client.reply.ok(),
+        (false, _) => call.client.reply.integer(killed),
+    }
+    Ok(())
+}
+
+/// CLIENT IMPORT-SOURCE ON | OFF. This server is never in import mode.
+pub fn import_source(call: &mut Call<'_>) -> CommandResult {
+    if !call.args.is(2, "off") {
+        return Err(Error::new("ERR Server is not in import mode"));
+    }
+    call.client.reply.ok();
+    Ok(())
+}
+
+/// CLIENT SETNAME name
+pub fn setname(call: &mut Call<'_>) -> CommandResult {
+    connection::check_name(call.args[2])?;
+    call.client.name = call.args.to_bytes(2);
+    call.client.reply.ok();
+    Ok(())
+}
+
+/// CLIENT GETNAME
+pub fn getname(call: &mut Call<'_>) -> CommandResult {
+    let name = call.client.name.clone();
+    if name.is_empty() {
+        call.client.reply.null()
+    } else {
+        call.client.reply.bulk(&name)
+    }
+    Ok(())
+}
+
+/// CLIENT SETINFO LIB-NAME | LIB-VER value
+pub fn setinfo(call: &mut Call<'_>) -> CommandResult {
+    let attribute = String::from_utf8_lossy(call.args[2]).to_ascii_lowercase();
+    if !matches!(attribute.as_str(), "lib-name" | "lib-ver") {
+        let given = String::from_utf8_lossy(call.args[2]);
+        return Err(Error::text(format!("ERR Unrecognized option '{given}'")));
+    }
+    if connection::check_name(call.args[3]).is_err() {
+        let given = String::from_utf8_lossy(call.args[2]);
+        return Err(Error::text(format!(
+            "ERR {given} cannot contain spaces, newlines or special characters."
+        )));
+    }
+    let value = call.args.to_bytes(3);
+    if attribute == "lib-name" {
+        call.client.lib_name = value
+    } else {
+        call.client.lib_version = value
+    }
+    call.client.reply.ok();
+    Ok(())
+}
+
+/// CLIENT CAPA capability [capability ...]. Only `redirect` is known; others are ignored.
+pub fn capa(call: &mut Call<'_>) -> CommandResult {
+    call.client.redirects |= (2..call.args.len()).any(|i| call.args.is(i, "redirect"));
+    call.client.reply.ok();
+    Ok(())
+}
+
+/// CLIENT REPLY ON | OFF | SKIP
+pub fn reply(call: &mut Call<'_>) -> CommandResult {
+    if call.args.is(2, "on") {
+        call.client.reply_mode = ReplyMode::On;
+        call.client.reply.ok();
+    } else if call.args.is(2, "off") {
+        call.client.reply_mode = ReplyMode::Off;
+    } else if call.args.is(2, "skip") {
+        if call.client.reply_mode == ReplyMode::On {
+            call.client.reply_mode = ReplyMode::SkipNext;
+        }
+    } else {
+        return Err(error::SYNTAX);
+    }
+    Ok(())
+}
+
+fn on_off(call: &Call<'_>) -> Result<bool, Error> {
+    match (call.args.is(2, "on"), call.args.is(2, "off")) {
+        (true, _) => Ok(true),
+        (_, true) => Ok(false),
+        _ => Err(error::SYNTAX),
+    }
+}
+
+/// CLIENT NO-EVICT ON | OFF
+pub fn no_evict(call: &mut Call<'_>) -> CommandResult {
+    call.client.no_evict = on_off(call)?;
+    call.client.reply.ok();
+    Ok(())
+}
+
+/// CLIENT NO-TOUCH ON | OFF
+pub fn no_touch(call: &mut Call<'_>) -> CommandResult {
+    call.client.no_touch = on_off(call)?;
+    call.client.reply.ok();
+    Ok(())
+}
+
+/// CLIENT PAUSE timeout [WRITE | ALL]
+pub fn pause(call: &mut Call<'_>) -> CommandResult {
+    let what = match call.args.len() {
+        3 => PauseScope::All,
+        4 if call.args.is(3, "all") => PauseScope::All,
+        4 if call.args.is(3, "write") => PauseScope::Writes,
+        4 => return Err(Error::new("ERR CLIENT PAUSE mode must be WRITE or ALL")),
+        _ => return Err(error::SYNTAX),
+    };
+    let ms = parse_integer(call.args[2]).ok_or(BAD_PAUSE)?;
+    let ms = u64::try_from(ms).map_err(|_| NEGATIVE_PAUSE)?;
+    let now_ms = call.core.now_ms;
+    let until =
+        now_ms.checked_add(Duration::from_millis(ms).as_millis() as u64).filter(|t| *t < i64::MAX as u64);
+    call.core.connections.pause.start(PauseReason::Client, until.ok_or(BAD_PAUSE)?, what, now_ms);
+    call.core.update_expired_keys_mode();
+    call.client.reply.ok();
+    Ok(())
+}
+
+/// CLIENT UNPAUSE
+pub fn unpause(call: &mut Call<'_>) -> CommandResult {
+    call.core.connections.pause.stop(PauseReason::Client);
+    call.core.update_expired_keys_mode();
+    call.core.resume_paused();
+    call.client.reply.ok();
+    Ok(())
+}
+
+/// CLIENT UNBLOCK id [TIMEOUT | ERROR]
+pub fn unblock(call: &mut Call<'_>) -> CommandResult {
+    let with_error = match call.args.len() {
+        3 => false,
+        4 if call.args.is(3, "timeout") => false,
+        4 if call.args.is(3, "error") => true,
+        _ => return Err(Error::new("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")),
+    };
+    let id = call.args.integer(2)?;
+    let core = &*call.core;
+    let waits =
+        |client: &&Client| client.blocked && core.can_unblock(core.session(client)) || client.awaits_sibling;
+    let client = call.core.connections.clients.iter().find(|client| client.id as i64 == id).filter(waits);
+    let waiting = client.map(|client| (call.core.session(client), client.awaits_sibling));
+    if let Some((session, elsewhere)) = waiting {
+        if let Some(client) = call.core.connections.clients.get(session.index).filter(|_| elsewhere) {
+            client.unblocked_with_error = Some(with_error);
+        }
+        call.core.unblock(session, with_error);
+        if elsewhere {
+            for core in call.core.siblings.mesh.siblings() {
+                let unblock = SizedMessage::new(|| Message::Unblock { session, with_error });
+                call.core.siblings.mesh.send_in_order(core, unblock);
+            }
+        }
+    }
+    call.client.reply.integer(i64::from(waiting.is_some()));
+    Ok(())
+}

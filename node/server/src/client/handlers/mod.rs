@@ -1,0 +1,6 @@
+//! The commands about connections and users: CLIENT, ACL, AUTH, HELLO and others.
+
+pub mod acl;
+pub mod client;
+pub mod connection;
+pub mod filter;

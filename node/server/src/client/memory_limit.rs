@@ -1,0 +1,93 @@
+//! `maxmemory-clients`: closes the largest connections if all together use too much memory.
+//!
+//! To add up the memory of all connections before each command would slow down every command. Instead, a connection's
+//! memory is measured after it was served, and the total changes by the difference. All connections are looked at only
+//! if the total exceeds the limit ("Client eviction", redis.io/docs/latest/develop/reference/clients/).
+
+use std::cmp::Reverse;
+
+use runtime::log::notice;
+
+use crate::client::connection::Client;
+use crate::core::Core;
+
+impl Core {
+    /// The limit for this core's connections in bytes, if there is one: an equal share of the limit for the process.
+    fn client_limit(&self) -> Option<u64> {
+        let limits = &self.config.limits;
+        let limit = match limits.maxmemory_clients {
+            0 => return None,
+            bytes @ 1.. => bytes as u64,
+            // A percentage of `maxmemory`. Without a `maxmemory` there is no limit.
+            _ if limits.maxmemory == 0 => return None,
+            percent => limits.maxmemory / 100 * percent.unsigned_abs(),
+        };
+        Some(limit / self.process.cores.len() as u64)
+    }
+
+    /// The approximate memory of a connection in bytes, with its watched keys, its subscriptions and its prefixes for
+    /// tracking.
+    pub fn client_memory(&self, client: &Client) -> usize {
+        client.memory()
+            + self.observers.watch.bytes_of(self.session(client))
+            + self.observers.pubsub.bytes_of(client.index)
+            + self.observers.tracking.bytes_of(client.index)
+    }
+
+    fn evictable_memory(&self, client: &Client) -> usize {
+        if client.is_evictable() { self.client_memory(client) } else { 0 }
+    }
+
+    /// Measures a connection's memory after it was served, and updates the total.
+    #[inline]
+    pub fn count_client(&mut self, client: &mut Client) {
+        if self.config.limits.maxmemory_clients != 0 {
+            let bytes = self.evictable_memory(client);
+            self.connections.client_bytes += bytes as u64;
+            self.connections.client_bytes -= client.counted_bytes as u64;
+            client.counted_bytes = bytes;
+        }
+    }
+
+    /// Measures all connections, after the limit has changed. Without a limit, nothing was counted. The client whose
+    /// command runs is not among them, and is measured when its command ends.
+    pub fn count_clients(&mut self) {
+        let counted: Vec<(u32, usize)> = self
+            .connections
+            .clients
+            .iter()
+            .map(|client| (client.index, self.evictable_memory(client)))
+            .collect();
+        for (index, bytes) in counted {
+            if let Some(client) = self.connections.clients.get(index) {
+                let before = std::mem::replace(&mut client.counted_bytes, bytes);
+                self.connections.client_bytes += bytes as u64;
+                self.connections.client_bytes -= before as u64;
+            }
+        }
+    }
+
+    /// Closes the largest connections until the rest is within the limit.
+    pub fn evict_clients(&mut self) {
+        let Some(limit) = self.client_limit().filter(|limit| self.connections.client_bytes > *limit) else {
+            return;
+        };
+        let mut by_size: Vec<(usize, u32)> = Vec::new();
+        let open =
+            self.connections.clients.iter().filter(|client| client.is_served() && client.is_evictable());
+        open.for_each(|client| by_size.push((client.counted_bytes, client.index)));
+        by_size.sort_unstable_by_key(|(bytes, _)| Reverse(*bytes));
+        for (bytes, index) in by_size {
+            if self.connections.client_bytes <= limit {
+                break;
+            }
+            let Some(client) = self.connections.clients.get(index) else { continue };
+            notice!("Evicting client: id={} addr={} tot-mem={bytes}", client.id, client.peer);
+            client.counted_bytes = 0;
+            client.shut();
+            self.connections.client_bytes -= bytes as u64;
+            self.telemetry.stats.evicted_clients += 1;
+            self.queue_flush(index);
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! Sends replies through the ring.
+//!
+//! The bytes of a send must stay in place until it completes, while new replies are written. So a send takes the
+//! client's reply buffer as a whole and keeps it here.
+
+use resp::{Reply, Segment};
+use runtime::ring::{ClientRing, Op};
+
+use crate::client::connection::{Client, Closing, Role};
+
+/// The maximum number of pieces in a send. The kernel's limit is 1024.
+const PIECES_MAX: usize = 512;
+
+/// The maximum size of a send in bytes. While the core copies them, and encrypts them for TLS, other clients wait.
+const SEND_MAX: usize = 1024 * 1024;
+
+/// A send in progress.
+pub struct PendingSend {
+    reply: Reply,
+    /// Bytes of `reply` that earlier sends have sent.
+    done: usize,
+    /// The pieces of this send, if `reply` contains shared values. The ring has pointers to them, so they must not
+    /// move: `PendingSend` is boxed.
+    pieces: Vec<libc::iovec>,
+    message: libc::msghdr,
+    /// The size of this send in bytes.
+    send_len: usize,
+    /// The ring reports this send only if it was incomplete. Otherwise it is complete once the ring was entered; see
+    /// [`ClientRing::next_sent`].
+    at_once: bool,
+    /// The send waits for a fsync and was not handed to the ring yet; see [`crate::client::held_replies`].
+    parked: bool,
+}
+
+impl PendingSend {
+    /// Whether the ring is sending it.
+    pub fn is_under_way(&self) -> bool {
+        !self.parked
+    }
+
+    /// The number of bytes that were not sent yet.
+    pub fn len(&self) -> usize {
+        self.reply.len() - self.done
+    }
+
+    /// Returns the buffer for reuse.
+    pub fn into_buffer(self) -> Vec<u8> {
+        self.reply.into_buffer()
+    }
+
+    /// Sets the size of the next send, and lists its pieces if `reply` contains shared values.
+    fn prepare(&mut self) {
+        if self.reply.as_plain().is_some() {
+            self.send_len = self.len().min(SEND_MAX);
+            return;
+        }
+        self.pieces.clear();
+        let (mut skip, mut room) = (self.done, SEND_MAX);
+        for bytes in self.reply.segments().map(Segment::bytes) {
+            let from = skip.min(bytes.len());
+            skip -= from;
+            if room == 0 || self.pieces.len() == PIECES_MAX {
+                break;
+            }
+            if from < bytes.len() {
+                let rest = &bytes[from..bytes.len().min(from + room)];
+                room -= rest.len();
+                self.pieces
+                    .push(libc::iovec { iov_base: rest.as_ptr().cast_mut().cast(), iov_len: rest.len() });
+            }
+        }
+        self.send_len = self.pieces.iter().map(|piece| piece.iov_len).sum();
+        self.message.msg_iov = self.pieces.as_mut_ptr();
+        self.message.msg_iovlen = self.pieces.len();
+    }
+}
+
+impl Client {
+    /// Hands the replies written so far to the ring, unless an earlier send is in progress.
+    pub fn start_send(&mut self, ring: &mut ClientRing) {
+        if self.sending.is_none() && self.has_to_send() && self.closing != Closing::Now {
+            self.take_reply(false);
+            self.submit_send(ring, self.can_send_at_once());
+        }
+    }
+
+    /// Whether nothing follows the next send, so that its completion is not needed.
+    fn can_send_at_once(&self) -> bool {
+        self.role == Role::Client && self.closing == Closing::No && !self.has_to_send()
+    }
+
+    /// Sets the replies written so far aside for [`Client::send_parked`]. Returns false if an earlier send is in
+    /// progress.
+    pub fn park_reply(&mut self) -> bool {
+        if !self.has_to_send() || self.closing == Closing::Now {
+            return true;
+        }
+        match &self.sending {
+            Some(sending) if sending.parked => {
+                let reply = self.take_encrypted();
+                if let Some(sending) = &mut self.sending {
+                    sending.reply.append(&reply);
+                }
+                true
+            }
+            Some(_) => false,
+            None => {
+                self.take_reply(true);
+                true
+            }
+        }
+    }
+
+    /// Hands the parked replies to the ring.
+    pub fn send_parked(&mut self, ring: &mut ClientRing) {
+        let Some(sending) = self.sending.as_mut().filter(|sending| sending.parked) else { return };
+        if self.closing == Closing::Now {
+            self.sending = None;
+            return;
+        }
+        sending.parked = false;
+        self.submit_send(ring, self.can_send_at_once());
+    }
+
+    /// Frees a part of the replies of a closed client, if there are so many that freeing all at once would take long.
+    /// Returns whether there are more.
+    pub fn free_some_replies(&mut self) -> bool {
+        let is_long = self.ready().len() > SEND_MAX;
+        if is_long {
+            drop(self.ready_mut().take_front(SEND_MAX));
+        }
+        is_long
+    }
+
+    /// Takes the first replies written so far; for TLS, encrypts them.
+    fn take_encrypted(&mut self) -> Reply {
+        let proto = self.proto();
+        let reply = self.ready_mut().take_front(SEND_MAX);
+        match &mut self.secure {
+            Some(secure) => Reply::from_encoded(secure.encrypt(&reply), proto),
+            None => reply,
+        }
+    }
+
+    fn take_reply(&mut self, parked: bool) {
+        let reply = self.take_encrypted();
+        // SAFETY: `msghdr` is plain data for which all zeros are valid.
+        let message = unsafe { std::mem::zeroed() };
+        let (pieces, at_once) = (Vec::new(), false);
+        self.sending =
+            Some(Box::new(PendingSend { reply, done: 0, pieces, message, send_len: 0, at_once, parked }));
+    }
+
+    /// Whether there is something to send: replies, or data of the TLS session itself.
+    pub fn has_to_send(&self) -> bool {
+        !self.ready().is_empty() || self.secure.as_ref().is_some_and(|secure| secure.wants_send())
+    }
+
+    fn submit_send(&mut self, ring: &mut ClientRing, at_once: bool) {
+        let (token, fd) = (self.token(Op::Send), self.fd());
+        let Some(sending) = &mut self.sending else { return };
+        sending.prepare();
+        let at_once = at_once && sending.send_len == sending.len();
+        sending.at_once = at_once;
+        match sending.reply.as_plain() {
+            Some(bytes) => {
+                let bytes = &bytes[sending.done..sending.done + sending.send_len];
+                // SAFETY: the bytes are in `sending.reply`, which is neither changed nor dropped until this send is
+                // complete: only `finish_send` ends a send, and a client is freed only if the ring has no operations on
+                // it (`Client::has_no_pending_io`).
+                unsafe { ring.send(token, fd, bytes, at_once) }
+            }
+            // SAFETY: as above; `message` and `pieces` are in the same boxed `PendingSend`.
+            None => unsafe { ring.send_pieces(token, fd, &sending.message, at_once) },
+        }
+    }
+
+    /// The size of a send that the ring reports only if it was incomplete.
+    pub fn sent_at_once(&self) -> Option<usize> {
+        self.sending.as_ref().filter(|sending| sending.at_once).map(|sending| sending.send_len)
+    }
+
+    /// Handles the completion of a send. If some bytes are left, sends them. If all were sent, returns the buffer for
+    /// reuse.
+    pub fn finish_send(&mut self, result: i32, ring: &mut ClientRing) -> Option<Vec<u8>> {
+        let sending = self.sending.as_mut()?;
+        let had_no_room = sending.at_once && result == -libc::EAGAIN;
+        if result <= 0 && !had_no_room {
+            let sending = self.sending.take();
+            self.shut();
+            return sending.map(|s| s.into_buffer());
+        }
+        let sent = result.max(0) as usize;
+        sending.done += sent;
+        self.bytes_out += sent as u64;
+        if sending.len() > 0 && self.closing != Closing::Now {
+            self.submit_send(ring, false);
+            return None;
+        }
+        self.sending.take().map(|s| s.into_buffer())
+    }
+}

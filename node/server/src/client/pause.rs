@@ -1,0 +1,120 @@
+//! Pauses, during which a core holds back writes or all commands.
+//!
+//! CLIENT PAUSE starts one; so do a manual failover and a shutdown. A client of this core stops at the command that is
+//! held back (`Client::paused`), and runs it after the pause. Commands that other cores have forwarded are kept in
+//! `client::postponed`.
+
+use commands::table;
+use commands::table::Flags;
+
+/// The flags of commands that may write keys. Scripts are included, because they need not declare that they write.
+pub const MAY_WRITE: Flags = table::WRITE | table::MAY_REPLICATE;
+
+/// Which commands a pause holds back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub enum PauseScope {
+    /// Commands that may write.
+    #[default]
+    Writes,
+    /// All commands.
+    All,
+}
+
+/// Who asked for a pause. Each ends its own only: CLIENT UNPAUSE does not let writes through a failover.
+#[derive(Debug, Clone, Copy)]
+pub enum PauseReason {
+    /// CLIENT PAUSE.
+    Client,
+    /// A manual failover.
+    Failover,
+    /// The shutdown of the process.
+    Shutdown,
+}
+
+/// One pause.
+#[derive(Debug, Clone, Copy, Default)]
+struct Period {
+    /// When it ends, unix ms; 0 if there is none.
+    until_ms: u64,
+    scope: PauseScope,
+}
+
+/// The pauses in force, if any. Together they hold back what any of them does.
+#[derive(Debug, Default)]
+pub struct Pause {
+    /// By [`PauseReason`].
+    periods: [Period; 3],
+    /// When the last of them ends, unix ms; 0 if there is none.
+    until_ms: u64,
+}
+
+impl Pause {
+    /// Pauses until `until_ms`. A pause in force for the same reason can only become longer and stricter.
+    pub fn start(&mut self, reason: PauseReason, until_ms: u64, scope: PauseScope, now_ms: u64) {
+        let period = &mut self.periods[reason as usize];
+        if period.until_ms <= now_ms {
+            period.scope = scope;
+        }
+        period.until_ms = period.until_ms.max(until_ms);
+        period.scope = period.scope.max(scope);
+        self.until_ms = self.until_ms.max(until_ms);
+    }
+
+    /// Ends the pause for this reason.
+    pub fn stop(&mut self, reason: PauseReason) {
+        self.periods[reason as usize].until_ms = 0;
+        self.until_ms = self.periods.iter().map(|period| period.until_ms).max().unwrap_or_default();
+    }
+
+    /// When commands run again; `None` if there is no pause.
+    pub fn until_ms(&self, now_ms: u64) -> Option<u64> {
+        (self.until_ms > now_ms).then_some(self.until_ms)
+    }
+
+    /// Whether a write would be lost, because a replica is about to take over at the present offset.
+    pub fn is_for_failover(&self, now_ms: u64) -> bool {
+        self.periods[PauseReason::Failover as usize].until_ms > now_ms
+    }
+
+    /// Whether a pause has expired since the last call.
+    pub fn take_expired(&mut self, now_ms: u64) -> bool {
+        let mut expired = false;
+        for period in self.periods.iter_mut().filter(|period| (1..=now_ms).contains(&period.until_ms)) {
+            period.until_ms = 0;
+            expired = true;
+        }
+        if self.until_ms <= now_ms {
+            self.until_ms = 0;
+        }
+        expired
+    }
+
+    /// Whether all commands are held back, and not only writes.
+    fn holds_all(&self, now_ms: u64) -> bool {
+        self.periods.iter().any(|period| period.until_ms > now_ms && period.scope == PauseScope::All)
+    }
+
+    /// Whether a pause holds back a command with these flags. A pause of all commands includes CLIENT UNPAUSE, as in
+    /// Redis and Valkey.
+    #[inline]
+    pub fn holds(&self, flags: Flags, now_ms: u64) -> bool {
+        self.until_ms > now_ms && (flags & MAY_WRITE != 0 || self.holds_all(now_ms))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_reason_ends_its_own_pause() {
+        let mut pause = Pause::default();
+        pause.start(PauseReason::Failover, 100, PauseScope::Writes, 0);
+        pause.start(PauseReason::Client, 50, PauseScope::All, 0);
+        assert!(pause.holds_all(49) && !pause.holds_all(50), "the stricter pause is the shorter one");
+        pause.stop(PauseReason::Client);
+        assert_eq!((pause.until_ms(0), pause.holds_all(0)), (Some(100), false));
+        assert!(!pause.take_expired(99) && pause.take_expired(100) && !pause.take_expired(101));
+        assert_eq!(pause.until_ms(0), None);
+    }
+}

@@ -1,0 +1,94 @@
+//! Work that a pause or a migration holds back on this core, other than the requests of its own clients, which stay in
+//! their input (`Client::paused`).
+//!
+//! There is one queue for all reasons, so that nothing overtakes. After one forwarded command of a client, all its later
+//! ones are held back too, even if the reason has ended meanwhile.
+
+use std::collections::HashSet;
+use std::mem;
+
+use crate::process::session::SessionId;
+
+/// Something that was held back.
+#[derive(Debug, PartialEq)]
+pub enum Held {
+    /// Commands that other cores have forwarded, in the format of [`crate::mesh::frame`].
+    Frames(Vec<u8>),
+    /// A blocked client whose key was written.
+    Wait(SessionId),
+    /// A barrier that must stay behind the commands before it (`migration::barrier`).
+    Barrier { origin: u16, id: u64, to: u16 },
+}
+
+/// Everything that is held back, oldest first.
+#[derive(Default)]
+pub struct HeldQueue {
+    items: Vec<Held>,
+    /// The clients whose commands are in it.
+    sessions: HashSet<SessionId>,
+    is_due: bool,
+}
+
+impl HeldQueue {
+    /// Keeps a forwarded command.
+    pub fn push_frames(&mut self, session: SessionId, frames: &[u8]) {
+        self.sessions.insert(session);
+        match self.items.last_mut() {
+            Some(Held::Frames(earlier)) => earlier.extend_from_slice(frames),
+            _ => self.items.push(Held::Frames(frames.to_vec())),
+        }
+    }
+
+    /// Keeps a blocked client or a barrier.
+    pub fn push(&mut self, item: Held) {
+        self.items.push(item);
+    }
+
+    /// Whether it has a command of this client.
+    #[inline]
+    pub fn has_commands_of(&self, session: SessionId) -> bool {
+        !self.sessions.is_empty() && self.sessions.contains(&session)
+    }
+
+    /// The number of clients whose commands it has.
+    pub fn sessions(&self) -> usize {
+        self.sessions.len()
+    }
+
+    /// Has the event loop try everything again. That is not done at once, because the caller may be in a transaction.
+    pub fn retry(&mut self) {
+        self.is_due = !self.items.is_empty();
+    }
+
+    /// Whether there is something to try again.
+    #[inline]
+    pub fn is_due(&self) -> bool {
+        self.is_due
+    }
+
+    /// Takes everything, to try it again.
+    pub fn take(&mut self) -> Vec<Held> {
+        mem::take(self).items
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keeps_the_order_of_all_kinds() {
+        let [one, other] = [1, 2].map(|index| SessionId { core: 0, index, generation: 0 });
+        let (mut queue, barrier) = (HeldQueue::default(), || Held::Barrier { origin: 0, id: 1, to: 1 });
+        queue.retry();
+        assert!(!queue.is_due(), "there is nothing to try");
+        queue.push_frames(one, b"a");
+        queue.push_frames(one, b"b");
+        queue.push(barrier());
+        queue.push_frames(one, b"c");
+        queue.retry();
+        assert!(queue.is_due() && queue.has_commands_of(one) && !queue.has_commands_of(other));
+        assert_eq!(queue.take(), [Held::Frames(b"ab".into()), barrier(), Held::Frames(b"c".into())]);
+        assert!(!queue.is_due() && !queue.has_commands_of(one));
+    }
+}

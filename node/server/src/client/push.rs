@@ -1,0 +1,74 @@
+//! Sends messages that answer no request: published messages, invalidations, MONITOR lines.
+//!
+//! A message for a client whose command is running must wait until its reply is complete; see
+//! [`crate::client::pushes`]. A client that does not read is closed as soon as its unsent messages exceed its
+//! output buffer limit. If the limit were checked only between commands, one command could fill the memory.
+
+use resp::Reply;
+
+use crate::client::connection::Client;
+use crate::client::pushes::close_slow_reader;
+use crate::core::Core;
+use crate::process::session::SessionId;
+
+impl Core {
+    /// Sends the message that `write` writes to a client of this core. Does nothing if the client is gone.
+    pub fn push_to_client(&mut self, session: SessionId, write: impl FnOnce(&mut Reply)) {
+        debug_assert_eq!(session.core, self.index);
+        let limits = &self.config.limits.client_output_buffer_limit;
+        if let Some(pushes) = self.connections.resumed_pushes.of(session.index) {
+            return pushes.write(limits, write);
+        }
+        if self.connections.clients.is_taken(session.index, session.generation) {
+            return self.connections.deferred_pushes.write(limits, write);
+        }
+        let Some(client) = self.connections.clients.get(session.index) else { return };
+        if client.generation != session.generation || !client.is_served() {
+            return;
+        }
+        if client.ready().capacity() == 0 {
+            client.ready_mut().adopt_buffer(self.connections.spare_buffers.pop().unwrap_or_default());
+        }
+        client.push(write);
+        client.ready_mut().split_long_output();
+        if limits[client.class()].is_over_hard(client.unsent()) {
+            close_slow_reader(client);
+            self.telemetry.stats.output_buffer_disconnections += 1;
+        }
+        self.queue_flush(session.index);
+    }
+
+    /// The session of the connected client with this index.
+    pub fn session_at(&self, index: u32) -> SessionId {
+        SessionId { core: self.index, index, generation: self.connections.clients.generation(index) }
+    }
+
+    /// Writes the messages that arrived during a client's command, after the reply of the command.
+    pub fn write_deferred_pushes(&mut self, client: &mut Client) {
+        let pushes = std::mem::take(&mut self.connections.deferred_pushes);
+        client.push(|reply| pushes.append_to(reply));
+        if pushes.exceed_limit() {
+            close_slow_reader(client);
+            self.telemetry.stats.output_buffer_disconnections += 1;
+        }
+        self.give_buffer(pushes.into_buffer());
+        self.connections.deferred_pushes.begin(client);
+        // One of the messages may have ended its last subscription to a shard channel.
+        client.subscriber = self.observers.pubsub.of(client.index).is_some();
+    }
+
+    /// The command of a blocked client is about to run again.
+    pub fn begin_resumed(&mut self, session: SessionId) {
+        if session.core == self.index
+            && let Some(client) = self.connections.clients.get(session.index)
+        {
+            self.connections.resumed_pushes.begin(client);
+        }
+    }
+
+    /// Writes the messages that arrived for that client meanwhile, after its reply if it got one.
+    pub fn end_resumed(&mut self) {
+        let Some((index, pushes)) = self.connections.resumed_pushes.end() else { return };
+        self.push_to_client(self.session_at(index), |reply| pushes.append_to(reply));
+    }
+}

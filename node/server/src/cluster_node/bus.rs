@@ -1,0 +1,170 @@
+//! The I/O of the cluster bus.
+//!
+//! The cluster state machine (`cluster`) decides what to connect to and what to send, and handles what is received.
+//! Links are few and carry little traffic, so they are served by tasks instead of the client code path. Each open link
+//! has a read task and a write task, so a peer that does not read never blocks this core.
+
+use std::cell::RefCell;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::{ConnectFailure, LinkId};
+use futures_lite::future;
+use runtime::executor;
+use runtime::executor::Listener;
+use runtime::log::{verbose, warning};
+use rustls::ClientConfig;
+
+use crate::cluster_node::links::Outgoing;
+use crate::core::Core;
+use crate::process::settings;
+use crate::tls::channel::Channel;
+
+/// Size of the read buffer. A heartbeat has 2 to 4 KiB.
+const READ_BYTES: usize = 16 * 1024;
+
+/// Pause after a failed accept, which prevents a busy loop when file descriptors run out.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Accepts bus connections on `listeners`.
+pub fn open(core: &Rc<RefCell<Core>>, listeners: Vec<OwnedFd>) {
+    for listener in listeners {
+        executor::spawn_local(accept(core.clone(), Listener::new(listener)));
+    }
+}
+
+async fn accept(core: Rc<RefCell<Core>>, listener: Listener) {
+    loop {
+        match listener.accept().await {
+            Ok(stream) => {
+                let (peer, local) = stream.ips();
+                let mut borrowed = core.borrow_mut();
+                let now = borrowed.bus_now();
+                let Ok(stream) = Channel::accepted(stream, borrowed.connections.tls.links.clone()) else {
+                    continue;
+                };
+                if let Some(link) = borrowed.node.cluster.link_accepted(&peer, &local, now) {
+                    start_link(&core, &mut borrowed, link, stream);
+                }
+                borrowed.wake_for_cluster();
+            }
+            Err(e) => {
+                warning!("Error accepting cluster node: {e}");
+                executor::sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+}
+
+async fn connect(
+    core: Rc<RefCell<Core>>,
+    link: LinkId,
+    (ip, port): (String, u16),
+    limit: Duration,
+    tls: Option<Arc<ClientConfig>>,
+) {
+    let source = settings::source_address(&core.borrow().config);
+    let connected = match executor::resolve(&ip, port).await {
+        Ok(address) => Channel::connect(address, source, limit, tls).await,
+        Err(e) => Err(e),
+    };
+    let mut borrowed = core.borrow_mut();
+    if !borrowed.node.bus.end_attempt(link) {
+        return; // The cluster state machine closed the link meanwhile.
+    }
+    let now = borrowed.bus_now();
+    match connected {
+        Ok(stream) => {
+            let (_, local) = stream.socket().ips();
+            start_link(&core, &mut borrowed, link, stream);
+            borrowed.node.cluster.link_connected(link, &local, now);
+        }
+        Err(e) => {
+            if e.kind() == io::ErrorKind::InvalidData {
+                verbose!("No encrypted link to {ip}:{port}: {e}");
+            }
+            let refused = e.kind() == io::ErrorKind::ConnectionRefused;
+            let failure = if refused { ConnectFailure::Refused } else { ConnectFailure::Unreachable };
+            borrowed.node.cluster.link_failed(link, failure, now);
+        }
+    }
+    borrowed.wake_for_cluster();
+}
+
+/// Registers an open link and starts its two tasks.
+fn start_link(core: &Rc<RefCell<Core>>, borrowed: &mut Core, link: LinkId, stream: Channel) {
+    let outgoing = borrowed.node.bus.add(link);
+    executor::spawn_local(write(core.clone(), link, outgoing, stream.duplicate()));
+    executor::spawn_local(read(core.clone(), link, stream));
+}
+
+async fn read(core: Rc<RefCell<Core>>, link: LinkId, mut stream: Channel) {
+    let mut buffer = vec![0; READ_BYTES];
+    loop {
+        // A read error ends the link like a regular close.
+        let len = stream.read(&mut buffer).await.unwrap_or(0);
+        if !on_received(&mut core.borrow_mut(), link, &buffer[..len]) {
+            return; // The cluster state machine closed the link.
+        }
+        if len == 0 {
+            return;
+        }
+    }
+}
+
+/// Passes received data to the cluster state machine; empty data means that the link was closed. Returns false if the
+/// link does not exist any more.
+///
+/// The resulting effects are applied in the next event loop iteration, for all links together. So `nodes.conf` is saved
+/// once, not once per link.
+fn on_received(core: &mut Core, link: LinkId, data: &[u8]) -> bool {
+    if !core.node.bus.has(link) {
+        return false;
+    }
+    let now = core.bus_now();
+    core.update_cluster_facts();
+    if data.is_empty() {
+        core.node.bus.close(link);
+        core.node.cluster.link_closed(link, now);
+    } else {
+        core.node.cluster.handle_data(link, data, now);
+    }
+    core.wake_for_cluster();
+    true
+}
+
+async fn write(core: Rc<RefCell<Core>>, link: LinkId, outgoing: Rc<Outgoing>, mut stream: Channel) {
+    while let Some(bytes) = outgoing.next().await {
+        let written = future::or(outgoing.closing(), stream.write_all(&bytes)).await;
+        if written.is_err() {
+            break;
+        }
+        let backlog = outgoing.sent(bytes.len());
+        core.borrow_mut().node.cluster.set_link_backlog(link, backlog);
+    }
+    // This ends the read task, too. It reports the end of the link, unless the link was closed on this side.
+    stream.shut();
+}
+
+impl Core {
+    /// Connects `link` to the bus port `to`, encrypted with `tls`, and reports the outcome to the cluster state
+    /// machine.
+    pub fn connect_link(
+        &mut self,
+        link: LinkId,
+        to: (String, u16),
+        limit: Duration,
+        tls: Option<Arc<ClientConfig>>,
+    ) {
+        self.node.bus.add(link);
+        self.spawn(move |core| connect(core, link, to, limit, tls));
+    }
+
+    /// The time used on the bus: unix milliseconds that never run backwards.
+    pub fn bus_now(&self) -> u64 {
+        self.process.clock.now_ms()
+    }
+}

@@ -1,0 +1,141 @@
+//! Writes `nodes.conf` without blocking the core.
+//!
+//! Some changes are commitments to other nodes: a vote, an epoch, a claim of slots. Whatever announces them waits until
+//! they are on disk: packets, messages to siblings, and the reply to the command that made the change.
+//!
+//! The file is replaced atomically: write a new file, fsync it, rename it, fsync the folder. Both fsyncs run on the
+//! core's io_uring. One save runs at a time, and changes made meanwhile go into the next one. SETSLOT commits to
+//! nothing, so its change is written at once and synced later, together with others.
+//!
+//! If a write fails, it is retried at every tick, and messages that wait for it keep waiting. Redis exits then,
+//! because a node must not announce what it may forget. This node keeps serving clients but sends nothing on the bus,
+//! so a replica eventually replaces it. Commands that change the cluster get an error meanwhile.
+
+use std::io;
+
+use cluster::{Save, Write};
+use config::{Replacement, reason, write_atomically, write_without_sync};
+use runtime::log::warning;
+use runtime::ring::{ClientRing, Op, Token};
+
+use crate::client::connection::Role;
+use crate::cluster_node::nodes_file_state::HeldMessage;
+use crate::core::Core;
+use crate::process::folders;
+
+impl Core {
+    /// Saves the state of the cluster state machine as durably as `save` says.
+    pub fn save_nodes_conf(&mut self, save: Save) {
+        let write = self.node.nodes_file.barrier.save(save);
+        self.write_nodes_conf(write);
+    }
+
+    /// Syncs changes to disk that nothing waits for.
+    pub fn sync_nodes_conf(&mut self) {
+        let write = self.node.nodes_file.barrier.sync();
+        self.write_nodes_conf(write);
+    }
+
+    fn write_nodes_conf(&mut self, write: Write) {
+        if write == Write::Nothing {
+            return;
+        }
+        let file = folders::cluster_file(&self.config, self.location());
+        let content = self.node.cluster.nodes_conf();
+        if write == Write::Soon {
+            return match write_without_sync(&file, content.as_bytes()) {
+                Ok(()) => self.wrote_nodes_conf(),
+                Err(e) => self.failed_nodes_conf(&e),
+            };
+        }
+        match Replacement::write(&file, content.as_bytes()) {
+            Ok(new) => {
+                self.node.nodes_file.begin_sync(new);
+                // The event loop owns the ring and must submit the fsync.
+                self.turn.has_background_work = true;
+            }
+            Err(e) => self.failed_nodes_conf(&e),
+        }
+    }
+
+    fn failed_nodes_conf(&mut self, e: &io::Error) {
+        if self.node.nodes_file.write_failed() {
+            warning!(
+                "Could not write the cluster configuration file: {}. This node tells others nothing more that depends on \
+                 it, and tries again.",
+                reason(e)
+            );
+        }
+        // Their replies are written already, and would confirm what is not saved.
+        let mut closed = Vec::new();
+        for client in self.connections.clients.iter_mut().filter(|client| client.role == Role::Client) {
+            if !self.node.nodes_file.has_saved(client.awaited_save) {
+                client.shut();
+                closed.push(client.index);
+            }
+        }
+        closed.into_iter().for_each(|index| self.queue_flush(index));
+    }
+
+    fn wrote_nodes_conf(&mut self) {
+        if self.node.nodes_file.write_succeeded() {
+            warning!("The cluster configuration file is written again.");
+        }
+    }
+
+    /// Sends a message as soon as the changes that it announces are on disk.
+    pub fn send_when_saved(&mut self, held: HeldMessage) {
+        if let Some(held) = self.node.nodes_file.pass_or_hold(held) {
+            self.send_held(held);
+        }
+    }
+
+    fn send_held(&mut self, held: HeldMessage) {
+        match held {
+            HeldMessage::Message(core, message) => self.siblings.mesh.send(core, message),
+            HeldMessage::Packet(link, bytes) => {
+                if let Some(backlog) = self.node.bus.send(link, bytes) {
+                    self.node.cluster.set_link_backlog(link, backlog);
+                }
+            }
+        }
+    }
+
+    /// Submits the fsync that the save in progress needs next.
+    #[inline]
+    pub fn fsync_nodes_conf(&mut self, ring: &mut ClientRing) {
+        if let Some(file) = self.node.nodes_file.next_fsync() {
+            ring.sync_all(Token::of(Op::SyncNodes, 0), file);
+        }
+    }
+
+    /// Handles the result of an fsync.
+    pub fn synced_nodes_conf(&mut self, result: i32) {
+        match self.node.nodes_file.end_fsync(result) {
+            Ok(true) => self.saved_nodes_conf(),
+            Ok(false) => {}
+            Err(e) => self.failed_nodes_conf(&e),
+        }
+    }
+
+    /// Completes a save: sends what waited for it, and saves the changes made meanwhile.
+    fn saved_nodes_conf(&mut self) {
+        self.wrote_nodes_conf();
+        let write = self.node.nodes_file.barrier.saved();
+        while let Some(held) = self.node.nodes_file.barrier.take() {
+            self.send_held(held);
+        }
+        self.release_waiting();
+        self.write_nodes_conf(write);
+    }
+
+    /// Writes and syncs all changes, blocking. For the end of the process.
+    pub fn finish_nodes_conf(&mut self) {
+        if self.node.nodes_file.abandon_save() {
+            let file = folders::cluster_file(&self.config, self.location());
+            if let Err(e) = write_atomically(&file, self.node.cluster.nodes_conf().as_bytes()) {
+                warning!("Could not write the cluster configuration file: {}", reason(&e));
+            }
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! The state of `nodes.conf` writes: which save is in progress, and which messages and replies wait for it.
+//!
+//! The writing itself, and its rules, are in `cluster_node::nodes_file`.
+//!
+//! Ordinary client replies do not wait for `nodes.conf`, with one exception: after this core has become the owner of
+//! slots, replies wait until the claim is on disk. Otherwise a crash could lose the claim, and with it writes that were
+//! already acknowledged.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::{AsRawFd, RawFd};
+
+use bytes::Bytes;
+use cluster::{Cluster, Found, FsyncBarrier, LinkId};
+use config::{Config, Replacement, reason};
+use runtime::log::warning;
+
+use crate::client::held_replies::ReplyGate;
+use crate::mesh::sized_message::SizedMessage;
+use crate::process::CoreLocation;
+use crate::process::folders;
+
+/// A message that may have to wait until `nodes.conf` is on disk.
+pub enum HeldMessage {
+    /// Bytes for another node.
+    Packet(LinkId, Bytes),
+    /// A message for the sibling with this core number.
+    Message(u16, SizedMessage),
+}
+
+/// Progress of writing `nodes.conf`.
+#[derive(Default)]
+pub struct NodesFile {
+    /// Numbers the saves and holds messages until their save is on disk.
+    pub barrier: FsyncBarrier<HeldMessage>,
+    /// The fsync that the save in progress needs next.
+    step: Option<FsyncStep>,
+    /// Whether the fsync of `step` has been submitted.
+    fsync_submitted: bool,
+    /// Client replies wait until this save is on disk.
+    replies_after: u64,
+    /// Whether the last write failed.
+    failing: bool,
+}
+
+/// What to fsync next: the new file, then its folder.
+enum FsyncStep {
+    /// The new file. After its fsync, it replaces the old one.
+    Content(Replacement),
+    /// The folder, which makes the replacement durable.
+    Folder(File),
+}
+
+impl NodesFile {
+    /// Starts to sync `new`, which replaces the old file after its fsync.
+    pub fn begin_sync(&mut self, new: Replacement) {
+        self.next_step(FsyncStep::Content(new));
+    }
+
+    fn next_step(&mut self, step: FsyncStep) {
+        (self.step, self.fsync_submitted) = (Some(step), false);
+    }
+
+    /// The file or folder whose fsync must be submitted now. Each is returned once.
+    #[inline]
+    pub fn next_fsync(&mut self) -> Option<RawFd> {
+        let step = self.step.as_ref().filter(|_| !self.fsync_submitted)?;
+        let file = match step {
+            FsyncStep::Content(new) => new.file().as_raw_fd(),
+            FsyncStep::Folder(folder) => folder.as_raw_fd(),
+        };
+        self.fsync_submitted = true;
+        Some(file)
+    }
+
+    /// Handles the result of an fsync. Returns whether the save is complete.
+    ///
+    /// # Errors
+    /// The fsync or the replacement of the old file failed.
+    pub fn end_fsync(&mut self, result: i32) -> io::Result<bool> {
+        let Some(step) = self.step.take() else { return Ok(false) };
+        if result < 0 {
+            return Err(io::Error::from_raw_os_error(-result));
+        }
+        match step {
+            FsyncStep::Content(new) => {
+                self.next_step(FsyncStep::Folder(new.put()?));
+                Ok(false)
+            }
+            FsyncStep::Folder(_) => Ok(true),
+        }
+    }
+
+    /// Abandons the save in progress. Returns whether a change still has to reach the disk.
+    pub fn abandon_save(&mut self) -> bool {
+        self.step = None;
+        self.barrier.has_unsynced()
+    }
+
+    /// Notes that a write failed. Returns whether it is the first failure since the last success.
+    pub fn write_failed(&mut self) -> bool {
+        self.barrier.failed();
+        !std::mem::replace(&mut self.failing, true)
+    }
+
+    /// Whether the last write failed.
+    pub fn is_failing(&self) -> bool {
+        self.failing
+    }
+
+    /// Notes that a write succeeded. Returns whether the one before had failed.
+    pub fn write_succeeded(&mut self) -> bool {
+        std::mem::take(&mut self.failing)
+    }
+
+    /// Returns `held` if it may leave now. Otherwise holds it until the changes that it announces are on disk, or drops
+    /// it if it is a packet and writing fails.
+    pub fn pass_or_hold(&mut self, held: HeldMessage) -> Option<HeldMessage> {
+        if self.failing && !self.has_saved(self.save_to_await()) && matches!(held, HeldMessage::Packet(..)) {
+            return None; // Packets would pile up while writing fails, and other nodes tolerate their loss.
+        }
+        self.barrier.pass_or_hold(held)
+    }
+
+    /// The number of the save that a message sent now must wait for.
+    pub fn save_to_await(&self) -> u64 {
+        self.barrier.asked()
+    }
+
+    /// Whether save `number` is on disk.
+    #[inline]
+    pub fn has_saved(&self, number: u64) -> bool {
+        self.barrier.has_saved(number)
+    }
+
+    /// Holds all client replies until the saves requested so far are on disk.
+    pub fn hold_replies(&mut self) {
+        self.replies_after = self.barrier.asked();
+    }
+
+    /// Returns `gate`, or [`ReplyGate::AfterNextSync`] while client replies must wait for `nodes.conf`.
+    #[inline]
+    pub fn restrict_replies(&self, gate: ReplyGate) -> ReplyGate {
+        if self.has_saved(self.replies_after) { gate } else { ReplyGate::AfterNextSync }
+    }
+}
+
+/// At a start: `cores` whose `nodes.conf` was lost or replaced get their state back from a sibling. A file that is given
+/// up is kept under another name.
+///
+/// # Errors
+/// That file cannot be kept. The message names it.
+pub fn restore_lost(
+    config: &Config,
+    places: &[CoreLocation],
+    cores: &mut [Cluster],
+    now: u64,
+) -> Result<(), String> {
+    let files = &config.persistence;
+    let data = if files.appendonly { &files.appenddirname } else { &files.dbfilename };
+    let has_data = |place: &CoreLocation| folders::folder(config, place).join(data).exists();
+    let is_stored = places.iter().any(has_data);
+    let look = |place| Found {
+        state: fs::metadata(folders::cluster_file(config, place)).is_ok_and(|m| m.is_file() && m.len() > 0),
+        data: has_data(place) || !is_stored,
+    };
+    let found: Vec<Found> = places.iter().map(look).collect();
+    for i in cluster::restore_identities(cores, &found, now).into_iter().filter(|i| found[*i].state) {
+        let file = folders::cluster_file(config, &places[i]);
+        let kept = file.with_extension(format!("conf.kept-{now}"));
+        fs::copy(&file, &kept)
+            .map_err(|e| format!("{} cannot be written: {}", kept.display(), reason(&e)))?;
+        warning!(
+            "{} is not that of core {i}, as its siblings know it. It is kept as {}",
+            file.display(),
+            kept.display()
+        );
+    }
+    Ok(())
+}

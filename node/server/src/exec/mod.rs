@@ -1,0 +1,472 @@
+//! Command dispatch: the checks every request passes, then its handler, statistics and effects.
+//!
+//! `run_request` runs one parsed request. The order of its checks is visible to clients:
+//!
+//! - command name and number of arguments
+//! - the client: authentication, ACL rules, and the restrictions of subscribers, monitors and replicas
+//! - slot of the keys: forwarded to a sibling core, or redirected with MOVED or ASK
+//! - the core that has the keys: loading, out of memory, failed saves, replica, busy script
+//! - MULTI, which queues the command
+//! - CLIENT PAUSE and slot migrations, which postpone it
+//!
+//! The checks themselves are in `exec::admission`.
+//! A command refused between MULTI and EXEC makes EXEC fail.
+
+pub mod admission;
+pub mod data;
+pub mod long_reply;
+pub mod multi;
+pub mod multi_commands;
+pub mod prefetch;
+pub mod prefetch_batch;
+pub mod request;
+pub mod server_commands;
+
+use std::time::Duration;
+
+use base::Slot;
+use commands::table::{CommandRef, Flags, Run, ServerCommand};
+use commands::{Args, CommandResult, Error, table};
+use resp::Reply;
+use runtime::clock::TscInstant;
+use store::DbIndex;
+
+use crate::client::connection::{Client, ReplyMode, Role};
+use crate::client::exec_context::ExecContext;
+use crate::cluster_node::route;
+use crate::cluster_node::route::{CROSS_SLOT, KeySlots, KeysPresent, Route, RouteFlags};
+use crate::core::Core;
+use crate::exec::admission::{Demand, Obstacle};
+use crate::exec::multi::{exec_flags, is_exec, passes_multi};
+use crate::exec::request::ResolvedRequest;
+use crate::process::listeners::ListenerKind;
+use crate::process::session::SessionId;
+use crate::telemetry::commandlog::LogReason;
+
+/// Where a request runs.
+#[derive(Clone, Copy)]
+enum Place {
+    /// On this core, with its keys in this slot.
+    Here(Option<Slot>),
+    /// On the sibling that owns its slot, or with `asking` on the one that imports it.
+    Sibling { core: u16, slot: Slot, asking: bool },
+    /// On whichever cores have its keys.
+    AnyCore,
+}
+
+impl Place {
+    fn slot(self) -> Option<Slot> {
+        match self {
+            Place::Here(slot) => slot,
+            Place::Sibling { slot, .. } => Some(slot),
+            Place::AnyCore => None,
+        }
+    }
+}
+
+impl Core {
+    /// Runs one request of `client`, or queues, forwards, refuses or postpones it.
+    pub fn run_request(&mut self, client: &mut Client, args: &Args<'_>, read: ResolvedRequest) {
+        self.run_and_reply(client, args, read);
+        if !self.connections.deferred_pushes.is_empty() {
+            self.write_deferred_pushes(client);
+        }
+    }
+
+    /// Runs one request. A reply that is ready at once is written, unless CLIENT REPLY suppresses it.
+    fn run_and_reply(&mut self, client: &mut Client, args: &Args<'_>, read: ResolvedRequest) {
+        self.connections.deferred_pushes.begin(client);
+        self.make_room();
+        if !self.connections.deferred_pushes.is_empty() {
+            // Keys were evicted before the command ran, so their invalidation messages precede its reply.
+            self.write_deferred_pushes(client);
+        }
+        let mark = client.reply.mark();
+        let before = client.reply.len();
+        let had_places = client.reply_queue.is_some();
+        let asking = client.asking;
+        if let Err(error) = self.check_and_run(client, args, read, asking) {
+            self.break_transaction(client);
+            client.discard_reply(mark, had_places);
+            let mark = client.reply.mark();
+            self.fail(&mut client.reply, mark, &error);
+        }
+        if client.paused {
+            // The request runs again later, under the same ASKING and CLIENT REPLY.
+            return;
+        }
+        // ASKING covers the next command, or the whole next transaction.
+        if asking && !client.in_multi() {
+            client.asking = read
+                .is_some_and(|(found, _)| matches!(found.command.run, Run::Server(ServerCommand::Asking)));
+        }
+        if client.tracks_reads {
+            self.end_caching(client, read.map(|(found, _)| found));
+        }
+        if client.is_muted() {
+            client.discard_reply(mark, had_places);
+        }
+        client.reply_mode = match client.reply_mode {
+            ReplyMode::SkipNext => ReplyMode::Skip,
+            ReplyMode::Skip if !client.blocked => ReplyMode::On,
+            answers => answers,
+        };
+        if self.telemetry.slot_stats.is_on() && !client.blocked {
+            self.telemetry.slot_stats.finish_request(client.reply.len().saturating_sub(before));
+        }
+    }
+
+    fn check_and_run(
+        &mut self,
+        client: &mut Client,
+        args: &Args<'_>,
+        read: ResolvedRequest,
+        asking: bool,
+    ) -> CommandResult {
+        let Some((found, keys)) = read else {
+            return self.reject_unknown(client, args);
+        };
+        client.last_row = Some(found.id);
+        self.check_client(client, found, args)?;
+        if client.import.is_some() {
+            // The keys would be logged with the script, and be lost with it after the source has deleted them.
+            if self.scripting.is_busy() {
+                return self.turn_away(client, found, Obstacle::Later);
+            }
+            if !matches!(found.command.run, Run::Server(ServerCommand::ClusterSyncslots)) {
+                self.run_import(client, found, keys, args);
+                return Ok(());
+            }
+        }
+        let place = match self.place(client, found, args, keys, asking) {
+            Ok(place) => place,
+            Err(error) => return self.reject_command(found, error),
+        };
+        let mut demand = Demand::request(found, self.flags_of(found, args));
+        if client.in_multi() {
+            if !passes_multi(found) {
+                return self.queue(client, demand, args, place);
+            }
+            demand.flags |= if is_exec(found) { exec_flags(client) } else { 0 };
+        }
+        match self.check_place(client, demand, args, place) {
+            Ok(()) => {}
+            // A failover and a shutdown wait for what replicas acknowledge.
+            Err(Obstacle::Later) if client.role == Role::Replica => {}
+            Err(obstacle) => return self.turn_away(client, found, obstacle),
+        }
+        match (place, found.command.run) {
+            (Place::Here(slot), Run::Data(_)) => self.call(client, found, args, slot),
+            (Place::Sibling { core, slot, asking }, _) => {
+                self.forward(client, found, args, slot, core, asking)
+            }
+            _ if client.listener == ListenerKind::Ingress => {
+                self.run_for_ingress(client, found, args, place.slot())
+            }
+            _ => self.run_here(client, found, args, place.slot()),
+        }
+    }
+
+    /// Decides where a request runs. The error is a redirection, or says why no node can run it.
+    #[inline(always)]
+    fn place(
+        &mut self,
+        client: &Client,
+        found: CommandRef,
+        args: &Args<'_>,
+        keys: KeySlots,
+        asking: bool,
+    ) -> Result<Place, Error> {
+        let is_ingress = client.listener == ListenerKind::Ingress;
+        let slot = match keys {
+            _ if is_ingress && self.may_use_any_core(found, args, keys) => return Ok(Place::AnyCore),
+            KeySlots::None => return Ok(Place::Here(None)),
+            KeySlots::Across => return Err(CROSS_SLOT),
+            KeySlots::In(slot) => slot,
+        };
+        // Subscriptions stay on the core that accepted the connection.
+        let stays = found.command.has(table::PUBSUB);
+        // Fast path: a slot that is not served here nearly always belongs to a sibling core.
+        if is_ingress
+            && !self.node.cluster.serves(slot)
+            && !stays
+            && let Some(core) = self.node.cluster.serving_sibling(slot)
+        {
+            return Ok(Place::Sibling { core, slot, asking: false });
+        }
+        // READONLY does not let a replica run a script that may write: it goes to the master.
+        let readonly = client.readonly && self.flags_of(found, args) & table::WRITE == 0;
+        let route_flags = RouteFlags { asking, readonly, transport: client.transport() };
+        match self.route(found, args, client.db, slot, route_flags) {
+            Route::Here => {}
+            elsewhere => match self.sibling_of(client, &elsewhere) {
+                Some(_) if stays => {}
+                Some(core) => {
+                    return Ok(Place::Sibling { core, slot, asking: matches!(elsewhere, Route::Ask(_)) });
+                }
+                None => {
+                    return Err(route::refusal(elsewhere, &self.node.cluster, slot, route_flags.transport));
+                }
+            },
+        }
+        self.telemetry.slot_stats.bill(slot);
+        Ok(Place::Here(Some(slot)))
+    }
+
+    /// Whether this core may run a request now, or pass it on.
+    #[inline(always)]
+    fn check_place(
+        &self,
+        client: &Client,
+        demand: Demand,
+        args: &Args<'_>,
+        place: Place,
+    ) -> Result<(), Obstacle> {
+        // Earlier commands of the client may still be following the slot.
+        let is_moving = |slot| self.siblings.slot_moves.holds(slot) && client.reply_queue.is_some();
+        match place {
+            Place::Here(slot) => self.check_owner(
+                demand,
+                slot.is_some_and(|slot| is_moving(slot) || self.migration_holds(slot, demand.found, args)),
+            ),
+            // The owners of the keys do their own checks. A pause of this core holds its clients, wherever their keys are.
+            _ => match self.loading_forbids(demand.flags) {
+                Some(error) => Err(Obstacle::State(error)),
+                None if self.connections.pause.holds(demand.flags, self.now_ms) => Err(Obstacle::Later),
+                None if place.slot().is_some_and(is_moving) => Err(Obstacle::Later),
+                None => Ok(()),
+            },
+        }
+    }
+
+    /// Runs an admitted request that needs no more than one core.
+    pub fn run_here(
+        &mut self,
+        client: &mut Client,
+        found: CommandRef,
+        args: &Args<'_>,
+        slot: Option<Slot>,
+    ) -> CommandResult {
+        match is_exec(found) {
+            true => self.run_exec(client, found, args),
+            false => self.call(client, found, args, slot),
+        }
+    }
+
+    /// Postpones or rejects a request. A rejected EXEC discards its transaction.
+    #[cold]
+    pub fn turn_away(&mut self, client: &mut Client, found: CommandRef, obstacle: Obstacle) -> CommandResult {
+        let (error, is_redirection) = match obstacle {
+            Obstacle::Later => {
+                client.paused = true;
+                return Ok(());
+            }
+            Obstacle::State(error) => (error, false),
+            Obstacle::Route(error) => (error, true),
+        };
+        if !is_exec(found) || !client.in_multi() {
+            return self.reject_command(found, error);
+        }
+        let aborted = server_commands::abort_exec(self, client, found, &error);
+        self.reject_command(found, if is_redirection { error } else { aborted })
+    }
+
+    /// The flags of a command that runs now: those of its table row, or those that a script declares.
+    #[inline]
+    pub fn flags_of(&self, found: CommandRef, args: &Args<'_>) -> Flags {
+        if found.command.has(table::NO_MANDATORY_KEYS) {
+            return self.script_flags(found, args);
+        }
+        found.command.flags
+    }
+
+    /// Decides where a command on keys of `slot` runs.
+    #[inline(always)]
+    pub fn route(
+        &self,
+        found: CommandRef,
+        args: &Args<'_>,
+        db: DbIndex,
+        slot: Slot,
+        route_flags: RouteFlags,
+    ) -> Route {
+        route::route(&self.node.cluster, found.command, slot, route_flags, || {
+            let mut presence = KeysPresent::default();
+            // A command with a malformed number of keys names none here. Its handler refuses it.
+            let _ = found.command.each_key(args, &mut |i| {
+                let entry = self.data.keys.get_in(db, slot, args[i]);
+                presence.add(args[i], entry.is_some_and(|entry| !entry.is_expired(self.now_ms)));
+            });
+            presence
+        })
+    }
+
+    /// The sibling core to which a command of an ingress client is forwarded, if any.
+    pub fn sibling_of(&self, client: &Client, route: &Route) -> Option<u16> {
+        match route {
+            Route::Node(node) | Route::Ask(node) if client.listener == ListenerKind::Ingress => {
+                self.core_of_node(*node)
+            }
+            _ => None,
+        }
+    }
+
+    /// Handles a request without a table row: an unknown command or a wrong number of arguments. Closes the connection
+    /// on POST and `Host:`, which are signs of cross-protocol scripting.
+    fn reject_unknown(&mut self, client: &mut Client, args: &Args<'_>) -> CommandResult {
+        client.last_row = None;
+        if let Some(found) = table::find(args[0]) {
+            self.telemetry.stats.command(&found).rejected += 1;
+        }
+        if args[0].eq_ignore_ascii_case(b"post") || args[0].eq_ignore_ascii_case(b"host:") {
+            runtime::log::warning!(
+                "Possible SECURITY ATTACK detected. It looks like somebody is sending POST or Host: commands \
+                 to Redis. This is likely due to an attacker attempting to use Cross Protocol Scripting to \
+                 compromise your Redis instance. Connection from {} aborted.",
+                client.peer
+            );
+            client.shut();
+            return Ok(());
+        }
+        CommandRef::resolve(args).map(drop)
+    }
+
+    /// Makes the next EXEC fail, if the client is between MULTI and EXEC.
+    fn break_transaction(&self, client: &mut Client) {
+        if let Some(transaction) = &mut client.transaction {
+            transaction.has_errors |= transaction.queueing;
+        }
+    }
+
+    /// Runs a command that passed all checks, then the blocked clients that it unblocked.
+    #[inline(always)]
+    pub fn call(
+        &mut self,
+        client: &mut Client,
+        found: CommandRef,
+        args: &Args<'_>,
+        slot: Option<Slot>,
+    ) -> CommandResult {
+        let context = self.exec_context(client);
+        let before = self.telemetry.stats.commands;
+        let noted = self.telemetry.commandlog.mark();
+        self.log_large_request(found, args);
+        if self.telemetry.commandlog.mark() != noted {
+            self.telemetry.commandlog.set_client(noted, &client.peer, &client.name);
+        }
+        let outcome = self.call_once(client, found, args, slot, context);
+        // Includes the commands of a transaction or script. A command that blocks is counted when its wait ends.
+        client.commands += self.telemetry.stats.commands.saturating_sub(before);
+        client.blocked |=
+            !self.observers.blocked.is_empty() && self.observers.blocked.get(context.session).is_some();
+        client.blocked |= self.data.snapshots.replies.blocks(context.session);
+        if self.data.effects.recording {
+            client.write_offset = self.propagation.replication.offset();
+        }
+        // Serving others may serve this client too, which must be back in the table for that.
+        if !client.blocked {
+            self.serve_blocked();
+        }
+        outcome
+    }
+
+    /// Runs one command and counts it. EXEC calls this for each queued command.
+    #[inline(always)]
+    pub fn call_once(
+        &mut self,
+        client: &mut Client,
+        found: CommandRef,
+        args: &Args<'_>,
+        slot: Option<Slot>,
+        context: ExecContext,
+    ) -> CommandResult {
+        let noted = self.telemetry.commandlog.mark();
+        self.connections.deferred_pushes.begin(client);
+        let outcome = match found.command.run {
+            Run::Data(_) if self.siblings.unit.is_open => {
+                self.run_data_in_unit(&mut client.reply, found, args, context)
+            }
+            Run::Data(_) => self.run_data(&mut client.reply, found, args, slot, context),
+            Run::Server(command) => {
+                // Commands that this one runs in turn are timed on their own.
+                self.telemetry.command_timer.stop();
+                let (start, before) = (TscInstant::now(), client.reply.len());
+                let stood = self.scripting.is_suspended();
+                let outcome = self.run_server_command(client, command, found, args, context);
+                if stood || !self.scripting.is_suspended() {
+                    let bytes_out = client.reply.len().saturating_sub(before);
+                    self.count_server_command(found, args, start, outcome.is_err(), bytes_out);
+                }
+                outcome
+            }
+            Run::Container => Err(commands::error::wrong_arity(found.command.name)),
+        };
+        self.notify_monitors(client, found, args, self.index);
+        if self.telemetry.commandlog.mark() != noted {
+            self.telemetry.commandlog.set_client(noted, &client.peer, &client.name);
+        }
+        outcome
+    }
+
+    /// Counts a server command that has completed. One whose script was suspended is counted when the script ends.
+    pub fn count_server_command(
+        &mut self,
+        found: CommandRef,
+        args: &Args<'_>,
+        start: TscInstant,
+        failed: bool,
+        bytes_out: usize,
+    ) {
+        let failed = failed | std::mem::take(&mut self.telemetry.error_counted);
+        self.count(found, args, start, failed, false);
+        self.note_hot_keys(found, args, start, bytes_out);
+        self.log_large_reply(found, args, bytes_out);
+    }
+
+    /// Counts a run in the statistics, the latency monitor and the slow log.
+    #[inline(always)]
+    pub fn count(
+        &mut self,
+        found: CommandRef,
+        args: &Args<'_>,
+        start: TscInstant,
+        failed: bool,
+        is_data: bool,
+    ) {
+        let elapsed_ns = self.telemetry.command_timer.end(start);
+        let us =
+            self.telemetry.stats.count_call(&found, elapsed_ns, failed, self.config.insight.latency_tracking);
+        // Count only top-level commands: the time of a transaction or script already covers its commands. A data
+        // command opens a propagation batch of its own, hence a depth of 1.
+        if self.telemetry.slot_stats.is_on() && self.propagation.batch.depth() <= u32::from(is_data) {
+            self.telemetry.slot_stats.add_run_time(us);
+        }
+        let latency_ms = self.config.insight.latency_monitor_threshold;
+        if latency_ms > 0 {
+            let event = if found.command.has(table::FAST) { "fast-command" } else { "command" };
+            self.telemetry.latency.observe(event, Duration::from_nanos(elapsed_ns), latency_ms, self.now_ms);
+        }
+        if self.telemetry.commandlog.is_over_threshold(LogReason::Slow, elapsed_ns) {
+            self.log_command(LogReason::Slow, found, args, elapsed_ns / 1000);
+        }
+    }
+
+    /// Counts an error and replies with it. What the failed command has written to `reply` since `mark` is dropped: a
+    /// handler may find an error after it began its reply.
+    pub fn fail(&mut self, reply: &mut Reply, mark: (usize, usize), error: &Error) {
+        reply.truncate(mark);
+        self.telemetry.stats.error(error.code());
+        reply.error(error.as_str());
+    }
+
+    /// Counts an error and replies with it.
+    pub fn reply_error(&mut self, client: &mut Client, error: &Error) {
+        self.telemetry.stats.error(error.code());
+        client.reply.error(error.as_str());
+    }
+
+    /// The session ID of a client of this core.
+    pub fn session(&self, client: &Client) -> SessionId {
+        SessionId { core: self.index, index: client.index, generation: client.generation }
+    }
+}

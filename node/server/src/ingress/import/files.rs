@@ -1,0 +1,115 @@
+//! Shares the files of a standalone server out to the cores, at their first start. The files are only read.
+
+use std::cell::RefCell;
+use std::fs;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use config::{Config, reason};
+use rdb::load::Loader;
+use runtime::log::{notice, warning};
+
+use crate::core::Core;
+use crate::ingress::import::apply;
+use crate::ingress::import::feed::Feed;
+use crate::process::folders::DataFiles;
+use crate::process::import::unfinished_mark;
+use crate::replication::upstream_state::READ_BYTES;
+use crate::storage::aof::files::Folder;
+
+/// Imports the files in `dir` and has the cores store what they got. All cores answer LOADING until then.
+///
+/// # Errors
+/// One sentence for the log.
+pub async fn import_files(core: &RefCell<Core>) -> Result<(), String> {
+    let (files, mut feed) = (files_to_import(&core.borrow().config)?, Feed::replacing_all());
+    let may_truncate = core.borrow().config.persistence.aof_load_truncated;
+    for path in &files {
+        let failure = |why: &str| format!("{} cannot be imported: {why}. Exiting.", path.display());
+        read_file(core, path, &mut feed).await.map_err(|why| failure(&why))?;
+        match (feed.is_in_snapshot(), feed.drop_incomplete()) {
+            (false, false) => {}
+            (false, true) if may_truncate && files.last() == Some(path) => {
+                warning!("{} ends within a command or a transaction, which is left out", path.display());
+            }
+            _ => return Err(failure("it ends in the middle")),
+        }
+        notice!(
+            "Imported {}. It is not read again: the cores keep the data in their own folders",
+            path.display()
+        );
+    }
+    warn_of_others(&core.borrow().config, &files);
+    core.borrow_mut().finish_import()
+}
+
+/// The append-only files or the dump: of the two, what a single server with this configuration would load.
+fn files_to_import(config: &Config) -> Result<Vec<PathBuf>, String> {
+    let (dir, names) = (Path::new(&config.general.dir), &config.persistence);
+    let dump = dir.join(&names.dbfilename);
+    if dump.exists() && !names.appendonly {
+        return Ok(vec![dump]);
+    }
+    let folder = Folder::new(dir, &names.appenddirname, &names.appendfilename);
+    let log: Vec<PathBuf> = folder.load_manifest()?.files().map(|file| folder.path(&file.name)).collect();
+    let single = [folder.old_file(), dump].into_iter().find(|path| path.exists());
+    Ok(if log.is_empty() { single.into_iter().collect() } else { log })
+}
+
+fn warn_of_others(config: &Config, imported: &[PathBuf]) {
+    for path in DataFiles::of(config, Path::new(&config.general.dir)).present() {
+        if !imported.iter().any(|file| file.starts_with(path)) {
+            warning!(
+                "{} is not imported: appendonly chooses between a dump and an append-only file",
+                path.display()
+            );
+        }
+    }
+}
+
+async fn read_file(core: &RefCell<Core>, path: &Path, feed: &mut Feed) -> Result<(), String> {
+    let (mut file, mut buffer) = (fs::File::open(path).map_err(|e| reason(&e))?, vec![0; READ_BYTES]);
+    let mut len = file.read(&mut buffer).map_err(|e| reason(&e))?;
+    if rdb::load::begins_file(&buffer[..len]) || path.ends_with(&core.borrow().config.persistence.dbfilename)
+    {
+        feed.expect_snapshot(core.borrow().snapshot_loader());
+    }
+    loop {
+        feed.push(&buffer[..len]);
+        apply(core, feed, |_| true).await?;
+        len = file.read(&mut buffer).map_err(|e| reason(&e))?;
+        if len == 0 {
+            return Ok(());
+        }
+    }
+}
+
+impl Core {
+    /// A reader of snapshots that checks them as the configuration says.
+    pub fn snapshot_loader(&self) -> Loader {
+        Loader::new(self.config.persistence.rdbchecksum, self.data.settings.restore_checks.versions)
+    }
+
+    fn finish_import(&mut self) -> Result<(), String> {
+        self.begin_unit(true).map_err(|error| error.to_string())?;
+        let stored = self.on_cores(&self.all_cores(), |core| {
+            core.end_loading();
+            core.finish_aof();
+            if core.config.persistence.appendonly {
+                core.aof_error().is_none()
+            } else {
+                core.save_despite_running().is_ok()
+            }
+        });
+        if stored.contains(&false) {
+            return Err("The imported data cannot be stored: see above. Exiting.".to_owned());
+        }
+        // If the mark came back after a power failure, the next start would drop all that was written since.
+        let mark = unfinished_mark(&self.config, &self.process.cores);
+        let removed =
+            fs::remove_file(&mark).and_then(|()| fs::File::open(mark.with_file_name("."))?.sync_all());
+        removed.map_err(|e| format!("{} cannot be removed: {}. Exiting.", mark.display(), reason(&e)))?;
+        self.end_unit(true);
+        Ok(())
+    }
+}

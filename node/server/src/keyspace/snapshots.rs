@@ -1,0 +1,166 @@
+//! The snapshots of this core's keys that are being written.
+//!
+//! Each snapshot has a reader (a file or a replica) that pulls its bytes in time slices. Several snapshots of different
+//! moments can be in progress. `storage::snapshots` begins them and produces their bytes.
+//!
+//! A snapshot must save the old value of a key before the key changes. Data commands do that by themselves. All other
+//! code that changes keys must call one of these:
+//!
+//! - [`Snapshots::before_change`] before it changes one key;
+//! - [`Snapshots::before_slot_change`] before it adds or removes a whole slot;
+//! - [`Snapshots::before_flush`] before it deletes all keys;
+//! - [`Snapshots::removed`] after it has removed an expired or evicted key.
+
+use base::Slot;
+use bytes::Bytes;
+use rdb::SnapshotOps;
+use store::{Databases, EntryRef, SlotSet};
+
+use crate::keyspace::long_replies::LongReplies;
+
+/// Identifies a snapshot in progress.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SnapshotId(u64);
+
+impl SnapshotId {
+    /// Its number among the core's snapshots.
+    pub fn number(self) -> u64 {
+        self.0
+    }
+}
+
+/// What FLUSHALL, or a slot that leaves, does to a snapshot in progress.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OnFlush {
+    /// The snapshot is useless now: the next pull returns [`Pull::Cancelled`]. A slot is written before it leaves.
+    Cancel,
+    /// The snapshot ends without the keys not written yet. Its reader gets their deletion after it.
+    Truncate,
+}
+
+/// What a snapshot contains.
+pub struct SnapshotOptions {
+    /// The slots; `None` for all.
+    pub slots: Option<SlotSet>,
+    /// Additional auxiliary fields, after those that every RDB file has.
+    pub aux: Vec<(&'static str, Vec<u8>)>,
+    /// The source code of each function library.
+    pub functions: Vec<Bytes>,
+    /// What FLUSHALL does to it.
+    pub on_flush: OnFlush,
+}
+
+/// The state of a snapshot after a pull.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Pull {
+    /// There are more bytes.
+    More,
+    /// These were the last bytes.
+    Done,
+    /// The snapshot was cancelled, by FLUSHALL or because it is no longer wanted.
+    Cancelled,
+}
+
+/// A snapshot in progress.
+struct Active {
+    id: SnapshotId,
+    snapshot: Box<dyn SnapshotOps>,
+    on_flush: OnFlush,
+    cancelled: bool,
+}
+
+/// All snapshots in progress on a core.
+#[derive(Default)]
+pub struct Snapshots {
+    active: Vec<Active>,
+    last_id: u64,
+    /// Those of single keys.
+    pub replies: LongReplies,
+}
+
+impl Snapshots {
+    /// Adds a snapshot that begins now.
+    pub fn begin(&mut self, snapshot: Box<dyn SnapshotOps>, on_flush: OnFlush) -> SnapshotId {
+        self.last_id += 1;
+        let id = SnapshotId(self.last_id);
+        self.active.push(Active { id, snapshot, on_flush, cancelled: false });
+        id
+    }
+
+    /// Removes a snapshot, complete or not.
+    pub fn end(&mut self, id: SnapshotId) {
+        self.active.retain(|active| active.id != id);
+    }
+
+    /// The snapshot, to produce its next bytes; `None` if it is cancelled or was removed.
+    pub fn wanted(&mut self, id: SnapshotId) -> Option<&mut dyn SnapshotOps> {
+        let active = self.active.iter_mut().find(|active| active.id == id && !active.cancelled)?;
+        Some(&mut *active.snapshot)
+    }
+
+    /// Whether there are any.
+    #[inline]
+    pub fn is_active(&self) -> bool {
+        !self.active.is_empty() || !self.replies.is_empty()
+    }
+
+    /// Call this before anything but a data command changes, creates or removes `key`.
+    pub fn before_change(&mut self, keys: &Databases, slot: Slot, key: &[u8]) {
+        self.active.iter_mut().for_each(|active| active.snapshot.before_change(keys, slot, key));
+        self.replies.before_change(keys, key);
+    }
+
+    /// Call this before reading keys of `slot`, or of any slot, in a way that removes expired ones.
+    pub fn before_read(&mut self, keys: &Databases, slot: Option<Slot>, now_ms: u64) {
+        self.active.iter_mut().for_each(|active| active.snapshot.before_read(keys, slot, now_ms));
+        self.replies.before_read(keys, slot, now_ms);
+    }
+
+    /// Call this before replacing or removing all keys of `slot` at once.
+    pub fn before_slot_change(&mut self, keys: &Databases, slot: Slot) {
+        for active in &mut self.active {
+            match active.on_flush {
+                OnFlush::Cancel => active.snapshot.write_slot(keys, slot),
+                OnFlush::Truncate => active.snapshot.skip_slot(keys, slot),
+            }
+        }
+        self.replies.before_slot_change(keys, Some(slot));
+    }
+
+    /// Call this before replacing keys in a way that the readers of the snapshots do not learn of.
+    pub fn write_all(&mut self, keys: &Databases) {
+        for active in self.active.iter_mut().filter(|active| active.on_flush == OnFlush::Truncate) {
+            active.snapshot.step(keys, usize::MAX);
+        }
+    }
+
+    /// Call this before deleting all keys.
+    pub fn before_flush(&mut self, keys: &Databases) {
+        self.replies.before_slot_change(keys, None);
+        for active in &mut self.active {
+            active.cancelled |= active.on_flush == OnFlush::Cancel;
+            active.snapshot.skip_all(keys);
+        }
+    }
+
+    /// Call this with an entry that was removed because it expired or was evicted.
+    pub fn removed(&mut self, keys: &Databases, slot: Slot, entry: EntryRef<'_>) {
+        self.active.iter_mut().for_each(|active| active.snapshot.removed(keys, slot, entry));
+        self.replies.removed(keys, entry);
+    }
+
+    /// Whether the snapshot is in progress and not cancelled.
+    pub fn is_wanted(&self, id: SnapshotId) -> bool {
+        self.active.iter().any(|active| active.id == id && !active.cancelled)
+    }
+
+    /// The number of keys written so far, and the total number of keys of the snapshot.
+    pub fn progress(&self, id: SnapshotId) -> (u64, u64) {
+        self.active.iter().find(|active| active.id == id).map_or((0, 0), |active| active.snapshot.progress())
+    }
+
+    /// Bytes held in memory for the readers of all snapshots.
+    pub fn buffered_bytes(&self) -> usize {
+        self.active.iter().map(|active| active.snapshot.backlog()).sum()
+    }
+}

@@ -1,0 +1,125 @@
+//! The messages that the cores of one process send one another over the mesh.
+
+use std::ops::Range;
+
+use base::{NodeId, Slot};
+use bytes::Bytes;
+use cluster::SiblingMessage;
+use config::Config;
+
+use crate::blocking::Blocked;
+use crate::client::pending_report::ReportPart;
+use crate::ingress::lent_replies::LentReply;
+use crate::mesh::frame::Header;
+use crate::metrics::questions::{Answer, Question};
+use crate::migration::balance::plan::CoreLoad;
+use crate::migration::handover_message::Handover;
+use crate::process::session::SessionId;
+use crate::pubsub::interests::{Interests, Published};
+use crate::telemetry::hotkeys::TrackingOptions;
+use crate::tracking::broadcast::Broadcast;
+
+/// A message to a sibling, sent as a [`SizedMessage`].
+///
+/// It must not share memory with the sender, as the clone of a `Bytes` or an `Arc` would. Memory is counted per core: the
+/// core that drops the last reference would subtract bytes that were added on another core.
+///
+/// [`SizedMessage`]: crate::mesh::sized_message::SizedMessage
+pub enum Message {
+    /// Commands to run, in the format of `mesh::frame`.
+    Requests(Vec<u8>),
+    /// A command whose arguments are too large to be copied into a frame.
+    LargeRequest(Box<(Header, Vec<Vec<u8>>)>),
+    /// Replies to forwarded commands, in the same format.
+    Replies(Vec<u8>),
+    /// A large reply, with its position. The sender keeps the last reference.
+    LentReply(SessionId, u32, LentReply),
+    /// The configuration changed: its version and content.
+    Config(u64, Box<Config>),
+    /// A message from the sender's cluster state machine.
+    Cluster(Box<SiblingMessage>),
+    /// Slots with their keys. The receiver becomes their owner.
+    Handover(Box<Handover>),
+    /// The receiver's handover with this ID succeeded.
+    HandoverTaken(NodeId),
+    /// The barrier of a slot move: forwarded to core `to` after all commands, and from there back to `origin`. See
+    /// `migration::barrier`.
+    MoveBarrier {
+        /// The core that holds commands until the barrier returns.
+        origin: u16,
+        /// The barrier's number at `origin`.
+        id: u64,
+        /// The new owner of the slots.
+        to: u16,
+    },
+    /// The receiver's barrier with this number has returned.
+    MoveBarrierReturned(u64),
+    /// The sender's load for `slot-balance`; `None` if it cannot take part.
+    Load(Option<CoreLoad>),
+    /// The sender's node ID changed.
+    Identity(NodeId),
+    /// A published message for subscribers on the receiver.
+    Published(Box<Published>),
+    /// The events that clients of the sender want from the receiver.
+    Interests(Interests),
+    /// A command for MONITOR clients.
+    Monitored {
+        /// The line to show.
+        line: Box<[u8]>,
+        /// Whether the command ran on the receiver.
+        here: bool,
+    },
+    /// A client of the sender uses CLIENT TRACKING with BCAST.
+    Broadcast(Box<Broadcast>),
+    /// That client's broadcasting mode ended.
+    EndBroadcast(SessionId),
+    /// An invalidation for a client of the sender, which has named a client of the receiver with REDIRECT.
+    Redirected {
+        session: SessionId,
+        target: SessionId,
+        /// Copies of the keys; `None` for all keys.
+        keys: Option<Vec<Bytes>>,
+    },
+    /// The connection to which a client of the receiver redirects is gone.
+    RedirectBroken(SessionId, SessionId),
+    /// All keys of the sender were deleted, so tracking clients must drop all keys they cached from it.
+    AllInvalid {
+        /// The receiver has deleted its own keys at the same moment.
+        in_unit: bool,
+    },
+    /// A question from the sender's metrics port, with its number.
+    Ask(u64, Question),
+    /// The answer to the receiver's question with this number.
+    Answer(u64, Box<Answer>),
+    /// The sender's part of a report for a client of the receiver; the number is the reply's position.
+    Report(SessionId, u32, ReportPart),
+    /// Asks for the address and name of the receiver's client that caused these entries of the sender's command log.
+    AskSender(SessionId, Range<u64>),
+    /// The answer to `AskSender`.
+    SenderIs {
+        /// The serial numbers of the log entries.
+        serials: Range<u64>,
+        /// The client's address.
+        peer: Box<str>,
+        /// The client's name.
+        name: Box<[u8]>,
+    },
+    /// CLIENT UNBLOCK for a session that may be blocked on the receiver.
+    Unblock {
+        session: SessionId,
+        /// Whether the blocked command fails instead of timing out.
+        with_error: bool,
+    },
+    /// The blocked command of an ingress client, whose slot was copied to the receiver.
+    Wait(Box<Blocked>),
+    /// Asks whether a client of the receiver still waits. If not, the answer is `Unblock`.
+    ConfirmWait(SessionId),
+    /// The wait with this number of a client of the sender has ended, so its copy is not needed any more.
+    EndWait(SessionId, u64),
+    /// What made the sender hold back a unit of the receiver may be over.
+    RetryUnits,
+    /// HOTKEYS START for the whole process. The sender has already reserved the receiver for it.
+    StartHotkeys(Box<TrackingOptions>),
+    /// These slots left the process. Ingress clients are unsubscribed from their shard channels.
+    SlotsGone(Vec<Slot>),
+}

@@ -1,0 +1,402 @@
+//! The mesh: message queues between the cores of one process.
+//!
+//! Each pair of cores has two bounded single-producer single-consumer queues, one per direction. Forwarded commands are
+//! collected during an event loop iteration and sent as one message, so a batch costs one queue operation. The receiver
+//! is woken through its io_uring, and only if it sleeps.
+//!
+//! A core that goes to sleep sets a flag, then looks for mail again. A sender reports its mail, then checks the
+//! flag. Whichever comes second sees what the other did, so no wake-up is lost.
+//!
+//! An iteration visits only the siblings that have sent something or get something, so it costs the same with any number.
+
+pub mod frame;
+pub mod message;
+pub mod sized_message;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
+
+use resp::Reply;
+use rtrb::{Consumer, Producer, RingBuffer};
+use runtime::allocator;
+use runtime::ring::ClientRing;
+
+use crate::client::held_replies::ReplyGate;
+use crate::mesh::message::Message;
+use crate::mesh::sized_message::SizedMessage;
+use crate::migration::handover_message::Handover;
+use crate::process::session::SessionId;
+
+/// Capacity of a queue, in messages. Further messages stay in the sender's backlog. With many cores the queues are shorter,
+/// because there is one for each pair.
+fn queue_len(cores: usize) -> usize {
+    (2048 / cores).clamp(32, 256)
+}
+
+/// A set of cores. With more than 64, several share a bit.
+type CoreBits = u64;
+
+fn bit_of(core: usize) -> CoreBits {
+    1 << (core % 64)
+}
+
+/// The members of a set, among so many `cores`.
+#[inline]
+fn cores_in(bits: CoreBits, cores: usize) -> impl Iterator<Item = usize> {
+    let rests = std::iter::successors(Some(bits), |rest| Some(rest & rest.wrapping_sub(1)));
+    rests
+        .take_while(|rest| *rest != 0)
+        .flat_map(move |rest| (rest.trailing_zeros() as usize..cores).step_by(64))
+}
+
+/// Initial capacity of a frame buffer, in bytes. It should rarely have to grow.
+const NEW_BUFFER: usize = 4096;
+
+/// What the siblings need to wake up a core. It shares its cache lines with nothing else.
+#[derive(Default)]
+#[repr(align(128))]
+pub struct CoreWaker {
+    /// The siblings that have sent something since the core last looked.
+    mail: AtomicU64,
+    waiting: AtomicBool,
+    ring_fd: AtomicI32,
+}
+
+impl CoreWaker {
+    /// A waker without a ring; see [`CoreWaker::attach`].
+    pub fn new() -> CoreWaker {
+        CoreWaker { ring_fd: AtomicI32::new(-1), ..CoreWaker::default() }
+    }
+
+    /// Sets the file descriptor of the core's ring.
+    pub fn attach(&self, ring_fd: i32) {
+        self.ring_fd.store(ring_fd, Ordering::Release);
+    }
+}
+
+struct PeerQueue {
+    sender: Producer<SizedMessage>,
+    receiver: Consumer<SizedMessage>,
+    waker: Arc<CoreWaker>,
+    /// Request frames of this event loop iteration.
+    requests: Vec<u8>,
+    replies: Vec<u8>,
+    /// Replies of earlier iterations. They wait for the fsync in progress; see [`ReplyGate::AfterThisSync`].
+    parked: Vec<u8>,
+    /// Messages not yet in the queue, oldest first.
+    backlog: VecDeque<SizedMessage>,
+    /// Messages have entered the queue since the receiver was last woken.
+    has_sent: bool,
+}
+
+/// One core's ends of all queues.
+pub struct Mesh {
+    /// This core.
+    own: CoreBits,
+    /// Taken from `mail`: the siblings whose queues were not found empty since.
+    unread: CoreBits,
+    /// The siblings for which something may wait to be sent, or that must be woken.
+    addressed: CoreBits,
+    waker: Arc<CoreWaker>,
+    /// By core number; `None` for the core itself.
+    peers: Vec<Option<PeerQueue>>,
+    /// Messages that [`Mesh::next_handover`] has passed over, with their senders.
+    passed_over: VecDeque<(u16, Message)>,
+    /// Empty buffers for reuse.
+    spare: Vec<Vec<u8>>,
+}
+
+/// Creates the connected meshes of all cores, in the order of their numbers.
+pub fn connect_cores(cores: usize) -> Vec<Mesh> {
+    let wakers: Vec<Arc<CoreWaker>> = (0..cores).map(|_| Arc::new(CoreWaker::new())).collect();
+    let mut senders: Vec<Vec<Option<Producer<SizedMessage>>>> = Vec::new();
+    let mut receivers: Vec<Vec<Option<Consumer<SizedMessage>>>> =
+        (0..cores).map(|_| (0..cores).map(|_| None).collect()).collect();
+    for from in 0..cores {
+        let mut row = Vec::new();
+        for (to, receivers) in receivers.iter_mut().enumerate() {
+            let (sender, receiver) = RingBuffer::new(if from == to { 0 } else { queue_len(cores) });
+            row.push((from != to).then_some(sender));
+            receivers[from] = (from != to).then_some(receiver);
+        }
+        senders.push(row);
+    }
+    let peers = senders.into_iter().zip(receivers).map(|(senders, receivers)| {
+        let ends = senders.into_iter().zip(receivers).zip(&wakers);
+        ends.map(|((sender, receiver), waker)| Some(PeerQueue::new(sender?, receiver?, waker.clone())))
+            .collect()
+    });
+    let peers: Vec<Vec<Option<PeerQueue>>> = peers.collect();
+    peers.into_iter().enumerate().map(|(core, peers)| Mesh::new(core, wakers[core].clone(), peers)).collect()
+}
+
+impl PeerQueue {
+    fn new(
+        sender: Producer<SizedMessage>,
+        receiver: Consumer<SizedMessage>,
+        waker: Arc<CoreWaker>,
+    ) -> PeerQueue {
+        let (requests, replies, parked) = (Vec::new(), Vec::new(), Vec::new());
+        PeerQueue {
+            sender,
+            receiver,
+            waker,
+            requests,
+            replies,
+            parked,
+            backlog: VecDeque::new(),
+            has_sent: false,
+        }
+    }
+
+    /// Moves collected messages into the queue, replies only as `gate` allows. Returns whether any message was sent.
+    fn flush(&mut self, sender: CoreBits, spare: &mut Vec<Vec<u8>>, gate: ReplyGate) -> bool {
+        let mut fresh = || spare.pop().unwrap_or_else(|| Vec::with_capacity(NEW_BUFFER));
+        if !self.requests.is_empty() {
+            self.backlog.push_back(SizedMessage::requests(std::mem::replace(&mut self.requests, fresh())));
+        }
+        match gate {
+            ReplyGate::SendNow if self.replies.is_empty() => {}
+            ReplyGate::SendNow => {
+                self.backlog.push_back(SizedMessage::replies(std::mem::replace(&mut self.replies, fresh())));
+            }
+            ReplyGate::AfterThisSync => self.parked.append(&mut self.replies),
+            ReplyGate::AfterNextSync => {}
+        }
+        while let Some(message) = self.backlog.pop_front() {
+            let bytes = message.bytes();
+            match self.sender.push(message) {
+                Ok(()) => {
+                    allocator::add_held_bytes(-bytes);
+                    self.has_sent = true;
+                }
+                Err(rtrb::PushError::Full(message)) => {
+                    self.backlog.push_front(message);
+                    break;
+                }
+            }
+        }
+        if self.has_sent {
+            self.waker.mail.fetch_or(sender, Ordering::SeqCst);
+        }
+        std::mem::take(&mut self.has_sent)
+    }
+
+    fn has_outgoing(&self) -> bool {
+        !(self.backlog.is_empty() && self.requests.is_empty() && self.replies.is_empty())
+    }
+}
+
+impl Mesh {
+    fn new(core: usize, waker: Arc<CoreWaker>, peers: Vec<Option<PeerQueue>>) -> Mesh {
+        Mesh {
+            own: bit_of(core),
+            unread: 0,
+            addressed: 0,
+            waker,
+            peers,
+            passed_over: VecDeque::new(),
+            spare: Vec::new(),
+        }
+    }
+
+    /// The queue of a sibling that gets something.
+    #[inline]
+    fn address(&mut self, core: u16) -> Option<&mut PeerQueue> {
+        self.addressed |= bit_of(usize::from(core));
+        self.peers.get_mut(usize::from(core))?.as_mut()
+    }
+
+    #[inline]
+    fn any_of(&self, bits: CoreBits, is_so: impl Fn(&PeerQueue) -> bool) -> bool {
+        cores_in(bits, self.cores()).any(|core| self.peers[core].as_ref().is_some_and(&is_so))
+    }
+
+    /// Lets the siblings wake up this core through `ring`.
+    pub fn open(&self, ring: &ClientRing) {
+        self.waker.attach(ring.fd());
+    }
+
+    /// The number of cores of the process.
+    pub fn cores(&self) -> usize {
+        self.peers.len()
+    }
+
+    /// The core numbers of all siblings.
+    pub fn siblings(&self) -> impl Iterator<Item = u16> + use<> {
+        let present: Vec<u16> =
+            (0..self.peers.len()).filter(|i| self.peers[*i].is_some()).map(|i| i as u16).collect();
+        present.into_iter()
+    }
+
+    /// The buffer for request frames to `core`.
+    pub fn requests(&mut self, core: u16) -> Option<&mut Vec<u8>> {
+        Some(&mut self.address(core)?.requests)
+    }
+
+    /// The buffer for reply frames to `core`. Frames that must not overtake replies go here, too.
+    pub fn replies(&mut self, core: u16) -> Option<&mut Vec<u8>> {
+        Some(&mut self.address(core)?.replies)
+    }
+
+    /// Sends a command's reply to the core that holds the client's connection.
+    #[inline]
+    pub fn reply(&mut self, session: SessionId, reply_seq: u32, reply: &Reply) {
+        let Some(peer) = self.address(session.core) else { return };
+        frame::begin_reply(&mut peer.replies, session, reply_seq, reply.len());
+        reply.copy_to(&mut peer.replies);
+    }
+
+    /// Sends a message. It may overtake commands written during this event loop iteration.
+    pub fn send(&mut self, core: u16, message: SizedMessage) {
+        if let Some(peer) = self.address(core) {
+            peer.backlog.push_back(message);
+        }
+    }
+
+    /// Sends a message after all commands written so far.
+    pub fn send_in_order(&mut self, core: u16, message: SizedMessage) {
+        if let Some(peer) = self.address(core) {
+            if !peer.requests.is_empty() {
+                let frames = std::mem::take(&mut peer.requests);
+                peer.backlog.push_back(SizedMessage::requests(frames));
+            }
+            peer.backlog.push_back(message);
+        }
+    }
+
+    /// The next received message, with the sender's core number.
+    pub fn next(&mut self) -> Option<(u16, Message)> {
+        self.passed_over.pop_front().or_else(|| self.receive())
+    }
+
+    /// The next received slots, ahead of other messages: a unit cannot wait for the event loops to bring them.
+    pub fn next_handover(&mut self) -> Option<(u16, Box<Handover>)> {
+        loop {
+            match self.receive()? {
+                (core, Message::Handover(handover)) => return Some((core, handover)),
+                other => self.passed_over.push_back(other),
+            }
+        }
+    }
+
+    /// Sends commands and messages now, so that they come before the jobs of a unit. Their receivers are woken by the next
+    /// [`Mesh::flush`].
+    pub fn send_early(&mut self) {
+        for core in cores_in(self.addressed, self.cores()) {
+            let Some(peer) = &mut self.peers[core] else { continue };
+            peer.has_sent = peer.flush(self.own, &mut self.spare, ReplyGate::AfterNextSync);
+        }
+    }
+
+    /// Whether there is a message to handle.
+    pub fn has_incoming(&self) -> bool {
+        let senders = self.unread | self.waker.mail.load(Ordering::SeqCst);
+        !self.passed_over.is_empty() || self.any_of(senders, |peer| !peer.receiver.is_empty())
+    }
+
+    #[inline]
+    fn receive(&mut self) -> Option<(u16, Message)> {
+        loop {
+            if self.unread == 0 {
+                if self.waker.mail.load(Ordering::Relaxed) == 0 {
+                    return None;
+                }
+                self.unread = self.waker.mail.swap(0, Ordering::SeqCst);
+            }
+            let first = 1 << self.unread.trailing_zeros();
+            for core in cores_in(first, self.cores()) {
+                if let Some(message) = self.peers[core].as_mut().and_then(|peer| peer.receiver.pop().ok()) {
+                    return Some((core as u16, message.open()));
+                }
+            }
+            self.unread ^= first;
+        }
+    }
+
+    /// Keeps an empty frame buffer for reuse.
+    pub fn recycle(&mut self, mut buffer: Vec<u8>) {
+        const KEEP: usize = 8;
+        const KEEP_BYTES: usize = 256 * 1024;
+        if self.spare.len() < KEEP && buffer.capacity() <= KEEP_BYTES {
+            buffer.clear();
+            self.spare.push(buffer);
+        }
+    }
+
+    /// The fsync is done: the replies that waited for it leave with the next flush.
+    pub fn release(&mut self) {
+        for core in cores_in(self.addressed, self.cores()) {
+            let Some(peer) = self.peers[core].as_mut().filter(|peer| !peer.parked.is_empty()) else {
+                continue;
+            };
+            peer.backlog.push_back(SizedMessage::replies(std::mem::take(&mut peer.parked)));
+        }
+    }
+
+    /// Sends what was collected, replies only as `gate` allows, and wakes up sleeping receivers.
+    pub fn flush(&mut self, ring: &mut ClientRing, gate: ReplyGate) {
+        for core in cores_in(std::mem::take(&mut self.addressed), self.cores()) {
+            let Some(peer) = &mut self.peers[core] else { continue };
+            if peer.flush(self.own, &mut self.spare, gate)
+                && peer.waker.waiting.load(Ordering::SeqCst)
+                && peer.waker.waiting.swap(false, Ordering::AcqRel)
+            {
+                ring.wake(peer.waker.ring_fd.load(Ordering::Acquire));
+            }
+            if peer.has_outgoing() || !peer.parked.is_empty() {
+                self.addressed |= bit_of(core);
+            }
+        }
+    }
+
+    /// Whether anything still has to be sent.
+    pub fn has_outgoing(&self) -> bool {
+        self.any_of(self.addressed, PeerQueue::has_outgoing)
+    }
+
+    /// Announces that this core is about to sleep. Returns false if it must not, because there are messages.
+    pub fn announce_wait(&self) -> bool {
+        if self.peers.len() < 2 {
+            return true;
+        }
+        self.waker.waiting.store(true, Ordering::SeqCst);
+        let quiet = !self.has_incoming() && !self.any_of(self.addressed, |peer| !peer.backlog.is_empty());
+        if !quiet {
+            self.end_wait();
+        }
+        quiet
+    }
+
+    /// Withdraws the announcement: senders need not wake up this core.
+    pub fn end_wait(&self) {
+        self.waker.waiting.store(false, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_message_of_many_cores_arrives_in_its_order() {
+        let (mut meshes, count) = (connect_cores(130), 3 * queue_len(130) as u64);
+        let (receiver, senders) = meshes.split_last_mut().unwrap();
+        for sender in &mut *senders {
+            (0..count).for_each(|number| {
+                sender.send(129, SizedMessage::new(|| Message::MoveBarrierReturned(number)))
+            });
+        }
+        let (mut ring, mut next) = (ClientRing::new().unwrap(), [0; 129]);
+        while senders.iter().any(Mesh::has_outgoing) {
+            senders.iter_mut().for_each(|sender| sender.flush(&mut ring, ReplyGate::SendNow));
+            assert!(!receiver.announce_wait());
+            while let Some((core, Message::MoveBarrierReturned(number))) = receiver.next() {
+                assert_eq!(std::mem::replace(&mut next[usize::from(core)], number + 1), number);
+            }
+        }
+        assert_eq!(next, [count; 129]);
+        assert!(receiver.announce_wait());
+    }
+}

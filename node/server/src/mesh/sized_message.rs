@@ -1,0 +1,92 @@
+//! Keeps the memory count right when memory moves between cores.
+//!
+//! Each core counts what it allocates and frees (`runtime::allocator`). Messages are allocated on one core and freed on
+//! another. Without correction, `used_memory` would grow on the sender and shrink on the receiver. So each message
+//! carries its size: the mesh subtracts it from the sender when the message enters the queue, and
+//! [`SizedMessage::open`] adds it to the receiver.
+//!
+//! The size is measured while the message is created. The closure is an `Fn`, so it cannot move existing memory, which
+//! would not be measured, into the message. For memory that is moved without a copy, the caller gives the size
+//! ([`SizedMessage::with_size`]).
+
+use bytes::Bytes;
+use runtime::allocator;
+
+use crate::mesh::frame::Header;
+use crate::mesh::message::Message;
+
+/// A message and its size in bytes.
+pub struct SizedMessage {
+    message: Message,
+    bytes: isize,
+}
+
+impl SizedMessage {
+    /// Creates a message with `make` and measures it.
+    pub fn new(make: impl Fn() -> Message) -> SizedMessage {
+        let (message, bytes) = allocator::measure_allocation(make);
+        SizedMessage { message, bytes }
+    }
+
+    /// Like [`SizedMessage::new`], for a message that may fail.
+    ///
+    /// # Errors
+    /// The error of `make`.
+    pub fn try_new<E>(make: impl Fn() -> Result<Message, E>) -> Result<SizedMessage, E> {
+        let (message, bytes) = allocator::measure_allocation(make);
+        Ok(SizedMessage { message: message?, bytes })
+    }
+
+    /// A message that holds `bytes` bytes.
+    pub fn with_size(message: Message, bytes: isize) -> SizedMessage {
+        SizedMessage { message, bytes }
+    }
+
+    /// Request frames.
+    pub fn requests(frames: Vec<u8>) -> SizedMessage {
+        let bytes = allocator::bytes_of(&frames);
+        SizedMessage { message: Message::Requests(frames), bytes }
+    }
+
+    /// A large request. Arguments to which nothing else refers are moved, others copied.
+    pub fn large_request(header: Header, args: Vec<Bytes>) -> SizedMessage {
+        let args: Vec<Vec<u8>> = args.into_iter().map(Vec::from).collect();
+        let bytes = allocator::bytes_of(&args) + args.iter().map(allocator::bytes_of).sum::<isize>();
+        let (request, boxed) = allocator::measure_allocation(|| Box::new((header, args)));
+        SizedMessage { message: Message::LargeRequest(request), bytes: bytes + boxed }
+    }
+
+    /// Reply frames.
+    pub fn replies(frames: Vec<u8>) -> SizedMessage {
+        let bytes = allocator::bytes_of(&frames);
+        SizedMessage { message: Message::Replies(frames), bytes }
+    }
+
+    pub fn bytes(&self) -> isize {
+        self.bytes
+    }
+
+    /// Takes the message out and adds its size to the count of this core, which will free it.
+    pub fn open(self) -> Message {
+        allocator::add_held_bytes(self.bytes);
+        self.message
+    }
+}
+
+/// A value that a job has made for the leader of a unit, with its size. It must share no memory with its core.
+pub struct Parcel<T>(T, isize);
+
+impl<T> Parcel<T> {
+    /// Creates a value with `make`, and takes its size off the count of this core.
+    pub fn new(make: impl Fn() -> T) -> Parcel<T> {
+        let (value, bytes) = allocator::measure_allocation(make);
+        allocator::add_held_bytes(-bytes);
+        Parcel(value, bytes)
+    }
+
+    /// Takes the value out and adds its size to the count of this core.
+    pub fn open(self) -> T {
+        allocator::add_held_bytes(self.1);
+        self.0
+    }
+}

@@ -1,0 +1,109 @@
+//! CLUSTER MIGRATION: the words of Redis 8.4 for the migrations of `migrate_slots`. There the target begins them.
+//!
+//! Source: <https://redis.io/commands/cluster-migration/>
+
+use base::NodeId;
+use cluster::Owner;
+use commands::{CommandResult, Error, error};
+use resp::Reply;
+
+use crate::cluster_node::handlers::NOT_ON_INGRESS;
+use crate::exec::server_commands::Call;
+use crate::migration::log::{Direction, Migration};
+use crate::migration::slot_keys;
+use crate::process::listeners::ListenerKind;
+
+const UNKNOWN: Error = Error::new("ERR unknown argument");
+
+/// CLUSTER MIGRATION IMPORT first last [first last ...] | CANCEL ID id | CANCEL ALL | STATUS ID id | STATUS ALL
+pub fn migration(call: &mut Call<'_>) -> CommandResult {
+    if call.client.listener == ListenerKind::Ingress && call.core.siblings.mesh.cores() > 1 {
+        return Err(NOT_ON_INGRESS);
+    }
+    let args = call.args;
+    if args.is(2, "import") {
+        return import(call);
+    }
+    let id = match args.len() {
+        4 if args.is(3, "all") => None,
+        5 if args.is(3, "id") => Some(args[4]),
+        _ => return Err(UNKNOWN),
+    };
+    let jobs = call.core.node.migrations.iter().filter(|job| id.is_none_or(|id| id == job.name.as_bytes()));
+    if args.is(2, "status") {
+        let jobs: Vec<&Migration> = jobs.collect();
+        call.client.reply.array(jobs.len());
+        jobs.into_iter().for_each(|job| write_status(job, &mut call.client.reply));
+    } else if args.is(2, "cancel") {
+        let names: Vec<NodeId> = jobs.filter(|job| !job.has_ended()).map(|job| job.name).collect();
+        let count = names.into_iter().filter(|name| call.core.cancel_migration(*name)).count();
+        call.client.reply.integer(count as i64);
+    } else {
+        return Err(UNKNOWN);
+    }
+    Ok(())
+}
+
+fn import(call: &mut Call<'_>) -> CommandResult {
+    if call.args.len().is_multiple_of(2) {
+        return Err(error::wrong_arity("cluster|migration"));
+    }
+    let (slots, cluster) = (slot_keys::ranges(call, 3)?, &call.core.node.cluster);
+    if !cluster.myself().is_master() {
+        return Err(Error::new("ERR slot migration not allowed on replica."));
+    }
+    let first = slots.iter().next().expect("a range has a slot");
+    if slots.iter().any(|slot| cluster.owner(slot) != cluster.owner(first)) {
+        return Err(Error::new("ERR slots belong to different source nodes"));
+    }
+    let source = match cluster.owner(first) {
+        Owner::Me => return Err(Error::new("ERR this node is already the owner of the slot range")),
+        Owner::Node(node) => cluster.node(node).map(|node| node.id),
+        Owner::None => None,
+    };
+    let source = source.ok_or_else(|| Error::text(format!("ERR slot has no owner: {first}")))?;
+    let mut moving =
+        call.core.node.migrations.iter().filter(|job| !job.has_ended()).flat_map(|job| &job.ranges);
+    if let Some((a, b)) = moving.find(|(a, b)| slots.iter().any(|slot| (*a..=*b).contains(&slot))) {
+        return Err(Error::text(format!("ERR overlapping import exists for slot range: {a}-{b}")));
+    }
+    drop(moving);
+    let name = call.core.request_import(slots, source);
+    call.client.reply.bulk(name.as_bytes());
+    Ok(())
+}
+
+fn write_status(job: &Migration, reply: &mut Reply) {
+    let slots =
+        job.ranges.iter().map(|(first, last)| format!("{first}-{last}")).collect::<Vec<_>>().join(" ");
+    let state = match job.state {
+        "success" => "completed",
+        "cancelled" => "canceled",
+        other => other,
+    };
+    let operation = if job.direction == Direction::Import { "import" } else { "migrate" };
+    let texts = [
+        ["id", job.name.as_str()],
+        ["slots", &slots],
+        ["source", job.source.as_str()],
+        ["dest", job.target.as_str()],
+        ["operation", operation],
+        ["state", state],
+        ["last_error", &job.message],
+    ];
+    let (start_ms, end_ms) =
+        (job.created_s as i64 * 1000, if job.has_ended() { job.updated_s as i64 * 1000 } else { -1 });
+    let numbers = [
+        ("retries", 0),
+        ("create_time", start_ms),
+        ("start_time", start_ms),
+        ("end_time", end_ms),
+        ("write_pause_ms", 0),
+    ];
+    reply.map(texts.len() + numbers.len());
+    texts.as_flattened().iter().for_each(|text| reply.bulk(text.as_bytes()));
+    for (name, number) in numbers {
+        reply.bulk(name.as_bytes());
+        reply.integer(number);
+    }
+}

@@ -1,0 +1,50 @@
+//! Keeps the commands of ingress clients in order while a slot moves between cores.
+//!
+//! Commands of one client must run in the order in which they were sent. Normally this follows from the mesh: all
+//! commands for a slot go to the same core, through one queue. When the slot moves, the old owner forwards commands
+//! that are still on their way. A command sent directly to the new owner could overtake them.
+//!
+//! So once this core learns of the move, it holds commands for the slot and sends a barrier message along the same
+//! path: to the old owner, on to the new owner, and back. The queues keep their order, so when the barrier returns, all
+//! earlier commands have arrived. This takes microseconds.
+
+use base::{NodeId, Slot};
+
+use crate::core::Core;
+use crate::mesh::message::Message;
+use crate::mesh::sized_message::SizedMessage;
+
+impl Core {
+    /// `slots` moved from one sibling to another, or between this core and a sibling.
+    pub fn slots_moved(&mut self, from: NodeId, to: NodeId, slots: &[Slot]) {
+        let core = |id: NodeId| self.siblings.node_ids.iter().position(|core| *core == id);
+        let (Some(from), Some(to)) = (core(from), core(to)) else { return };
+        // If this core gave the slots away, no barrier is needed: its commands follow the table through the same queue.
+        if self.process.ingress_port == 0 || from == usize::from(self.index) {
+            return;
+        }
+        let (origin, id, to) = (self.index, self.siblings.slot_moves.begin(slots), to as u16);
+        self.siblings
+            .mesh
+            .send_in_order(from as u16, SizedMessage::new(|| Message::MoveBarrier { origin, id, to }));
+    }
+
+    /// Forwards a barrier to the new owner `to`, or returns it to the core `origin` that waits for it.
+    pub fn forward_barrier(&mut self, origin: u16, id: u64, to: u16) {
+        if to != self.index {
+            self.siblings
+                .mesh
+                .send_in_order(to, SizedMessage::new(|| Message::MoveBarrier { origin, id, to }));
+        } else if origin != self.index {
+            self.siblings.mesh.send(origin, SizedMessage::new(|| Message::MoveBarrierReturned(id)));
+        } else {
+            self.barrier_returned(id);
+        }
+    }
+
+    /// All earlier commands have arrived: resumes the held ones.
+    pub fn barrier_returned(&mut self, id: u64) {
+        self.siblings.slot_moves.end(id);
+        self.resume_paused();
+    }
+}

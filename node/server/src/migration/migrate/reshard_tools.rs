@@ -1,0 +1,79 @@
+//! Speeds up tools that move a slot with MIGRATE in small steps.
+//!
+//! Such a tool repeats CLUSTER GETKEYSINSLOT and MIGRATE with exactly these keys until the slot is empty.
+//! `redis-cli --cluster reshard` moves ten keys per step. With small keys, nearly all time is spent on round trips.
+//!
+//! When a client shows this pattern, the next small keys of the slot are sent along with the named ones. The tool just
+//! finishes sooner. Keys that fail to arrive stay here, and the tool moves them later. See "Resharding" in
+//! `node/docs/design.md`.
+
+use std::collections::HashSet;
+
+use base::Slot;
+use bytes::Bytes;
+
+use crate::core::Core;
+use crate::migration::migrate::args::MigrateArgs;
+use crate::migration::migrate::reshard_state::ListedKeys;
+use crate::process::session::SessionId;
+
+/// A client that asks for fewer keys may want to move only these.
+const STEP_MIN: usize = 10;
+
+/// Maximum number of keys sent along. Anything that takes longer must be requested by the client.
+const KEYS_MAX: usize = 1000;
+
+/// Maximum total memory of these keys, in bytes.
+const BYTES_MAX: usize = 256 * 1024;
+
+/// Maximum memory of each of them, in bytes.
+const KEY_BYTES_MAX: usize = 4 * 1024;
+
+impl Core {
+    /// Remembers that CLUSTER GETKEYSINSLOT returned `count` keys of `slot` to `session`, if the slot is migrating.
+    pub fn note_listed_keys(&mut self, session: SessionId, slot: Slot, count: usize) {
+        self.node.migrate.expected_migrate = None;
+        if count < STEP_MIN || self.node.cluster.migrating_to(slot).is_none() {
+            return;
+        }
+        let mut keys = Vec::with_capacity(count);
+        self.data.keys.keys_in_slot(slot, count, |entry| keys.push(Bytes::copy_from_slice(entry.key())));
+        if keys.len() == count {
+            self.node.migrate.expected_migrate = Some(ListedKeys::new(session, slot, keys));
+        }
+    }
+
+    /// The keys to send along with those of `words`. Empty unless `session` migrates exactly the keys it was just
+    /// given.
+    pub fn extra_keys(&mut self, session: SessionId, words: &MigrateArgs) -> Vec<Bytes> {
+        let listed = self.node.migrate.expected_migrate.take();
+        let is_step = listed.is_some_and(|listed| listed.are_named(session, words));
+        if !is_step || words.copy || !self.is_migrating_to(words.slot, &words.host, words.port) {
+            return Vec::new();
+        }
+        let (named, mut bytes): (HashSet<&[u8]>, _) = (words.keys.iter().map(|key| &key[..]).collect(), 0);
+        let mut ahead = Vec::new();
+        self.data.keys.keys_in_slot(words.slot, named.len() + KEYS_MAX, |entry| {
+            let memory = entry.memory_usage();
+            let fits =
+                memory <= KEY_BYTES_MAX && bytes + memory <= BYTES_MAX && !entry.is_expired(self.now_ms);
+            if fits
+                && !named.contains(entry.key())
+                && !self.node.migrate.migrating_keys.holds_key(entry.key())
+            {
+                bytes += memory;
+                ahead.push(Bytes::copy_from_slice(entry.key()));
+            }
+        });
+        ahead
+    }
+
+    /// Whether `slot` is migrating to the node at this address.
+    fn is_migrating_to(&self, slot: Slot, host: &str, port: u16) -> bool {
+        let target = self.node.cluster.migrating_to(slot).and_then(|node| self.node.cluster.node(node));
+        target.is_some_and(|node| {
+            let address = &node.address;
+            address.ip == host && [address.ports.tcp, address.ports.tls].contains(&port)
+        })
+    }
+}

@@ -1,0 +1,121 @@
+//! The clients that sent MONITOR, and the format of the lines that they receive. `pubsub::monitor::feed` sends the lines.
+//!
+//! Source: the command page of MONITOR.
+
+pub mod feed;
+pub mod handlers;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use commands::Args;
+use commands::table::CommandRef;
+use runtime::clock;
+use store::DbIndex;
+
+use crate::client::connection::Client;
+use crate::process::listeners::ListenerKind;
+use crate::telemetry::secrets::without_secrets;
+
+/// The monitors of a core.
+#[derive(Default)]
+pub struct Monitors {
+    /// By client index: whether the client connected to the ingress port.
+    clients: BTreeMap<u32, bool>,
+    /// Whether any monitor, on this core or another, reads lines of this core. If not, no lines are made.
+    fed: bool,
+}
+
+impl Monitors {
+    /// Adds a monitor.
+    pub fn add(&mut self, client: &Client) {
+        self.clients.insert(client.index, client.listener == ListenerKind::Ingress);
+    }
+
+    /// Removes a monitor.
+    pub fn remove(&mut self, client: u32) {
+        self.clients.remove(&client);
+    }
+
+    /// Whether lines must be made.
+    #[inline]
+    pub fn are_fed(&self) -> bool {
+        self.fed
+    }
+
+    /// Updates whether lines must be made. `wanted`: monitors on other cores read them.
+    pub fn update(&mut self, wanted: bool) {
+        self.fed = wanted || !self.clients.is_empty();
+    }
+
+    /// The clients that receive a line. `here`: the command ran on this core.
+    pub fn receivers(&self, here: bool) -> Vec<u32> {
+        self.clients.iter().filter(|(_, ingress)| here || **ingress).map(|(client, _)| *client).collect()
+    }
+
+    /// Whether there are monitors at the ingress port, or else at the core's own port.
+    pub fn any(&self, ingress: bool) -> bool {
+        self.clients.values().any(|i| *i == ingress)
+    }
+}
+
+/// A client's address as MONITOR shows it.
+pub fn sender(client: &Client) -> Cow<'_, str> {
+    match client.listener {
+        ListenerKind::Unix => format!("unix:{}", client.peer.trim_end_matches(":0")).into(),
+        ListenerKind::Node | ListenerKind::Ingress => (&*client.peer).into(),
+    }
+}
+
+/// Formats a line: `+TIME [DB SENDER] "word" ...`
+pub fn line(db: DbIndex, sender: &str, found: CommandRef, args: &Args<'_>) -> String {
+    let us = clock::unix_us();
+    let mut line = format!("+{}.{:06} [{db} {sender}]", us / 1_000_000, us % 1_000_000);
+    for word in without_secrets(found, args) {
+        line.push(' ');
+        quote(&mut line, word);
+    }
+    line.push_str("\r\n");
+    line
+}
+
+/// Appends a word in double quotes, with escapes for what is not printable.
+pub fn quote(line: &mut String, word: &[u8]) {
+    line.push('"');
+    for byte in word {
+        match byte {
+            b'\\' | b'"' => line.extend(['\\', char::from(*byte)]),
+            b'\n' => line.push_str("\\n"),
+            b'\r' => line.push_str("\\r"),
+            b'\t' => line.push_str("\\t"),
+            0x07 => line.push_str("\\a"),
+            0x08 => line.push_str("\\b"),
+            b' '..=b'~' => line.push(char::from(*byte)),
+            _ => drop(write!(line, "\\x{byte:02x}")),
+        }
+    }
+    line.push('"');
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn words_are_quoted() {
+        let mut line = String::new();
+        quote(&mut line, b"a \"b\"\\\r\n\t\x07\x08\x00\xff~");
+        assert_eq!(line, r#""a \"b\"\\\r\n\t\a\b\x00\xff~""#);
+    }
+
+    #[test]
+    fn a_line() {
+        let words: [&[u8]; 3] = [b"auth", b"user", b"secret"];
+        let args = Args::new(&words);
+        let line = line(0, "lua", CommandRef::resolve(&args).unwrap(), &args);
+        let (time, rest) = line.split_once(' ').unwrap();
+        assert!(time.starts_with('+') && time.split_once('.').unwrap().1.len() == 6);
+        assert_eq!(rest, "[0 lua] \"auth\" \"(redacted)\" \"(redacted)\"\r\n");
+    }
+}

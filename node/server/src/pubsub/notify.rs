@@ -1,0 +1,71 @@
+//! Keyspace notifications: messages about changes of keys.
+//!
+//! Command handlers record what they did to which key (`commands::effects`); so do expiry and eviction. Events that
+//! `notify-keyspace-events` selects are published here, on a channel named after the key, on one named after the event,
+//! or on both. Redis notifies only the subscribers of the node itself, and so does a core. But a client of the ingress
+//! port has subscribed to the whole process, so such clients of other cores receive the message too.
+//!
+//! Source: the page "Redis keyspace notifications".
+
+use bytes::Bytes;
+use commands::Class;
+use config::notify;
+use config::notify::{KEYEVENT, KEYSPACE};
+use resp::IntegerText;
+use store::DbIndex;
+
+use crate::core::Core;
+use crate::pubsub::Kind;
+use crate::pubsub::interests::Audience;
+
+impl Core {
+    /// Publishes that `event` happened to `key`, if the configuration asks for it.
+    pub fn notify(&mut self, class: Class, event: &'static str, db: DbIndex, key: &Bytes) {
+        let asked = self.config.keyspace.notify_keyspace_events;
+        if asked & bit(class) == 0 {
+            return;
+        }
+        let db = IntegerText::new(i64::from(db));
+        if asked & KEYSPACE != 0 {
+            self.publish_event(
+                &[b"__keyspace@", db.as_bytes(), b"__:", key],
+                &Bytes::from_static(event.as_bytes()),
+            );
+        }
+        if asked & KEYEVENT != 0 {
+            self.publish_event(&[b"__keyevent@", db.as_bytes(), b"__:", event.as_bytes()], key);
+        }
+    }
+
+    fn publish_event(&mut self, channel: &[&[u8]], message: &Bytes) {
+        let channel = channel.concat();
+        self.publish_here(Kind::Channel, &channel, message, Audience::All);
+        self.publish_to_ingress(&channel, message);
+    }
+
+    /// Whether events must be recorded: the configuration selects some, and there are subscribers.
+    pub fn wants_events(&self) -> bool {
+        let asked = self.config.keyspace.notify_keyspace_events;
+        asked & (KEYSPACE | KEYEVENT) != 0
+            && asked & !(KEYSPACE | KEYEVENT) != 0
+            && (self.observers.pubsub.has_listeners()
+                || self.observers.sibling_interests.iter().any(|wants| wants.events))
+    }
+}
+
+/// The bit of a class in `notify-keyspace-events`.
+fn bit(class: Class) -> u32 {
+    match class {
+        Class::Generic => notify::GENERIC,
+        Class::String => notify::STRING,
+        Class::List => notify::LIST,
+        Class::Set => notify::SET,
+        Class::Hash => notify::HASH,
+        Class::Zset => notify::ZSET,
+        Class::Expired => notify::EXPIRED,
+        Class::Evicted => notify::EVICTED,
+        Class::Stream => notify::STREAM,
+        Class::New => notify::NEW,
+        Class::Miss => notify::KEY_MISS,
+    }
+}

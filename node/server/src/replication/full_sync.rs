@@ -1,0 +1,337 @@
+//! Full synchronizations: a snapshot of the keys is sent to the replicas that wait for one.
+//!
+//! All replicas that wait at that moment share the snapshot, so it begins after a short delay
+//! (`repl-diskless-sync-delay`). It is produced only as fast as the slowest replica receives it. Commands that run
+//! meanwhile stay in the backlog: each replica's stream continues at the snapshot's offset.
+//!
+//! Usually the bytes go directly to the sockets, and a marker ends them. Replicas without support for markers need the
+//! length first. For these, and without `repl-diskless-sync`, the snapshot is written to a file and sent from there.
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::io;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::task::Poll;
+
+use bytes::Bytes;
+use rdb::format::Family;
+use replication::{Framing, MARK_LEN};
+use runtime::executor;
+use runtime::executor::File;
+use runtime::log::{notice, warning};
+use store::SlotSet;
+
+use crate::client::connection::Closing;
+use crate::core::Core;
+use crate::keyspace::snapshots::{OnFlush, Pull, SnapshotId, SnapshotOptions};
+use crate::replication::random_id;
+use crate::replication::replicas::{Filter, Replica, ReplicaState};
+use crate::storage::load_options::OPEN_SLOTS;
+use crate::storage::rdb::files::pause_after_key;
+
+/// Maximum unsent bytes of a snapshot per replica before production pauses.
+const WINDOW_BYTES: usize = 1024 * 1024;
+
+/// Bytes per read from the file.
+const READ_BYTES: usize = 256 * 1024;
+
+/// How a snapshot gets to the replicas.
+enum Source {
+    /// Directly from the keys, ending with this marker.
+    Keys(SnapshotId, [u8; MARK_LEN]),
+    /// Through this file.
+    File(SnapshotId, PathBuf),
+}
+
+/// Why a snapshot was not sent completely.
+enum SendError {
+    /// All its receivers disconnected.
+    Unwanted,
+    /// The snapshot was cancelled because the keys were replaced.
+    Cancelled,
+    /// The file could not be written or read.
+    Io(io::Error),
+}
+
+impl From<io::Error> for SendError {
+    fn from(error: io::Error) -> SendError {
+        SendError::Io(error)
+    }
+}
+
+impl Core {
+    /// Begins a snapshot at once if that was asked for.
+    pub fn begin_requested_full_sync(&mut self) {
+        if self.propagation.replication.full_sync.take_request() {
+            self.begin_due_full_sync(true);
+        }
+    }
+
+    /// Begins a snapshot if replicas wait for one and the delay is over, or without delay if `at_once`.
+    pub fn begin_due_full_sync(&mut self, at_once: bool) {
+        let config = &self.config.replication;
+        let (diskless, delay_s) = (config.repl_diskless_sync, config.repl_diskless_sync_delay);
+        let enough = config.repl_diskless_sync_max_replicas as usize;
+        // The writes of a suspended script would be in the snapshot, and again in the stream behind it.
+        if self.propagation.replication.full_sync.is_busy() || self.scripting.is_busy() {
+            return;
+        }
+        let waiting = |replica: &&Replica| matches!(replica.stage, ReplicaState::Waiting(_));
+        let replicas = &self.propagation.replication.replicas;
+        let needs = |replica: &Replica| (replica.filter, self.family_of(replica));
+        let Some((filter, family)) = replicas.iter().find(waiting).map(needs) else { return };
+        let group: Vec<&Replica> =
+            replicas.iter().filter(waiting).filter(|r| needs(r) == (filter, family)).collect();
+        let waited = |replica: &&Replica| match replica.stage {
+            ReplicaState::Waiting(since_ms) => self.now_ms.saturating_sub(since_ms) / 1000,
+            _ => 0,
+        };
+        let longest_s = group.iter().map(waited).max().unwrap_or(0);
+        let gathered = !diskless || (enough > 0 && group.len() >= enough) || longest_s >= u64::from(delay_s);
+        if !gathered && !at_once {
+            return;
+        }
+        let marks = group.iter().all(|replica| replica.supports_eof_marker);
+        let indexes = group.iter().map(|replica| replica.index).collect();
+        let to_sockets = marks && (diskless || filter != Filter::default());
+        self.start_full_sync(indexes, filter, family, to_sockets);
+    }
+
+    /// Whose snapshots a replica reads. Only Valkey and Ringmaster announce a version; a tool that fetches a snapshot gets
+    /// what a file would have.
+    fn family_of(&self, replica: &Replica) -> Family {
+        match (replica.applies_set_slot, replica.acknowledges) {
+            (true, _) => Family::Valkey,
+            (false, true) => Family::Redis,
+            (false, false) => self.data.settings.family,
+        }
+    }
+
+    fn start_full_sync(&mut self, receivers: Vec<u32>, filter: Filter, family: Family, to_sockets: bool) {
+        let target = if to_sockets { "replicas sockets" } else { "disk" };
+        notice!("Starting BGSAVE for SYNC with target: {target} using: normal sync");
+        let snapshot = self.begin_replica_snapshot(filter, family);
+        let offset = self.propagation.replication.offset();
+        let number = self.propagation.replication.full_sync.begin();
+        // A replica that loads the snapshot has not selected a database yet.
+        self.propagation.replication.select_again();
+        for index in receivers {
+            let Some(replica) = self.propagation.replication.replicas.get(index) else { continue };
+            replica.stage = ReplicaState::Receiving(number);
+            replica.cursor = offset;
+            replica.note_seen(self.now_ms);
+            if replica.acknowledges {
+                let answer = format!("+FULLRESYNC {} {offset}\r\n", self.propagation.replication.history.id);
+                self.write_to_replica(index, answer.as_bytes());
+            }
+        }
+        let source = if to_sockets {
+            Source::Keys(snapshot, random_mark())
+        } else {
+            Source::File(snapshot, self.temporary_path("temp-repl", snapshot, "rdb"))
+        };
+        self.spawn(move |core| send_image(core, number, source));
+    }
+
+    fn begin_replica_snapshot(&mut self, filter: Filter, family: Family) -> SnapshotId {
+        let mut aux = self.replication_aux_fields();
+        aux.push(("aof-base", b"0".to_vec()));
+        if self.node.cluster.has_open_slots() {
+            aux.push((OPEN_SLOTS, self.node.cluster.open_slots_text().into_bytes()));
+        }
+        let libraries = self.scripting.engine.libraries().filter(|_| !filter.no_functions);
+        let functions = libraries.map(|library| library.code.clone()).collect();
+        self.begin_snapshot_for(
+            family,
+            SnapshotOptions {
+                slots: filter.no_keys.then(SlotSet::new),
+                aux,
+                functions,
+                on_flush: OnFlush::Truncate,
+            },
+        )
+    }
+
+    /// Appends bytes outside the stream to the output of the replica at `index`.
+    pub fn write_to_replica(&mut self, index: u32, bytes: &[u8]) {
+        if let Some(client) = self.connections.clients.get(index) {
+            client.reply.raw(bytes);
+        }
+        self.queue_flush(index);
+    }
+
+    fn receivers(&self, number: u64) -> Vec<u32> {
+        let of_this = |replica: &&Replica| replica.stage == ReplicaState::Receiving(number);
+        self.propagation.replication.replicas.iter().filter(of_this).map(|replica| replica.index).collect()
+    }
+
+    /// Appends the next bytes of the snapshot to the output of all receivers.
+    fn send_snapshot_bytes(&mut self, number: u64, bytes: &Bytes) {
+        self.propagation.replication.full_sync.note_started();
+        for index in self.receivers(number) {
+            if let Some(client) = self.connections.clients.get(index) {
+                client.reply.shared(bytes.clone());
+            }
+            self.queue_flush(index);
+        }
+    }
+
+    /// Whether all receivers have room for more bytes; `None` if there are no receivers left.
+    fn has_room(&mut self, number: u64) -> Option<bool> {
+        let receivers = self.receivers(number);
+        let full =
+            |index: &u32| self.connections.clients.get(*index).is_some_and(|c| c.unsent() >= WINDOW_BYTES);
+        if receivers.is_empty() { None } else { Some(!receivers.iter().any(full)) }
+    }
+
+    /// Takes the replica at `index` out of its snapshot. The sending task stops when no receiver is left.
+    pub fn end_full_sync_for(&mut self, index: u32) {
+        if let Some(replica) = self.propagation.replication.replicas.get(index) {
+            replica.stage = ReplicaState::Handshake;
+        }
+        self.propagation.replication.full_sync.wake();
+    }
+
+    fn end_full_sync(&mut self, number: u64, source: &Source, outcome: Result<(), SendError>) {
+        let (Source::Keys(snapshot, _) | Source::File(snapshot, _)) = source;
+        self.end_snapshot(*snapshot);
+        self.propagation.replication.full_sync.end();
+        match outcome {
+            Ok(()) => self.receivers(number).into_iter().for_each(|index| self.snapshot_sent(index, source)),
+            Err(SendError::Unwanted) => {
+                notice!("Diskless rdb transfer, last replica dropped, killing fork child.")
+            }
+            Err(broken) => {
+                if let SendError::Io(error) = broken {
+                    warning!("SYNC failed. The image could not be written or read: {error}");
+                }
+                for index in self.receivers(number) {
+                    self.end_full_sync_for(index);
+                    if let Some(client) = self.connections.clients.get(index) {
+                        client.shut();
+                    }
+                    self.queue_flush(index);
+                }
+            }
+        }
+        // Serve replicas that arrived meanwhile.
+        self.begin_due_full_sync(false);
+    }
+
+    /// All bytes of the snapshot were queued for the replica at `index`: the next state begins.
+    fn snapshot_sent(&mut self, index: u32, source: &Source) {
+        let now_ms = self.now_ms;
+        let Some(replica) = self.propagation.replication.replicas.get(index) else { return };
+        replica.note_seen(now_ms);
+        let name = replica.name();
+        if replica.snapshot_only {
+            replica.stage = ReplicaState::SnapshotSent;
+            notice!("RDB transfer completed, rdb only replica ({name}) should be disconnected asap");
+            if let Some(client) = self.connections.clients.get(index) {
+                client.closing = Closing::AfterReply;
+            }
+            return self.queue_flush(index);
+        }
+        if let Source::Keys(..) = source {
+            // The replica looks for the marker at the end of what it reads, so nothing may follow until its first
+            // acknowledgement.
+            replica.stage = ReplicaState::Loading;
+            notice!(
+                "Streamed replica synchronization with replica {name} succeeded (socket). Waiting for REPLCONF \
+                     ACK from replica to enable streaming"
+            );
+        } else {
+            replica.stage = ReplicaState::Online;
+            notice!("Synchronization with replica {name} succeeded");
+        }
+        self.queue_flush(index);
+    }
+}
+
+fn random_mark() -> [u8; MARK_LEN] {
+    let id = random_id();
+    std::array::from_fn(|i| id.as_str().as_bytes()[i])
+}
+
+/// Waits until all receivers have room; an error if none is left.
+async fn wait_for_room(core: &Rc<RefCell<Core>>, number: u64) -> Result<(), SendError> {
+    poll_fn(|context| {
+        let mut core = core.borrow_mut();
+        match core.has_room(number) {
+            None => Poll::Ready(Err(SendError::Unwanted)),
+            Some(true) => Poll::Ready(Ok(())),
+            Some(false) => {
+                core.propagation.replication.full_sync.wait(context.waker());
+                Poll::Pending
+            }
+        }
+    })
+    .await
+}
+
+async fn send_image(core: Rc<RefCell<Core>>, number: u64, source: Source) {
+    let outcome = match &source {
+        Source::Keys(snapshot, mark) => send_from_keys(&core, number, *snapshot, *mark).await,
+        Source::File(snapshot, path) => {
+            let sent = send_from_file(&core, number, *snapshot, path).await;
+            // The file may not exist.
+            let _ = executor::remove(path).await;
+            sent
+        }
+    };
+    core.borrow_mut().end_full_sync(number, &source, outcome);
+}
+
+async fn send_from_keys(
+    core: &Rc<RefCell<Core>>,
+    number: u64,
+    snapshot: SnapshotId,
+    mark: [u8; MARK_LEN],
+) -> Result<(), SendError> {
+    core.borrow_mut().send_snapshot_bytes(number, &Framing::Marker(mark).header().into());
+    loop {
+        wait_for_room(core, number).await?;
+        let mut bytes = Vec::new();
+        let state = core.borrow_mut().pull_snapshot(snapshot, &mut bytes);
+        core.borrow_mut().send_snapshot_bytes(number, &bytes.into());
+        match state {
+            Pull::More => pause_after_key(core, snapshot).await,
+            Pull::Cancelled => return Err(SendError::Cancelled),
+            Pull::Done => break,
+        }
+    }
+    core.borrow_mut().send_snapshot_bytes(number, &mark.to_vec().into());
+    Ok(())
+}
+
+async fn send_from_file(
+    core: &Rc<RefCell<Core>>,
+    number: u64,
+    snapshot: SnapshotId,
+    path: &std::path::Path,
+) -> Result<(), SendError> {
+    let mut file = File::create(path)?;
+    loop {
+        let mut bytes = Vec::new();
+        let state = core.borrow_mut().pull_snapshot(snapshot, &mut bytes);
+        file.write(bytes).await?;
+        match state {
+            Pull::More => pause_after_key(core, snapshot).await,
+            Pull::Cancelled => return Err(SendError::Cancelled),
+            Pull::Done => break,
+        }
+    }
+    let length = file.position();
+    let mut file = File::open(path)?;
+    core.borrow_mut().send_snapshot_bytes(number, &Framing::Length(length).header().into());
+    while file.position() < length {
+        wait_for_room(core, number).await?;
+        let bytes = file.read(READ_BYTES).await?;
+        if bytes.is_empty() {
+            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+        }
+        core.borrow_mut().send_snapshot_bytes(number, &bytes.into());
+    }
+    Ok(())
+}

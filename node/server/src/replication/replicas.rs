@@ -1,0 +1,229 @@
+//! The replicas that follow this node, and the progress of each.
+
+use crate::client::connection::Client;
+
+/// The state of a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReplicaState {
+    /// It sent REPLCONF, but did not ask for data yet.
+    Handshake,
+    /// It waits for a full synchronization to begin, since this time (Unix time in ms).
+    Waiting(u64),
+    /// It receives the snapshot with this number.
+    Receiving(u64),
+    /// It got the whole snapshot and is loading it. The stream starts at its first REPLCONF ACK.
+    Loading,
+    /// It got the whole snapshot and wanted nothing else.
+    SnapshotSent,
+    /// It receives the stream.
+    Online,
+}
+
+/// What a snapshot for a replica leaves out (`rdb-filter-only`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Filter {
+    /// The keys.
+    pub no_keys: bool,
+    /// The functions.
+    pub no_functions: bool,
+}
+
+/// A client that sent REPLCONF, SYNC or PSYNC.
+#[derive(Debug, Clone)]
+pub struct Replica {
+    /// The client's index.
+    pub index: u32,
+    /// The client's ID.
+    id: u64,
+    /// Its state.
+    pub stage: ReplicaState,
+    /// The port it announced; 0 if none.
+    pub port: u16,
+    /// The address it announced, or that of its socket.
+    pub ip: String,
+    /// It supports snapshots that end with a marker instead of beginning with their length.
+    pub supports_eof_marker: bool,
+    /// It supports a new replication ID when it resumes (`+CONTINUE` with an ID).
+    pub supports_new_id: bool,
+    /// It used PSYNC, so it sends acknowledgements.
+    pub acknowledges: bool,
+    /// It applies a replicated CLUSTER SETSLOT, as versions after 7.2 do.
+    pub applies_set_slot: bool,
+    /// It wants a snapshot and no stream.
+    pub snapshot_only: bool,
+    /// What its snapshot leaves out.
+    pub filter: Filter,
+    /// Offset of the next byte to send to it.
+    pub cursor: u64,
+    /// The offset it has applied.
+    acked: u64,
+    /// The offset up to which it has fsynced.
+    synced: u64,
+    /// When it last acknowledged or took bytes of a snapshot; Unix time in ms.
+    last_seen_ms: u64,
+}
+
+impl Replica {
+    fn new(client: &Client, now_ms: u64) -> Replica {
+        let ip = client.peer.rsplit_once(':').map_or("", |(ip, _)| ip);
+        Replica {
+            index: client.index,
+            id: client.id,
+            stage: ReplicaState::Handshake,
+            port: 0,
+            ip: ip.trim_matches(['[', ']']).to_owned(),
+            supports_eof_marker: false,
+            supports_new_id: false,
+            acknowledges: false,
+            applies_set_slot: false,
+            snapshot_only: false,
+            filter: Filter::default(),
+            cursor: 0,
+            acked: 0,
+            synced: 0,
+            last_seen_ms: now_ms,
+        }
+    }
+
+    /// Its state as INFO names it.
+    pub fn state(&self) -> &'static str {
+        match self.stage {
+            ReplicaState::Handshake => "",
+            ReplicaState::Waiting(_) => "wait_bgsave",
+            ReplicaState::Receiving(_) => "send_bulk",
+            ReplicaState::SnapshotSent => "rdb_transmitted",
+            ReplicaState::Loading | ReplicaState::Online => "online",
+        }
+    }
+
+    /// Whether INFO counts it as online: it receives the stream or is about to.
+    pub fn is_online(&self) -> bool {
+        matches!(self.stage, ReplicaState::Online | ReplicaState::Loading)
+    }
+
+    /// Notes that it is alive: it acknowledged, or took bytes of a snapshot.
+    pub fn note_seen(&mut self, now_ms: u64) {
+        self.last_seen_ms = now_ms;
+    }
+
+    /// Notes that it has applied the stream up to `acked` and fsynced it up to `synced`. Returns whether it can take
+    /// the stream from now on, because it has loaded its snapshot.
+    pub fn acknowledge(&mut self, acked: u64, synced: u64, now_ms: u64) -> bool {
+        self.acked = self.acked.max(acked);
+        self.synced = self.synced.max(synced);
+        self.last_seen_ms = now_ms;
+        let loaded = self.stage == ReplicaState::Loading;
+        if loaded {
+            self.stage = ReplicaState::Online;
+        }
+        loaded
+    }
+
+    /// Whether it should have shown that it is alive, and has not for more than `timeout_ms`.
+    pub fn is_dead(&self, now_ms: u64, timeout_ms: u64) -> bool {
+        let listens = match self.stage {
+            ReplicaState::Online => self.acknowledges,
+            ReplicaState::Receiving(_) => true,
+            _ => false,
+        };
+        listens && now_ms.saturating_sub(self.last_seen_ms) > timeout_ms
+    }
+
+    /// The offset it has applied.
+    pub fn acked(&self) -> u64 {
+        self.acked
+    }
+
+    /// Whether it has applied the stream up to `offset`.
+    pub fn has_acked(&self, offset: u64) -> bool {
+        self.is_online() && self.acked >= offset
+    }
+
+    /// Seconds since it last acknowledged.
+    pub fn lag_s(&self, now_ms: u64) -> u64 {
+        now_ms.saturating_sub(self.last_seen_ms) / 1000
+    }
+
+    /// Its name in the log.
+    pub fn name(&self) -> String {
+        let Replica { ip, port, id, .. } = self;
+        if *port != 0 { format!("{ip}:{port}") } else { format!("client id #{id}") }
+    }
+}
+
+/// All replicas of a core, in the order of their arrival.
+#[derive(Debug, Default)]
+pub struct Replicas {
+    all: Vec<Replica>,
+    /// Replicas online and not lagging (`min-replicas-to-write`), counted once a second.
+    good: u32,
+}
+
+impl Replicas {
+    /// The replicas that asked for data.
+    pub fn iter(&self) -> impl Iterator<Item = &Replica> {
+        self.all.iter().filter(|replica| replica.stage != ReplicaState::Handshake)
+    }
+
+    /// The number of replicas that asked for data.
+    pub fn len(&self) -> usize {
+        self.iter().count()
+    }
+
+    /// The replica whose client has this index.
+    pub fn get(&mut self, index: u32) -> Option<&mut Replica> {
+        self.all.iter_mut().find(|replica| replica.index == index)
+    }
+
+    /// The replica of `client`; creates it if necessary.
+    pub fn entry_of(&mut self, client: &Client, now_ms: u64) -> &mut Replica {
+        let known = self.all.iter().position(|replica| replica.index == client.index);
+        let at = known.unwrap_or_else(|| {
+            self.all.push(Replica::new(client, now_ms));
+            self.all.len() - 1
+        });
+        &mut self.all[at]
+    }
+
+    /// Removes the replica whose client has this index.
+    pub fn forget(&mut self, index: u32) {
+        self.all.retain(|replica| replica.index != index);
+    }
+
+    /// The number of replicas that have applied the stream up to `offset`.
+    pub fn acked(&self, offset: u64) -> usize {
+        self.iter().filter(|replica| replica.has_acked(offset)).count()
+    }
+
+    /// The number of replicas that receive the stream and apply SETSLOT.
+    pub fn applying_set_slot(&self) -> usize {
+        self.iter()
+            .filter(|replica| replica.stage == ReplicaState::Online && replica.applies_set_slot)
+            .count()
+    }
+
+    /// The number of replicas that have fsynced the stream up to `offset`.
+    pub fn count_synced(&self, offset: u64) -> usize {
+        self.iter().filter(|replica| replica.is_online() && replica.synced >= offset).count()
+    }
+
+    /// Counts the replicas that are online and acknowledged within the last `lag_s` seconds.
+    pub fn count_good(&mut self, lag_s: u64, now_ms: u64) {
+        let good = |replica: &&Replica| replica.is_online() && replica.lag_s(now_ms) <= lag_s;
+        self.good = self.iter().filter(good).count() as u32;
+    }
+
+    /// The number of good replicas when they were last counted.
+    #[inline]
+    pub fn good(&self) -> u32 {
+        self.good
+    }
+
+    /// The lowest offset that a replica still has to read. The backlog must keep the stream from there on.
+    pub fn min_cursor(&self) -> u64 {
+        let reads = |replica: &&Replica| {
+            !matches!(replica.stage, ReplicaState::Waiting(_) | ReplicaState::SnapshotSent)
+        };
+        self.iter().filter(reads).map(|replica| replica.cursor).min().unwrap_or(u64::MAX)
+    }
+}

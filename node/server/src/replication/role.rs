@@ -1,0 +1,120 @@
+//! Replication: the sockets, clients and timers around the protocol in the crate `replication`.
+//!
+//! A replica is a client on the ring whose replies are the replication stream. Commands are written to the backlog
+//! once, and each replica has its own position in it (`replicas`). A full synchronization begins with a snapshot of the
+//! keys (`full_sync`).
+//!
+//! On a replica, a task connects to the master, does the handshake (`upstream`) and loads the snapshot
+//! (`load_snapshot`). After that the connection becomes a client on the ring, too: its requests are the master's
+//! commands (`apply`). The replica forwards the same bytes to its own replicas.
+//!
+//! `cron` runs once a second: it sends PINGs and acknowledgements and closes dead connections. `wait` answers WAIT and
+//! WAITAOF.
+
+use std::fmt;
+
+use commands::table::Flags;
+use commands::{Error, ExpiredKeys, table};
+use replication::{History, Id};
+
+use crate::core::Core;
+use crate::replication::random_id;
+use crate::replication::upstream_state::Upstream;
+
+/// Too few replicas for `min-replicas-to-write`, or for a SETSLOT that replicas must apply first.
+pub const NO_REPLICAS: Error = Error::new("NOREPLICAS Not enough good replicas to write.");
+
+const READ_ONLY: Error = Error::new("READONLY You can't write against a read only replica.");
+
+const MASTER_DOWN: Error =
+    Error::new("MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.");
+
+impl Core {
+    /// Creates the backlog if there is none, and records commands from now on.
+    pub fn start_stream(&mut self) {
+        self.propagation.replication.ensure_backlog();
+        self.update_recording();
+    }
+
+    /// The fields of a snapshot that tell its position in the replication stream; none if there is no stream.
+    pub fn replication_aux_fields(&self) -> Vec<(&'static str, Vec<u8>)> {
+        // Without them, a replica that has been away for `repl-backlog-ttl` would seem newer than the snapshot.
+        if self.propagation.replication.backlog.is_none() && !self.node.cluster.has_replicas() {
+            return Vec::new();
+        }
+        let text = |text: &dyn fmt::Display| text.to_string().into_bytes();
+        vec![
+            ("repl-stream-db", text(&self.propagation.replication.master_db)),
+            ("repl-id", text(&self.propagation.replication.history.id)),
+            ("repl-offset", text(&self.propagation.replication.offset())),
+        ]
+    }
+
+    /// Continues the stream `id` at `offset`, after keys were loaded that belong to this position. A replica then asks
+    /// its master for a partial resynchronization. A master starts a new replication ID, and its former replicas can
+    /// resume.
+    pub fn restore_replication_position(&mut self, id: Id, offset: u64) {
+        self.propagation.replication.restart_stream(History::new(id), offset);
+        if !self.node.cluster.myself().is_replica() {
+            self.propagation.replication.history.promote(random_id(), offset);
+            self.propagation.replication.count_idle_from(self.now_ms);
+        }
+        self.update_recording();
+    }
+
+    /// What the cluster state machine must know about this node's data.
+    pub fn replication_facts(&self) -> cluster::Replication {
+        let upstream = self.propagation.replication.upstream.as_ref();
+        // Data of another history count as offset 0.
+        let offset = if upstream.is_none_or(Upstream::has_master_data) {
+            self.propagation.replication.offset()
+        } else {
+            0
+        };
+        cluster::Replication {
+            offset: offset as i64,
+            master_last_seen: upstream.map_or(0, Upstream::last_seen_ms),
+            link_up: upstream.is_some_and(Upstream::is_up),
+            left_behind: upstream.is_some_and(|upstream| upstream.left_behind),
+        }
+    }
+
+    /// Passes these facts to the cluster state machine.
+    pub fn update_cluster_facts(&mut self) {
+        let facts = self.replication_facts();
+        self.node.cluster.set_replication(facts);
+    }
+
+    /// Whether this node deletes expired keys. A replica leaves that to its master, and during a pause of writes
+    /// nothing may change.
+    pub fn deletes_expired_keys(&self) -> bool {
+        self.data.settings.expired_keys == ExpiredKeys::Delete
+    }
+
+    /// Updates how expired keys are treated, after a change of role or pause.
+    pub fn update_expired_keys_mode(&mut self) {
+        let keeps = self.data.is_imported
+            || self.propagation.replication.is_replica()
+            || self.connections.pause.until_ms(self.now_ms).is_some();
+        self.data.settings.expired_keys = if keeps { ExpiredKeys::Hide } else { ExpiredKeys::Delete };
+    }
+
+    /// Why a command with these flags cannot run now because of this node's role or its replicas.
+    pub fn role_forbids(&self, flags: Flags) -> Option<Error> {
+        let config = &self.config.replication;
+        let writes = flags & table::WRITE != 0;
+        let Some(upstream) = &self.propagation.replication.upstream else {
+            if self.data.is_imported && writes && !self.is_replaying() {
+                return Some(READ_ONLY);
+            }
+            let (wanted, lag_s) = (config.min_replicas_to_write, config.min_replicas_max_lag);
+            let lacks = wanted > 0 && lag_s > 0 && self.propagation.replication.replicas.good() < wanted;
+            return (lacks && writes).then_some(NO_REPLICAS);
+        };
+        if writes && config.replica_read_only {
+            return Some(READ_ONLY);
+        }
+        let stale = !upstream.is_up() && !config.replica_serve_stale_data;
+        (stale && flags & table::STALE == 0).then_some(MASTER_DOWN)
+    }
+}

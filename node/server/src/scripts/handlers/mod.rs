@@ -1,0 +1,68 @@
+//! EVAL, FCALL, SCRIPT and FUNCTION. The execution of scripts is in `scripts::run`.
+//!
+//! On the ingress port, commands that load or delete scripts and functions run on every core, so that a script can run
+//! on whichever core has its keys.
+
+pub mod function;
+pub mod script;
+
+use commands::CommandResult;
+use commands::table::ServerCommand;
+
+use crate::client::describe::describe;
+use crate::cluster_node::route::RouteFlags;
+use crate::exec::server_commands::Call;
+use crate::scripts::Caller;
+
+/// EVAL, EVALSHA, FCALL and their read-only forms.
+pub fn eval(call: &mut Call<'_>) -> CommandResult {
+    let route_flags = RouteFlags {
+        asking: call.client.asking,
+        readonly: call.client.readonly,
+        transport: call.client.transport(),
+    };
+    let caller = Caller { context: call.core.exec_context(call.client), route_flags };
+    call.core.notify_monitors_of_script(call.client, call.found, call.args, call.core.index);
+    let outcome = call.core.run_script(caller, call.found, call.args, &mut call.client.reply);
+    if call.core.connections.acl_log.lacks_client() {
+        let line = describe(call.client, call.core);
+        call.core.connections.acl_log.set_client(&line);
+    }
+    outcome?;
+    call.client.blocked |= call.core.scripting.is_suspended();
+    Ok(())
+}
+
+/// SCRIPT and FUNCTION subcommands.
+pub fn manage(call: &mut Call<'_>) -> CommandResult {
+    let (core, args, reply) = (&mut *call.core, call.args, &mut call.client.reply);
+    match call.command {
+        ServerCommand::FunctionDelete => function::delete(core, args, reply),
+        ServerCommand::FunctionDump => function::dump(core, reply),
+        ServerCommand::FunctionFlush => function::flush(core, args, reply),
+        ServerCommand::FunctionKill => script::kill(core, true, reply),
+        ServerCommand::FunctionList => function::list(core, args, reply),
+        ServerCommand::FunctionLoad => function::load(core, args, reply),
+        ServerCommand::FunctionRestore => function::restore(core, args, reply),
+        ServerCommand::ScriptDebug => script::debug(args, reply),
+        ServerCommand::ScriptExists => script::exists(core, args, reply),
+        ServerCommand::ScriptFlush => script::flush(core, args, reply),
+        ServerCommand::ScriptKill => script::kill(core, false, reply),
+        ServerCommand::ScriptLoad => script::load(core, args, reply),
+        ServerCommand::ScriptShow => script::show(core, args, reply),
+        _ => Ok(()),
+    }
+}
+
+/// Whether `command` runs a script.
+pub fn runs_script(command: ServerCommand) -> bool {
+    matches!(
+        command,
+        ServerCommand::Eval
+            | ServerCommand::EvalRo
+            | ServerCommand::Evalsha
+            | ServerCommand::EvalshaRo
+            | ServerCommand::Fcall
+            | ServerCommand::FcallRo
+    )
+}

@@ -1,0 +1,136 @@
+//! Driving a script: answers its steps until it completes or its time is up.
+
+use commands::Args;
+use commands::table::CommandRef;
+use resp::Reply;
+use runtime::clock::TscInstant;
+use runtime::log;
+use runtime::log::warning;
+use scripting::{Answer, Call, Finished, LogLevel, Step};
+
+use crate::core::Core;
+use crate::scripts::suspended::{AfterScript, SuspendedScript};
+use crate::scripts::{RunningScript, ScriptKind};
+
+/// The error raised in a script that is killed.
+const KILLED: &str = "ERR Script killed by user with SCRIPT KILL...";
+
+const NANOSECONDS_A_MILLISECOND: u64 = 1_000_000;
+
+/// A time limit for a script.
+#[derive(Clone, Copy)]
+pub struct TimeLimit {
+    from: TscInstant,
+    limit_ns: u64,
+}
+
+impl TimeLimit {
+    /// A limit that expires `limit_ns` from now.
+    pub fn new(limit_ns: u64) -> TimeLimit {
+        TimeLimit { from: TscInstant::now(), limit_ns }
+    }
+
+    /// Whether the limit has expired.
+    pub fn is_over(self) -> bool {
+        self.from.elapsed_ns() >= self.limit_ns
+    }
+}
+
+impl Core {
+    /// Runs a script that was started by the command `args`. Writes its reply when it completes, or suspends it after
+    /// `busy-reply-threshold`.
+    pub fn drive_script(&mut self, step: Step, found: CommandRef, args: &Args<'_>, reply: &mut Reply) {
+        let threshold_ms = u64::try_from(self.config.limits.busy_reply_threshold).unwrap_or(0);
+        let limit_ns = match threshold_ms {
+            0 => u64::MAX,
+            ms => ms.saturating_mul(NANOSECONDS_A_MILLISECOND),
+        };
+        match self.run_steps(step, TimeLimit::new(limit_ns)) {
+            Ok(finished) => self.end_script(finished, reply),
+            Err(answer) => {
+                self.log_slow_script();
+                self.scripting.suspend(SuspendedScript {
+                    answer,
+                    found,
+                    args: (0..args.len()).map(|i| args.to_bytes(i)).collect(),
+                    proto: reply.proto,
+                    then: AfterScript::Reply,
+                });
+            }
+        }
+    }
+
+    /// Answers steps until the script completes. If the limit expires first, returns the answer with which to resume
+    /// it.
+    pub fn run_steps(&mut self, mut step: Step, limit: TimeLimit) -> Result<Finished, Answer> {
+        loop {
+            let answer = match step {
+                Step::Done(finished) => return Ok(finished),
+                Step::Call(call) => self.answer_call(call),
+                Step::Permission(call) => Answer::Permission(self.answer_permission(&call)),
+                Step::Log(level, text) => {
+                    log_line(level, &text);
+                    Answer::Continue
+                }
+                Step::Slice if self.scripting.running().is_some_and(RunningScript::is_killed) => {
+                    warning!("Lua script killed by user with SCRIPT KILL.");
+                    Answer::Kill(KILLED)
+                }
+                Step::Slice => Answer::Continue,
+            };
+            if limit.is_over() {
+                return Err(answer);
+            }
+            step = self.scripting.engine.resume(answer);
+        }
+    }
+
+    fn answer_call(&mut self, mut call: Box<Call>) -> Answer {
+        match self.run_nested(&mut call) {
+            Ok(()) => Answer::Replied(call),
+            Err(error) => {
+                self.telemetry.stats.error(error.code());
+                Answer::Refused(call, error.as_str().to_owned())
+            }
+        }
+    }
+
+    fn answer_permission(&mut self, call: &Call) -> Option<bool> {
+        let words = call.words();
+        let found = CommandRef::resolve(&Args::new(&words)).ok()?;
+        Some(self.script_may_run(found, &Args::new(&words)))
+    }
+
+    /// Counts the errors of a completed script, appends its reply, and ends its propagation batch.
+    pub fn end_script(&mut self, finished: Finished, reply: &mut Reply) {
+        for code in &finished.errors {
+            self.telemetry.stats.script_error(code);
+        }
+        self.telemetry.error_counted = finished.failed;
+        reply.append(&finished.reply);
+        self.scripting.engine.recycle(finished);
+        self.scripting.finish();
+        self.end_batch();
+    }
+
+    fn log_slow_script(&self) {
+        let Some(running) = self.scripting.running() else { return };
+        let command = if running.origin == ScriptKind::Script { "SCRIPT KILL" } else { "FUNCTION KILL" };
+        warning!(
+            "Slow script detected: still in execution after {} milliseconds. You can try killing the script using \
+             the {command} command. Script name is: {}.",
+            running.started.elapsed_ns() / NANOSECONDS_A_MILLISECOND,
+            running.name
+        );
+    }
+}
+
+/// Writes a line that a script logged with `redis.log`.
+pub fn log_line(level: LogLevel, text: &str) {
+    match level {
+        LogLevel::Debug => log::debug!("{text}"),
+        LogLevel::Verbose => log::verbose!("{text}"),
+        LogLevel::Notice => log::notice!("{text}"),
+        LogLevel::Warning => log::warning!("{text}"),
+    }
+}

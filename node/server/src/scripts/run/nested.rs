@@ -1,0 +1,246 @@
+//! Commands called by scripts: their checks, and running them.
+//!
+//! The order of checks follows Redis and its scripting manual.
+
+use base::Slot;
+use commands::table::{CommandRef, Run, ServerCommand};
+use commands::{Args, CommandResult, Error, Origin, table};
+use runtime::clock::TscInstant;
+use scripting::{Call, PropagateTo};
+
+use crate::client::access::Access;
+use crate::client::connection::{Client, NO_INDEX};
+use crate::client::exec_context::ExecContext;
+use crate::cluster_node::route;
+use crate::cluster_node::route::{KeySlots, Route};
+use crate::core::Core;
+use crate::exec::admission::{Demand, Obstacle};
+use crate::process::listeners::ListenerKind;
+
+pub const DENIED: Error = Error::new("ERR This Redis command is not allowed from script");
+
+const UNKNOWN: Error = Error::new("ERR Unknown command called from script");
+
+const WRONG_ARITY: Error = Error::new("ERR Wrong number of args calling command from script");
+
+const READ_ONLY: Error = Error::new("ERR Write commands are not allowed from read-only scripts.");
+
+const NOT_LOCAL: Error = Error::new("ERR Script attempted to access a non local key in a cluster node");
+
+const OTHER_SLOT: Error = Error::new("ERR Script attempted to access keys that do not hash to the same slot");
+
+const LEAVING: Error = Error::new("TRYAGAIN Script attempted to write a key that is being migrated");
+
+const NOT_SERVED: Error = Error::new("ERR Script attempted to access a slot not served");
+
+const DOWN: Error = Error::new("ERR Script attempted to execute a command while the cluster is down");
+
+const DOWN_READ_ONLY: Error =
+    Error::new("ERR Script attempted to execute a write command while the cluster is down and readonly");
+
+impl Core {
+    /// Runs a command for the script. Its reply, including an error reply, is put in `call`. `Err` means that the
+    /// command was rejected before it ran.
+    pub fn run_nested(&mut self, call: &mut Call) -> CommandResult {
+        let mut reply = std::mem::take(&mut call.reply);
+        let outcome = self.run_words(&call.words(), call.propagate_to, &mut reply);
+        call.reply = reply;
+        outcome
+    }
+
+    fn run_words(&mut self, words: &[&[u8]], spread: PropagateTo, reply: &mut resp::Reply) -> CommandResult {
+        let args = Args::new(words);
+        let found = match CommandRef::resolve(&args) {
+            Ok(found) => found,
+            Err(error) if error.as_str().starts_with("ERR wrong number of arguments") => {
+                return self.refuse_nested(table::find_called(words[0]), WRONG_ARITY);
+            }
+            Err(_) => return self.refuse_nested(None, UNKNOWN),
+        };
+        let slot = match self.check_nested(found, &args) {
+            Ok(slot) => slot,
+            Err(error) => return self.refuse_nested(Some(found), error),
+        };
+        let Some(running) = self.scripting.running() else { return Err(DENIED) };
+        let caller = running.caller;
+        let context = ExecContext { may_block: false, db: running.db, ..caller.context };
+        let mark = reply.mark();
+        let outer = std::mem::replace(&mut self.propagation.propagate_to, spread);
+        let outcome = match found.command.run {
+            Run::Data(_) if self.siblings.unit.is_open => self.run_data_in_unit(reply, found, &args, context),
+            Run::Data(_) => self.run_data(reply, found, &args, slot, context),
+            Run::Server(command) => self.run_with_internal_client(reply, command, found, &args, context),
+            Run::Container => return Err(UNKNOWN),
+        };
+        self.propagation.propagate_to = outer;
+        self.notify_monitors_of_call(context.db, found, &args);
+        if let Err(error) = outcome {
+            self.fail(reply, mark, &error);
+        }
+        Ok(())
+    }
+
+    fn refuse_nested(&mut self, found: Option<CommandRef>, error: Error) -> CommandResult {
+        if let Some(found) = found {
+            self.telemetry.stats.command(&found).rejected += 1;
+        }
+        Err(error)
+    }
+
+    /// Checks whether the script may run the command, and returns the slot of its keys.
+    fn check_nested(&mut self, found: CommandRef, args: &Args<'_>) -> Result<Option<Slot>, Error> {
+        let command = found.command;
+        if matches!(command.run, Run::Container) {
+            return Err(UNKNOWN);
+        }
+        if command.has(table::NO_MANDATORY_KEYS)
+            || command.has(table::NOSCRIPT) && !self.scripting.allows_denied_commands
+        {
+            return Err(DENIED);
+        }
+        if let Some((caller, db)) = self.scripting.running().map(|running| (running.caller, running.db))
+            && let Some(user) = caller.context.user
+        {
+            self.permit_in_script(caller.context.session, user, db, found, args)?;
+        }
+        let Some(running) = self.scripting.running() else { return Err(DENIED) };
+        if running.is_read_only && command.flags & (table::WRITE | table::MAY_REPLICATE) != 0 {
+            return Err(READ_ONLY);
+        }
+        // A script that has written is not interrupted halfway, even if the server's state has changed since.
+        let flags = command.flags & !if running.allows_oom { table::DENYOOM } else { 0 };
+        let demand = Demand { flags, may_refuse: !running.is_dirty(), ..Demand::step(found) };
+        let (context, in_unit) = (ExecContext { db: running.db, ..running.caller.context }, running.in_unit);
+        let admitted =
+            if in_unit { self.admit(demand, args, context) } else { self.check_owner(demand, false) };
+        admitted.map_err(|obstacle| match obstacle {
+            Obstacle::Route(error) => route_error(found, &error),
+            other => other.into_error(),
+        })?;
+        if let Some(running) = self.scripting.running_mut().filter(|_| command.has(table::WRITE)) {
+            running.mark_dirty();
+        }
+        if in_unit { Ok(None) } else { self.check_keys(found, args) }
+    }
+
+    /// Like [`Core::check_slot`], and also refuses writes to keys that are being migrated. A script that declares its
+    /// keys is postponed as a whole before it starts; one that does not can only fail here.
+    fn check_keys(&mut self, found: CommandRef, args: &Args<'_>) -> Result<Option<Slot>, Error> {
+        let slot = self.check_slot(found, args)?;
+        match slot {
+            Some(slot) if self.migration_holds(slot, found, args) => Err(LEAVING),
+            _ => Ok(slot),
+        }
+    }
+
+    /// The slot of the command's keys, if this node serves it and the script may access it.
+    fn check_slot(&mut self, found: CommandRef, args: &Args<'_>) -> Result<Option<Slot>, Error> {
+        let slot = match route::keys_of(found.command, args) {
+            KeySlots::None => return Ok(None),
+            KeySlots::In(slot) => slot,
+            KeySlots::Across => {
+                return Err(Error::text(format!(
+                    "ERR Command '{}' in script attempted to access keys that don't hash to the same slot",
+                    found.full_name()
+                )));
+            }
+        };
+        let Some(running) = self.scripting.running() else { return Err(DENIED) };
+        match self.route(found, args, running.db, slot, running.caller.route_flags) {
+            Route::Here => {}
+            Route::Node(_) | Route::Ask(_) => return Err(NOT_LOCAL),
+            Route::Refuse(error) => return Err(route_error(found, &error)),
+        }
+        let Some(running) = self.scripting.running_mut() else { return Err(DENIED) };
+        if !running.may_access(slot) {
+            return Err(OTHER_SLOT);
+        }
+        Ok(Some(slot))
+    }
+
+    /// Whether the script's user may run the command.
+    pub fn script_may_run(&self, found: CommandRef, args: &Args<'_>) -> bool {
+        let Some(running) = self.scripting.running() else { return false };
+        running.caller.context.user.is_none_or(|user| self.permits_user(user, running.db, found, args))
+    }
+
+    /// Runs a server command for a script. It uses the internal client, so that it cannot change the caller's
+    /// connection.
+    fn run_with_internal_client(
+        &mut self,
+        reply: &mut resp::Reply,
+        command: ServerCommand,
+        found: CommandRef,
+        args: &Args<'_>,
+        context: ExecContext,
+    ) -> CommandResult {
+        let start = TscInstant::now();
+        let outcome = self.with_internal_client(reply, context, |core, client| {
+            core.run_server_command(client, command, found, args, context)?;
+            if let Some(running) = core.scripting.running_mut() {
+                running.db = client.db;
+            }
+            Ok(())
+        });
+        self.count(found, args, start, outcome.is_err(), false);
+        outcome
+    }
+
+    /// Calls `run` with the internal client, which has no connection. Its output goes to `reply`.
+    pub fn with_internal_client(
+        &mut self,
+        reply: &mut resp::Reply,
+        context: ExecContext,
+        run: impl FnOnce(&mut Core, &mut Client) -> CommandResult,
+    ) -> CommandResult {
+        let mut client = self.take_internal_client(context)?;
+        std::mem::swap(&mut client.reply, reply);
+        let outcome = run(self, &mut client);
+        std::mem::swap(&mut client.reply, reply);
+        client.transaction = None;
+        self.give_internal_client(client);
+        outcome
+    }
+
+    /// Takes the internal client, with the user of `context`. Creates it on first use.
+    pub fn take_internal_client(&mut self, context: ExecContext) -> Result<Box<Client>, Error> {
+        let user = context
+            .user
+            .and_then(|user| self.connections.users.by_id(user))
+            .unwrap_or(self.connections.users.default_user());
+        let (user, access) = (user.clone(), context.user.map_or(Access::Everything, |_| Access::Restricted));
+        let listener =
+            if context.origin == Origin::Ingress { ListenerKind::Ingress } else { ListenerKind::Node };
+        if let Some(mut client) = self.scripting.internal_client.take() {
+            (client.user, client.access, client.db, client.listener) = (user, access, context.db, listener);
+            return Ok(client);
+        }
+        let nowhere = std::fs::File::open("/dev/null")
+            .map_err(|e| Error::text(format!("ERR no descriptor for a script's client: {e}")))?;
+        let mut client =
+            Box::new(Client::new(nowhere.into(), listener, "".into(), "".into(), user, self.now_ms));
+        (client.authenticated, client.access) = (true, access);
+        (client.index, client.db) = (NO_INDEX, context.db);
+        Ok(client)
+    }
+
+    /// Returns the internal client for reuse.
+    pub fn give_internal_client(&mut self, client: Box<Client>) {
+        self.scripting.internal_client = Some(client);
+    }
+}
+
+/// Converts a routing error into the text that Redis reports to scripts.
+fn route_error(found: CommandRef, error: &Error) -> Error {
+    match error.code() {
+        "MOVED" | "ASK" => NOT_LOCAL,
+        "TRYAGAIN" => Error::text(format!(
+            "ERR Unable to execute command '{}' in script because undeclared keys were accessed during rehashing of \
+             the slot",
+            found.full_name()
+        )),
+        _ if error.as_str().contains("read commands") => DOWN_READ_ONLY,
+        _ if error.as_str().contains("not served") => NOT_SERVED,
+        _ => DOWN,
+    }
+}

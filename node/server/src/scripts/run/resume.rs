@@ -1,0 +1,95 @@
+//! Resuming a suspended script for one time slice per event loop iteration, and delivering its reply when it completes.
+
+use std::time::Duration;
+
+use commands::{Args, Error};
+use resp::Reply;
+use smallvec::SmallVec;
+
+use crate::core::Core;
+use crate::process::shutdown::Step;
+use crate::scripts::run::drive::TimeLimit;
+use crate::scripts::suspended::{AfterScript, SuspendedScript};
+use crate::scripts::{Caller, RunningScript};
+
+/// Time slice of a suspended script per event loop iteration.
+const SLICE: Duration = Duration::from_millis(1);
+
+/// The reply of a script whose core has become a replica under it, and of the rest of its transaction.
+pub const DEMOTED: Error = Error::new(
+    "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)",
+);
+
+impl Core {
+    /// Runs the suspended script, if any, for one time slice. After its end, resumes what has waited for that.
+    #[inline]
+    pub fn resume_script(&mut self) {
+        // After the last step of a shutdown, its writes would not reach the replicas.
+        if self.scripting.is_suspended() && !matches!(self.shutdown.step(), Step::Ready { .. }) {
+            self.run_slice();
+            self.turn.has_background_work |= self.scripting.is_suspended();
+        }
+        if self.scripting.take_end() {
+            self.apply_kept_stream();
+            self.serve_blocked();
+            if let Some(until) = self.scripting.postponed_pause.take() {
+                self.pause_for_failover(until);
+                self.cluster_changed();
+            }
+            self.resume_paused();
+        }
+    }
+
+    /// Runs a script that was marked to be killed until it has ended.
+    pub fn end_killed_script(&mut self) {
+        while self.scripting.running().is_some_and(RunningScript::is_killed) {
+            self.run_slice();
+        }
+    }
+
+    fn run_slice(&mut self) {
+        let Some(suspended) = self.scripting.take_suspended() else { return };
+        let SuspendedScript { answer, found, args, proto, then } = *suspended;
+        let Some(running) = self.scripting.running() else { return };
+        let (caller, started, in_unit) = (running.caller, running.started, running.in_unit);
+        self.siblings.unit.is_open = in_unit;
+        // The script's clock is frozen at its start time.
+        let now_ms = std::mem::replace(&mut self.now_ms, running.started_us / 1000);
+        let step = self.scripting.engine.resume(answer);
+        match self.run_steps(step, TimeLimit::new(SLICE.as_nanos() as u64)) {
+            Err(answer) => {
+                self.scripting.suspend(SuspendedScript { answer, found, args, proto, then });
+            }
+            Ok(finished) => {
+                let mut reply = Reply::new(proto);
+                self.end_script(finished, &mut reply);
+                let cores = if in_unit { self.all_cores() } else { [self.index].into_iter().collect() };
+                let is_demoted = self.on_cores(&cores, |core| core.scripting.take_demotion()).contains(&true);
+                if is_demoted {
+                    self.fail(&mut reply, (0, 0), &DEMOTED);
+                }
+                let words: SmallVec<[&[u8]; 12]> = args.iter().map(|arg| &arg[..]).collect();
+                let failed = std::mem::take(&mut self.telemetry.error_counted);
+                let noted = self.telemetry.commandlog.mark();
+                self.count(found, &Args::new(&words), started, failed, false);
+                self.note_hot_keys(found, &Args::new(&words), started, reply.len());
+                self.set_log_client(caller.context.session, noted);
+                match then {
+                    AfterScript::Reply => self.deliver_script_reply(caller, &reply),
+                    AfterScript::Exec(rest) => self.resume_exec(caller, rest, &reply, is_demoted),
+                }
+            }
+        }
+        self.now_ms = now_ms;
+        match (in_unit, self.scripting.is_suspended()) {
+            (true, true) => self.release_siblings(),
+            (true, false) => self.end_suspended_unit(),
+            (false, _) => {}
+        }
+    }
+
+    /// Sends a reply to the client that waits for the script, on this core or a sibling, and unblocks it.
+    pub fn deliver_script_reply(&mut self, caller: Caller, reply: &Reply) {
+        self.reply_to_blocked(caller.context, reply, true);
+    }
+}

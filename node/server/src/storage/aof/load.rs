@@ -1,0 +1,350 @@
+//! Loads the AOF: the base file, then the commands in the incremental files.
+//!
+//! The base file is usually an RDB snapshot (`aof-use-rdb-preamble`), which is loaded like any other
+//! (`storage::staged_load`). It can also consist of commands. Commands run through the same handlers as those of
+//! clients. Everything is done in time slices.
+//!
+//! The commands between MULTI and EXEC run when EXEC was read, or not at all.
+//!
+//! A crash during a write can leave an incomplete command at the end of the last file. With `aof-load-truncated` it is
+//! cut off and logged; without, startup fails. Any other damage ends startup as well: the loader never guesses.
+//!
+//! Keys do not expire by the clock while commands are replayed: the AOF contains the deletion of each expired key.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::fs::File;
+use std::io;
+use std::io::Read;
+use std::path::Path;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use ::aof::{Found, Reader};
+use commands::ExpiredKeys;
+use config::reason;
+use runtime::executor;
+use runtime::log::{notice, warning};
+
+use crate::storage::aof::writer::WriteOutcome;
+
+use crate::core::Core;
+use crate::storage::aof::State;
+use crate::storage::aof::files::Folder;
+use crate::storage::aof::replay::Replay;
+use crate::storage::load_options::{ExistingKeys, ExpiredPolicy, Progress};
+use crate::storage::staged_load::StagedLoad;
+
+/// Maximum length of a time slice.
+const SLICE: Duration = Duration::from_micros(200);
+
+/// Bytes per read.
+const READ_BYTES: usize = 128 * 1024;
+
+/// Commands to run between two looks at the clock.
+const STEP: usize = 32;
+
+/// Loads the AOF in `core`'s folder, if there is one. Clients get -LOADING meanwhile.
+///
+/// # Errors
+/// One sentence for the log: why the data cannot be trusted.
+pub async fn load_aof(core: &Rc<RefCell<Core>>) -> Result<(), String> {
+    let mut loader = Loader::new(&mut core.borrow_mut())?;
+    loop {
+        {
+            let mut core = core.borrow_mut();
+            if !loader.step(&mut core, SLICE)? {
+                return Ok(());
+            }
+            core.turn.has_background_work = true;
+        }
+        executor::yield_now().await;
+    }
+}
+
+impl Core {
+    /// Deletes all keys and loads the AOF again, blocking the core (DEBUG LOADAOF).
+    ///
+    /// # Errors
+    /// One sentence for the log: why it could not be loaded. An AOF without a base file cannot be loaded yet; then the
+    /// keys stay.
+    pub fn reload_aof(&mut self) -> Result<(), String> {
+        if self.propagation.aof.state() == State::WaitingForBase {
+            return Err("The append only file was turned on and has no base yet".into());
+        }
+        if self.propagation.aof.needs_rewrite() {
+            return Err("The append only file may lack commands after a failed fsync".into());
+        }
+        if let Some(writer) = self.propagation.aof.writer_mut() {
+            // The keys are deleted next: commands that are not in the file would be lost.
+            if let WriteOutcome::Failed = writer.write() {
+                return Err("The append only file cannot be written".into());
+            }
+        }
+        self.data.snapshots.write_all(&self.data.keys);
+        self.flush_all();
+        // The commands are in the AOF already.
+        self.data.effects.recording = false;
+        let loaded = Loader::new(self).and_then(|mut loader| {
+            while loader.step(self, Duration::MAX)? {}
+            Ok(())
+        });
+        self.end_loading();
+        self.update_recording();
+        self.data.dirty = 0;
+        loaded
+    }
+}
+
+/// The state of loading the AOF files.
+pub struct Loader {
+    folder: Folder,
+    /// Files still to be read: name, size in bytes, and kind ("base" or "incr").
+    files: VecDeque<(String, u64, &'static str)>,
+    current: Option<OpenFile>,
+    may_truncate: bool,
+    started: Instant,
+    is_empty: bool,
+}
+
+/// The file being read.
+struct OpenFile {
+    name: String,
+    kind: &'static str,
+    file: File,
+    reader: Reader,
+    /// Bytes read; those from `start` on are not processed yet.
+    buffer: Vec<u8>,
+    start: usize,
+    ended: bool,
+    /// Bytes of the file before the start of `buffer`.
+    offset: u64,
+    /// Length of the part of the file that was processed, which ends with a complete command.
+    valid: u64,
+    /// The RDB snapshot at the start of the file, while it is being loaded.
+    snapshot: Option<Box<StagedLoad>>,
+    replay: Replay,
+    started: Instant,
+}
+
+impl Loader {
+    /// Reads the manifest and finds the files to load.
+    ///
+    /// # Errors
+    /// One sentence for the log.
+    pub fn new(core: &mut Core) -> Result<Loader, String> {
+        let files = core.propagation.aof.find_files()?;
+        let total: u64 = files.iter().map(|(_, size, _)| size).sum();
+        core.begin_loading(total);
+        Ok(Loader {
+            folder: core.propagation.aof.folder.clone(),
+            files,
+            current: None,
+            may_truncate: core.config.persistence.aof_load_truncated,
+            started: Instant::now(),
+            is_empty: total == 0,
+        })
+    }
+
+    /// Works for about `limit`. Returns whether there is more to do.
+    ///
+    /// # Errors
+    /// One sentence for the log: why the data cannot be trusted.
+    pub fn step(&mut self, core: &mut Core, limit: Duration) -> Result<bool, String> {
+        // Keys expire only when the AOF deletes them.
+        let overdue = std::mem::replace(&mut core.data.settings.expired_keys, ExpiredKeys::Keep);
+        let more = self.load_slice(core, limit);
+        core.data.settings.expired_keys = overdue;
+        more
+    }
+
+    fn load_slice(&mut self, core: &mut Core, limit: Duration) -> Result<bool, String> {
+        let start = Instant::now();
+        while start.elapsed() < limit {
+            if self.current.is_none() && !self.open_next()? {
+                if !self.is_empty {
+                    let seconds = self.started.elapsed().as_secs_f64();
+                    notice!("DB loaded from append only file: {seconds:.3} seconds");
+                }
+                return Ok(false);
+            }
+            let Some(current) = &mut self.current else { continue };
+            if !current.run_some(core)? {
+                self.end_file(core)?;
+            }
+        }
+        Ok(true)
+    }
+
+    fn open_next(&mut self) -> Result<bool, String> {
+        let Some((name, _, what)) = self.files.pop_front() else { return Ok(false) };
+        let file = File::open(self.folder.path(&name)).map_err(|e| {
+            format!("Fatal error: can't open the append log file {name} for reading: {}", reason(&e))
+        })?;
+        self.current = Some(OpenFile {
+            name,
+            kind: what,
+            file,
+            reader: Reader::default(),
+            buffer: Vec::new(),
+            start: 0,
+            ended: false,
+            offset: 0,
+            valid: 0,
+            snapshot: None,
+            replay: Replay::default(),
+            started: Instant::now(),
+        });
+        Ok(true)
+    }
+
+    /// Checks at the end of the current file whether it was complete, and truncates it if not.
+    fn end_file(&mut self, core: &mut Core) -> Result<(), String> {
+        let Some(current) = self.current.take() else { return Ok(()) };
+        let OpenFile { name, kind: what, started, .. } = &current;
+        let in_multi = current.replay.multi_offset();
+        if in_multi.is_some() {
+            warning!("Revert incomplete MULTI/EXEC transaction in AOF file {name}");
+        }
+        if in_multi.is_some() || current.start < current.buffer.len() {
+            let valid = in_multi.unwrap_or(current.valid);
+            self.truncate(name, valid)?;
+            // Later files hold later commands. They cannot be applied after a gap.
+            if self.files.iter().any(|(_, size, _)| *size > 0) {
+                return Err("Fatal error: the truncated file is not the last file".to_owned());
+            }
+            core.propagation
+                .aof
+                .note_truncation(current.offset + current.buffer.len() as u64 - valid, self.files.is_empty());
+        }
+        notice!("DB loaded from {what} file {name}: {:.3} seconds", started.elapsed().as_secs_f64());
+        Ok(())
+    }
+
+    /// Truncates an incomplete file, if the configuration allows that.
+    fn truncate(&self, name: &str, valid: u64) -> Result<(), String> {
+        if self.may_truncate {
+            warning!("!!! Warning: short read while loading the AOF file {name}!!!");
+            warning!("!!! Truncating the AOF {name} at offset {valid} !!!");
+            match cut_file(&self.folder.path(name), valid) {
+                Ok(()) => {
+                    warning!("AOF {name} loaded anyway because aof-load-truncated is enabled");
+                    return Ok(());
+                }
+                Err(e) => warning!("Error truncating the AOF file {name}: {}", reason(&e)),
+            }
+        }
+        Err(format!(
+            "Unexpected end of file reading the append only file {name}. You can: 1) Make a backup of your AOF file, \
+             then use redis-check-aof --fix <filename.manifest>. 2) Alternatively you can set the \
+             'aof-load-truncated' configuration option to yes and restart the server."
+        ))
+    }
+}
+
+fn cut_file(path: &Path, len: u64) -> io::Result<()> {
+    let file = File::options().write(true).open(path)?;
+    file.set_len(len)?;
+    file.sync_all()
+}
+
+impl OpenFile {
+    /// Runs some commands, or loads a part of the snapshot. False at the end of the file, complete or not.
+    fn run_some(&mut self, core: &mut Core) -> Result<bool, String> {
+        if self.offset == 0
+            && self.start == 0
+            && self.snapshot.is_none()
+            && self.begins_with_snapshot(core)?
+        {
+            notice!("Reading RDB base file on AOF loading...");
+            self.snapshot = Some(Box::new(StagedLoad::new(core, ExpiredPolicy::Keep)));
+        }
+        if let Some(image) = self.snapshot.take() {
+            self.snapshot = self.load_snapshot_part(core, image)?;
+            return Ok(true);
+        }
+        for _ in 0..STEP {
+            let rest = &self.buffer[self.start..];
+            let found = self.reader.peek(rest).map_err(|_| self.bad_format())?;
+            match found {
+                Found::Incomplete if self.ended => return Ok(false),
+                Found::Incomplete => self.read(core)?,
+                Found::Annotation(len) => self.advance(len),
+                Found::Command(len) => {
+                    let words: Vec<&[u8]> = self.reader.words(rest).collect();
+                    self.replay.run(core, &words, self.offset + self.start as u64).map_err(|e| {
+                        let name = &self.name;
+                        format!("{e} reading the append only file {name}")
+                    })?;
+                    self.advance(len);
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    /// Whether the file begins with an RDB snapshot.
+    fn begins_with_snapshot(&mut self, core: &mut Core) -> Result<bool, String> {
+        if self.buffer.is_empty() && !self.ended {
+            self.read(core)?;
+        }
+        Ok(rdb::load::begins_file(&self.buffer))
+    }
+
+    /// Loads a part of the snapshot, and returns it if there is more to load. Commands may follow its end.
+    fn load_snapshot_part(
+        &mut self,
+        core: &mut Core,
+        mut image: Box<StagedLoad>,
+    ) -> Result<Option<Box<StagedLoad>>, String> {
+        let failed = |name: &str, why: String| {
+            format!("Error reading the RDB preamble of the AOF file {name}, AOF loading aborted: {why}")
+        };
+        image.feed(&self.buffer[self.start..]);
+        self.start = self.buffer.len();
+        match image.run(core, SLICE).map_err(|why| failed(&self.name, why))? {
+            Progress::More => return Ok(Some(image)),
+            Progress::NeedsInput if self.ended => return Err(failed(&self.name, image.truncation_error())),
+            Progress::NeedsInput => {
+                self.read(core)?;
+                return Ok(Some(image));
+            }
+            Progress::Complete => {}
+        }
+        self.start = self.buffer.len() - image.rest().len();
+        self.valid = self.offset + self.start as u64;
+        core.data.last_load =
+            image.install(core, ExistingKeys::Kept).map_err(|why| failed(&self.name, why))?;
+        Ok(None)
+    }
+
+    fn bad_format(&self) -> String {
+        format!(
+            "Bad file format reading the append only file {}: make a backup of your AOF file, then use \
+             redis-check-aof --fix <filename.manifest>",
+            self.name
+        )
+    }
+
+    fn advance(&mut self, len: usize) {
+        self.reader.next();
+        self.start += len;
+        self.valid = self.offset + self.start as u64;
+    }
+
+    fn read(&mut self, core: &mut Core) -> Result<(), String> {
+        self.buffer.drain(..self.start);
+        self.offset += std::mem::take(&mut self.start) as u64;
+        // To hold a large command the buffer grows step by step: each read at most doubles it.
+        let wanted = READ_BYTES.max(self.buffer.len());
+        let len = self.buffer.len();
+        self.buffer.resize(len + wanted, 0);
+        let got = self.file.read(&mut self.buffer[len..]).map_err(|e| {
+            format!("Unrecoverable error reading the append only file {}: {}", self.name, reason(&e))
+        })?;
+        self.buffer.truncate(len + got);
+        self.ended = got == 0;
+        core.note_loaded(got as u64);
+        Ok(())
+    }
+}

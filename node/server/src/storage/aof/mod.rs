@@ -1,0 +1,292 @@
+//! The append-only file (AOF) of a core: every write, in files that outlive the process.
+//!
+//! Each core has its own AOF in its own folder. The format is that of Redis 7 and Valkey 8 and 9, so such a server can
+//! use the folder as it is. The functions that need the whole core (loading, committing, rewriting) are in `storage::aof::status`.
+//!
+//! - `files`: the folder and its manifest.
+//! - `writer`: the file that commands are appended to.
+//! - `replies`: replies that wait for an fsync.
+//! - `rewrites`: the state of AOF rewrites, and how a new base file takes its place.
+//! - `base`: a base file written as commands.
+
+pub mod base;
+pub mod commit;
+pub mod files;
+pub mod load;
+pub mod replay;
+pub mod rewrite;
+pub mod rewrite_state;
+pub mod status;
+pub mod writer;
+
+use std::collections::VecDeque;
+use std::path::Path;
+use std::time::Duration;
+use std::{fs, io};
+
+use ::aof::{Manifest, write_timestamp};
+use config::{Config, reason};
+use resp::Segment;
+use runtime::log::notice;
+use store::DbIndex;
+
+use crate::client::held_replies::HeldReplies;
+use crate::propagation::batch::{DatabaseSpan, select};
+use crate::storage::aof::files::Folder;
+use crate::storage::aof::rewrite_state::Rewrites;
+use crate::storage::aof::writer::Writer;
+
+/// Whether the AOF is on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum State {
+    /// `appendonly no`.
+    Off,
+    /// It was turned on while the server ran, and its first base file is not complete yet.
+    WaitingForBase,
+    /// The manifest names a base file and the files after it.
+    On,
+}
+
+/// A core's append-only file.
+pub struct Aof {
+    state: State,
+    /// The folder of its files.
+    pub folder: Folder,
+    manifest: Manifest,
+    /// The file that commands are appended to; `None` while commands are not recorded.
+    writer: Option<Writer>,
+    /// The writer of an AOF that was turned off, kept until its last fsync completes.
+    closing_writer: Option<Writer>,
+    /// AOF rewrites.
+    pub rewrites: Rewrites,
+    /// Bytes of the files in the manifest other than the one being written.
+    other_bytes: u64,
+    /// Size of the base file in bytes. The growth of the AOF is measured against it.
+    base_bytes: u64,
+    /// Replies that wait for an fsync.
+    pub held_replies: HeldReplies,
+    /// For each fsync requested: the bytes appended by then, and the replication offset at that moment.
+    sync_points: VecDeque<(u64, u64)>,
+    /// Everything up to this replication offset is fsynced.
+    synced_offset: u64,
+    /// The database that the current file has selected.
+    selected: Option<DbIndex>,
+    /// When the last timestamp annotation was written; Unix time in seconds.
+    last_timestamp_s: u64,
+    /// Delay before each write, for tests (DEBUG AOF-FLUSH-SLEEP).
+    write_delay: Duration,
+}
+
+impl Aof {
+    /// The AOF in the folder `home`, not opened yet.
+    pub fn new(home: &Path, config: &Config) -> Aof {
+        let names = &config.persistence;
+        Aof {
+            state: State::Off,
+            folder: Folder::new(home, &names.appenddirname, &names.appendfilename),
+            manifest: Manifest::default(),
+            writer: None,
+            closing_writer: None,
+            rewrites: Rewrites::default(),
+            other_bytes: 0,
+            base_bytes: 0,
+            held_replies: HeldReplies::default(),
+            sync_points: VecDeque::new(),
+            synced_offset: 0,
+            selected: None,
+            last_timestamp_s: 0,
+            write_delay: Duration::ZERO,
+        }
+    }
+
+    /// Whether the AOF is on.
+    pub fn state(&self) -> State {
+        self.state
+    }
+
+    /// Notes that the AOF is turned on and needs a base file.
+    pub fn wait_for_base(&mut self) {
+        self.state = State::WaitingForBase;
+    }
+
+    /// Notes that the AOF stays off, because its first base file could not be begun.
+    pub fn abandon_base(&mut self) {
+        self.state = State::Off;
+    }
+
+    /// The files that hold the data, as the manifest names them.
+    pub fn manifest(&self) -> &Manifest {
+        &self.manifest
+    }
+
+    /// Whether commands are appended.
+    #[inline]
+    pub fn is_recording(&self) -> bool {
+        self.writer.is_some()
+    }
+
+    /// The writer of the current file.
+    pub fn writer(&self) -> Option<&Writer> {
+        self.writer.as_ref()
+    }
+
+    /// The writer of the current file, to write and fsync it.
+    #[inline]
+    pub fn writer_mut(&mut self) -> Option<&mut Writer> {
+        self.writer.as_mut()
+    }
+
+    /// Bytes not written to the file yet.
+    pub fn buffered(&self) -> u64 {
+        self.writer.as_ref().map_or(0, Writer::buffered) as u64
+    }
+
+    /// Bytes of all files in the manifest.
+    pub fn current_bytes(&self) -> u64 {
+        self.other_bytes + self.writer.as_ref().map_or(0, Writer::size)
+    }
+
+    /// Size of the base file in bytes. The growth of the AOF is measured against it.
+    pub fn base_bytes(&self) -> u64 {
+        self.base_bytes
+    }
+
+    /// Notes that the AOF consists of a base file of `bytes`, apart from the file being written.
+    pub fn set_base_bytes(&mut self, bytes: u64) {
+        self.base_bytes = bytes;
+        self.other_bytes = bytes;
+    }
+
+    /// Reads the manifest. Returns the files to load: name, size in bytes, and kind ("base" or "incr").
+    ///
+    /// # Errors
+    /// One sentence for the log.
+    pub fn find_files(&mut self) -> Result<VecDeque<(String, u64, &'static str)>, String> {
+        self.manifest = self.folder.load_manifest()?;
+        self.folder.import_old_file(&mut self.manifest)?;
+        let mut files = VecDeque::new();
+        for (i, entry) in self.manifest.files().enumerate() {
+            let size = fs::metadata(self.folder.path(&entry.name)).map_err(|e| {
+                format!("Unable to obtain the AOF file {} length. stat: {}", entry.name, reason(&e))
+            })?;
+            let what = if i == 0 && self.manifest.base().is_some() { "base" } else { "incr" };
+            files.push_back((entry.name.clone(), size.len(), what));
+        }
+        let total: u64 = files.iter().map(|(_, size, _)| size).sum();
+        let grows = self.manifest.incremental().last().is_some();
+        self.other_bytes = total - files.back().filter(|_| grows).map_or(0, |(_, size, _)| *size);
+        self.base_bytes =
+            files.front().filter(|(_, _, what)| *what == "base").map_or(0, |(_, size, _)| *size);
+        Ok(files)
+    }
+
+    /// Notes that `bytes` were cut off a file. `grows` tells whether it is the file that commands are appended to.
+    pub fn note_truncation(&mut self, bytes: u64, grows: bool) {
+        if !grows {
+            self.other_bytes = self.other_bytes.saturating_sub(bytes);
+        }
+    }
+
+    /// Appends a batch. `now_s` is given if timestamps are enabled (`aof-timestamp-enabled`).
+    pub fn append(&mut self, parts: &[Segment<'_>], span: DatabaseSpan, now_s: Option<u64>) {
+        let Some(writer) = &mut self.writer else { return };
+        let mut head = Vec::new();
+        if let Some(now_s) = now_s.filter(|now_s| self.last_timestamp_s < *now_s) {
+            self.last_timestamp_s = now_s;
+            write_timestamp(&mut head, now_s);
+        }
+        if self.selected.replace(span.last) != Some(span.first) {
+            head.extend(select(span.first));
+        }
+        if !head.is_empty() {
+            writer.append(&[Segment::Bytes(&head)]);
+        }
+        writer.append(parts);
+    }
+
+    /// Opens the file to append to: the last incremental file that was loaded, or a new one.
+    pub fn open(&mut self, mut manifest: Manifest) -> io::Result<()> {
+        let opened = manifest.incremental().last().map(|file| file.name.clone());
+        let name = match &opened {
+            Some(name) => name.clone(),
+            None => manifest.begin_incremental(self.folder.prefix()).to_owned(),
+        };
+        let file = self.folder.open(&name, false)?;
+        let size = file.metadata()?.len();
+        if manifest != self.manifest {
+            self.folder.save_manifest(&manifest)?;
+        }
+        let verb = if opened.is_some() { "Opening" } else { "Creating" };
+        notice!("{verb} AOF incr file {name} on server start");
+        self.manifest = manifest;
+        self.writer = Some(Writer::new(file, size, 0));
+        self.state = State::On;
+        Ok(())
+    }
+
+    /// Writes and fsyncs everything. A failure is only logged: the process is about to end, or the AOF was turned off.
+    pub fn finish(&mut self) {
+        if let Some(writer) = &mut self.writer {
+            notice!("Calling fsync() on the AOF file.");
+            if let Err(e) = writer.flush() {
+                runtime::log::warning!("Fail to fsync the AOF file: {}", reason(&e));
+            }
+        }
+    }
+
+    /// Turns the AOF off, after [`Aof::finish`]. The writer is kept until its last fsync completes.
+    pub fn turn_off(&mut self) {
+        self.sync_points.clear();
+        if let Some(ended) = self.writer.take() {
+            self.other_bytes += ended.size();
+            self.closing_writer = ended.is_syncing().then_some(ended);
+        }
+        if self.state == State::WaitingForBase {
+            // The file may not exist yet.
+            let _ = fs::remove_file(self.folder.temporary_incremental());
+        }
+        self.state = State::Off;
+        self.synced_offset = 0;
+        self.rewrites.unschedule();
+    }
+
+    /// Sets the delay before each write (DEBUG AOF-FLUSH-SLEEP).
+    pub fn set_write_delay(&mut self, delay: Duration) {
+        self.write_delay = delay;
+    }
+
+    /// Sleeps before a write if DEBUG AOF-FLUSH-SLEEP asked for it.
+    pub fn debug_delay(&self) {
+        if !self.write_delay.is_zero() && self.writer.as_ref().is_some_and(|writer| writer.buffered() > 0) {
+            std::thread::sleep(self.write_delay);
+        }
+    }
+
+    /// Notes that an fsync of the first `appended` bytes was requested, which hold the stream up to `offset`.
+    pub fn add_sync_point(&mut self, appended: u64, offset: u64) {
+        self.sync_points.push_back((appended, offset));
+    }
+
+    /// The replication offset up to which everything is fsynced; `None` while the AOF is not on. `offset` is the
+    /// current one.
+    pub fn synced_offset(&self, offset: u64) -> Option<u64> {
+        let writer = self.writer().filter(|_| self.state == State::On)?;
+        let all = writer.synced() == writer.appended();
+        Some(if all { offset } else { self.synced_offset })
+    }
+
+    /// Handles the end of fsync `serial` if it is the last one of an AOF that was turned off; false if it is not.
+    pub fn finish_closing_sync(&mut self, serial: u32, result: i32) -> bool {
+        self.closing_writer.take_if(|ended| ended.finish_sync(serial, result)).is_some()
+    }
+
+    /// Handles the end of fsync `serial`; false if it is not one of the current writer's.
+    pub fn finish_sync(&mut self, serial: u32, result: i32) -> bool {
+        let known = self.writer.as_mut().is_some_and(|writer| writer.finish_sync(serial, result));
+        let synced = self.writer.as_ref().map_or(0, Writer::synced);
+        while self.sync_points.front().is_some_and(|(appended, _)| *appended <= synced) {
+            self.synced_offset = self.sync_points.pop_front().map_or(0, |(_, offset)| offset);
+        }
+        known
+    }
+}

@@ -1,0 +1,273 @@
+//! The state of AOF rewrites, and how a new base file takes the place of the old files.
+//!
+//! ```text
+//!  base.1  incr.1 | incr.2 ............ takes all commands after the moment that base.2 is a snapshot of
+//!                 | base.2 is written to a temporary file
+//!                                     | base.2 gets its name; the manifest now names only base.2 and incr.2
+//! ```
+//!
+//! At any moment the files in the manifest hold all data: until the new base file is in its place, these are the old
+//! base file and all incremental files. Files that are no longer needed stay in the manifest as history until they are
+//! deleted.
+//!
+//! An AOF that is turned on while the server runs has no base file yet. Its commands go to a temporary file, which
+//! becomes the first incremental file when the base file is complete. If the process dies before that, there is no AOF.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use ::aof::Format;
+use runtime::log::{notice, warning};
+
+use crate::keyspace::snapshots::SnapshotId;
+use crate::storage::aof::writer::Writer;
+use crate::storage::aof::{Aof, State};
+
+/// Failures in a row from which on the next automatic rewrite is delayed.
+const FAILURES_MAX: u32 = 3;
+
+/// The first delay, in ms. Each further failure doubles it.
+const RETRY_DELAY_MIN_MS: u64 = 60_000;
+
+/// The longest delay, in ms.
+const RETRY_DELAY_MAX_MS: u64 = 3_600_000;
+
+/// The delay after each failure while writes are refused for want of a rewrite, in ms.
+const URGENT_RETRY_DELAY_MS: u64 = 2000;
+
+/// The results of a core's AOF rewrites so far.
+pub struct RewriteResults {
+    /// Whether the last rewrite succeeded.
+    pub last_ok: bool,
+    /// Duration of the last rewrite, in seconds.
+    pub last_took_s: Option<u64>,
+    /// Number of successful rewrites.
+    pub count: u64,
+    /// Number of failures in a row.
+    pub failures: u32,
+}
+
+/// The state of a core's AOF rewrites.
+pub struct Rewrites {
+    results: RewriteResults,
+    /// The rewrite in progress.
+    running: Option<Running>,
+    /// A rewrite is to begin as soon as nothing prevents it.
+    scheduled: bool,
+    /// No automatic rewrite begins before this time.
+    not_before: Option<Instant>,
+}
+
+/// A rewrite in progress.
+struct Running {
+    id: SnapshotId,
+    format: Format,
+    started: Instant,
+    /// Path of the base file while it is being written.
+    temporary: PathBuf,
+}
+
+impl Default for Rewrites {
+    fn default() -> Rewrites {
+        Rewrites {
+            results: RewriteResults { last_ok: true, last_took_s: None, count: 0, failures: 0 },
+            running: None,
+            scheduled: false,
+            not_before: None,
+        }
+    }
+}
+
+impl Rewrites {
+    /// The results of the rewrites so far.
+    pub fn results(&self) -> &RewriteResults {
+        &self.results
+    }
+
+    /// Seconds since the rewrite in progress began.
+    pub fn running_s(&self) -> Option<u64> {
+        self.running.as_ref().map(|running| running.started.elapsed().as_secs())
+    }
+
+    /// Whether a rewrite is to begin as soon as nothing prevents it.
+    pub fn is_scheduled(&self) -> bool {
+        self.scheduled
+    }
+
+    /// Schedules a rewrite. After several failures in a row it waits for the end of the delay.
+    pub fn schedule(&mut self) {
+        self.scheduled = true;
+    }
+
+    /// Schedules a rewrite and ends the delay after failures.
+    pub fn schedule_without_delay(&mut self) {
+        self.scheduled = true;
+        self.not_before = None;
+    }
+
+    /// Notes that no rewrite is scheduled any more.
+    pub fn unschedule(&mut self) {
+        self.scheduled = false;
+    }
+
+    /// Whether a rewrite may begin: none is in progress, and the delay after failures is over.
+    pub fn may_begin(&self) -> bool {
+        self.running.is_none() && self.not_before.is_none_or(|at| Instant::now() >= at)
+    }
+
+    /// Notes that a rewrite begins. Snapshot `id` is written to `temporary`.
+    pub fn begin(&mut self, id: SnapshotId, format: Format, temporary: PathBuf) {
+        self.running = Some(Running { id, format, started: Instant::now(), temporary });
+    }
+
+    /// Ends the rewrite of snapshot `id`. Returns the format of its base file; `None` if the rewrite was cancelled.
+    pub fn finish(&mut self, id: SnapshotId) -> Option<Format> {
+        let running = self.running.take_if(|running| running.id == id)?;
+        self.results.last_took_s = Some(running.started.elapsed().as_secs());
+        Some(running.format)
+    }
+
+    /// Cancels the rewrite in progress. Returns its snapshot and temporary file.
+    pub fn cancel(&mut self) -> Option<(SnapshotId, PathBuf)> {
+        self.running.take().map(|running| (running.id, running.temporary))
+    }
+
+    /// Notes a successful rewrite.
+    pub fn note_success(&mut self) {
+        (self.results.last_ok, self.results.failures, self.not_before) = (true, 0, None);
+        self.results.count += 1;
+    }
+
+    /// Notes a failed rewrite, and delays the next one after several failures in a row.
+    fn note_failure(&mut self, is_urgent: bool) {
+        self.results.last_ok = false;
+        self.results.failures += 1;
+        if is_urgent {
+            self.delay(URGENT_RETRY_DELAY_MS);
+        } else if self.results.failures >= FAILURES_MAX {
+            let doubled = (self.results.failures - FAILURES_MAX).min(16);
+            let wait_ms = (RETRY_DELAY_MIN_MS << doubled).min(RETRY_DELAY_MAX_MS);
+            self.delay(wait_ms);
+            warning!(
+                "Background AOF rewrite has repeatedly failed and triggered the limit, will retry in {} minutes",
+                wait_ms / 60_000
+            );
+        }
+    }
+
+    fn delay(&mut self, ms: u64) {
+        self.not_before = Some(Instant::now() + Duration::from_millis(ms));
+    }
+}
+
+impl Aof {
+    /// Whether an fsync has failed, so that only a rewrite makes the files complete again.
+    pub fn needs_rewrite(&self) -> bool {
+        self.writer().is_some_and(Writer::needs_rewrite)
+    }
+
+    /// Notes a failed rewrite.
+    pub fn note_failed_rewrite(&mut self) {
+        self.rewrites.note_failure(self.needs_rewrite());
+    }
+
+    /// Closes the current file and begins the next one, in the core's folder `home`.
+    pub fn begin_next_file(&mut self, home: &Path) -> io::Result<()> {
+        if self.folder.set_home(home) {
+            // The files written so far stay in the old folder: the AOF needs a new base file.
+            self.manifest = ::aof::Manifest::default();
+            if self.state == State::On {
+                self.state = State::WaitingForBase;
+            }
+        }
+        self.folder.create()?;
+        if self.manifest.is_empty() {
+            // An AOF that was turned off earlier may have left files here: they become history.
+            self.manifest = self.folder.load_manifest().map_err(io::Error::other)?;
+        }
+        if self.state == State::Off {
+            return Ok(());
+        }
+        if let Some(writer) = &mut self.writer {
+            // The attempts after a failed fsync share a file, or a bad disk would fill the manifest.
+            if self.state == State::On && writer.is_unused_replacement() {
+                return Ok(());
+            }
+            writer.flush().or_else(|e| if writer.needs_rewrite() { Ok(()) } else { Err(e) })?;
+        }
+        let mut manifest = self.manifest.clone();
+        let path = if self.state == State::On {
+            let name = manifest.begin_incremental(self.folder.prefix()).to_owned();
+            self.folder.path(&name)
+        } else {
+            self.folder.temporary_incremental()
+        };
+        let file = self.folder.open_path(&path, true)?;
+        if manifest != self.manifest {
+            self.folder.save_manifest(&manifest)?;
+            notice!("Creating AOF incr file {} on background rewrite", path.display());
+        }
+        self.manifest = manifest;
+        self.selected = None;
+        match &mut self.writer {
+            Some(writer) => {
+                self.other_bytes += writer.size();
+                writer.switch_to(file);
+            }
+            None => {
+                let syncs = self.closing_writer.as_ref().map_or(0, Writer::syncs);
+                self.writer = Some(Writer::new(file, 0, syncs));
+            }
+        }
+        Ok(())
+    }
+
+    /// Puts the complete base file in its place: renames it, and removes older files from the manifest's active ones.
+    pub fn finish_rewrite(&mut self, format: Format, temporary: &Path) -> io::Result<()> {
+        let prefix = self.folder.prefix().to_owned();
+        let mut manifest = self.manifest.clone();
+        let base = manifest.begin_base(&prefix, format).to_owned();
+        fs::rename(temporary, self.folder.path(&base))?;
+        let mut adopted = None;
+        if self.state == State::WaitingForBase {
+            manifest.retire_incremental(0);
+            let name = manifest.begin_incremental(&prefix).to_owned();
+            fs::rename(self.folder.temporary_incremental(), self.folder.path(&name))?;
+            adopted = Some(name);
+        } else {
+            manifest.retire_incremental(usize::from(self.state == State::On));
+        }
+        self.folder.save_manifest(&manifest).inspect_err(|_| {
+            // The rename is undone: the manifest does not name the file, so it goes on as the temporary one.
+            if let Some(name) = &adopted {
+                let _ = fs::rename(self.folder.path(name), self.folder.temporary_incremental());
+            }
+        })?;
+        self.manifest = manifest;
+        self.set_base_bytes(fs::metadata(self.folder.path(&base))?.len());
+        if self.state == State::WaitingForBase {
+            self.state = State::On;
+        }
+        if let Some(writer) = &mut self.writer {
+            writer.note_rewrite();
+        }
+        Ok(())
+    }
+
+    /// Removes the history from the manifest and returns its files, which the caller deletes. Returns none if the
+    /// manifest cannot be saved.
+    pub fn clear_history(&mut self) -> Vec<PathBuf> {
+        let paths: Vec<PathBuf> =
+            self.manifest.history().iter().map(|entry| self.folder.path(&entry.name)).collect();
+        if !paths.is_empty() {
+            let mut manifest = self.manifest.clone();
+            manifest.clear_history();
+            if self.folder.save_manifest(&manifest).is_err() {
+                return Vec::new();
+            }
+            self.manifest = manifest;
+        }
+        paths
+    }
+}

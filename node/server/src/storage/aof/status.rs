@@ -1,0 +1,51 @@
+//! The functions of the append-only file (AOF) that need the whole core. Its state is in `storage::aof`.
+//!
+//! - `load`, `replay`: run the commands in the files again at startup.
+//! - `commit`: writes what was appended at the end of an event loop iteration, and decides which replies wait for an
+//!   fsync.
+//! - `rewrite`: replaces the files with a new base file, and turns the AOF on and off.
+
+use std::io;
+
+use commands::Error;
+use config::reason;
+use runtime::log::notice;
+
+use crate::core::Core;
+
+impl Core {
+    /// Opens the AOF that was loaded, or creates one.
+    ///
+    /// # Errors
+    /// The system's error; it was logged.
+    pub fn open_aof(&mut self) -> io::Result<()> {
+        self.propagation.aof.folder.create()?;
+        let mut manifest = self.propagation.aof.manifest().clone();
+        if manifest.is_empty() {
+            let format = self.base_format();
+            let base = manifest.begin_base(self.propagation.aof.folder.prefix(), format).to_owned();
+            let path = self.propagation.aof.folder.path(&base);
+            self.write_first_base(format, &path)?;
+            notice!("Creating AOF base file {base} on server start");
+        }
+        self.propagation.aof.open(manifest)
+    }
+
+    /// At shutdown: writes and fsyncs the AOF.
+    pub fn finish_aof(&mut self) {
+        self.propagation.aof.finish();
+    }
+
+    /// The replication offset up to which everything is fsynced in this node's AOF; `None` without an AOF.
+    pub fn aof_synced_offset(&self) -> Option<u64> {
+        self.propagation.aof.synced_offset(self.propagation.replication.offset())
+    }
+
+    /// The error for write commands while the AOF cannot be written.
+    #[inline]
+    pub fn aof_error(&self) -> Option<Error> {
+        let errno = self.propagation.aof.writer()?.error()?;
+        let reason = reason(&io::Error::from_raw_os_error(errno));
+        Some(Error::text(format!("MISCONF Errors writing to the AOF file: {reason}")))
+    }
+}

@@ -1,0 +1,64 @@
+//! DEBUG subcommands for persistence: reload the files, delay writes.
+
+use std::time::Duration;
+
+use commands::{CommandResult, Error};
+use runtime::log::{notice, warning};
+
+use crate::exec::server_commands::Call;
+use crate::storage::load_options::ExistingKeys;
+
+const NOT_LOADED: Error = Error::new("ERR Error trying to load the AOF files, check server logs");
+
+const NOT_RELOADED: Error = Error::new("ERR Error trying to load the RDB dump, check server logs");
+
+const BAD_OPTION: Error = Error::new("ERR DEBUG RELOAD only supports the MERGE, NOFLUSH and NOSAVE options.");
+
+/// DEBUG RELOAD [MERGE] [NOFLUSH] [NOSAVE]
+pub fn reload(call: &mut Call<'_>) -> CommandResult {
+    let (mut save, mut flush, mut merge) = (true, true, false);
+    for index in 2..call.args.len() {
+        match () {
+            () if call.args.is(index, "nosave") => save = false,
+            () if call.args.is(index, "noflush") => flush = false,
+            () if call.args.is(index, "merge") => merge = true,
+            () => return Err(BAD_OPTION),
+        }
+    }
+    let present = match (flush, merge) {
+        (true, _) => ExistingKeys::Replaced,
+        (false, true) => ExistingKeys::Merged,
+        (false, false) => ExistingKeys::Kept,
+    };
+    call.core.fail_slot_migrations();
+    if save {
+        call.core.save_despite_running()?;
+    }
+    call.core.reload_rdb_file(present).map_err(|sentence| {
+        warning!("{sentence}");
+        NOT_RELOADED
+    })?;
+    warning!("DB reloaded by DEBUG RELOAD");
+    call.client.reply.ok();
+    Ok(())
+}
+
+/// DEBUG LOADAOF
+pub fn load_aof(call: &mut Call<'_>) -> CommandResult {
+    call.core.fail_slot_migrations();
+    call.core.reload_aof().map_err(|sentence| {
+        warning!("{sentence}");
+        NOT_LOADED
+    })?;
+    notice!("Append Only File loaded by DEBUG LOADAOF");
+    call.client.reply.ok();
+    Ok(())
+}
+
+/// DEBUG AOF-FLUSH-SLEEP microseconds
+pub fn flush_sleep(call: &mut Call<'_>) -> CommandResult {
+    let us = call.args.integer(2)?;
+    call.core.propagation.aof.set_write_delay(Duration::from_micros(us.max(0).unsigned_abs()));
+    call.client.reply.ok();
+    Ok(())
+}

@@ -1,0 +1,207 @@
+//! Writes a snapshot to a file. The file replaces the old one only when it is complete and fsynced.
+//!
+//! Only the core's own thread renames, and only for a snapshot that is still wanted. Whoever saves something newer ends
+//! the older snapshot, so an older file never replaces a newer one.
+
+use std::cell::RefCell;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use futures_lite::future;
+use runtime::executor;
+use runtime::executor::File;
+use runtime::log::warning;
+
+use crate::core::Core;
+use crate::keyspace::snapshots::{Pull, SnapshotId};
+use crate::process::dumps;
+use crate::storage::load_options::debug_delay;
+
+/// Bytes per write, large enough that the time spent waiting for writes does not matter.
+const WRITE_BYTES: usize = 1024 * 1024;
+
+/// Bytes between fsyncs of a growing file, which keeps the last fsync short (`rdb-save-incremental-fsync`).
+const SYNC_BYTES: u64 = 4 * 1024 * 1024;
+
+/// During a longer pause, how often to check that the snapshot is still wanted.
+const PAUSE_STEP: Duration = Duration::from_millis(10);
+
+/// Why a snapshot was not written.
+#[derive(Debug)]
+pub enum WriteError {
+    /// The system's error.
+    Io(io::Error),
+    /// The snapshot was cancelled.
+    Cancelled,
+}
+
+impl From<io::Error> for WriteError {
+    fn from(error: io::Error) -> WriteError {
+        WriteError::Io(error)
+    }
+}
+
+impl Core {
+    /// The path of the file of snapshot `id` while it is written. It has the node ID in it, because containers that share
+    /// a folder have the same process ID.
+    pub fn temporary_path(&self, prefix: &str, id: SnapshotId, extension: &str) -> PathBuf {
+        let (process, node) = (std::process::id(), self.node.cluster.my_id());
+        self.folder().join(format!("{prefix}-{process}-{}-{node}.{extension}", id.number()))
+    }
+}
+
+/// Writes the snapshot `id` to `temporary` and renames that to `to`. The next part is produced while one is being
+/// written. The caller ends the snapshot afterwards.
+pub async fn write_snapshot(
+    core: &Rc<RefCell<Core>>,
+    id: SnapshotId,
+    temporary: &Path,
+    to: &Path,
+    incremental_sync: bool,
+) -> Result<(), WriteError> {
+    write_temporary(core, id, temporary, incremental_sync).await?;
+    let renamed = replace_if_wanted(&core.borrow(), id, temporary, to);
+    if renamed.is_err() {
+        // A file with this name is of no use.
+        let _ = executor::remove(temporary).await;
+    }
+    let (old, to) = (renamed?, to.to_owned());
+    let finish = move || {
+        drop(old);
+        dumps::sync_folder_of(&to)
+    };
+    Ok(executor::run_on_helper(finish).await?)
+}
+
+/// Gives the complete file of snapshot `id` its name, and returns the file that had it.
+fn replace_if_wanted(
+    core: &Core,
+    id: SnapshotId,
+    from: &Path,
+    to: &Path,
+) -> Result<Option<fs::File>, WriteError> {
+    if !core.data.snapshots.is_wanted(id) {
+        return Err(WriteError::Cancelled);
+    }
+    Ok(dumps::replace(from, to, &core.data.saves.slots_at_start).inspect_err(|e| {
+        warning!(
+            "Error moving temp DB file {} on the final destination {}: {e}",
+            from.display(),
+            to.display()
+        );
+    })?)
+}
+
+/// Like [`write_snapshot`], but leaves the file under its temporary name.
+pub async fn write_temporary(
+    core: &Rc<RefCell<Core>>,
+    id: SnapshotId,
+    temporary: &Path,
+    incremental_sync: bool,
+) -> Result<(), WriteError> {
+    let written = pull_to_file(core, id, temporary, incremental_sync).await;
+    if let Err(WriteError::Io(e)) = &written {
+        warning!("Write error while saving DB to the disk: {e}");
+    }
+    if written.is_err() {
+        // The file may not exist.
+        let _ = executor::remove(temporary).await;
+    }
+    written
+}
+
+async fn pull_to_file(
+    core: &Rc<RefCell<Core>>,
+    id: SnapshotId,
+    path: &Path,
+    incremental_sync: bool,
+) -> Result<(), WriteError> {
+    let mut file = File::create(path)?;
+    let mut synced = 0;
+    let (mut bytes, mut state) = pull_portion(core, id).await;
+    loop {
+        if state == Pull::Cancelled {
+            return Err(WriteError::Cancelled);
+        }
+        let last = state == Pull::Done;
+        let write = async {
+            file.write(std::mem::take(&mut bytes)).await?;
+            if incremental_sync && file.position() - synced >= SYNC_BYTES {
+                file.sync().await?;
+                synced = file.position();
+            }
+            io::Result::Ok(())
+        };
+        if last {
+            write.await?;
+            file.sync().await?;
+            return Ok(());
+        }
+        let (written, next) = future::zip(write, pull_portion(core, id)).await;
+        written?;
+        (bytes, state) = next;
+    }
+}
+
+/// Produces the next part of a snapshot in time slices; clients are served between them.
+async fn pull_portion(core: &Rc<RefCell<Core>>, id: SnapshotId) -> (Vec<u8>, Pull) {
+    let mut bytes = Vec::with_capacity(WRITE_BYTES);
+    loop {
+        let state = core.borrow_mut().pull_snapshot(id, &mut bytes);
+        if state != Pull::More || bytes.len() >= WRITE_BYTES {
+            return (bytes, state);
+        }
+        pause_after_key(core, id).await;
+    }
+}
+
+/// Lets other tasks run before the snapshot continues. Sleeps longer if a test asked for that (`rdb-key-save-delay`).
+pub async fn pause_after_key(core: &Rc<RefCell<Core>>, id: SnapshotId) {
+    let delay_us = core.borrow().config.persistence.rdb_key_save_delay;
+    executor::yield_now().await;
+    let until = Instant::now() + Duration::from_micros(u64::try_from(delay_us).unwrap_or(0));
+    while Instant::now() < until && core.borrow().data.snapshots.is_wanted(id) {
+        executor::sleep(PAUSE_STEP.min(until - Instant::now())).await;
+    }
+}
+
+/// Like [`write_snapshot`], but blocks the core until everything is done.
+///
+/// # Errors
+/// The system's error.
+pub fn write_snapshot_blocking(
+    core: &mut Core,
+    id: SnapshotId,
+    temporary: &Path,
+    to: &Path,
+) -> io::Result<()> {
+    let written = pull_all(core, id, temporary).and_then(|()| {
+        dumps::replace(temporary, to, &core.data.saves.slots_at_start)?;
+        dumps::sync_folder_of(to)
+    });
+    if let Err(e) = &written {
+        warning!("Write error saving DB on disk: {e}");
+        // The file may not exist.
+        let _ = fs::remove_file(temporary);
+    }
+    written
+}
+
+fn pull_all(core: &mut Core, id: SnapshotId, path: &Path) -> io::Result<()> {
+    let mut file = fs::File::create(path)?;
+    let mut bytes = Vec::with_capacity(WRITE_BYTES);
+    loop {
+        let state = core.pull_snapshot(id, &mut bytes);
+        debug_delay(core.config.persistence.rdb_key_save_delay, core.data.snapshots.progress(id).0);
+        if state != Pull::More || bytes.len() >= WRITE_BYTES {
+            file.write_all(&bytes)?;
+            bytes.clear();
+        }
+        if state != Pull::More {
+            return file.sync_all();
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! The state of SAVE, BGSAVE and automatic saves. `storage::rdb::saves` carries them out.
+
+use std::time::Instant;
+
+use cluster::SlotSet;
+use commands::Error;
+use config::SavePoint;
+use runtime::log::notice;
+
+use crate::keyspace::snapshots::SnapshotId;
+
+/// Answer to SAVE and BGSAVE while a background save is in progress.
+pub const IN_PROGRESS: Error = Error::new("ERR Background save already in progress");
+
+/// Answer to BGSAVE CANCEL if there is nothing to cancel.
+pub const NOTHING_TO_CANCEL: Error =
+    Error::new("ERR Background saving is currently not in progress or scheduled");
+
+/// Seconds before an automatic save is tried again after a failure.
+const RETRY_S: u64 = 5;
+
+/// The results of a core's saves so far.
+pub struct SaveResults {
+    /// When the keys were last saved, or the process started; Unix time in seconds.
+    pub last_s: u64,
+    /// False after a failed background save, until a save succeeds.
+    pub last_ok: bool,
+    /// Duration of the last background save, in seconds.
+    pub last_took_s: Option<u64>,
+    /// Number of successful saves.
+    pub count: u64,
+}
+
+/// The state of a core's saves.
+pub struct Saves {
+    results: SaveResults,
+    /// A background save is to begin as soon as possible.
+    scheduled: bool,
+    /// When the last background save began, and when the last save succeeded. Steps of the wall clock change neither.
+    last_begun: Instant,
+    last_saved: Instant,
+    /// The background save in progress.
+    running: Option<Running>,
+    /// The start has read the RDB file, if there was one, and not an append-only file.
+    pub is_loaded: bool,
+    /// The core's slots at that time. A file that does not say which slots it holds counts as holding these.
+    pub slots_at_start: SlotSet,
+}
+
+/// A background save in progress.
+struct Running {
+    id: SnapshotId,
+    started: Instant,
+    /// Number of changes that the save includes, to be subtracted from the counter when it succeeds.
+    dirty: u64,
+    /// The save was scheduled by FLUSHALL or within a transaction. An explicit SAVE or BGSAVE replaces it.
+    replaceable: bool,
+}
+
+impl Saves {
+    /// The state at startup. Like Redis, it counts the start as the last save.
+    pub fn new(now_s: u64) -> Saves {
+        Saves {
+            results: SaveResults { last_s: now_s, last_ok: true, last_took_s: None, count: 0 },
+            scheduled: false,
+            last_begun: Instant::now(),
+            last_saved: Instant::now(),
+            running: None,
+            is_loaded: false,
+            slots_at_start: SlotSet::default(),
+        }
+    }
+
+    /// The results of the saves so far.
+    #[inline]
+    pub fn results(&self) -> &SaveResults {
+        &self.results
+    }
+
+    /// The background save in progress, and its duration so far in seconds.
+    pub fn running(&self) -> Option<(SnapshotId, u64)> {
+        self.running.as_ref().map(|running| (running.id, running.started.elapsed().as_secs()))
+    }
+
+    /// Schedules a background save, which begins as soon as possible.
+    pub fn schedule(&mut self) {
+        self.scheduled = true;
+    }
+
+    /// Cancels a scheduled save. Returns whether there was one.
+    pub fn unschedule(&mut self) -> bool {
+        std::mem::take(&mut self.scheduled)
+    }
+
+    /// Whether a background save must begin: one is scheduled, or `dirty` changes reach one of `points`. Logs the save
+    /// point.
+    pub fn is_due(&self, dirty: u64, points: &[SavePoint]) -> bool {
+        let may_try = self.results.last_ok || self.last_begun.elapsed().as_secs() >= RETRY_S;
+        if self.running.is_some() || !may_try {
+            return false;
+        }
+        let since = self.last_saved.elapsed().as_secs();
+        let reached = points.iter().find(|point| {
+            dirty >= point.changes.unsigned_abs() && since >= point.seconds.unsigned_abs().max(1)
+        });
+        if let Some(point) = reached {
+            notice!("{} changes in {} seconds. Saving...", point.changes, point.seconds);
+        }
+        reached.is_some() || self.scheduled
+    }
+
+    /// Notes that the background save of snapshot `id` begins. It includes `dirty` changes.
+    pub fn begin(&mut self, id: SnapshotId, dirty: u64) {
+        let replaceable = self.unschedule();
+        self.last_begun = Instant::now();
+        self.running = Some(Running { id, started: Instant::now(), dirty, replaceable });
+    }
+
+    /// Removes the background save in progress if an explicit save replaces it. Returns its snapshot.
+    pub fn take_replaceable(&mut self) -> Option<SnapshotId> {
+        self.running.take_if(|running| running.replaceable).map(|running| running.id)
+    }
+
+    /// Ends the background save of snapshot `id`. Returns the number of changes it includes; `None` if another save has
+    /// replaced it.
+    pub fn finish(&mut self, id: SnapshotId) -> Option<u64> {
+        let running = self.running.take_if(|running| running.id == id)?;
+        self.results.last_took_s = Some(running.started.elapsed().as_secs());
+        Some(running.dirty)
+    }
+
+    /// Notes a successful save.
+    pub fn note_success(&mut self, now_s: u64) {
+        self.results.last_s = now_s;
+        self.last_saved = Instant::now();
+        self.results.last_ok = true;
+        self.results.count += 1;
+    }
+
+    /// Notes a failed background save.
+    pub fn note_failure(&mut self) {
+        self.results.last_ok = false;
+    }
+
+    /// Notes that everything is saved now, so that no scheduled or running save is needed. Returns the snapshot of the
+    /// running one.
+    pub fn note_all_saved(&mut self) -> Option<SnapshotId> {
+        self.scheduled = false;
+        self.running.take().map(|running| running.id)
+    }
+}

@@ -1,0 +1,269 @@
+//! Loads a snapshot into a separate keyspace.
+//!
+//! The snapshot can be a file at startup, a master's snapshot, the base file of an AOF, or the file of DEBUG RELOAD.
+//! The caller feeds its bytes and runs the load in time slices. When the snapshot is complete and its checksum is
+//! right, [`StagedLoad::install`] moves the keys into the core's keyspace, slot by slot and without copying. So clients
+//! never see part of a snapshot, and a damaged one changes nothing.
+
+use std::time::{Duration, Instant};
+
+use base::{Slot, key_slot};
+use cluster::SlotSet;
+use commands::AccessInfo;
+use rdb::format::Family;
+use rdb::load::{Event, Key, LoadError, Loader};
+use replication::Id;
+use runtime::log::notice;
+use store::{Databases, DbIndex};
+
+use crate::core::Core;
+use crate::process::settings::rdb_family;
+use crate::scripts::RestorePolicy;
+use crate::storage::load_options::{
+    ExistingKeys, ExpiredPolicy, FAMILY, KeyCounts, OPEN_SLOTS, Progress, debug_delay,
+};
+
+/// Maximum number of empty keys to log by name.
+const EMPTY_KEYS_NAMED: u64 = 10;
+
+/// A snapshot being loaded.
+pub struct StagedLoad {
+    loader: Loader,
+    keys: Databases,
+    functions: Vec<Vec<u8>>,
+    expired: ExpiredPolicy,
+    /// The slots whose keys are loaded; `None` for all.
+    pub slots: Option<SlotSet>,
+    complete: bool,
+    /// The replication ID and offset that the snapshot belongs to.
+    stream: (Option<Id>, Option<u64>),
+    /// The database that is selected there.
+    stream_db: DbIndex,
+    /// Migrating and importing slots, as the cluster state machine writes them.
+    open_slots: String,
+    /// Where the data came from.
+    origin: Family,
+    /// Keys loaded and skipped so far.
+    counts: KeyCounts,
+}
+
+impl StagedLoad {
+    /// Begins to load a snapshot.
+    pub fn new(core: &Core, expired: ExpiredPolicy) -> StagedLoad {
+        StagedLoad {
+            loader: Loader::new(
+                core.config.persistence.rdbchecksum,
+                core.data.settings.restore_checks.versions,
+            ),
+            keys: Databases::new(),
+            functions: Vec::new(),
+            expired,
+            slots: None,
+            complete: false,
+            origin: Family::default(),
+            stream: (None, None),
+            stream_db: 0,
+            open_slots: String::new(),
+            counts: KeyCounts::default(),
+        }
+    }
+
+    /// Adds the next bytes.
+    pub fn feed(&mut self, bytes: &[u8]) {
+        self.loader.feed(bytes);
+    }
+
+    /// Bytes that were fed and not processed. After the end of the snapshot they do not belong to it.
+    pub fn rest(&self) -> &[u8] {
+        self.loader.rest()
+    }
+
+    /// Whether the snapshot is complete.
+    pub fn is_complete(&self) -> bool {
+        self.complete
+    }
+
+    /// The replication ID and offset that the snapshot belongs to, if it contains them.
+    pub fn replication_position(&self) -> Option<(Id, u64)> {
+        Some((self.stream.0?, self.stream.1?))
+    }
+
+    /// The database in which the replication stream goes on.
+    pub fn stream_db(&self) -> DbIndex {
+        self.stream_db
+    }
+
+    /// The master's migrating and importing slots, as the cluster state machine writes them.
+    pub fn open_slots(&self) -> &str {
+        &self.open_slots
+    }
+
+    /// The error for a snapshot whose bytes end too early.
+    pub fn truncation_error(&self) -> String {
+        format!("Short read: it ends at offset {}, in the middle", self.loader.position())
+    }
+
+    /// Processes the bytes fed so far, for about `limit`.
+    ///
+    /// # Errors
+    /// Why the snapshot cannot be used, as part of a sentence.
+    pub fn run(&mut self, core: &Core, limit: Duration) -> Result<Progress, String> {
+        let start = Instant::now();
+        while !self.complete && start.elapsed() < limit {
+            let event = self.loader.next(&core.data.settings.limits).map_err(|e: LoadError| e.to_string())?;
+            match event {
+                None => return Ok(Progress::NeedsInput),
+                Some(event) => self.handle_event(core, event)?,
+            }
+        }
+        Ok(if self.complete { Progress::Complete } else { Progress::More })
+    }
+
+    fn handle_event(&mut self, core: &Core, event: Event) -> Result<(), String> {
+        match event {
+            Event::End => self.complete = true,
+            Event::Sizes(..) => {}
+            Event::Database(number) => {
+                self.keys.select(
+                    DbIndex::try_from(number)
+                        .map_err(|_| format!("its database {number} is beyond the last one possible"))?,
+                );
+            }
+            Event::Aux(name, text) => self.read_aux_field(&name, &text),
+            Event::Function(code) => self.functions.push(code),
+            Event::ModuleData(module) => notice!("Skipping the auxiliary data of the module '{module}'"),
+            Event::Key(key) => {
+                self.add_key(core, key)?;
+                debug_delay(core.config.persistence.key_load_delay, self.counts.loaded);
+            }
+        }
+        Ok(())
+    }
+
+    fn read_aux_field(&mut self, name: &[u8], text: &[u8]) {
+        let shown = String::from_utf8_lossy(text);
+        match (name, text) {
+            // Valkey 7 and Ringmaster 0.1 call themselves so.
+            (b"redis-ver", b"7.2.4") => {}
+            (b"redis-ver", _) => self.origin = Family::Redis,
+            (name, b"valkey") if name == FAMILY.as_bytes() => self.origin = Family::Valkey,
+            _ => {}
+        }
+        match name {
+            b"redis-ver" | b"valkey-ver" => notice!("Loading RDB produced by version {shown}"),
+            b"used-mem" => {
+                let bytes: f64 = shown.parse().unwrap_or(0.0);
+                notice!("RDB memory usage when created {:.2} Mb", bytes / f64::from(1 << 20));
+            }
+            b"repl-id" => self.stream.0 = Id::parse(text),
+            name if name == OPEN_SLOTS.as_bytes() => self.open_slots = shown.into_owned(),
+            b"repl-stream-db" => self.stream_db = shown.parse().unwrap_or(0),
+            b"repl-offset" => self.stream.1 = shown.parse().ok(),
+            _ => {}
+        }
+    }
+
+    fn add_key(&mut self, core: &Core, key: Key) -> Result<(), String> {
+        let Key { key, value, expire_ms, idle_s, frequency } = key;
+        let Some(value) = value else {
+            self.counts.empty += 1;
+            if self.counts.empty <= EMPTY_KEYS_NAMED {
+                notice!("rdbLoadObject skipping empty key: {}", key.escape_ascii());
+            }
+            return Ok(());
+        };
+        if self.expired == ExpiredPolicy::Drop && expire_ms.is_some_and(|at_ms| at_ms < core.now_ms) {
+            self.counts.expired += 1;
+            return Ok(());
+        }
+        let slot = key_slot(&key);
+        if self.slots.as_ref().is_some_and(|slots| !slots.contains(slot)) {
+            return Ok(());
+        }
+        if self.keys.get(slot, &key).is_some() {
+            return Err(format!("RDB has duplicated key '{}'", key.escape_ascii()));
+        }
+        self.keys.set(slot, &key, value, expire_ms);
+        self.counts.loaded += 1;
+        let used = frequency
+            .map(AccessInfo::Frequency)
+            .or(idle_s.map(AccessInfo::IdleSeconds))
+            .unwrap_or(AccessInfo::IdleSeconds(0));
+        if let (Some(clock), Some(entry)) =
+            (used.clock(core.now_ms, core.data.settings.lfu), self.keys.get(slot, &key))
+        {
+            entry.set_clock(clock);
+        }
+        Ok(())
+    }
+
+    /// Moves the keys and functions of the complete snapshot into the core.
+    ///
+    /// # Errors
+    /// Why it cannot be installed, as part of a sentence. Nothing was changed then.
+    pub fn install(mut self, core: &mut Core, present: ExistingKeys) -> Result<KeyCounts, String> {
+        for (db, keys) in self.keys.each().filter(|_| present == ExistingKeys::Kept) {
+            let clash =
+                keys.iter().find(|(slot, entry)| core.data.keys.get_in(db, *slot, entry.key()).is_some());
+            if let Some((_, entry)) = clash {
+                return Err(format!("RDB has duplicated key '{}'", entry.key().escape_ascii()));
+            }
+        }
+        let policy = match present {
+            ExistingKeys::Replaced => RestorePolicy::Flush,
+            ExistingKeys::Kept => RestorePolicy::Append,
+            ExistingKeys::Merged => RestorePolicy::Replace,
+        };
+        core.load_function_libraries(&self.functions, policy)
+            .map_err(|why| format!("a library of functions cannot be loaded: {why}"))?;
+        // Nothing can fail from here on.
+        core.data.settings.family = rdb_family(&core.config, self.origin);
+        if present == ExistingKeys::Replaced {
+            core.flush_all();
+        }
+        self.move_keys(core, true);
+        // Watched keys that did not exist before have changed, too.
+        core.break_watches(|_| true);
+        Ok(self.counts)
+    }
+
+    /// The keys that were loaded so far.
+    pub fn keys_mut(&mut self) -> &mut Databases {
+        &mut self.keys
+    }
+
+    /// Moves the keys that the core does not have into it. Returns the number of keys that were loaded.
+    pub fn add_missing(mut self, core: &mut Core) -> u64 {
+        self.move_keys(core, false);
+        self.counts.loaded
+    }
+
+    fn move_keys(&mut self, core: &mut Core, replaces: bool) {
+        for db in self.keys.in_use() {
+            self.keys.select(db);
+            core.in_database(db, |core| self.move_selected(core, replaces));
+        }
+    }
+
+    fn move_selected(&mut self, core: &mut Core, replaces: bool) {
+        while let Some(slot) = self.keys.next_filled_slot(0) {
+            core.data.snapshots.before_slot_change(&core.data.keys, slot);
+            if core.data.keys.slot_len(slot) == 0 {
+                core.data.keys.put_slot(slot, self.keys.take_slot(slot));
+            } else {
+                self.merge_slot(core, slot, replaces);
+            }
+        }
+    }
+
+    /// Moves the keys of a slot one by one.
+    fn merge_slot(&mut self, core: &mut Core, slot: Slot, replaces: bool) {
+        let names: Vec<Vec<u8>> = self.keys.slot(slot).iter().map(|entry| entry.key().to_vec()).collect();
+        for entry in names.iter().filter_map(|name| self.keys.remove(slot, name)) {
+            let is_wanted = replaces || core.data.keys.get(slot, entry.key()).is_none();
+            if let Some(unused) = if is_wanted { core.data.keys.put(slot, entry) } else { Some(entry) } {
+                core.data.garbage.push(unused);
+            }
+        }
+    }
+}

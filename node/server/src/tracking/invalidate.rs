@@ -1,0 +1,220 @@
+//! Client-side caching: notifies clients of changes to keys that they may have in their own cache.
+//!
+//! Messages are RESP3 pushes, or go to another connection (REDIRECT). In RESP2, that connection must be subscribed to
+//! `__redis__:invalidate`. `tracking` has the state, and `remote` handles clients of other cores.
+//!
+//! Source: the page "Client-side caching reference" and the command pages of CLIENT TRACKING and CLIENT CACHING.
+
+use base::key_slot;
+use bytes::Bytes;
+use cluster::SlotSet;
+use commands::Args;
+use commands::table::CommandRef;
+use resp::{Proto, Reply};
+use store::EntryRef;
+
+use crate::client::connection::{Client, Closing};
+use crate::core::Core;
+use crate::mesh::frame::InvalidationKind;
+use crate::process::session::SessionId;
+use crate::tracking::{Invalidation, Mode, TrackingMode};
+
+/// The channel for invalidations in RESP2.
+const CHANNEL: &[u8] = b"__redis__:invalidate";
+
+/// The maximum number of keys that are removed at once if the table is full.
+const EVICTIONS: usize = 100;
+
+impl Core {
+    /// Starts tracking for a client of this core.
+    pub fn track(&mut self, session: SessionId, wishes: TrackingMode) {
+        if wishes.mode == Mode::Broadcast {
+            wishes
+                .prefixes
+                .iter()
+                .for_each(|p| self.observers.tracking.prefixes.add(p, session, !wishes.no_loop));
+            if wishes.ingress {
+                self.request_broadcasts(session, &wishes);
+            }
+        }
+        self.observers.tracking.add(session.index, wishes);
+        self.update_event_recording();
+    }
+
+    /// Ends tracking for a client of this core. The keys that it has read stay in the table until they change.
+    pub fn stop_tracking(&mut self, client: &mut Client) {
+        client.tracks_reads = false;
+        let Some(wishes) = self.observers.tracking.remove(client.index) else { return };
+        let session = self.session(client);
+        if wishes.mode == Mode::Broadcast {
+            self.observers.tracking.prefixes.forget(session);
+            if wishes.ingress {
+                self.end_broadcast_from_siblings(session);
+            }
+        }
+        self.update_event_recording();
+    }
+
+    /// Ends the effect of CLIENT CACHING after a command. It lasts for one command or one transaction; other
+    /// subcommands of CLIENT do not end it.
+    pub fn end_caching(&mut self, client: &Client, found: Option<CommandRef>) {
+        let lasts = client.in_multi()
+            || client.paused
+            || found.and_then(|found| found.container).is_some_and(|container| container.name == "client");
+        if let Some(wishes) = self.observers.tracking.of_mut(client.index).filter(|_| !lasts) {
+            wishes.caching = false;
+        }
+    }
+
+    /// Remembers that a client has read the keys of this command.
+    pub fn remember_read(&mut self, found: CommandRef, args: &Args<'_>, session: SessionId) {
+        let table = &mut self.observers.tracking.table;
+        let _ = found.command.each_key(args, &mut |i| table.remember(args[i], session));
+        self.data.effects.listening = true;
+        self.limit_tracking();
+    }
+
+    /// Removes random keys from the table while there are more than `tracking-table-max-keys`, and notifies their
+    /// readers. One call removes a limited number.
+    pub fn limit_tracking(&mut self) {
+        let most = self.config.limits.tracking_table_max_keys as usize;
+        for _ in 0..EVICTIONS {
+            let keys = self.observers.tracking.table.len();
+            if most == 0 || keys <= most {
+                return;
+            }
+            let place = self.random.below(keys as u64) as usize;
+            if let Some(key) = self.observers.tracking.table.key_at(place) {
+                self.invalidate_readers(&key, None);
+            }
+        }
+    }
+
+    /// Notifies clients that `key` has changed. `writer` is the client that changed it. `of_itself`: the key has
+    /// expired or moves away, so in broadcasting mode the writer is notified too, even with NOLOOP.
+    pub fn invalidate(&mut self, key: &Bytes, writer: Option<SessionId>, of_itself: bool) {
+        if !self.observers.tracking.prefixes.is_empty() {
+            self.observers.tracking.prefixes.written(key, writer.filter(|_| !of_itself));
+        }
+        if !self.observers.tracking.table.is_empty() {
+            self.invalidate_readers(key, writer);
+        }
+    }
+
+    /// Removes `key` from the table and notifies all clients that have read it.
+    fn invalidate_readers(&mut self, key: &Bytes, writer: Option<SessionId>) {
+        let Some(readers) = self.observers.tracking.table.take(key) else { return };
+        for session in readers.iter() {
+            let (own, keys) = (writer == Some(session), std::slice::from_ref(key));
+            if session.core != self.index {
+                self.invalidate_remote(
+                    session,
+                    keys,
+                    if own { InvalidationKind::Own } else { InvalidationKind::Read },
+                );
+            } else if self.connections.clients.generation(session.index) == session.generation {
+                self.invalidate_reader(session, keys, own);
+            }
+        }
+    }
+
+    /// Notifies a client of this core that keys it has read have changed. `own`: it changed them itself.
+    pub fn invalidate_reader(&mut self, session: SessionId, keys: &[Bytes], own: bool) {
+        let wishes = self.observers.tracking.of(session.index);
+        // If it has switched to broadcasting mode, what it read before does not matter.
+        if wishes.is_some_and(|w| w.mode != Mode::Broadcast && !(own && w.no_loop)) {
+            self.send_invalidation(session, &Invalidation::Keys(keys));
+        }
+    }
+
+    /// Sends the collected changes to clients in broadcasting mode, at the end of an event loop iteration.
+    pub fn broadcast(&mut self) {
+        for (sessions, keys) in self.observers.tracking.prefixes.take() {
+            for session in sessions {
+                if session.core == self.index {
+                    self.send_invalidation(session, &Invalidation::Keys(&keys));
+                } else {
+                    self.invalidate_remote(session, &keys, InvalidationKind::Broadcast);
+                }
+            }
+        }
+    }
+
+    /// Notifies all tracking clients that all keys were deleted.
+    pub fn invalidate_all(&mut self) {
+        let gone = self.observers.tracking.table.clear();
+        for client in self.observers.tracking.all() {
+            self.send_invalidation(self.session_at(client), &Invalidation::All);
+        }
+        self.invalidate_all_remote();
+        drop(gone);
+    }
+
+    /// Notifies clients of all keys in these slots, which are about to leave this core.
+    pub fn invalidate_slots(&mut self, slots: &SlotSet) {
+        let mut gone = self.observers.tracking.table.keys_where(|key| slots.contains(key_slot(key)));
+        if !self.observers.tracking.prefixes.is_empty() {
+            let mut add = |entry: EntryRef<'_>| gone.push(Bytes::copy_from_slice(entry.key()));
+            for (_, keys) in self.data.keys.each() {
+                slots.iter().for_each(|slot| keys.keys_in_slot(slot, usize::MAX, &mut add));
+            }
+        }
+        gone.iter().for_each(|key| self.invalidate(key, None, true));
+    }
+
+    /// Sends an invalidation to a tracking client of this core, or to the connection it has named with REDIRECT.
+    pub fn send_invalidation(&mut self, session: SessionId, stale: &Invalidation<'_>) {
+        let Some(wishes) = self.observers.tracking.of_mut(session.index) else { return };
+        let Some((_, target)) = wishes.redirect else {
+            return self.push_to_client(session, |reply| write_invalidation(reply, stale, false));
+        };
+        if target.core != self.index {
+            self.redirect_to_sibling(session, target, stale);
+        } else if !self.push_redirected(target, stale) {
+            self.break_redirect(session, target);
+        }
+    }
+
+    /// Sends an invalidation to the target of a REDIRECT. Returns false if that connection is gone.
+    pub fn push_redirected(&mut self, target: SessionId, stale: &Invalidation<'_>) -> bool {
+        // After QUIT a connection receives no more messages, although it may stay open a moment longer.
+        let listens = |client: &mut Box<Client>| client.closing == Closing::No;
+        if self.connections.clients.generation(target.index) == target.generation
+            && self.connections.clients.get(target.index).is_none_or(listens)
+        {
+            let subscribed = self.observers.pubsub.of(target.index).is_some();
+            self.push_to_client(target, |reply| write_invalidation(reply, stale, subscribed));
+            return true;
+        }
+        false
+    }
+
+    /// Tells a client that the `target` of its REDIRECT is gone.
+    pub fn break_redirect(&mut self, session: SessionId, target: SessionId) {
+        let Some(wishes) = self.observers.tracking.of_mut(session.index) else { return };
+        let Some((id, _)) = wishes.redirect.filter(|(_, own)| *own == target) else { return };
+        wishes.broken = true;
+        self.push_to_client(session, |reply| {
+            if reply.proto == Proto::Resp3 {
+                reply.push(2);
+                reply.bulk(b"tracking-redir-broken");
+                reply.integer(id as i64);
+            }
+        });
+    }
+}
+
+/// Writes an invalidation. In RESP2 nothing is written unless the client is `subscribed`.
+fn write_invalidation(reply: &mut Reply, stale: &Invalidation<'_>, subscribed: bool) {
+    if reply.proto == Proto::Resp3 {
+        reply.push(2);
+        reply.bulk(b"invalidate");
+    } else if subscribed {
+        reply.push(3);
+        reply.bulk(b"message");
+        reply.bulk(CHANNEL);
+    } else {
+        return;
+    }
+    stale.write(reply);
+}
