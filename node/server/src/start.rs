@@ -421,21 +421,21 @@ async fn read_data(core: Rc<RefCell<Core>>) {
         let mut core = core.borrow_mut();
         core.check_loaded_databases().unwrap_or_else(|sentence| fatal(&sentence));
         core.update_recording();
-        let imports = import::unfinished_mark(&core.config, &core.process.cores).exists();
+        let imports = import::unfinished_mark(core.env.config(), &core.env.process().cores).exists();
         if imports || core.awaits_functions(had_files) {
             core.begin_loading(0)
         } else {
             core.end_loading()
         }
         // A log may hold writes that no replica has got.
-        if !imports && !core.config.persistence.appendonly {
-            let (offset, now) = (core.replication_facts().offset, core.bus_now());
-            core.node.cluster.snapshot_loaded(offset, now);
+        if !imports && !core.env.config().persistence.appendonly {
+            let (offset, now) = (core.replication_facts().offset, core.env.bus_now());
+            core.cluster.snapshot_loaded(offset, now);
         }
         core.reconcile_slots();
         // The link to the master waited for this, because the files hold the replication offset to resume from.
         core.reconnect();
-        (core.process.core_is_ready(), imports)
+        (core.env.process().core_is_ready(), imports)
     };
     if is_last && imports {
         import_files(&core).await.unwrap_or_else(|sentence| fatal(&sentence));
@@ -450,8 +450,8 @@ async fn read_data(core: Rc<RefCell<Core>>) {
 
 /// Loads the append-only file if it is on and there is one, and otherwise the dump. Returns whether there was a file.
 async fn load_files(core: &Rc<RefCell<Core>>) -> bool {
-    let files = DataFiles::of(&core.borrow().config, &core.borrow().folder());
-    let appendonly = core.borrow().config.persistence.appendonly;
+    let files = DataFiles::of(core.borrow().env.config(), &core.borrow().env.folder());
+    let appendonly = core.borrow().env.config().persistence.appendonly;
     let reads_log = appendonly && files.log().is_some();
     if reads_log {
         load_aof(core).await.unwrap_or_else(|sentence| fatal(&sentence));

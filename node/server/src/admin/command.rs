@@ -8,7 +8,7 @@ use commands::table::{Argument, Begin, CommandRef, Find, Group, KeyFlags, KeySpe
 use commands::{Args, CommandResult, Error, error, glob, table};
 use resp::Reply;
 
-use crate::exec::server_commands::Call;
+use crate::client::call::Call;
 
 const NO_SUCH_COMMAND: Error = Error::new("ERR Invalid command specified");
 

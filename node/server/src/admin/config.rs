@@ -14,9 +14,9 @@ use config::{Change, Config, Disk, Files, SetContext, SetError, is_per_core_port
 use resp::parse_integer;
 use runtime::log::{notice, warning};
 
+use crate::client::call::Call;
 use crate::client::handlers::acl::set_default_password;
 use crate::core::Core;
-use crate::exec::server_commands::Call;
 use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
 use crate::process;
@@ -27,18 +27,18 @@ use crate::telemetry::stats::Stats;
 use crate::tls;
 
 /// CONFIG GET pattern [pattern ...]
-pub fn get(call: &mut Call<'_>) -> CommandResult {
-    let mut found = call.core.config.get(&call.args[2..]);
-    let core = addressed_core(call);
+pub fn get(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let mut found = core.env.config().get(&call.args[2..]);
+    let addressed = addressed_core(core, call);
     for (_, value) in found.iter_mut().filter(|(name, _)| is_per_core_port(name.as_bytes())) {
         if let Ok(first) = value.parse() {
-            *value = nth_port(first, usize::from(core)).to_string();
+            *value = nth_port(first, usize::from(addressed)).to_string();
         }
     }
     // Tools list the databases by this number, so it is that of the port.
     for (_, value) in found.iter_mut().filter(|(name, _)| *name == "databases") {
         if call.client.origin() != Origin::Ingress {
-            *value = call.core.config.general.cluster_databases.to_string();
+            *value = core.env.config().general.cluster_databases.to_string();
         }
     }
     call.client.reply.map(found.len());
@@ -51,7 +51,7 @@ pub fn get(call: &mut Call<'_>) -> CommandResult {
 
 /// CONFIG SET name value [name value ...]. On the ingress port every core runs a part of this command, but the siblings
 /// only confirm: the new configuration reaches them before the request does.
-pub fn set(call: &mut Call<'_>) -> CommandResult {
+pub fn set(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if call.part.is_some() && call.client.is_internal() {
         call.client.reply.ok();
         return Ok(());
@@ -60,17 +60,16 @@ pub fn set(call: &mut Call<'_>) -> CommandResult {
     if !words.len().is_multiple_of(2) {
         return Err(error::wrong_arity("config|set"));
     }
-    let core = addressed_core(call);
+    let addressed = addressed_core(core, call);
     let firsts: Vec<Option<Vec<u8>>> =
-        words.chunks_exact(2).map(|pair| to_first_core_port(pair[0], pair[1], core)).collect();
+        words.chunks_exact(2).map(|pair| to_first_core_port(pair[0], pair[1], addressed)).collect();
     let pairs = words.chunks_exact(2).zip(&firsts);
     let settings: Vec<(&[u8], &[u8])> =
         pairs.map(|(pair, first)| (pair[0], first.as_deref().unwrap_or(pair[1]))).collect();
-    let protected = call.core.config.security.enable_protected_configs;
-    let protected_allowed = call.core.allows(call.client, protected);
-    let context = SetContext { protected_allowed, loading: call.core.data.loading.is_some() };
-    let process = call.core.process.clone();
-    let core = &mut *call.core;
+    let protected = core.env.config().security.enable_protected_configs;
+    let protected_allowed = core.allows(call.client, protected);
+    let context = SetContext { protected_allowed, loading: core.loading.progress.is_some() };
+    let process = core.env.process().clone();
     let mut new_password = false;
     let (version, config) = process.config.change(|newest| -> Result<Config, Error> {
         let change = newest.set(&settings, context).map_err(refused)?;
@@ -83,22 +82,20 @@ pub fn set(call: &mut Call<'_>) -> CommandResult {
         }
         Ok(config)
     })?;
-    for sibling in core.siblings.mesh.siblings() {
-        core.siblings
-            .mesh
-            .send(sibling, SizedMessage::new(|| Message::Config(version, Box::new(config.clone()))));
+    for sibling in core.mesh.siblings() {
+        core.mesh.send(sibling, SizedMessage::new(|| Message::Config(version, Box::new(config.clone()))));
     }
     core.adopt_config(version, config);
     if new_password {
-        set_default_password(call)?;
+        set_default_password(core, call)?;
     }
     call.client.reply.ok();
     Ok(())
 }
 
 /// The core whose ports CONFIG GET and SET refer to: the client's core, or the first one on the ingress port.
-fn addressed_core(call: &Call<'_>) -> u16 {
-    if call.client.listener == ListenerKind::Ingress { 0 } else { call.core.index }
+fn addressed_core(core: &Core, call: &Call<'_>) -> u16 {
+    if call.client.listener == ListenerKind::Ingress { 0 } else { core.env.index() }
 }
 
 /// Converts the port of `core` to that of the first core. Returns `None` for other directives and for ports that are
@@ -120,7 +117,7 @@ fn apply(core: &Core, old: &Config, change: Change) -> Result<Config, SetError> 
     let Change { mut config, changed, named } = change;
     if changed.iter().any(|name| is_per_core_port(name.as_bytes())) {
         config
-            .check_announced_ports(core.process.cores.len())
+            .check_announced_ports(core.env.process().cores.len())
             .map_err(|(name, why)| SetError::Failed(name.to_owned(), why))?;
     }
     // Naming a TLS directive reloads the certificate files even if its value is the same: that is how certificates are
@@ -136,12 +133,16 @@ fn apply(core: &Core, old: &Config, change: Change) -> Result<Config, SetError> 
         let failed = |reason: String| SetError::Failed((*name).to_owned(), reason);
         match *name {
             "maxclients" => {
-                let nodes = core.node.cluster.nodes().count();
-                process::descriptors::make_room(config.limits.maxclients, core.process.cores.len(), nodes);
+                let nodes = core.cluster.nodes().count();
+                process::descriptors::make_room(
+                    config.limits.maxclients,
+                    core.env.process().cores.len(),
+                    nodes,
+                );
             }
             "dir" => {
                 let dir = Disk.resolve_dir(&config.general.dir).map_err(|e| failed(e.to_string()))?;
-                let names = core.process.cores.iter().filter_map(|place| place.folder.as_ref());
+                let names = core.env.process().cores.iter().filter_map(|place| place.folder.as_ref());
                 folders::make(Path::new(&dir), names).map_err(failed)?;
                 std::env::set_current_dir(&dir).map_err(|e| failed(e.to_string()))?;
                 config.general.dir = dir;
@@ -168,12 +169,12 @@ fn update_listeners(
         "bind" => "Failed to bind to specified addresses.",
         _ => "Unable to listen on this port. Check server logs.",
     };
-    core.process.listeners.change(changed, old, config).map_err(|e| {
+    core.env.process().listeners.change(changed, old, config).map_err(|e| {
         warning!("{e}");
         SetError::Failed((*name).to_owned(), why.to_owned())
     })?;
-    core.process.wake_cores();
-    if changed.contains(&"port") && core.process.cores.len() > 1 {
+    core.env.process().wake_cores();
+    if changed.contains(&"port") && core.env.process().cores.len() > 1 {
         warning!(
             "The cores' folders keep the names of the old ports: rename them before a start with the new ones"
         );
@@ -182,20 +183,20 @@ fn update_listeners(
 }
 
 /// CONFIG REWRITE
-pub fn rewrite(call: &mut Call<'_>) -> CommandResult {
-    rewrite_file(call, false)
+pub fn rewrite(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    rewrite_file(core, call, false)
 }
 
 /// DEBUG CONFIG-REWRITE-FORCE-ALL: writes every directive, including those at their default.
-pub fn rewrite_all(call: &mut Call<'_>) -> CommandResult {
-    rewrite_file(call, true)
+pub fn rewrite_all(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    rewrite_file(core, call, true)
 }
 
-fn rewrite_file(call: &mut Call<'_>, force_all: bool) -> CommandResult {
-    let Some(path) = &call.core.process.config_file else {
+fn rewrite_file(core: &mut Core, call: &mut Call<'_>, force_all: bool) -> CommandResult {
+    let Some(path) = &core.env.process().config_file else {
         return Err(Error::new("ERR The server is running without a config file"));
     };
-    let process = &call.core.process;
+    let process = core.env.process();
     let saved = process.config.save_in_turn(|newest| {
         let old = match Disk.read(&path.to_string_lossy()) {
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => Vec::new(),
@@ -214,12 +215,12 @@ fn rewrite_file(call: &mut Call<'_>, force_all: bool) -> CommandResult {
 }
 
 /// CONFIG RESETSTAT
-pub fn resetstat(call: &mut Call<'_>) -> CommandResult {
-    call.core.telemetry.stats = Stats::default();
-    call.core.data.garbage.reset_freed();
-    call.core.telemetry.slot_stats.reset();
-    call.core.node.cluster.reset_stats();
-    call.core.scripting.engine.reset_statistics();
+pub fn resetstat(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    core.telemetry.stats = Stats::default();
+    core.data.garbage.reset_freed();
+    core.telemetry.slot_stats.reset();
+    core.cluster.reset_stats();
+    core.scripting.engine.reset_statistics();
     call.client.reply.ok();
     Ok(())
 }

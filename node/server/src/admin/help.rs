@@ -6,7 +6,7 @@ use commands::table::{Argument, Command};
 use commands::{CommandResult, error};
 use resp::Reply;
 
-use crate::exec::server_commands::Call;
+use crate::client::call::Call;
 
 /// Replies with the help of the called container.
 pub fn help(call: &mut Call<'_>) -> CommandResult {

@@ -9,7 +9,7 @@ use store::Keyspace;
 
 use crate::admin::info::snapshot::CoreSnapshot;
 use crate::admin::info::value::{Field, Figures};
-use crate::exec::server_commands::Call;
+use crate::client::call::Call;
 use crate::telemetry::value::MergeRule::Sum;
 use crate::telemetry::value::Value;
 

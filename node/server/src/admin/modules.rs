@@ -2,7 +2,7 @@
 
 use commands::{CommandResult, Error};
 
-use crate::exec::server_commands::Call;
+use crate::client::call::Call;
 
 const NOT_LOADED: Error =
     Error::new("ERR Error loading the extension. Ringmaster has no modules: nothing can be loaded.");

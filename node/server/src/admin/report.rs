@@ -18,11 +18,11 @@ use crate::admin::info::lists::{ByCommand, merge_commands};
 use crate::admin::info::snapshot::CoreSnapshot;
 use crate::admin::info::value::Figures;
 use crate::admin::memory;
+use crate::client::call::Call;
 use crate::client::connection::Client;
 use crate::client::handlers::acl::{is_log_reset, log_entries, write_log};
 use crate::client::handlers::client;
 use crate::core::Core;
-use crate::exec::server_commands::Call;
 use crate::scripts::handlers::function::Functions;
 use crate::telemetry::commandlog::Entry;
 use crate::telemetry::hotkeys::report::Report;
@@ -102,13 +102,13 @@ pub fn is_report(command: ServerCommand, args: &Args<'_>) -> bool {
 }
 
 /// Replies with this core's report.
-pub fn show(call: &mut Call<'_>) -> CommandResult {
+pub fn show(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (command, args) = (call.command, call.args);
     let report = CoreReport::collect(
-        call.core,
+        core,
         ReportRequest { command, args, db: call.client.db, client: Some(call.client), of_process: false },
     )?;
-    report.write(call.core, command, args, &mut call.client.reply)
+    report.write(core, command, args, &mut call.client.reply)
 }
 
 impl CoreReport {
@@ -173,7 +173,7 @@ impl CoreReport {
         args: &Args<'_>,
         reply: &mut Reply,
     ) -> CommandResult {
-        let insight = &core.config.insight;
+        let insight = &core.env.config().insight;
         match self {
             CoreReport::Info(info) => info.write(&insight.latency_tracking_info_percentiles, reply),
             CoreReport::Memory(figures) if command == ServerCommand::MemoryStats => {
@@ -202,7 +202,9 @@ impl CoreReport {
                 ServerCommand::LatencyDoctor => {
                     reply.verbatim("txt", &latency::handlers::doctor_report(latency, insight))
                 }
-                ServerCommand::LatencyGraph => latency::handlers::graph(latency, args, core.now_ms, reply)?,
+                ServerCommand::LatencyGraph => {
+                    latency::handlers::graph(latency, args, core.env.now_ms(), reply)?
+                }
                 ServerCommand::LatencyHistory => latency::handlers::history(latency, args, reply),
                 _ => latency::handlers::latest(latency, reply),
             },

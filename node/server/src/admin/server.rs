@@ -5,7 +5,8 @@ use config::shutdown::{FAILOVER, FORCE, NOSAVE, NOW, SAFE, SAVE};
 use runtime::clock;
 use runtime::log::notice;
 
-use crate::exec::server_commands::Call;
+use crate::client::call::Call;
+use crate::core::Core;
 use crate::process::REDIS_VERSION;
 use crate::process::shutdown::NONE_ASKED;
 
@@ -20,8 +21,8 @@ const SHUTDOWN_WORDS: &[(&str, u32)] = &[
 ];
 
 /// TIME: unix seconds and microseconds.
-pub fn time(call: &mut Call<'_>) -> CommandResult {
-    let now = call.core.scripting.time_us().unwrap_or_else(clock::unix_us);
+pub fn time(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let now = core.scripting.time_us().unwrap_or_else(clock::unix_us);
     call.client.reply.array(2);
     call.client.reply.bulk_integer((now / 1_000_000) as i64);
     call.client.reply.bulk_integer((now % 1_000_000) as i64);
@@ -29,7 +30,7 @@ pub fn time(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [SAFE] [FAILOVER] [ABORT]
-pub fn shutdown(call: &mut Call<'_>) -> CommandResult {
+pub fn shutdown(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let words = &call.args[1..];
     let given = |name: &str| words.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
     let known = |word: &&[u8]| {
@@ -42,21 +43,21 @@ pub fn shutdown(call: &mut Call<'_>) -> CommandResult {
         return Err(error::SYNTAX);
     }
     if given("abort") {
-        if !call.core.process.shutdown.abort() {
+        if !core.env.process().shutdown.abort() {
             return Err(NONE_ASKED);
         }
         notice!("Shutdown manually aborted.");
-        call.core.process.wake_cores();
+        core.env.process().wake_cores();
         call.client.reply.ok();
         return Ok(());
     }
-    if let Some(busy) = call.core.busy_forbids(0).filter(|_| flags & NOSAVE == 0) {
+    if let Some(busy) = core.busy_forbids(0).filter(|_| flags & NOSAVE == 0) {
         return Err(busy);
     }
     notice!("User requested shutdown...");
-    let session = call.core.session(call.client);
+    let session = core.session(call.client);
     call.client.blocked = true;
-    call.core.ask_shutdown(session, flags);
+    core.ask_shutdown(session, flags);
     Ok(())
 }
 
@@ -65,8 +66,8 @@ fn is_abort(word: &[u8]) -> bool {
 }
 
 /// LOLWUT [VERSION n] [columns [rows]]: draws a ring with one segment per core. The arguments are ignored.
-pub fn lolwut(call: &mut Call<'_>) -> CommandResult {
-    let cores = call.core.siblings.mesh.cores();
+pub fn lolwut(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let cores = core.mesh.cores();
     let mut text = String::from("\n");
     let side = 21i32;
     for y in 0..side / 2 + 1 {

@@ -20,42 +20,42 @@ const HOPS_MAX: u8 = 8;
 impl Core {
     /// Removes the wait of an ingress client. For a client of this core, the command counts as forwarded from now on.
     pub fn take_ingress_wait(&mut self, session: SessionId) -> Option<Blocked> {
-        let context = &mut self.observers.blocked.get_mut(session)?.context;
-        if context.reply_seq.is_none() && session.core == self.index {
-            let client = self.connections.clients.get(session.index);
+        let context = &mut self.blocked.get_mut(session)?.context;
+        if context.reply_seq.is_none() && session.core == self.env.index() {
+            let client = self.clients.table.get(session.index);
             let client = client
                 .filter(|c| c.generation == session.generation && c.listener == ListenerKind::Ingress)?;
             client.awaits_sibling = true;
             context.reply_seq =
-                Some(client.reserve_reply(ReplyEntry::Pending, &mut self.connections.spare_queues));
+                Some(client.reserve_reply(ReplyEntry::Pending, &mut self.clients.spare_queues));
             context.user = Some(client.user.id());
             client.end_wait();
         }
-        let wait = self.observers.blocked.remove(session);
+        let wait = self.blocked.remove(session);
         self.update_event_recording();
         wait
     }
 
     /// Sends a wait to `node`, if that is a sibling and the client is one of the ingress. Returns whether it did.
     pub fn pass_wait(&mut self, session: SessionId, node: NodeIndex) -> bool {
-        let may_hop = self.observers.blocked.get(session).is_some_and(|wait| wait.hops < HOPS_MAX);
+        let may_hop = self.blocked.get(session).is_some_and(|wait| wait.hops < HOPS_MAX);
         let Some(core) = self.core_of_node(node).filter(|_| may_hop) else { return false };
         let Some(wait) = self.take_ingress_wait(session) else { return false };
         let message = SizedMessage::new(|| Message::Wait(Box::new(wait.copied())));
-        self.siblings.mesh.send_in_order(core, message);
+        self.mesh.send_in_order(core, message);
         true
     }
 
     /// Takes a wait from a sibling. Its keys may have been written, and its slot may have moved on, since it left.
     pub fn adopt_wait(&mut self, mut wait: Blocked) {
         let (session, slot) = (wait.context.session, wait.slot);
-        let cluster = &self.node.cluster;
+        let cluster = &self.cluster;
         let has_arrived = cluster.migrating_to(slot).is_none()
             && (cluster.serves(slot) || cluster.importing_from(slot).is_some());
         wait.hops = if has_arrived { 0 } else { wait.hops + 1 };
-        self.observers.blocked.add_as_due(session, wait);
+        self.blocked.add_as_due(session, wait);
         self.update_event_recording();
-        self.turn.idle_sleep.wake();
+        self.scheduler.idle_sleep.wake();
         self.end_wait_if_hopeless(session, slot);
         self.confirm_wait(session);
         self.offload_restore(session);
@@ -64,7 +64,7 @@ impl Core {
 
     /// Sends a wait after its keys if MIGRATE has taken them to a sibling. Returns whether it did.
     pub fn follow_migrated_keys(&mut self, session: SessionId, slot: Slot, args: &Args<'_>) -> bool {
-        let Some(wait) = self.observers.blocked.get(session) else { return false };
+        let Some(wait) = self.blocked.get(session) else { return false };
         match self.route(wait.found, args, wait.context.db, slot, RouteFlags::default()) {
             Route::Ask(node) => self.pass_wait(session, node),
             _ => false,
@@ -73,12 +73,10 @@ impl Core {
 
     /// Asks the client's core about a wait that has come late or by a detour. The message that ends it may have come first.
     pub fn confirm_wait(&mut self, session: SessionId) {
-        match self.observers.blocked.get(session) {
+        match self.blocked.get(session) {
             None => {}
-            Some(_) if session.core == self.index => self.end_unwanted_wait(session, self.index),
-            Some(_) => {
-                self.siblings.mesh.send(session.core, SizedMessage::new(|| Message::ConfirmWait(session)))
-            }
+            Some(_) if session.core == self.env.index() => self.end_unwanted_wait(session, self.env.index()),
+            Some(_) => self.mesh.send(session.core, SizedMessage::new(|| Message::ConfirmWait(session))),
         }
     }
 
@@ -86,12 +84,11 @@ impl Core {
     pub fn end_unwanted_wait(&mut self, session: SessionId, core: u16) {
         let open = self.client_of(session).filter(|client| client.closing == Closing::No);
         let Some(with_error) = open.map_or(Some(false), |client| client.unblocked_with_error) else { return };
-        match core == self.index {
+        match core == self.env.index() {
             true => self.unblock(session, with_error),
-            false => self
-                .siblings
-                .mesh
-                .send_in_order(core, SizedMessage::new(|| Message::Unblock { session, with_error })),
+            false => {
+                self.mesh.send_in_order(core, SizedMessage::new(|| Message::Unblock { session, with_error }))
+            }
         }
     }
 }

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use cluster::ClientTransport;
 use commands::table::CommandRef;
 use commands::{Args, Decoded, free_entry};
-use runtime::{clock, executor};
+use runtime::executor;
 use store::Entry;
 
 use crate::blocking::Blocked;
@@ -41,7 +41,7 @@ pub fn is_restore(found: CommandRef) -> bool {
 impl Core {
     /// Begins to decode the value for the blocked command of `session`.
     pub fn offload_restore(&self, session: SessionId) {
-        let Some(payload) = self.observers.blocked.get(session).and_then(Blocked::payload).cloned() else {
+        let Some(payload) = self.blocked.get(session).and_then(Blocked::payload).cloned() else {
             return;
         };
         let settings = self.data.settings.clone();
@@ -61,10 +61,7 @@ impl Core {
     /// its input is buffered. Otherwise another large value could arrive and exceed the limit of its query buffer.
     pub fn has_read_enough(&self, client: &Client) -> bool {
         let waits_for_value = || {
-            self.observers
-                .blocked
-                .get(self.session(client))
-                .is_some_and(|blocked| blocked.payload().is_some())
+            self.blocked.get(self.session(client)).is_some_and(|blocked| blocked.payload().is_some())
                 || self.data.snapshots.replies.blocks(self.session(client))
         };
         let waits_at_sibling =
@@ -76,18 +73,18 @@ impl Core {
 
     /// Whether the value must not be stored yet.
     fn must_delay_restore(&self, session: SessionId) -> bool {
-        self.observers.blocked.get(session).is_some_and(|blocked| self.holds_back(blocked))
+        self.blocked.get(session).is_some_and(|blocked| self.holds_back(blocked))
     }
 
     /// Runs the command of `session` again, if it still waits for the value in `payload`.
     fn finish_restore(&mut self, session: SessionId, payload: &Bytes, decoded: Decoded) {
-        self.now_ms = clock::unix_ms();
+        self.env.update_clock();
         self.data.decoded = Some(decoded);
         // The session may be running another command by now. Its payload has another address, as this one is still
         // allocated.
         let same = |blocked: &Blocked| blocked.payload().is_some_and(|own| own.as_ptr() == payload.as_ptr());
         let going = self.client_of(session).is_some_and(|client| client.closing == Closing::Now);
-        if self.observers.blocked.get(session).is_some_and(same) && !going {
+        if self.blocked.get(session).is_some_and(same) && !going {
             self.rerun_or_redirect(session);
             self.serve_blocked();
         }
@@ -102,7 +99,7 @@ impl Core {
 
     /// Runs a blocked command again, unless its slot is served elsewhere by now.
     fn rerun_or_redirect(&mut self, session: SessionId) {
-        let Some(blocked) = self.observers.blocked.get(session) else { return };
+        let Some(blocked) = self.blocked.get(session) else { return };
         let (slot, transport) = (
             blocked.slot,
             self.client_of(session).map_or(ClientTransport::default(), |client| client.transport()),
@@ -111,12 +108,13 @@ impl Core {
         // The command would not be waiting without ASKING, if ASKING was needed.
         let route_flags = RouteFlags { asking: true, readonly: false, transport };
         match self.route(blocked.found, &Args::new(&words), blocked.context.db, slot, route_flags) {
-            route if route == Route::Here || self.node.importing.contains(slot) => {
+            route if route == Route::Here || self.migration.imports.contains(slot) => {
                 self.rerun_blocked(session)
             }
             Route::Node(node) | Route::Ask(node) if self.pass_wait(session, node) => {}
-            route => self
-                .cancel_blocked(session, Some(&route::refusal(route, &self.node.cluster, slot, transport))),
+            route => {
+                self.cancel_blocked(session, Some(&route::refusal(route, &self.cluster, slot, transport)))
+            }
         }
     }
 }

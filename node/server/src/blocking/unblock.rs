@@ -3,14 +3,13 @@
 use base::key_slot;
 use commands::{Args, Error, TimeoutReply};
 use resp::Reply;
-use runtime::clock;
 use smallvec::SmallVec;
 
 use crate::blocking::{Blocked, Spread};
 use crate::client::exec_context::ExecContext;
 use crate::client::postponed::Held;
+use crate::command::Demand;
 use crate::core::Core;
-use crate::exec::admission::Demand;
 use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
 use crate::process::session::SessionId;
@@ -31,9 +30,9 @@ impl Core {
     /// a script or a unit this waits for the end.
     #[inline]
     pub fn serve_blocked(&mut self) {
-        if self.observers.blocked.has_due()
-            && !self.siblings.unit.is_open
-            && !self.siblings.unit.is_held
+        if self.blocked.has_due()
+            && !self.coordinator.is_open
+            && !self.coordinator.is_held
             && self.serve_waits_in_one_slot()
             && self.begin_unit(true).is_ok()
         {
@@ -44,20 +43,18 @@ impl Core {
     /// Serves blocked clients in their order. Returns true if it stopped at one that is spread, which takes a unit.
     pub fn serve_waits_in_one_slot(&mut self) -> bool {
         // A transaction or a suspended script may still change these keys.
-        if !self.observers.blocked.has_due() || self.scripting.is_busy() || self.in_batch() {
+        if !self.blocked.has_due() || self.scripting.is_busy() || self.in_batch() {
             return false;
         }
         // The command that wrote the key may have taken long, so the key may have expired by now.
-        self.now_ms = clock::unix_ms();
-        while let Some((session, key)) = self.observers.blocked.next_due() {
+        self.env.update_clock();
+        while let Some((session, key)) = self.blocked.next_due() {
             let Some(key) = key else { return true };
             let can_serve = self.can_serve(session, &key);
-            if can_serve
-                && self.observers.blocked.get(session).is_some_and(|blocked| blocked.spread != Spread::No)
-            {
+            if can_serve && self.blocked.get(session).is_some_and(|blocked| blocked.spread != Spread::No) {
                 return true;
             }
-            self.observers.blocked.take_due();
+            self.blocked.take_due();
             if can_serve {
                 self.rerun_blocked(session);
             }
@@ -67,23 +64,21 @@ impl Core {
 
     /// Removes the blocked command of a client, and has its copies removed. A copy stays until its own wait ends.
     pub fn remove_blocked(&mut self, session: SessionId) -> Option<Blocked> {
-        match &self.observers.blocked.get(session)?.spread {
+        match &self.blocked.get(session)?.spread {
             Spread::No => {}
             Spread::Copy(_) => return None,
             Spread::Home(number, copies) => {
                 for core in copies {
-                    self.siblings
-                        .mesh
-                        .send_in_order(*core, SizedMessage::new(|| Message::EndWait(session, *number)));
+                    self.mesh.send_in_order(*core, SizedMessage::new(|| Message::EndWait(session, *number)));
                 }
             }
         }
-        self.observers.blocked.remove(session)
+        self.blocked.remove(session)
     }
 
     /// Whether `key` now has a value that the client's command waits for.
     fn can_serve(&mut self, session: SessionId, key: &[u8]) -> bool {
-        let Some(blocked) = self.observers.blocked.get(session) else { return false };
+        let Some(blocked) = self.blocked.get(session) else { return false };
         let kind =
             self.data.keys.get_in(blocked.context.db, key_slot(key), key).map(|entry| entry.value_type());
         blocked.accepts_type(kind)
@@ -91,19 +86,17 @@ impl Core {
 
     /// Whether a blocked command must not run now: its slot is being migrated, it is paused, or a script is suspended.
     pub fn holds_back(&self, blocked: &Blocked) -> bool {
-        let is_migrating = self.node.migrate.migrating_keys.holds_slot(blocked.slot);
+        let is_migrating = self.migration.migrate.migrating_keys.holds_slot(blocked.slot);
         self.check_owner(Demand::resumed(blocked.found), is_migrating).is_err()
     }
 
     /// Runs the command of a blocked client again. The client gets its reply, or stays blocked and keeps its place.
     pub fn rerun_blocked(&mut self, session: SessionId) {
-        let Some(blocked) =
-            self.observers.blocked.get(session).filter(|blocked| blocked.spread == Spread::No)
-        else {
+        let Some(blocked) = self.blocked.get(session).filter(|blocked| blocked.spread == Spread::No) else {
             return;
         };
         if self.holds_back(blocked) {
-            return self.connections.held.push(Held::Wait(session));
+            return self.postponed.push(Held::Wait(session));
         }
         let (found, slot, proto, context) = (blocked.found, blocked.slot, blocked.proto, blocked.context);
         let args: Vec<bytes::Bytes> = blocked.args.clone();
@@ -139,9 +132,9 @@ impl Core {
     pub fn abandon_wait(&mut self, index: u32) {
         let session = self.session_at(index);
         self.unblock(session, false);
-        if self.connections.clients.get(index).is_some_and(|client| client.awaits_sibling) {
-            for core in self.siblings.mesh.siblings() {
-                self.siblings.mesh.send_in_order(
+        if self.clients.table.get(index).is_some_and(|client| client.awaits_sibling) {
+            for core in self.mesh.siblings() {
+                self.mesh.send_in_order(
                     core,
                     SizedMessage::new(|| Message::Unblock { session, with_error: false }),
                 );
@@ -152,9 +145,8 @@ impl Core {
     /// Whether a client is blocked here on something that may never happen. MIGRATE and RESTORE are excluded, because
     /// their waits end by themselves.
     pub fn can_unblock(&self, session: SessionId) -> bool {
-        self.propagation.replication.waits.holds(session)
+        self.replication.waits.holds(session)
             || self
-                .observers
                 .blocked
                 .get(session)
                 .is_some_and(|blocked| blocked.payload().is_none() && !blocked.is_copy())
@@ -181,7 +173,7 @@ impl Core {
         if let Some(error) = error {
             self.fail_import_of(session, error);
         }
-        let Some(blocked) = self.observers.blocked.get(session) else { return };
+        let Some(blocked) = self.blocked.get(session) else { return };
         let mut reply = Reply::new(blocked.proto);
         match (error, blocked.on_timeout) {
             (Some(error), _) => {
@@ -209,7 +201,7 @@ impl Core {
                 &found,
                 spent_ns,
                 failed,
-                self.config.insight.latency_tracking,
+                self.env.config().insight.latency_tracking,
             ),
         };
         self.telemetry.slot_stats.add_run_time(us);
@@ -228,15 +220,15 @@ impl Core {
         // The client is in the table, because only the one whose command is running is taken out, and that one is not
         // blocked.
         let Some(client) =
-            self.connections.clients.get(session.index).filter(|c| c.generation == session.generation)
+            self.clients.table.get(session.index).filter(|c| c.generation == session.generation)
         else {
             return;
         };
 
         client.commands += u64::from(counts);
-        client.write_offset = self.propagation.replication.offset();
+        client.write_offset = self.replication.offset();
         if std::mem::take(&mut client.recv_paused) && !client.receiving {
-            self.connections.recv_rearm.push(session.index);
+            self.clients.recv_rearm.push(session.index);
         }
         // A node that sends slots gets no replies.
         if client.end_wait() && client.import.is_none() {
@@ -245,21 +237,13 @@ impl Core {
         self.queue_flush(session.index);
     }
 
-    /// Tells the event loop to look at this client: it has replies to send or requests to run.
-    pub fn queue_flush(&mut self, index: u32) {
-        if let Some(client) = self.connections.clients.get(index).filter(|client| !client.queued) {
-            client.queued = true;
-            self.connections.flush_queue.push(index);
-        }
-    }
-
     /// Ends the waits that the passing of time ends: claims that became due, and timeouts.
     pub fn time_out_blocked(&mut self) {
-        if self.connections.pause.until_ms(self.now_ms).is_none() && !self.scripting.is_busy() {
-            let claimers: Vec<SessionId> = self.observers.blocked.claimers().collect();
+        if self.pause.until_ms(self.env.now_ms()).is_none() && !self.scripting.is_busy() {
+            let claimers: Vec<SessionId> = self.blocked.claimers().collect();
             claimers.into_iter().for_each(|session| self.rerun_blocked(session));
         }
-        for session in self.observers.blocked.timed_out(self.now_ms) {
+        for session in self.blocked.timed_out(self.env.now_ms()) {
             self.cancel_blocked(session, None);
         }
     }

@@ -122,34 +122,33 @@ fn arm(number: u32, listener: &Listener, ring: &mut ClientRing) {
 fn accept_client(core: &mut Core, ring: &mut ClientRing, listener: &Listener, socket: OwnedFd) {
     let kind = listener.kind();
     let (peer, local, outside) = addresses(&socket, kind);
-    if core.connections.clients.len() >= core.config.limits.maxclients as usize
-        || !descriptors::has_room(core.process.cores.len(), core.node.cluster.nodes().count())
+    if core.clients.table.len() >= core.env.config().limits.maxclients as usize
+        || !descriptors::has_room(core.env.process().cores.len(), core.cluster.nodes().count())
     {
         core.telemetry.stats.rejected_connections += 1;
         return reject(&socket, TOO_MANY);
     }
     if outside
-        && core.config.network.protected_mode
-        && core.connections.users.default_user().needs_no_password()
+        && core.env.config().network.protected_mode
+        && core.access.users.default_user().needs_no_password()
     {
         core.telemetry.stats.rejected_connections += 1;
         return reject(&socket, DENIED);
     }
     core.telemetry.stats.connections += 1;
     verbose!("Accepted {peer}");
-    let user = core.connections.users.default_user().clone();
-    let mut client = Client::new(socket, kind, peer.into(), local.into(), user, core.now_ms);
-    if listener.needs_tls(&core.config) {
-        let Some(secure) = core.connections.tls.clients.clone().and_then(|tls| TlsSession::accept(tls).ok())
-        else {
+    let user = core.access.users.default_user().clone();
+    let mut client = Client::new(socket, kind, peer.into(), local.into(), user, core.env.now_ms());
+    if listener.needs_tls(core.env.config()) {
+        let Some(secure) = core.tls.clients.clone().and_then(|tls| TlsSession::accept(tls).ok()) else {
             return;
         };
         client.secure = Some(Box::new(secure));
         client.tls = true;
     }
     core.set_default_user(&mut client);
-    let index = core.connections.clients.insert(Box::new(client));
-    if let Some(client) = core.connections.clients.get(index) {
+    let index = core.clients.table.insert(Box::new(client));
+    if let Some(client) = core.clients.table.get(index) {
         client.receiving = true;
         ring.recv(client.token(Op::Recv), client.fd());
     }

@@ -145,7 +145,7 @@ pub struct Client {
     pub write_offset: u64,
     /// When its output buffer exceeded the soft limit, unix ms; 0 if it does not.
     pub soft_limit_ms: u64,
-    /// Its part of `Connections::client_bytes`.
+    /// Its part of `Clients::client_bytes`.
     pub counted_bytes: usize,
     /// Bytes of an incomplete request, or of requests that wait.
     pub input: Option<Box<Input>>,

@@ -13,19 +13,16 @@ use crate::tracking::Mode;
 /// The line for `client`, a connection of `core`: all fields of the command page of CLIENT LIST, without a line end.
 pub fn describe(client: &Client, core: &Core) -> String {
     let session = core.session(client);
-    let seconds_since = |ms: u64| core.now_ms.saturating_sub(ms) / 1000;
+    let seconds_since = |ms: u64| core.env.now_ms().saturating_sub(ms) / 1000;
     let queue = client.transaction.as_ref().filter(|transaction| transaction.queueing).map(|t| &t.queue);
     let queue_bytes: usize =
         queue.map_or(0, |queue| queue.iter().flat_map(|q| &q.args).map(|arg| arg.len()).sum());
-    let kept: usize = core
-        .observers
-        .blocked
-        .get(session)
-        .map_or(0, |blocked| blocked.args.iter().map(|arg| arg.len()).sum());
+    let kept: usize =
+        core.blocked.get(session).map_or(0, |blocked| blocked.args.iter().map(|arg| arg.len()).sum());
     let (input, input_memory) = client.input.as_ref().map_or((0, 0), |input| (input.len(), input.memory()));
     let sending = client.sending.as_ref().map_or(0, |sending| sending.len());
     let beyond = client.unsent().saturating_sub(REPLY_BUFFER);
-    let subscriptions = |kind| core.observers.pubsub.number(client.index, kind);
+    let subscriptions = |kind| core.pubsub.number(client.index, kind);
     let last = client.last_row.and_then(CommandRef::by_id);
     let mut line = Line(Vec::with_capacity(400));
     line.number("id", client.id);
@@ -41,7 +38,7 @@ pub fn describe(client: &Client, core: &Core) -> String {
     line.number("psub", subscriptions(Kind::Pattern));
     line.number("ssub", subscriptions(Kind::Shard));
     line.number("multi", queue.map_or(-1, |queue| queue.len() as i64));
-    line.number("watch", core.observers.watch.count_of(session));
+    line.number("watch", core.watch.count_of(session));
     line.number("qbuf", input);
     line.number("qbuf-free", input_memory.saturating_sub(input));
     line.number("argv-mem", kept);
@@ -56,7 +53,7 @@ pub fn describe(client: &Client, core: &Core) -> String {
     line.text("events", if sending > 0 { "rw" } else { "r" });
     line.text("cmd", last.map_or_else(|| "NULL".to_owned(), |found| found.full_name()));
     line.text("user", client.user.name());
-    line.number("redir", core.observers.tracking.redirection(client.index));
+    line.number("redir", core.tracking.redirection(client.index));
     line.number("resp", if client.proto() == Proto::Resp3 { 3 } else { 2 });
     line.text("lib-name", &client.lib_name);
     line.text("lib-ver", &client.lib_version);
@@ -86,8 +83,8 @@ impl Line {
 
 /// The flags of a connection, one letter each; `N` for none.
 pub fn flags(client: &Client, core: &Core) -> String {
-    let watch_broken = core.observers.watch.is_dirty(core.session(client));
-    let wishes = core.observers.tracking.of(client.index);
+    let watch_broken = core.watch.is_dirty(core.session(client));
+    let wishes = core.tracking.of(client.index);
     let letters = [
         (client.role == Role::Replica, 'S'),
         (client.role == Role::Master, 'M'),

@@ -14,7 +14,7 @@ use crate::core::Core;
 impl Core {
     /// The limit for this core's connections in bytes, if there is one: an equal share of the limit for the process.
     fn client_limit(&self) -> Option<u64> {
-        let limits = &self.config.limits;
+        let limits = &self.env.config().limits;
         let limit = match limits.maxmemory_clients {
             0 => return None,
             bytes @ 1.. => bytes as u64,
@@ -22,16 +22,16 @@ impl Core {
             _ if limits.maxmemory == 0 => return None,
             percent => limits.maxmemory / 100 * percent.unsigned_abs(),
         };
-        Some(limit / self.process.cores.len() as u64)
+        Some(limit / self.env.process().cores.len() as u64)
     }
 
     /// The approximate memory of a connection in bytes, with its watched keys, its subscriptions and its prefixes for
     /// tracking.
     pub fn client_memory(&self, client: &Client) -> usize {
         client.memory()
-            + self.observers.watch.bytes_of(self.session(client))
-            + self.observers.pubsub.bytes_of(client.index)
-            + self.observers.tracking.bytes_of(client.index)
+            + self.watch.bytes_of(self.session(client))
+            + self.pubsub.bytes_of(client.index)
+            + self.tracking.bytes_of(client.index)
     }
 
     fn evictable_memory(&self, client: &Client) -> usize {
@@ -41,10 +41,10 @@ impl Core {
     /// Measures a connection's memory after it was served, and updates the total.
     #[inline]
     pub fn count_client(&mut self, client: &mut Client) {
-        if self.config.limits.maxmemory_clients != 0 {
+        if self.env.config().limits.maxmemory_clients != 0 {
             let bytes = self.evictable_memory(client);
-            self.connections.client_bytes += bytes as u64;
-            self.connections.client_bytes -= client.counted_bytes as u64;
+            self.clients.client_bytes += bytes as u64;
+            self.clients.client_bytes -= client.counted_bytes as u64;
             client.counted_bytes = bytes;
         }
     }
@@ -52,40 +52,35 @@ impl Core {
     /// Measures all connections, after the limit has changed. Without a limit, nothing was counted. The client whose
     /// command runs is not among them, and is measured when its command ends.
     pub fn count_clients(&mut self) {
-        let counted: Vec<(u32, usize)> = self
-            .connections
-            .clients
-            .iter()
-            .map(|client| (client.index, self.evictable_memory(client)))
-            .collect();
+        let counted: Vec<(u32, usize)> =
+            self.clients.table.iter().map(|client| (client.index, self.evictable_memory(client))).collect();
         for (index, bytes) in counted {
-            if let Some(client) = self.connections.clients.get(index) {
+            if let Some(client) = self.clients.table.get(index) {
                 let before = std::mem::replace(&mut client.counted_bytes, bytes);
-                self.connections.client_bytes += bytes as u64;
-                self.connections.client_bytes -= before as u64;
+                self.clients.client_bytes += bytes as u64;
+                self.clients.client_bytes -= before as u64;
             }
         }
     }
 
     /// Closes the largest connections until the rest is within the limit.
     pub fn evict_clients(&mut self) {
-        let Some(limit) = self.client_limit().filter(|limit| self.connections.client_bytes > *limit) else {
+        let Some(limit) = self.client_limit().filter(|limit| self.clients.client_bytes > *limit) else {
             return;
         };
         let mut by_size: Vec<(usize, u32)> = Vec::new();
-        let open =
-            self.connections.clients.iter().filter(|client| client.is_served() && client.is_evictable());
+        let open = self.clients.table.iter().filter(|client| client.is_served() && client.is_evictable());
         open.for_each(|client| by_size.push((client.counted_bytes, client.index)));
         by_size.sort_unstable_by_key(|(bytes, _)| Reverse(*bytes));
         for (bytes, index) in by_size {
-            if self.connections.client_bytes <= limit {
+            if self.clients.client_bytes <= limit {
                 break;
             }
-            let Some(client) = self.connections.clients.get(index) else { continue };
+            let Some(client) = self.clients.table.get(index) else { continue };
             notice!("Evicting client: id={} addr={} tot-mem={bytes}", client.id, client.peer);
             client.counted_bytes = 0;
             client.shut();
-            self.connections.client_bytes -= bytes as u64;
+            self.clients.client_bytes -= bytes as u64;
             self.telemetry.stats.evicted_clients += 1;
             self.queue_flush(index);
         }

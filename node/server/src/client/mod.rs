@@ -10,6 +10,8 @@
 
 pub mod accept;
 pub mod access;
+pub mod buffers;
+pub mod call;
 pub mod connection;
 pub mod describe;
 pub mod exec_context;
@@ -17,6 +19,7 @@ pub mod gather;
 pub mod handlers;
 pub mod held_replies;
 pub mod input;
+pub mod limits;
 pub mod memory_limit;
 pub mod output;
 pub mod pause;
@@ -33,43 +36,24 @@ pub mod subscriber_rules;
 pub mod table;
 pub mod transaction;
 
-use std::sync::Arc;
-
-use acl::Users;
-
-use crate::client::pause::Pause;
-use crate::client::postponed::HeldQueue;
 use crate::client::pushes::{DeferredPushes, ResumedPushes};
 use crate::client::reply_queue::SpareQueues;
-use crate::client::table::Clients;
-use crate::tls;
+use crate::client::table::ClientTable;
 
 /// The connections of a core, and what they share.
-pub struct Connections {
+pub struct Clients {
     /// All connections.
-    pub clients: Clients,
-    /// The users of the process, as far as this core has seen changes.
-    pub users: Arc<Users>,
-    /// The version of `users`; see [`crate::process::users::SharedUsers`].
-    pub users_version: u64,
-    /// ACL LOG: what this core's clients were denied.
-    pub acl_log: acl::Log,
-    /// The TLS settings of new connections.
-    pub tls: tls::Settings,
-    /// The pause in force: CLIENT PAUSE, a failover or a shutdown.
-    pub pause: Pause,
-    /// What a pause or a migration holds back.
-    pub held: HeldQueue,
+    pub table: ClientTable,
     /// Empty reply buffers for reuse.
     pub spare_buffers: Vec<Vec<u8>>,
     /// Empty reply queues for reuse.
     pub spare_queues: SpareQueues,
-    /// Clients, by index, for which the event loop must start to receive: the core made the connection itself,
+    /// ClientTable, by index, for which the event loop must start to receive: the core made the connection itself,
     /// receiving was paused, or others came first because this client had used up the receive buffers.
     pub recv_rearm: Vec<u32>,
-    /// Clients, by index, that have replies to send or are closing.
+    /// ClientTable, by index, that have replies to send or are closing.
     pub flush_queue: Vec<u32>,
-    /// Clients, by index, whose further requests run in the next event loop iteration.
+    /// ClientTable, by index, whose further requests run in the next event loop iteration.
     pub yielded: Vec<u32>,
     /// Push messages for the client whose command is running.
     pub deferred_pushes: DeferredPushes,
@@ -79,17 +63,11 @@ pub struct Connections {
     pub client_bytes: u64,
 }
 
-impl Connections {
+impl Clients {
     /// No connections yet, on core `index` of `cores`.
-    pub fn new(index: u16, cores: usize, users: Arc<Users>, users_version: u64) -> Connections {
-        Connections {
-            clients: Clients::numbered(u64::from(index), cores as u64),
-            users,
-            users_version,
-            acl_log: acl::Log::default(),
-            tls: tls::Settings::default(),
-            pause: Pause::default(),
-            held: HeldQueue::default(),
+    pub fn new(index: u16, cores: usize) -> Clients {
+        Clients {
+            table: ClientTable::numbered(u64::from(index), cores as u64),
             spare_buffers: Vec::new(),
             spare_queues: SpareQueues::default(),
             recv_rearm: Vec::new(),

@@ -31,17 +31,35 @@ const DEBUG_NOT_ALLOWED: Error = Error::new(
      server.",
 );
 
+/// The users as this core knows them, and what they were denied.
+pub struct AccessControl {
+    /// The users of the process, as far as this core has seen changes.
+    pub users: Arc<Users>,
+    /// The version of `users`; see [`SharedUsers`].
+    pub users_version: u64,
+    /// ACL LOG.
+    pub log: acl::Log,
+}
+
+impl AccessControl {
+    /// Starts with the newest users of the process.
+    pub fn new(users: &SharedUsers) -> AccessControl {
+        let (users, users_version) = users.newest();
+        AccessControl { users, users_version, log: acl::Log::default() }
+    }
+}
+
 impl Core {
     /// Logs a new client in as the default user.
     pub fn set_default_user(&self, client: &mut Client) {
-        client.user = self.connections.users.default_user().clone();
-        client.authenticated = !self.connections.users.requires_auth();
-        client.access = access(client, &self.connections.users);
+        client.user = self.access.users.default_user().clone();
+        client.authenticated = !self.access.users.requires_auth();
+        client.access = access(client, &self.access.users);
     }
 
     /// Logs a client in as `user` if the password is right.
     pub fn log_in(&mut self, client: &mut Client, args: &Args<'_>, user: &[u8], password: &[u8]) -> bool {
-        let Some(known) = self.connections.users.authenticate(user, password) else {
+        let Some(known) = self.access.users.authenticate(user, password) else {
             let event = Event {
                 reason: Reason::Auth,
                 context: context(client),
@@ -54,7 +72,7 @@ impl Core {
         };
         client.user = known.clone();
         client.authenticated = true;
-        client.access = access(client, &self.connections.users);
+        client.access = access(client, &self.access.users);
         true
     }
 
@@ -66,7 +84,9 @@ impl Core {
         args: &Args<'_>,
     ) -> CommandResult {
         let command = found.command;
-        if command.has(table::PROTECTED) && !self.allows(client, self.config.security.enable_debug_command) {
+        if command.has(table::PROTECTED)
+            && !self.allows(client, self.env.config().security.enable_debug_command)
+        {
             return self.reject_command(found, DEBUG_NOT_ALLOWED);
         }
         if client.access == Access::NotLoggedIn && !command.has(table::NO_AUTH) {
@@ -153,7 +173,7 @@ impl Core {
         found: CommandRef,
         args: &Args<'_>,
     ) -> CommandResult {
-        let Some(user) = self.connections.users.by_id(user).cloned() else { return Err(NO_AUTH) };
+        let Some(user) = self.access.users.by_id(user).cloned() else { return Err(NO_AUTH) };
         let Err(denial) = user.check_in(db.into(), &found, args) else { return Ok(()) };
         let line = self.session_line(session);
         self.note_denial(denial, &user, found, args, Context::Script, line);
@@ -162,21 +182,21 @@ impl Core {
 
     /// Whether the rules of `user` permit a command. A denial is neither counted nor logged.
     pub fn permits_user(&self, user: UserId, db: DbIndex, found: CommandRef, args: &Args<'_>) -> bool {
-        self.connections.users.by_id(user).is_some_and(|user| user.check_in(db.into(), &found, args).is_ok())
+        self.access.users.by_id(user).is_some_and(|user| user.check_in(db.into(), &found, args).is_ok())
     }
 
     /// Whether `user` may run a command that may read keys it does not name. Such a command needs permission to read
     /// every key.
     pub fn may_read_every_key(&self, user: UserId, db: DbIndex, found: CommandRef, args: &Args<'_>) -> bool {
         let may = |user: &Arc<User>| user.check_reading_every_key(db.into(), &found, args);
-        !found.command.reads_unnamed_keys() || self.connections.users.by_id(user).is_some_and(may)
+        !found.command.reads_unnamed_keys() || self.access.users.by_id(user).is_some_and(may)
     }
 
     /// The user of a session, with its present rules.
     fn user_of(&self, session: SessionId, user: Option<UserId>) -> Option<Arc<User>> {
         match self.client_of(session) {
             Some(client) => Some(client.user.clone()),
-            None => self.connections.users.by_id(user?).cloned(),
+            None => self.access.users.by_id(user?).cloned(),
         }
     }
 
@@ -184,15 +204,15 @@ impl Core {
     fn session_line(&self, session: SessionId) -> String {
         match self.client_of(session) {
             Some(client) => describe(client, self),
-            None if session.core == self.index => String::new(),
+            None if session.core == self.env.index() => String::new(),
             None => format!("client {} of core {}", session.index, session.core),
         }
     }
 
     /// The client of a session, if it is on this core.
     pub fn client_of(&self, session: SessionId) -> Option<&Client> {
-        let own = (session.core == self.index).then_some(session)?;
-        self.connections.clients.peek(own.index, own.generation)
+        let own = (session.core == self.env.index()).then_some(session)?;
+        self.clients.table.peek(own.index, own.generation)
     }
 
     fn note_denial(
@@ -221,11 +241,11 @@ impl Core {
             Reason::Auth => &mut stats.denied_log_ins,
             Reason::Channel => &mut stats.denied_channels,
         } += 1;
-        let next_id = || self.process.next_acl_log_id();
-        self.connections.acl_log.add(
+        let next_id = || self.env.process().next_acl_log_id();
+        self.access.log.add(
             event,
-            self.now_ms,
-            self.config.security.acllog_max_len as usize,
+            self.env.now_ms(),
+            self.env.config().security.acllog_max_len as usize,
             next_id,
         );
     }
@@ -234,7 +254,7 @@ impl Core {
     /// requests run.
     #[inline]
     pub fn update_users(&mut self) {
-        if self.process.users.version() != self.connections.users_version {
+        if self.env.process().users.version() != self.access.users_version {
             self.adopt_users(None);
         }
     }
@@ -243,16 +263,16 @@ impl Core {
     /// their user may no longer read. `running` is the client whose command is running: it gets its reply before it is
     /// closed.
     pub fn adopt_users(&mut self, running: Option<&mut Client>) {
-        let (users, version) = self.process.users.newest();
-        let before = std::mem::replace(&mut self.connections.users, users);
-        self.connections.users_version = version;
-        for client in self.connections.clients.iter_mut() {
-            if !refresh_user(client, &self.connections.users, self.observers.pubsub.of(client.index)) {
+        let (users, version) = self.env.process().users.newest();
+        let before = std::mem::replace(&mut self.access.users, users);
+        self.access.users_version = version;
+        for client in self.clients.table.iter_mut() {
+            if !refresh_user(client, &self.access.users, self.pubsub.of(client.index)) {
                 client.shut();
             }
         }
         if let Some(client) = running
-            && !refresh_user(client, &self.connections.users, self.observers.pubsub.of(client.index))
+            && !refresh_user(client, &self.access.users, self.pubsub.of(client.index))
         {
             client.closing = Closing::AfterReply;
         }

@@ -14,20 +14,20 @@ use crate::process::session::SessionId;
 impl Core {
     /// Sends the message that `write` writes to a client of this core. Does nothing if the client is gone.
     pub fn push_to_client(&mut self, session: SessionId, write: impl FnOnce(&mut Reply)) {
-        debug_assert_eq!(session.core, self.index);
-        let limits = &self.config.limits.client_output_buffer_limit;
-        if let Some(pushes) = self.connections.resumed_pushes.of(session.index) {
+        debug_assert_eq!(session.core, self.env.index());
+        let limits = &self.env.config().limits.client_output_buffer_limit;
+        if let Some(pushes) = self.clients.resumed_pushes.of(session.index) {
             return pushes.write(limits, write);
         }
-        if self.connections.clients.is_taken(session.index, session.generation) {
-            return self.connections.deferred_pushes.write(limits, write);
+        if self.clients.table.is_taken(session.index, session.generation) {
+            return self.clients.deferred_pushes.write(limits, write);
         }
-        let Some(client) = self.connections.clients.get(session.index) else { return };
+        let Some(client) = self.clients.table.get(session.index) else { return };
         if client.generation != session.generation || !client.is_served() {
             return;
         }
         if client.ready().capacity() == 0 {
-            client.ready_mut().adopt_buffer(self.connections.spare_buffers.pop().unwrap_or_default());
+            client.ready_mut().adopt_buffer(self.clients.spare_buffers.pop().unwrap_or_default());
         }
         client.push(write);
         client.ready_mut().split_long_output();
@@ -40,35 +40,35 @@ impl Core {
 
     /// The session of the connected client with this index.
     pub fn session_at(&self, index: u32) -> SessionId {
-        SessionId { core: self.index, index, generation: self.connections.clients.generation(index) }
+        SessionId { core: self.env.index(), index, generation: self.clients.table.generation(index) }
     }
 
     /// Writes the messages that arrived during a client's command, after the reply of the command.
     pub fn write_deferred_pushes(&mut self, client: &mut Client) {
-        let pushes = std::mem::take(&mut self.connections.deferred_pushes);
+        let pushes = std::mem::take(&mut self.clients.deferred_pushes);
         client.push(|reply| pushes.append_to(reply));
         if pushes.exceed_limit() {
             close_slow_reader(client);
             self.telemetry.stats.output_buffer_disconnections += 1;
         }
         self.give_buffer(pushes.into_buffer());
-        self.connections.deferred_pushes.begin(client);
+        self.clients.deferred_pushes.begin(client);
         // One of the messages may have ended its last subscription to a shard channel.
-        client.subscriber = self.observers.pubsub.of(client.index).is_some();
+        client.subscriber = self.pubsub.of(client.index).is_some();
     }
 
     /// The command of a blocked client is about to run again.
     pub fn begin_resumed(&mut self, session: SessionId) {
-        if session.core == self.index
-            && let Some(client) = self.connections.clients.get(session.index)
+        if session.core == self.env.index()
+            && let Some(client) = self.clients.table.get(session.index)
         {
-            self.connections.resumed_pushes.begin(client);
+            self.clients.resumed_pushes.begin(client);
         }
     }
 
     /// Writes the messages that arrived for that client meanwhile, after its reply if it got one.
     pub fn end_resumed(&mut self) {
-        let Some((index, pushes)) = self.connections.resumed_pushes.end() else { return };
+        let Some((index, pushes)) = self.clients.resumed_pushes.end() else { return };
         self.push_to_client(self.session_at(index), |reply| pushes.append_to(reply));
     }
 }

@@ -5,7 +5,7 @@ use crate::process::descriptors;
 
 /// All connections, by index. The index of a closed connection is reused, with another generation.
 #[derive(Default)]
-pub struct Clients {
+pub struct ClientTable {
     slots: Vec<Slot>,
     free: Vec<u32>,
     next_id: u64,
@@ -24,10 +24,10 @@ struct Slot {
 /// A generation has 24 bits in a ring token.
 const GENERATION_MASK: u32 = (1 << 24) - 1;
 
-impl Clients {
+impl ClientTable {
     /// An empty table. The first client gets the ID `first` + 1, each further one an ID greater by `step`.
-    pub fn numbered(first: u64, step: u64) -> Clients {
-        Clients { next_id: first + 1, id_step: step, ..Clients::default() }
+    pub fn numbered(first: u64, step: u64) -> ClientTable {
+        ClientTable { next_id: first + 1, id_step: step, ..ClientTable::default() }
     }
 
     /// Number of connections.
@@ -63,7 +63,7 @@ impl Clients {
         slot.client.as_deref().filter(|_| slot.generation == generation)
     }
 
-    /// Takes the client at `index` out of the table while its own command runs. [`Clients::put`] puts it back.
+    /// Takes the client at `index` out of the table while its own command runs. [`ClientTable::put`] puts it back.
     #[inline]
     pub fn take(&mut self, index: u32, generation: u32) -> Option<Box<Client>> {
         let slot = self.slots.get_mut(index as usize)?;

@@ -42,11 +42,11 @@ async fn accept(core: Rc<RefCell<Core>>, listener: Listener) {
             Ok(stream) => {
                 let (peer, local) = stream.ips();
                 let mut borrowed = core.borrow_mut();
-                let now = borrowed.bus_now();
-                let Ok(stream) = Channel::accepted(stream, borrowed.connections.tls.links.clone()) else {
+                let now = borrowed.env.bus_now();
+                let Ok(stream) = Channel::accepted(stream, borrowed.tls.links.clone()) else {
                     continue;
                 };
-                if let Some(link) = borrowed.node.cluster.link_accepted(&peer, &local, now) {
+                if let Some(link) = borrowed.cluster.link_accepted(&peer, &local, now) {
                     start_link(&core, &mut borrowed, link, stream);
                 }
                 borrowed.wake_for_cluster();
@@ -66,7 +66,7 @@ async fn connect(
     limit: Duration,
     tls: Option<Arc<ClientConfig>>,
 ) {
-    let source = settings::source_address(&core.borrow().config);
+    let source = settings::source_address(core.borrow().env.config());
     let connected = match executor::resolve(&ip, port).await {
         Ok(address) => Channel::connect(address, source, limit, tls).await,
         Err(e) => Err(e),
@@ -75,12 +75,12 @@ async fn connect(
     if !borrowed.node.bus.end_attempt(link) {
         return; // The cluster state machine closed the link meanwhile.
     }
-    let now = borrowed.bus_now();
+    let now = borrowed.env.bus_now();
     match connected {
         Ok(stream) => {
             let (_, local) = stream.socket().ips();
             start_link(&core, &mut borrowed, link, stream);
-            borrowed.node.cluster.link_connected(link, &local, now);
+            borrowed.cluster.link_connected(link, &local, now);
         }
         Err(e) => {
             if e.kind() == io::ErrorKind::InvalidData {
@@ -88,7 +88,7 @@ async fn connect(
             }
             let refused = e.kind() == io::ErrorKind::ConnectionRefused;
             let failure = if refused { ConnectFailure::Refused } else { ConnectFailure::Unreachable };
-            borrowed.node.cluster.link_failed(link, failure, now);
+            borrowed.cluster.link_failed(link, failure, now);
         }
     }
     borrowed.wake_for_cluster();
@@ -124,13 +124,13 @@ fn on_received(core: &mut Core, link: LinkId, data: &[u8]) -> bool {
     if !core.node.bus.has(link) {
         return false;
     }
-    let now = core.bus_now();
+    let now = core.env.bus_now();
     core.update_cluster_facts();
     if data.is_empty() {
         core.node.bus.close(link);
-        core.node.cluster.link_closed(link, now);
+        core.cluster.link_closed(link, now);
     } else {
-        core.node.cluster.handle_data(link, data, now);
+        core.cluster.handle_data(link, data, now);
     }
     core.wake_for_cluster();
     true
@@ -143,7 +143,7 @@ async fn write(core: Rc<RefCell<Core>>, link: LinkId, outgoing: Rc<Outgoing>, mu
             break;
         }
         let backlog = outgoing.sent(bytes.len());
-        core.borrow_mut().node.cluster.set_link_backlog(link, backlog);
+        core.borrow_mut().cluster.set_link_backlog(link, backlog);
     }
     // This ends the read task, too. It reports the end of the link, unless the link was closed on this side.
     stream.shut();
@@ -161,10 +161,5 @@ impl Core {
     ) {
         self.node.bus.add(link);
         self.spawn(move |core| connect(core, link, to, limit, tls));
-    }
-
-    /// The time used on the bus: unix milliseconds that never run backwards.
-    pub fn bus_now(&self) -> u64 {
-        self.process.clock.now_ms()
     }
 }

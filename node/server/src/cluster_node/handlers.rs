@@ -10,14 +10,14 @@ use commands::{CommandResult, Error, error, table};
 use resp::{Reply, parse_integer};
 use store::{Databases, Keyspace};
 
+use crate::client::call::Call;
 use crate::client::connection::Role;
-use crate::cluster_node::ClusterNode;
 use crate::cluster_node::nodes_file_state::HeldMessage;
 use crate::cluster_node::route;
 use crate::core::Core;
-use crate::exec::server_commands::Call;
 use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
+use crate::migration::Migration;
 use crate::process::listeners::ListenerKind;
 use crate::process::session::SessionId;
 use crate::propagation::batch::DatabaseSpan;
@@ -48,37 +48,37 @@ impl Keys for CoreKeys<'_> {
 
 /// The subcommands that change the cluster, and COUNT-FAILURE-REPORTS. The cluster state machine parses their
 /// arguments. The reply waits until the changes are saved in `nodes.conf`, so a confirmed change survives a crash.
-pub fn change(call: &mut Call<'_>) -> CommandResult {
+pub fn change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     const REFUSED: Error =
         Error::new("MISCONF Errors writing the cluster config file. Nothing was changed. Check server logs.");
     const NOT_SAVED: Error = Error::new(
         "MISCONF Errors writing the cluster config file. The change is made, but not saved yet. Check server logs.",
     );
     if matches!(call.command, ServerCommand::ClusterCountFailureReports) {
-        return run_change(call);
+        return run_change(core, call);
     }
     // What the master sends must be applied.
     let may_fail = call.client.role != Role::Master;
-    if may_fail && call.core.node.nodes_file.is_failing() {
+    if may_fail && core.node.nodes_file.is_failing() {
         return Err(REFUSED);
     }
     let mark = call.client.reply.mark();
-    let outcome = run_change(call);
+    let outcome = run_change(core, call);
     if outcome.is_ok()
         && matches!(call.command, ServerCommand::ClusterReplicate)
-        && call.core.is_replication_stopped()
+        && core.is_replication_stopped()
     {
-        call.core.reconnect();
+        core.reconnect();
     }
-    if may_fail && call.core.node.nodes_file.is_failing() && outcome.is_ok() && !call.client.blocked {
+    if may_fail && core.node.nodes_file.is_failing() && outcome.is_ok() && !call.client.blocked {
         call.client.reply.truncate(mark);
         return Err(NOT_SAVED);
     }
-    call.client.awaited_save = call.core.node.nodes_file.save_to_await();
+    call.client.awaited_save = core.node.nodes_file.save_to_await();
     outcome
 }
 
-fn run_change(call: &mut Call<'_>) -> CommandResult {
+fn run_change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     // On the ingress port any core may have accepted the connection. A command such as RESET or FORGET must not hit a
     // random core, so only commands that may run on any core are allowed.
     let of_any = matches!(
@@ -87,7 +87,7 @@ fn run_change(call: &mut Call<'_>) -> CommandResult {
             | ServerCommand::ClusterMeet
             | ServerCommand::ClusterSaveconfig
     );
-    if call.client.listener == ListenerKind::Ingress && call.core.siblings.mesh.cores() > 1 && !of_any {
+    if call.client.listener == ListenerKind::Ingress && core.mesh.cores() > 1 && !of_any {
         return Err(NOT_ON_INGRESS);
     }
     let words: Vec<_> = call.args[1..].iter().map(|word| String::from_utf8_lossy(word)).collect();
@@ -98,24 +98,23 @@ fn run_change(call: &mut Call<'_>) -> CommandResult {
     if matches!(call.command, ServerCommand::ClusterSetslot)
         && let Ok(slot) = slot_argument(call, 2)
     {
-        check_not_migrating(&call.core.node, slot)?;
+        check_not_migrating(&core.migration, slot)?;
         if call.args.is(3, "migrating") && !is_master {
-            check_reachable(&call.core.data.keys, slot, call.core.config.general.cluster_databases)?;
+            check_reachable(&core.data.keys, slot, core.env.config().general.cluster_databases)?;
         }
     }
-    if let Some((slot, to)) = handover_target(call) {
-        call.core.hand_over(&[slot], to)?;
+    if let Some((slot, to)) = handover_target(core, call) {
+        core.hand_over(&[slot], to)?;
         call.client.reply.ok();
         return Ok(());
     }
     if matches!(call.found.command.run, Run::Server(ServerCommand::ClusterSetslot))
-        && replicate_set_slot(call, &words)?
+        && replicate_set_slot(core, call, &words)?
     {
         return Ok(());
     }
-    let core = &mut *call.core;
     let answer =
-        core.node.cluster.command(&words, &CoreKeys(&core.data.keys), client, core.process.clock.now_ms());
+        core.cluster.command(&words, &CoreKeys(&core.data.keys), client, core.env.process().clock.now_ms());
     core.cluster_changed();
     let reply = &mut call.client.reply;
     match answer {
@@ -130,11 +129,11 @@ fn run_change(call: &mut Call<'_>) -> CommandResult {
 
 /// Refuses SETSLOT for a slot that is being migrated as a whole. The target would serve a part of its keys, or delete
 /// those that MIGRATE has brought.
-fn check_not_migrating(node: &ClusterNode, slot: Slot) -> CommandResult {
-    if node.importing.contains(slot) {
+fn check_not_migrating(migration: &Migration, slot: Slot) -> CommandResult {
+    if migration.imports.contains(slot) {
         return Err(Error::new("ERR Slot import in progress."));
     }
-    if node.exports.holds_slot(slot) { Err(Error::new("ERR Slot export in progress.")) } else { Ok(()) }
+    if migration.exports.holds_slot(slot) { Err(Error::new("ERR Slot export in progress.")) } else { Ok(()) }
 }
 
 /// Refuses to move a slot key by key if it has keys in a database that only the ingress can select. MIGRATE would not
@@ -151,19 +150,18 @@ fn check_reachable(keys: &Databases, slot: Slot, cluster_databases: u32) -> Comm
 
 /// Sends SETSLOT to the replicas first, so that the change is not lost if this master fails right after it. Returns
 /// whether the client now waits for their acknowledgements.
-fn replicate_set_slot(call: &mut Call<'_>, words: &[&str]) -> Result<bool, Error> {
-    let core = &mut *call.core;
-    let replicas = core.propagation.replication.replicas.applying_set_slot();
-    if core.node.cluster.myself().is_replica() || replicas == 0 {
+fn replicate_set_slot(core: &mut Core, call: &mut Call<'_>, words: &[&str]) -> Result<bool, Error> {
+    let replicas = core.replication.replicas.applying_set_slot();
+    if core.cluster.myself().is_replica() || replicas == 0 {
         return Ok(false);
     }
     let refused = |e: cluster::CommandError| Error::text(e.to_string());
-    let (slot, action) = core.node.cluster.read_set_slot(&words[1..], false).map_err(refused)?;
+    let (slot, action) = core.cluster.read_set_slot(&words[1..], false).map_err(refused)?;
     let keys = core.data.keys.total_in_slot(slot) as u64;
-    core.node.cluster.check_set_slot(slot, action, keys, false).map_err(refused)?;
+    core.cluster.check_set_slot(slot, action, keys, false).map_err(refused)?;
     let mut command = Vec::new();
     resp::write_command(&mut command, call.args.iter().copied());
-    core.propagation.replication.feed(&[resp::Segment::Bytes(&command)], DatabaseSpan::default());
+    core.replication.feed(&[resp::Segment::Bytes(&command)], DatabaseSpan::default());
     if !call.may_block {
         // A transaction cannot wait.
         return Ok(false);
@@ -173,9 +171,9 @@ fn replicate_set_slot(call: &mut Call<'_>, words: &[&str]) -> Result<bool, Error
     let wait = Wait {
         session: core.session(call.client),
         reply_seq: None,
-        offset: core.propagation.replication.offset(),
+        offset: core.replication.offset(),
         replicas,
-        deadline_ms: Some(core.now_ms.saturating_add(timeout_ms)),
+        deadline_ms: Some(core.env.now_ms().saturating_add(timeout_ms)),
         kind: WaitKind::SetSlot(words.iter().map(|word| (*word).to_owned()).collect()),
     };
     core.begin_wait(wait);
@@ -185,48 +183,48 @@ fn replicate_set_slot(call: &mut Call<'_>, words: &[&str]) -> Result<bool, Error
 
 /// The slot and the sibling, if this is SETSLOT NODE for a slot that this core serves and has keys in. The slot is then
 /// handed over with its keys, so no MIGRATE is needed before.
-fn handover_target(call: &Call<'_>) -> Option<(Slot, u16)> {
+fn handover_target(core: &Core, call: &Call<'_>) -> Option<(Slot, u16)> {
     let words = call.args;
     if words.len() != 5 || !words.is(1, "setslot") || !words.is(3, "node") {
         return None;
     }
     let slot = slot_argument(call, 2).ok()?;
     let to = NodeId::from_bytes(words[4]).ok()?;
-    let core = call.core.siblings.node_ids.iter().position(|id| *id == to)?;
-    let cluster = &call.core.node.cluster;
-    let mine = core != usize::from(call.core.index) && cluster.owner(slot) == Owner::Me;
-    (mine && call.core.data.keys.total_in_slot(slot) > 0 && cluster.check_handover(&[slot], to).is_ok())
-        .then_some((slot, core as u16))
+    let sibling = core.mesh.node_ids.iter().position(|id| *id == to)?;
+    let cluster = &core.cluster;
+    let mine = sibling != usize::from(core.env.index()) && cluster.owner(slot) == Owner::Me;
+    (mine && core.data.keys.total_in_slot(slot) > 0 && cluster.check_handover(&[slot], to).is_ok())
+        .then_some((slot, sibling as u16))
 }
 
 /// CLUSTER INFO
-pub fn info(call: &mut Call<'_>) -> CommandResult {
-    call.client.reply.verbatim("txt", &call.core.node.cluster.info_text());
+pub fn info(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    call.client.reply.verbatim("txt", &core.cluster.info_text());
     Ok(())
 }
 
 /// CLUSTER NODES
-pub fn nodes(call: &mut Call<'_>) -> CommandResult {
-    call.client.reply.verbatim("txt", &call.core.node.cluster.nodes_text(call.client.transport()));
+pub fn nodes(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    call.client.reply.verbatim("txt", &core.cluster.nodes_text(call.client.transport()));
     Ok(())
 }
 
 /// CLUSTER MYID
-pub fn myid(call: &mut Call<'_>) -> CommandResult {
-    call.client.reply.bulk(call.core.node.cluster.my_id().as_bytes());
+pub fn myid(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    call.client.reply.bulk(core.cluster.my_id().as_bytes());
     Ok(())
 }
 
 /// CLUSTER MYSHARDID
-pub fn myshardid(call: &mut Call<'_>) -> CommandResult {
-    call.client.reply.bulk(call.core.node.cluster.my_shard_id().as_bytes());
+pub fn myshardid(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    call.client.reply.bulk(core.cluster.my_shard_id().as_bytes());
     Ok(())
 }
 
 /// CLUSTER REPLICAS | SLAVES node
-pub fn replicas(call: &mut Call<'_>) -> CommandResult {
+pub fn replicas(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let id = String::from_utf8_lossy(call.args[2]);
-    let lines = call.core.node.cluster.replicas_of(&id, call.client.transport());
+    let lines = core.cluster.replicas_of(&id, call.client.transport());
     let lines = lines.map_err(|e| Error::text(e.to_string()))?;
     call.client.reply.array(lines.len());
     lines.iter().for_each(|line| call.client.reply.bulk(line.as_bytes()));
@@ -247,44 +245,44 @@ pub fn slot_argument(call: &Call<'_>, index: usize) -> Result<Slot, Error> {
 
 /// The number of keys of `slot` that the client may see. As in Valkey, a node's own port shows how far an import has
 /// got. For the ingress these keys are still at the source.
-fn visible_keys(call: &Call<'_>, slot: Slot) -> usize {
+fn visible_keys(core: &Core, call: &Call<'_>, slot: Slot) -> usize {
     let (keys, for_ingress) =
-        (&call.core.data.keys, call.part.is_some() || call.client.listener == ListenerKind::Ingress);
+        (&core.data.keys, call.part.is_some() || call.client.listener == ListenerKind::Ingress);
     if for_ingress && keys.is_hidden(slot) { 0 } else { keys.slot_len(slot) }
 }
 
 /// CLUSTER COUNTKEYSINSLOT slot
-pub fn countkeysinslot(call: &mut Call<'_>) -> CommandResult {
+pub fn countkeysinslot(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let slot = slot_argument(call, 2).map_err(|_| Error::new("ERR Invalid slot"))?;
-    let count = visible_keys(call, slot);
+    let count = visible_keys(core, call, slot);
     call.client.reply.integer(count as i64);
     Ok(())
 }
 
 /// CLUSTER GETKEYSINSLOT slot count
-pub fn getkeysinslot(call: &mut Call<'_>) -> CommandResult {
+pub fn getkeysinslot(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let invalid = Error::new("ERR Invalid slot or number of keys");
     let slot = slot_argument(call, 2).map_err(|_| invalid.clone())?;
     let count = parse_integer(call.args[3]).and_then(|n| usize::try_from(n).ok()).ok_or(invalid)?;
-    let listed = count.min(visible_keys(call, slot));
+    let listed = count.min(visible_keys(core, call, slot));
     call.client.reply.array(listed);
     let reply = &mut call.client.reply;
-    call.core.data.keys.keys_in_slot(slot, listed, |entry| reply.bulk(entry.key()));
-    let session = call.part.map_or_else(|| call.core.session(call.client), |(session, _)| session);
-    call.core.note_listed_keys(session, slot, count);
+    core.data.keys.keys_in_slot(slot, listed, |entry| reply.bulk(entry.key()));
+    let session = call.part.map_or_else(|| core.session(call.client), |(session, _)| session);
+    core.note_listed_keys(session, slot, count);
     Ok(())
 }
 
 /// CLUSTER SLOTS
-pub fn slots(call: &mut Call<'_>) -> CommandResult {
-    let shards = call.core.node.cluster.slots_view(call.client.transport());
-    call.core.node.slots_reply.write(shards, &mut call.client.reply);
+pub fn slots(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let shards = core.cluster.slots_view(call.client.transport());
+    core.node.slots_reply.write(shards, &mut call.client.reply);
     Ok(())
 }
 
 /// CLUSTER SHARDS
-pub fn shards(call: &mut Call<'_>) -> CommandResult {
-    let shards = call.core.node.cluster.shards_view(call.client.transport());
+pub fn shards(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let shards = core.cluster.shards_view(call.client.transport());
     let reply = &mut call.client.reply;
     reply.array(shards.len());
     for shard in &shards {
@@ -335,8 +333,8 @@ fn shard_node(reply: &mut Reply, node: &cluster::ShardNode) {
 }
 
 /// CLUSTER LINKS
-pub fn links(call: &mut Call<'_>) -> CommandResult {
-    let links = call.core.node.cluster.links_view();
+pub fn links(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let links = core.cluster.links_view();
     let reply = &mut call.client.reply;
     reply.array(links.len());
     for link in &links {
@@ -365,15 +363,14 @@ impl Core {
     pub fn set_slot(&mut self, words: &[String], session: SessionId) -> Result<(), Error> {
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         if let Some(slot) = words.get(1).and_then(|word| word.parse().ok()).and_then(Slot::new) {
-            check_not_migrating(&self.node, slot)?;
+            check_not_migrating(&self.migration, slot)?;
         }
         let client = cluster::Client { description: "", is_master: false };
-        let now = self.process.clock.now_ms();
-        let answer = self.node.cluster.command(&words, &CoreKeys(&self.data.keys), client, now);
+        let now = self.env.process().clock.now_ms();
+        let answer = self.cluster.command(&words, &CoreKeys(&self.data.keys), client, now);
         self.cluster_changed();
         let promised = self.node.nodes_file.save_to_await();
-        let client =
-            self.connections.clients.get(session.index).filter(|c| c.generation == session.generation);
+        let client = self.clients.table.get(session.index).filter(|c| c.generation == session.generation);
         if let Some(client) = client {
             client.awaited_save = promised;
         }
@@ -388,14 +385,12 @@ impl Core {
     pub fn cluster_changed(&mut self) {
         self.apply_cluster_effects();
         self.end_hopeless_waits();
-        self.observers
-            .blocked
-            .retry_spread(|slot| !self.node.cluster.is_ok() || !self.node.cluster.serves(slot));
-        let id: NodeId = self.node.cluster.my_id();
-        let own = usize::from(self.index);
-        if self.siblings.node_ids[own] != id {
-            self.siblings.node_ids[own] = id;
-            for core in self.siblings.mesh.siblings() {
+        self.blocked.retry_spread(|slot| !self.cluster.is_ok() || !self.cluster.serves(slot));
+        let id: NodeId = self.cluster.my_id();
+        let own = usize::from(self.env.index());
+        if self.mesh.node_ids[own] != id {
+            self.mesh.node_ids[own] = id;
+            for core in self.mesh.siblings() {
                 self.send_when_saved(HeldMessage::Message(core, SizedMessage::new(|| Message::Identity(id))));
             }
             self.announce_siblings();
@@ -405,9 +400,9 @@ impl Core {
     /// Ends blocked clients whose wait can never succeed, because the cluster is down or this core no longer serves the
     /// slot.
     fn end_hopeless_waits(&mut self) {
-        let cluster = &self.node.cluster;
+        let cluster = &self.cluster;
         let doubtful = |slot| !cluster.is_ok() || cluster.owner(slot) != Owner::Me;
-        for (session, slot) in self.observers.blocked.in_slots(doubtful) {
+        for (session, slot) in self.blocked.in_slots(doubtful) {
             self.end_wait_if_hopeless(session, slot);
         }
     }
@@ -415,16 +410,16 @@ impl Core {
     /// The same for one wait, unless it can go on at a sibling.
     pub fn end_wait_if_hopeless(&mut self, session: SessionId, slot: Slot) {
         let Some(error) = self.hopeless_wait_error(session, slot) else { return };
-        match self.node.cluster.owner(slot) {
-            Owner::Node(node) if self.node.cluster.is_ok() && self.pass_wait(session, node) => {}
+        match self.cluster.owner(slot) {
+            Owner::Node(node) if self.cluster.is_ok() && self.pass_wait(session, node) => {}
             _ => self.cancel_blocked(session, Some(&error)),
         }
     }
 
     fn hopeless_wait_error(&self, session: SessionId, slot: Slot) -> Option<Error> {
-        let (cluster, waiting) = (&self.node.cluster, &self.observers.blocked);
+        let (cluster, waiting) = (&self.cluster, &self.blocked);
         let is_master = cluster.myself().is_master();
-        if is_master && self.node.importing.contains(slot) {
+        if is_master && self.migration.imports.contains(slot) {
             // Only the client that sends the slot can wait here, and it must finish.
             return None;
         }

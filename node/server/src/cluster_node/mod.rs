@@ -19,59 +19,22 @@ pub mod route;
 pub mod seeds;
 pub mod slots_reply;
 
-use cluster::Cluster;
-
 use crate::cluster_node::links::Bus;
 use crate::cluster_node::nodes_file_state::NodesFile;
 use crate::cluster_node::slots_reply::SlotsReply;
-use crate::migration::atomic::exports::Exports;
-use crate::migration::atomic::imports::Imports;
-use crate::migration::balance::Balance;
-use crate::migration::log::Migrations;
-use crate::migration::migrate::Migrate;
 
 /// A core as a cluster node.
+#[derive(Default)]
 pub struct ClusterNode {
-    /// The cluster state machine.
-    pub cluster: Cluster,
     /// Progress of writing `nodes.conf`.
     pub nodes_file: NodesFile,
     /// Links to other nodes.
     pub bus: Bus,
-    /// The state of MIGRATE.
-    pub migrate: Migrate,
-    /// Slots that are being migrated to other processes.
-    pub exports: Exports,
-    /// Slots that are being migrated to this node.
-    pub importing: Imports,
     /// When this replica was promoted, in bus time (ms). Reset to `None` once all keys in slots that this node does not
     /// own are accounted for.
     pub replaced_at: Option<u64>,
-    /// The log of slot migrations.
-    pub migrations: Migrations,
-    /// The state of `slot-balance`.
-    pub balance: Balance,
     /// When `cluster-seeds` may be looked up next, in bus time (ms); 0 before the first lookup.
     pub seeds_due: u64,
     /// The last reply to CLUSTER SLOTS.
     pub slots_reply: SlotsReply,
-}
-
-impl ClusterNode {
-    /// The node with this state, without links.
-    pub fn new(cluster: Cluster) -> ClusterNode {
-        ClusterNode {
-            cluster,
-            nodes_file: NodesFile::default(),
-            bus: Bus::default(),
-            migrate: Migrate::default(),
-            exports: Exports::default(),
-            importing: Imports::default(),
-            replaced_at: None,
-            migrations: Migrations::default(),
-            balance: Balance::default(),
-            seeds_due: 0,
-            slots_reply: SlotsReply::default(),
-        }
-    }
 }

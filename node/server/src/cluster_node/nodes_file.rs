@@ -40,8 +40,8 @@ impl Core {
         if write == Write::Nothing {
             return;
         }
-        let file = folders::cluster_file(&self.config, self.location());
-        let content = self.node.cluster.nodes_conf();
+        let file = folders::cluster_file(self.env.config(), self.env.location());
+        let content = self.cluster.nodes_conf();
         if write == Write::Soon {
             return match write_without_sync(&file, content.as_bytes()) {
                 Ok(()) => self.wrote_nodes_conf(),
@@ -52,7 +52,7 @@ impl Core {
             Ok(new) => {
                 self.node.nodes_file.begin_sync(new);
                 // The event loop owns the ring and must submit the fsync.
-                self.turn.has_background_work = true;
+                self.scheduler.has_background_work = true;
             }
             Err(e) => self.failed_nodes_conf(&e),
         }
@@ -68,7 +68,7 @@ impl Core {
         }
         // Their replies are written already, and would confirm what is not saved.
         let mut closed = Vec::new();
-        for client in self.connections.clients.iter_mut().filter(|client| client.role == Role::Client) {
+        for client in self.clients.table.iter_mut().filter(|client| client.role == Role::Client) {
             if !self.node.nodes_file.has_saved(client.awaited_save) {
                 client.shut();
                 closed.push(client.index);
@@ -92,10 +92,10 @@ impl Core {
 
     fn send_held(&mut self, held: HeldMessage) {
         match held {
-            HeldMessage::Message(core, message) => self.siblings.mesh.send(core, message),
+            HeldMessage::Message(core, message) => self.mesh.send(core, message),
             HeldMessage::Packet(link, bytes) => {
                 if let Some(backlog) = self.node.bus.send(link, bytes) {
-                    self.node.cluster.set_link_backlog(link, backlog);
+                    self.cluster.set_link_backlog(link, backlog);
                 }
             }
         }
@@ -132,8 +132,8 @@ impl Core {
     /// Writes and syncs all changes, blocking. For the end of the process.
     pub fn finish_nodes_conf(&mut self) {
         if self.node.nodes_file.abandon_save() {
-            let file = folders::cluster_file(&self.config, self.location());
-            if let Err(e) = write_atomically(&file, self.node.cluster.nodes_conf().as_bytes()) {
+            let file = folders::cluster_file(self.env.config(), self.env.location());
+            if let Err(e) = write_atomically(&file, self.cluster.nodes_conf().as_bytes()) {
                 warning!("Could not write the cluster configuration file: {}", reason(&e));
             }
         }

@@ -2,6 +2,7 @@
 //!
 //! Source: cluster specification, "Redirection and resharding".
 
+use crate::core::Core;
 use base::{Slot, key_slot};
 use cluster::{ClientTransport, Cluster, NodeIndex, Owner};
 use commands::table::{Begin, Command, Find, Run, ServerCommand};
@@ -218,4 +219,11 @@ pub fn redirection(
     let Some(node) = cluster.node(node) else { return NOT_SERVED };
     let (host, port) = cluster.endpoint(node, transport);
     Error::text(format!("{kind} {slot} {host}:{port}"))
+}
+
+impl Core {
+    /// The core number of a cluster node, if it is in this process.
+    pub fn core_of_node(&self, index: NodeIndex) -> Option<u16> {
+        self.cluster.node(index)?.core
+    }
 }

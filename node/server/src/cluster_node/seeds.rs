@@ -17,14 +17,14 @@ const SLOW_RETRY_MS: u64 = 3000;
 impl Core {
     /// Starts a round of lookups if one is due.
     pub fn meet_seeds(&mut self) {
-        let (seeds, due) = (&self.config.ringmaster.cluster_seeds, self.node.seeds_due);
+        let (seeds, due) = (&self.env.config().ringmaster.cluster_seeds, self.node.seeds_due);
         let is_first = due == 0;
-        if seeds.is_empty() || self.bus_now() < due || !(is_first || self.node.cluster.misses_peers()) {
+        if seeds.is_empty() || self.env.bus_now() < due || !(is_first || self.cluster.misses_peers()) {
             return;
         }
         let seeds = seeds.iter().filter_map(|seed| Seed::parse(seed)).collect();
         self.node.seeds_due = u64::MAX;
-        let warns = is_first && self.index == 0;
+        let warns = is_first && self.env.index() == 0;
         self.spawn(move |core| meet(core, seeds, warns));
     }
 }
@@ -33,15 +33,15 @@ async fn meet(core: Rc<RefCell<Core>>, seeds: Vec<Seed>, warns: bool) {
     for Seed { host, ports } in seeds {
         let found = executor::resolve_all(&host).await;
         let mut core = core.borrow_mut();
-        let ports = ports.unwrap_or((core.config.main_port(), core.process.cores[0].bus_port));
-        let now = core.bus_now();
+        let ports = ports.unwrap_or((core.env.config().main_port(), core.env.process().cores[0].bus_port));
+        let now = core.env.bus_now();
         match found {
-            Ok(found) => found.into_iter().for_each(|ip| core.node.cluster.meet_seed(ip, ports, now)),
+            Ok(found) => found.into_iter().for_each(|ip| core.cluster.meet_seed(ip, ports, now)),
             Err(e) if warns => warning!("The cluster seed {host} has no address yet: {e}"),
             Err(e) => verbose!("The cluster seed {host} has no address: {e}"),
         }
         core.wake_for_cluster();
     }
     let mut core = core.borrow_mut();
-    core.node.seeds_due = core.bus_now() + if core.node.cluster.is_ok() { SLOW_RETRY_MS } else { RETRY_MS };
+    core.node.seeds_due = core.env.bus_now() + if core.cluster.is_ok() { SLOW_RETRY_MS } else { RETRY_MS };
 }

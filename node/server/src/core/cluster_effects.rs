@@ -20,10 +20,10 @@ use crate::pubsub::interests::Audience;
 impl Core {
     /// Runs the due timers of the cluster state machine and applies their effects.
     pub fn run_cluster_timers(&mut self) {
-        let now = self.bus_now();
+        let now = self.env.bus_now();
         self.update_cluster_facts();
-        if self.node.cluster.next_deadline() <= now {
-            self.node.cluster.tick(now);
+        if self.cluster.next_deadline() <= now {
+            self.cluster.tick(now);
         }
         self.place_node(now);
         self.cluster_changed();
@@ -34,29 +34,29 @@ impl Core {
 
     /// `cluster-replicas` and `cluster-role-balance`.
     fn place_node(&mut self, now: u64) {
-        let config = &self.config.ringmaster;
+        let config = &self.env.config().ringmaster;
         let processes = match config.cluster_processes {
             0 => config.cluster_seeds.len(),
             count => usize::from(count),
         };
         if let Ok(replicas) = usize::try_from(config.cluster_replicas)
             && processes > 0
-            && self.data.loading.is_none()
+            && self.loading.progress.is_none()
             && self.data.keys.is_empty()
         {
-            self.node.cluster.form(processes, replicas, now);
+            self.cluster.form(processes, replicas, now);
         }
         if config.cluster_role_balance != SlotBalance::Off {
-            self.node.cluster.balance_roles(config.cluster_role_balance == SlotBalance::Auto, now);
+            self.cluster.balance_roles(config.cluster_role_balance == SlotBalance::Auto, now);
         }
     }
 
     /// Applies all effects that the cluster state machine has queued, in order.
     pub fn apply_cluster_effects(&mut self) {
-        while self.node.cluster.has_effects() {
+        while self.cluster.has_effects() {
             self.fail_hopeless_imports();
-            log::set_replica(self.node.cluster.myself().is_replica());
-            let effects: Vec<Effect> = iter::from_fn(|| self.node.cluster.poll_effect()).collect();
+            log::set_replica(self.cluster.myself().is_replica());
+            let effects: Vec<Effect> = iter::from_fn(|| self.cluster.poll_effect()).collect();
             // One save covers all effects of a batch, and it comes first: packets may leave only after the state that
             // they announce is saved.
             let saves = effects.iter().filter_map(|effect| match effect {
@@ -82,19 +82,19 @@ impl Core {
                 log::write(level, log::role(), &text);
             }
             Effect::Sibling { to, message } => {
-                if let Some(core) = self.siblings.node_ids.iter().position(|id| *id == to) {
+                if let Some(core) = self.mesh.node_ids.iter().position(|id| *id == to) {
                     let news = SizedMessage::new(|| Message::Cluster(Box::new(message.clone())));
                     self.send_when_saved(HeldMessage::Message(core as u16, news));
                 }
             }
             Effect::Connect { link, ip, port } => {
-                let limit = Duration::from_millis(self.config.cluster.node_timeout.max(1));
-                self.connect_link(link, (ip, port), limit, self.connections.tls.to_nodes.clone());
+                let limit = Duration::from_millis(self.env.config().cluster.node_timeout.max(1));
+                self.connect_link(link, (ip, port), limit, self.tls.to_nodes.clone());
             }
             Effect::Send { link, bytes } => self.send_when_saved(HeldMessage::Packet(link, bytes)),
             Effect::Close { link } => self.node.bus.close(link),
             // Keys that are being loaded are left out, and kept aside, by `reconcile_slots`.
-            Effect::DeleteKeys(_) if self.data.loading.is_some() => {}
+            Effect::DeleteKeys(_) if self.loading.progress.is_some() => {}
             Effect::DeleteKeys(slots) => {
                 self.delete_slots(&slots.into_iter().collect());
             }
@@ -103,7 +103,7 @@ impl Core {
             Effect::ResumeClients => {
                 self.scripting.postponed_pause = None;
                 self.notify_of_failover(false);
-                self.connections.pause.stop(PauseReason::Failover);
+                self.pause.stop(PauseReason::Failover);
                 self.update_expired_keys_mode();
                 self.resume_paused();
             }
@@ -111,7 +111,7 @@ impl Core {
                 self.node.replaced_at = None;
                 // What a suspended script has written is in no stream, so the offset does not describe the data.
                 let has_diverged = self.scripting.is_busy() && self.propagation.batch.has_commands();
-                if !self.propagation.replication.is_replica() {
+                if !self.replication.is_replica() {
                     self.scripting.note_demotion(has_diverged);
                 }
                 self.follow(ip, port, full_sync || has_diverged);
@@ -121,7 +121,7 @@ impl Core {
                 self.finish_kept_stream();
                 self.unfollow();
                 self.node.nodes_file.hold_replies();
-                self.node.replaced_at = Some(self.bus_now());
+                self.node.replaced_at = Some(self.env.bus_now());
             }
             // Module messages are not supported.
             Effect::Module { .. } => {}
@@ -144,54 +144,54 @@ impl Core {
     /// Pauses writes for a manual failover, and reports the offset at which the replica may take over. That offset has
     /// to include a suspended script, so the pause begins when the script has ended.
     pub fn pause_for_failover(&mut self, until: u64) {
-        if self.scripting.is_busy() && !self.connections.pause.is_for_failover(self.now_ms) {
+        if self.scripting.is_busy() && !self.pause.is_for_failover(self.env.now_ms()) {
             self.scripting.postponed_pause = Some(until);
             return;
         }
         self.notify_of_failover(true);
         // Pauses count by the wall clock, which may have stepped away from the clock of the bus.
-        let now = self.bus_now();
-        let until = self.now_ms + until.saturating_sub(now);
-        self.connections.pause.start(PauseReason::Failover, until, PauseScope::Writes, self.now_ms);
+        let now = self.env.bus_now();
+        let until = self.env.now_ms() + until.saturating_sub(now);
+        self.pause.start(PauseReason::Failover, until, PauseScope::Writes, self.env.now_ms());
         self.update_expired_keys_mode();
         let facts = self.replication_facts();
-        self.node.cluster.clients_paused(facts, now);
+        self.cluster.clients_paused(facts, now);
     }
 
     /// Tells the cluster state machine which nodes are cores of this process.
     pub fn announce_siblings(&mut self) {
-        let now = self.bus_now();
-        if self.siblings.node_ids.len() > 1 {
-            self.node.cluster.set_process(self.process.bus_id());
+        let now = self.env.bus_now();
+        if self.mesh.node_ids.len() > 1 {
+            self.cluster.set_process(self.env.process().bus_id());
         }
-        self.node.cluster.set_siblings(self.siblings.node_ids.iter().copied(), now);
+        self.cluster.set_siblings(self.mesh.node_ids.iter().copied(), now);
         self.apply_cluster_effects();
     }
 
     /// Handles a message from a sibling's cluster state machine.
     pub fn on_sibling_message(&mut self, core: u16, message: SiblingMessage) {
-        let from = self.siblings.node_ids[usize::from(core)];
-        let now = self.bus_now();
+        let from = self.mesh.node_ids[usize::from(core)];
+        let now = self.env.bus_now();
         self.update_cluster_facts();
-        self.node.cluster.handle_sibling(from, message, now);
+        self.cluster.handle_sibling(from, message, now);
         self.cluster_changed();
         self.wake_for_cluster();
     }
 
     /// Applies `config`, unless this core already has that version or a newer one.
     pub fn adopt_config(&mut self, version: u64, config: Config) {
-        if version <= self.config_version {
+        if version <= self.env.config_version() {
             return;
         }
-        self.config_version = version;
-        let cluster_config = settings::cluster_config(&config, usize::from(self.index), self.location());
+        let cluster_config =
+            settings::cluster_config(&config, usize::from(self.env.index()), self.env.location());
         // This writes `nodes.conf`, which a new folder needs too.
-        if cluster_config != *self.node.cluster.config() || config.general.dir != self.config.general.dir {
-            let now = self.bus_now();
-            self.node.cluster.set_config(cluster_config, now);
+        if cluster_config != *self.cluster.config() || config.general.dir != self.env.config().general.dir {
+            let now = self.env.bus_now();
+            self.cluster.set_config(cluster_config, now);
         }
         let on = config.persistence.appendonly;
-        self.apply_config(config);
+        self.apply_config(version, config);
         if let Err(why) = self.set_aof_enabled(on) {
             warning!("CONFIG SET appendonly: {why}");
         }

@@ -18,9 +18,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use runtime::clock::TscInstant;
+use runtime::executor;
 use runtime::log::warning;
 use runtime::ring::{ClientRing, Completion, Op, Token, Wait};
-use runtime::{clock, executor};
 
 use crate::client::accept::Acceptor;
 use crate::client::connection::{Client, Closing, Role};
@@ -73,7 +73,7 @@ impl EventLoop {
     /// Serves until the process shuts down.
     pub fn run(mut self) {
         let (mut has_news, mut paced) = (false, false);
-        let (process, index) = (self.core.borrow().process.clone(), self.core.borrow().index);
+        let (process, index) = (self.core.borrow().env.process().clone(), self.core.borrow().env.index());
         process.lead.threads.register(index);
         while !process.is_stopping() {
             let slices = !has_news || paced || self.slices_at.elapsed_ns() >= SLICE_INTERVAL_NS;
@@ -82,7 +82,7 @@ impl EventLoop {
             }
             executor::run_ready(slices);
             has_news = self.run_iteration();
-            paced = self.core.borrow().turn.serve_clients_next;
+            paced = self.core.borrow().scheduler.serve_clients_next;
             self.enter();
         }
         self.core.borrow_mut().leave_units();
@@ -98,7 +98,7 @@ impl EventLoop {
         let mut core = core.borrow_mut();
         let completions: Vec<Completion> = iter::from_fn(|| self.ring.next_completion()).collect();
         self.end_sends(&mut core, &completions);
-        core.connections.clients.iter_mut().filter(|client| client.secure.is_some()).for_each(Client::shut);
+        core.clients.table.iter_mut().filter(|client| client.secure.is_some()).for_each(Client::shut);
     }
 
     /// Handles completions and messages and queues replies. Returns whether anything arrived.
@@ -106,17 +106,17 @@ impl EventLoop {
         let core = self.core.clone();
         let mut core = core.borrow_mut();
         let (start, commands) = (TscInstant::now(), core.telemetry.stats.commands);
-        core.now_ms = clock::unix_ms();
-        core.turn.started = start;
+        core.env.update_clock();
+        core.scheduler.started = start;
         core.update_coalescing();
         core.resume_yielded();
         core.update_users();
-        if core.node.cluster.has_effects() {
+        if core.cluster.has_effects() {
             // No command may run between a decision of the cluster state machine and its consequences.
             core.cluster_changed();
         }
         core.run_held();
-        self.listeners.update_listeners(&core.process.listeners, core.index, &mut self.ring);
+        self.listeners.update_listeners(&core.env.process().listeners, core.env.index(), &mut self.ring);
         let mut completions = std::mem::take(&mut self.completions);
         completions.extend(iter::from_fn(|| self.ring.next_completion()));
         let events = completions.iter().filter(|c| !matches!(c.token.op, Op::Wake | Op::WakeSent)).count();
@@ -132,14 +132,14 @@ impl EventLoop {
         self.completions = completions;
         let messages = core.handle_messages();
         if messages {
-            core.turn.coalescer.sibling_message();
+            core.scheduler.coalescer.sibling_message();
         }
         core.attend_to_leader();
         core.resume_script();
         core.run_held();
         core.serve_blocked();
         core.resume_clients();
-        if core.observers.tracking.has_news() {
+        if core.tracking.has_news() {
             core.broadcast();
         }
         self.start_receiving(&mut core);
@@ -154,12 +154,12 @@ impl EventLoop {
         core.send_messages(&mut self.ring, gate);
         core.advance_shutdown();
         // Clients that yielded continue in the next iteration, so the loop must not sleep.
-        core.turn.has_background_work |=
-            !core.connections.yielded.is_empty() && !core.turn.serve_clients_next;
+        core.scheduler.has_background_work |=
+            !core.clients.yielded.is_empty() && !core.scheduler.serve_clients_next;
         let commands = core.telemetry.stats.commands.saturating_sub(commands);
         if events > 0 || messages || commands > 0 {
             if events > 0 || commands > 0 {
-                core.turn.idle_sleep.wake();
+                core.scheduler.idle_sleep.wake();
             }
             core.telemetry.stats.loop_stats.count_iteration(start.elapsed_ns(), commands);
         }
@@ -182,7 +182,7 @@ impl EventLoop {
 
     fn received(&mut self, core: &mut Core, completion: &Completion) {
         let token = completion.token;
-        let Some(mut client) = core.connections.clients.take(token.index, token.generation) else {
+        let Some(mut client) = core.clients.table.take(token.index, token.generation) else {
             return self.ring.release(completion);
         };
         client.receiving = completion.more;
@@ -212,7 +212,7 @@ impl EventLoop {
             match client.recv_paused {
                 true => {}
                 false if client.input.is_some() || client.role == Role::Master => {
-                    core.connections.recv_rearm.push(client.index)
+                    core.clients.recv_rearm.push(client.index)
                 }
                 false => self.arm_recv(&mut client),
             }
@@ -226,8 +226,8 @@ impl EventLoop {
 
     /// Starts to receive from connections that the core opened itself, or that were put behind others.
     fn start_receiving(&mut self, core: &mut Core) {
-        while let Some(index) = core.connections.recv_rearm.pop() {
-            if let Some(client) = core.connections.clients.get(index) {
+        while let Some(index) = core.clients.recv_rearm.pop() {
+            if let Some(client) = core.clients.table.get(index) {
                 self.arm_recv(client);
             }
         }
@@ -244,11 +244,8 @@ impl EventLoop {
             self.sent(core, completion.token, completion.result);
         }
         while let Some(token) = self.ring.next_sent() {
-            let sent = core
-                .connections
-                .clients
-                .get(token.index)
-                .filter(|client| client.generation == token.generation);
+            let sent =
+                core.clients.table.get(token.index).filter(|client| client.generation == token.generation);
             if let Some(bytes) = sent.and_then(|client| client.sent_at_once()) {
                 self.sent(core, token, bytes as i32);
             }
@@ -256,7 +253,7 @@ impl EventLoop {
     }
 
     fn sent(&mut self, core: &mut Core, token: Token, result: i32) {
-        let Some(mut client) = core.connections.clients.take(token.index, token.generation) else { return };
+        let Some(mut client) = core.clients.table.take(token.index, token.generation) else { return };
         core.telemetry.stats.writes += 1;
         let bytes = result.max(0) as u64;
         core.telemetry.stats.net_output_bytes += bytes;
@@ -275,7 +272,7 @@ impl EventLoop {
         if client.has_to_send() || client.closing != Closing::No {
             put_back(core, client);
         } else {
-            core.connections.clients.put(client);
+            core.clients.table.put(client);
         }
     }
 
@@ -306,67 +303,65 @@ impl EventLoop {
 
     /// Sends the replies of a client, or lets them wait for fsync, as `gate` demands.
     fn start_send(&mut self, core: &mut Core, index: u32, gate: ReplyGate) {
-        let Some(client) = core.connections.clients.get(index) else { return };
+        let Some(client) = core.clients.table.get(index) else { return };
         let gate =
             if core.node.nodes_file.has_saved(client.awaited_save) { gate } else { ReplyGate::AfterNextSync };
         match gate {
             ReplyGate::SendNow => client.start_send(&mut self.ring),
-            ReplyGate::AfterThisSync if client.park_reply() => core.propagation.aof.held_replies.park(index),
-            ReplyGate::AfterThisSync | ReplyGate::AfterNextSync => {
-                core.propagation.aof.held_replies.wait(client)
-            }
+            ReplyGate::AfterThisSync if client.park_reply() => core.held_replies.park(index),
+            ReplyGate::AfterThisSync | ReplyGate::AfterNextSync => core.held_replies.wait(client),
         }
     }
 
     /// Sends the replies of all clients in the flush queue, as `gate` allows, and frees closed clients.
     fn flush(&mut self, core: &mut Core, gate: ReplyGate, now: TscInstant) {
-        let mut outbox = std::mem::take(&mut core.connections.flush_queue);
+        let mut outbox = std::mem::take(&mut core.clients.flush_queue);
         for index in outbox.drain(..) {
-            let Some(client) = core.connections.clients.get(index) else { continue };
+            let Some(client) = core.clients.table.get(index) else { continue };
             // It was queued after `resume_clients`, and its requests may have been waiting for that.
             if std::mem::take(&mut client.queued) && client.input.is_some() {
                 core.queue_flush(index);
             }
             core.check_output(index);
-            let Some(client) = core.connections.clients.get(index) else { continue };
+            let Some(client) = core.clients.table.get(index) else { continue };
             // The replication stream acknowledges nothing, so it need not wait for fsync.
             let is_replica = client.role == Role::Replica;
             if is_replica {
                 core.fill_replica(index);
             }
             let gate = if is_replica { ReplyGate::SendNow } else { gate };
-            let Some(client) = core.connections.clients.get(index) else { continue };
+            let Some(client) = core.clients.table.get(index) else { continue };
             if self.hold_replies(client, now) {
                 continue;
             }
             self.start_send(core, index, gate);
-            let Some(client) = core.connections.clients.get(index) else { continue };
+            let Some(client) = core.clients.table.get(index) else { continue };
             if client.closing == Closing::AfterReply && client.is_answered() {
                 match client.end_tls() {
                     true => self.start_send(core, index, ReplyGate::SendNow),
                     false => client.shut(),
                 }
             }
-            let Some(client) = core.connections.clients.get(index) else { continue };
+            let Some(client) = core.clients.table.get(index) else { continue };
             if client.closing == Closing::Now && client.has_no_pending_io() {
                 if client.free_some_replies() {
                     core.queue_flush(index);
-                    core.turn.has_background_work = true;
+                    core.scheduler.has_background_work = true;
                     continue;
                 }
                 let generation = client.generation;
                 if client.role == Role::Master {
                     core.finish_kept_stream();
                 }
-                if let Some(client) = core.connections.clients.take(index, generation) {
+                if let Some(client) = core.clients.table.take(index, generation) {
                     core.forget_client(client);
                 }
             }
         }
         core.evict_clients();
         // Eviction may have queued other clients meanwhile.
-        outbox.append(&mut core.connections.flush_queue);
-        core.connections.flush_queue = outbox;
+        outbox.append(&mut core.clients.flush_queue);
+        core.clients.flush_queue = outbox;
     }
 
     /// Submits all operations and waits until there is something to do.
@@ -375,25 +370,24 @@ impl EventLoop {
         let wait = match self.time_to_wait(&mut core) {
             Duration::ZERO => Wait::No,
             limit => Wait::For {
-                wanted: core.turn.coalescer.expected(),
-                window: core.turn.coalescer.window_us(core.config.network.coalesce_usec),
+                wanted: core.scheduler.coalescer.expected(),
+                window: core.scheduler.coalescer.window_us(core.env.config().network.coalesce_usec),
                 limit,
             },
         };
         if let Err(e) = self.ring.enter(wait) {
             warning!("Entering the client ring failed: {e}");
         }
-        core.siblings.mesh.end_wait();
+        core.mesh.end_wait();
     }
 
     /// How long the core may sleep if nothing arrives.
     fn time_to_wait(&self, core: &mut Core) -> Duration {
         let (busy, paced) = (
-            std::mem::take(&mut core.turn.has_background_work),
-            std::mem::take(&mut core.turn.serve_clients_next),
+            std::mem::take(&mut core.scheduler.has_background_work),
+            std::mem::take(&mut core.scheduler.serve_clients_next),
         );
-        if busy || core.has_work_for_clients() || executor::has_ready() || !core.siblings.mesh.announce_wait()
-        {
+        if busy || core.has_work_for_clients() || executor::has_ready() || !core.mesh.announce_wait() {
             return Duration::ZERO;
         }
         let until_timer = || {
@@ -418,7 +412,7 @@ fn put_back(core: &mut Core, mut client: Box<Client>) {
     core.count_client(&mut client);
     if !client.queued {
         client.queued = true;
-        core.connections.flush_queue.push(index);
+        core.clients.flush_queue.push(index);
     }
-    core.connections.clients.put(client);
+    core.clients.table.put(client);
 }

@@ -20,8 +20,8 @@ impl Core {
         let selected = self.data.keys.selected();
         let expired = std::mem::take(&mut self.data.effects.expired);
         for key in &expired {
-            self.observers.watch.expired(selected, key);
-            self.node.exports.key_changed(selected, key);
+            self.watch.expired(selected, key);
+            self.migration.exports.key_changed(selected, key);
             self.invalidate(key, actor, true);
         }
         self.data.effects.expired = expired;
@@ -29,9 +29,9 @@ impl Core {
         for touch in &touched {
             let db = touch.db.unwrap_or(selected);
             if touch.modified {
-                self.observers.watch.written(db, &touch.key);
-                self.node.exports.key_changed(db, &touch.key);
-                self.observers.blocked.written(&touch.key);
+                self.watch.written(db, &touch.key);
+                self.migration.exports.key_changed(db, &touch.key);
+                self.blocked.written(&touch.key);
                 self.invalidate(&touch.key, actor, false);
             }
             if let Some((class, event)) = touch.event {
@@ -43,10 +43,10 @@ impl Core {
 
     /// Updates whether changes of single keys must be recorded.
     pub fn update_event_recording(&mut self) {
-        self.data.effects.listening = !self.observers.watch.is_empty()
-            || !self.observers.blocked.is_empty()
-            || !self.node.exports.is_empty()
+        self.data.effects.listening = !self.watch.is_empty()
+            || !self.blocked.is_empty()
+            || !self.migration.exports.is_empty()
             || self.wants_events()
-            || self.observers.tracking.is_active();
+            || self.tracking.is_active();
     }
 }

@@ -12,10 +12,10 @@ pub mod cron;
 pub mod event_loop;
 pub mod key_events;
 pub mod lifecycle;
+pub mod messages;
 
 use std::cell::RefCell;
 use std::future::{Future, poll_fn};
-use std::path::PathBuf;
 use std::pin::pin;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -25,69 +25,135 @@ use base::Random;
 use config::Config;
 use runtime::executor;
 
-use crate::client::Connections;
-use crate::client::connection::Client;
+use crate::blocking::BlockedClients;
+use crate::client::Clients;
+use crate::client::held_replies::HeldReplies;
+use crate::client::pause::Pause;
+use crate::client::permissions::AccessControl;
+use crate::client::postponed::HeldQueue;
 use crate::cluster_node::ClusterNode;
+use crate::cluster_node::maintenance::Maintenance;
+use crate::coordinator::Unit;
+use crate::eviction::Eviction;
+use crate::ingress::Ingress;
 use crate::keyspace::Data;
-use crate::observers::Observers;
-use crate::process::folders;
-use crate::process::settings::nth_port;
+use crate::keyspace::watch::Watch;
+use crate::mesh::Mesh;
+use crate::metrics::questions::Questions;
+use crate::migration::Migration;
+use crate::process::env::Env;
 use crate::process::shutdown::CoreShutdown;
-use crate::process::{CoreLocation, Process};
+use crate::process::{Process, folders, random_u64};
 use crate::propagation::Propagation;
-use crate::scheduler::LoopIteration;
+use crate::pubsub::PubSub;
+use crate::pubsub::interests::SiblingInterests;
+use crate::pubsub::monitor::Monitors;
+use crate::replication::Replication;
+use crate::scheduler::Scheduler;
 use crate::scripts::Scripting;
-use crate::siblings::Siblings;
+use crate::storage::aof::Aof;
+use crate::storage::load_progress::LoadState;
+use crate::storage::rdb::save_state::Saves;
 use crate::telemetry::Telemetry;
+use crate::tls;
+use crate::tracking::Tracking;
+use base::NodeId;
+use cluster::Cluster;
+use runtime::clock;
 
-/// Maximum number of spare reply buffers.
-const SPARE_BUFFERS: usize = 64;
-
-/// Maximum capacity of a spare reply buffer, in bytes.
-const SPARE_BUFFER_MAX: usize = 64 * 1024;
-
-/// Initial capacity of a reply buffer, in bytes.
-const NEW_BUFFER: usize = 1024;
-
-/// One core's whole state.
+/// The whole state of one core.
 pub struct Core {
     /// Reference to itself, for the tasks it starts.
     own: Weak<RefCell<Core>>,
-    /// Index in the process, from 0.
-    pub index: u16,
-    /// State shared by all cores of the process.
-    pub process: Arc<Process>,
-    /// This core's copy of the configuration.
-    pub config: Config,
-    /// Its version.
-    pub config_version: u64,
-    /// The shutdown in progress, if any.
-    pub shutdown: CoreShutdown,
-    /// Random numbers for commands.
+    pub env: Env,
+    pub scheduler: Scheduler,
     pub random: Random,
-    /// Scripts and functions.
-    pub scripting: Scripting,
-    /// Unix time in ms, updated once per event loop iteration.
-    pub now_ms: u64,
-    /// Clients, users and pending output.
-    pub connections: Connections,
-    /// The keyspace with its snapshots, saves, eviction and lazy freeing.
-    pub data: Data,
-    /// Clients that wait for key changes or messages: WATCH, blocking commands, pub/sub, tracking and MONITOR.
-    pub observers: Observers,
-    /// Commands on their way to replicas and the append-only file.
-    pub propagation: Propagation,
-    /// The core as a cluster node: the cluster state machine, the bus, and slot migrations.
-    pub node: ClusterNode,
-    /// Statistics and logs of commands.
+    pub tls: tls::Settings,
     pub telemetry: Telemetry,
-    /// The other cores of the process.
-    pub siblings: Siblings,
-    /// State of the current event loop iteration.
-    pub turn: LoopIteration,
+    pub mesh: Mesh,
+    pub clients: Clients,
+    pub access: AccessControl,
+    pub pause: Pause,
+    pub postponed: HeldQueue,
+    pub held_replies: HeldReplies,
+    pub cluster: Cluster,
+    pub node: ClusterNode,
+    pub maintenance: Maintenance,
+    pub data: Data,
+    pub watch: Watch,
+    pub propagation: Propagation,
+    pub coordinator: Unit,
+    pub pubsub: PubSub,
+    pub interests: SiblingInterests,
+    pub monitors: Monitors,
+    pub tracking: Tracking,
+    pub scripting: Scripting,
+    pub blocked: BlockedClients,
+    pub eviction: Eviction,
+    pub saves: Saves,
+    pub loading: LoadState,
+    pub aof: Aof,
+    pub replication: Replication,
+    pub migration: Migration,
+    pub ingress: Ingress,
+    pub shutdown: CoreShutdown,
+    pub questions: Questions,
 }
 
 impl Core {
+    /// Creates the core with number `index` of `process`.
+    pub fn new(
+        index: u16,
+        process: Arc<Process>,
+        config: Config,
+        core_ids: Vec<NodeId>,
+        cluster: Cluster,
+        mut mesh: Mesh,
+    ) -> Core {
+        let (cores, access) = (mesh.cores(), AccessControl::new(&process.users));
+        let folder = folders::folder(&config, &process.cores[usize::from(index)]);
+        mesh.node_ids = core_ids;
+        let mut core = Core {
+            own: Weak::new(),
+            env: Env::new(index, process, config.clone()),
+            scheduler: Scheduler::new(),
+            random: Random::new(random_u64()),
+            tls: tls::Settings::default(),
+            telemetry: Telemetry::default(),
+            mesh,
+            clients: Clients::new(index, cores),
+            access,
+            pause: Pause::default(),
+            postponed: HeldQueue::default(),
+            held_replies: HeldReplies::default(),
+            cluster,
+            node: ClusterNode::default(),
+            maintenance: Maintenance::default(),
+            data: Data::new(&config),
+            watch: Watch::default(),
+            propagation: Propagation::default(),
+            coordinator: Unit::default(),
+            pubsub: PubSub::default(),
+            interests: SiblingInterests::new(cores),
+            monitors: Monitors::default(),
+            tracking: Tracking::default(),
+            scripting: Scripting::new(&config),
+            blocked: BlockedClients::default(),
+            eviction: Eviction::default(),
+            saves: Saves::new(clock::unix_ms() / 1000),
+            loading: LoadState::default(),
+            aof: Aof::new(&folder, &config),
+            replication: Replication::new(clock::unix_ms()),
+            migration: Migration::default(),
+            ingress: Ingress::default(),
+            shutdown: CoreShutdown::default(),
+            questions: Questions::default(),
+        };
+        core.apply_config(0, config);
+        core.eviction.startup_memory = core.used_memory().saturating_sub(core.data.keys.table_bytes() as u64);
+        core
+    }
+
     /// Stores a reference to the core in itself. [`Core::spawn`] works only after this.
     pub fn set_self_ref(core: &Rc<RefCell<Core>>) {
         core.borrow_mut().own = Rc::downgrade(core);
@@ -120,55 +186,5 @@ impl Core {
             })
             .await;
         });
-    }
-
-    /// Ports, folder and CPU of this core.
-    pub fn location(&self) -> &CoreLocation {
-        &self.process.cores[usize::from(self.index)]
-    }
-
-    /// Port for clients; 0 for none.
-    pub fn port(&self) -> u16 {
-        nth_port(self.config.network.port, usize::from(self.index))
-    }
-
-    /// TLS port for clients; 0 for none.
-    pub fn tls_port(&self) -> u16 {
-        nth_port(self.config.tls.port, usize::from(self.index))
-    }
-
-    /// Folder for the files of this core.
-    pub fn folder(&self) -> PathBuf {
-        folders::folder(&self.config, self.location())
-    }
-
-    /// Takes a spare reply buffer, or allocates one.
-    pub fn take_buffer(&mut self) -> Vec<u8> {
-        self.connections.spare_buffers.pop().unwrap_or_else(|| Vec::with_capacity(NEW_BUFFER))
-    }
-
-    /// Gives a client a reply buffer if it has none.
-    #[inline]
-    pub fn ensure_reply_buffer(&mut self, client: &mut Client) {
-        let ready = client.ready_mut();
-        if ready.capacity() == 0 {
-            ready.adopt_buffer(self.take_buffer());
-        }
-    }
-
-    /// Memory of the spare reply buffers, in bytes.
-    pub fn spare_memory(&self) -> u64 {
-        self.connections.spare_buffers.iter().map(|buffer| buffer.capacity() as u64).sum()
-    }
-
-    /// Keeps a reply buffer for reuse, unless it is too large or there are enough.
-    pub fn give_buffer(&mut self, buffer: Vec<u8>) {
-        if self.connections.spare_buffers.len() < SPARE_BUFFERS
-            && (1..=SPARE_BUFFER_MAX).contains(&buffer.capacity())
-        {
-            let mut buffer = buffer;
-            buffer.clear();
-            self.connections.spare_buffers.push(buffer);
-        }
     }
 }

@@ -18,6 +18,10 @@ use store::{DbIndex, EntryRef, Keyspace};
 
 use crate::core::Core;
 use crate::eviction::{EvictionResult, score};
+use crate::scheduler::SLICE;
+use runtime::executor;
+use std::cell::RefCell;
+use std::rc::Rc;
 
 /// Keys to evict between two looks at the clock.
 const BATCH: usize = 16;
@@ -39,16 +43,16 @@ impl Core {
         if self.scripting.is_busy() {
             return;
         }
-        if self.config.limits.maxmemory == 0 {
-            self.data.out_of_memory = false;
+        if self.env.config().limits.maxmemory == 0 {
+            self.eviction.out_of_memory = false;
             return;
         }
-        self.data.out_of_memory = self.evict(self.eviction_time()) == EvictionResult::NothingToEvict;
+        self.eviction.out_of_memory = self.evict(self.eviction_time()) == EvictionResult::NothingToEvict;
     }
 
     /// How long a client's command may be delayed by eviction.
     fn eviction_time(&self) -> Duration {
-        match self.config.limits.maxmemory_eviction_tenacity {
+        match self.env.config().limits.maxmemory_eviction_tenacity {
             tenacity @ 0..=10 => Duration::from_micros(50 * u64::from(tenacity)),
             // 15% more per step; about two minutes at 99.
             tenacity @ 11..100 => Duration::from_micros((500.0 * 1.15f64.powi(tenacity as i32 - 10)) as u64),
@@ -58,7 +62,7 @@ impl Core {
 
     /// Evicts keys until memory is below the limit or `limit` has passed.
     pub fn evict(&mut self, limit: Duration) -> EvictionResult {
-        let policy = self.config.limits.maxmemory_policy;
+        let policy = self.env.config().limits.maxmemory_policy;
         if !self.is_over_limit() {
             self.note_below_limit();
             return EvictionResult::BelowLimit;
@@ -68,15 +72,15 @@ impl Core {
         }
         self.telemetry.command_timer.stop();
         let start = Instant::now();
-        self.data.eviction.note_over_limit(start);
+        self.eviction.note_over_limit(start);
         if policy == MaxmemoryPolicy::NoEviction {
             return EvictionResult::NothingToEvict;
         }
         let room = self.evict_until(policy, start, limit);
         let waited = start.elapsed();
-        let threshold = self.config.insight.latency_monitor_threshold;
+        let threshold = self.env.config().insight.latency_monitor_threshold;
         if threshold > 0 {
-            self.telemetry.latency.observe("eviction-cycle", waited, threshold, self.now_ms);
+            self.telemetry.latency.observe("eviction-cycle", waited, threshold, self.env.now_ms());
         }
         if room == EvictionResult::BelowLimit {
             self.note_below_limit();
@@ -105,31 +109,31 @@ impl Core {
 
     /// Whether this core must not evict: a replica leaves that to its master, and during a pause nothing may change.
     fn must_not_evict(&self) -> bool {
-        let replica = (self.node.cluster.myself().is_replica() || self.data.is_imported)
-            && self.config.replication.replica_ignore_maxmemory;
-        replica || self.connections.pause.until_ms(self.now_ms).is_some()
+        let replica = (self.cluster.myself().is_replica() || self.data.is_imported)
+            && self.env.config().replication.replica_ignore_maxmemory;
+        replica || self.pause.until_ms(self.env.now_ms()).is_some()
     }
 
     /// Total time that memory was over the limit, in ms (`total_eviction_exceeded_time`).
     pub fn total_eviction_ms(&self) -> u64 {
-        (self.telemetry.stats.eviction_exceeded_us + self.data.eviction.over_for().as_micros() as u64) / 1000
+        (self.telemetry.stats.eviction_exceeded_us + self.eviction.over_for().as_micros() as u64) / 1000
     }
 
     fn note_below_limit(&mut self) {
-        if let Some(exceeded) = self.data.eviction.note_below_limit() {
+        if let Some(exceeded) = self.eviction.note_below_limit() {
             self.telemetry.stats.eviction_exceeded_us += exceeded.as_micros() as u64;
         }
     }
 
     /// The key to evict next.
     fn next_victim(&mut self, policy: MaxmemoryPolicy) -> Option<(DbIndex, Slot, Vec<u8>)> {
-        self.data.eviction.choose_by(policy);
+        self.eviction.choose_by(policy);
         if matches!(policy, MaxmemoryPolicy::AllkeysRandom | MaxmemoryPolicy::VolatileRandom) {
             return self.sample(policy).map(|(db, slot, entry)| (db, slot, entry.key().to_vec()));
         }
         loop {
             self.fill_pool(policy)?;
-            while let Some((db, slot, key)) = self.data.eviction.take_best() {
+            while let Some((db, slot, key)) = self.eviction.take_best() {
                 let entry = self.data.keys.get_in(db, slot, &key);
                 // The key may have been deleted or lost its expiry time since it was sampled.
                 if entry.is_some_and(|e| !only_expiring(policy) || e.expire_at().is_some()) {
@@ -141,12 +145,12 @@ impl Core {
 
     /// Samples some keys for the pool; `None` if there are none.
     fn fill_pool(&mut self, policy: MaxmemoryPolicy) -> Option<()> {
-        let (now_ms, lfu) = (self.now_ms, self.data.settings.lfu);
-        for _ in 0..self.config.limits.maxmemory_samples {
+        let (now_ms, lfu) = (self.env.now_ms(), self.data.settings.lfu);
+        for _ in 0..self.env.config().limits.maxmemory_samples {
             let (db, slot, entry) = self.sample(policy)?;
             let score = score(policy, entry, now_ms, lfu);
             let key = entry.key().to_vec();
-            self.data.eviction.add_candidate(db, slot, &key, score);
+            self.eviction.add_candidate(db, slot, &key, score);
         }
         Some(())
     }
@@ -173,5 +177,14 @@ impl Core {
         self.data.snapshots.removed(&self.data.keys, slot, entry.view());
         free_entry(&mut self.data.garbage, entry);
         self.key_evicted(key);
+    }
+}
+
+/// Evicts keys in slices until memory is below the limit.
+pub async fn evict(core: &Rc<RefCell<Core>>) {
+    // The keyspace must not change while a script is suspended.
+    while !core.borrow().scripting.is_busy() && core.borrow_mut().evict(SLICE) == EvictionResult::MoreToEvict
+    {
+        executor::yield_now().await;
     }
 }

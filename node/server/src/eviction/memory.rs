@@ -20,13 +20,13 @@ impl Core {
     /// Memory used by this core, in bytes.
     pub fn used_memory(&self) -> u64 {
         // Memory shared by all cores is counted by core 0.
-        let shared = if self.index == 0 { allocator::shared_bytes() } else { 0 };
+        let shared = if self.env.index() == 0 { allocator::shared_bytes() } else { 0 };
         (allocator::held_bytes() + shared).max(0) as u64
     }
 
     /// Publishes this core's memory use to the other cores.
     pub fn publish_memory(&self) {
-        self.process.publish_memory(self.index, self.limited_memory());
+        self.env.process().publish_memory(self.env.index(), self.limited_memory());
     }
 
     /// Whether the process uses more than `maxmemory`.
@@ -37,13 +37,13 @@ impl Core {
     /// Whether this core must evict keys.
     pub fn must_evict(&self) -> bool {
         let (limit, excess) = (self.memory_limit(), self.excess_memory());
-        let share = limit / self.process.cores.len() as i64;
+        let share = limit / self.env.process().cores.len() as i64;
         excess > 0 && (self.limited_memory() >= share || excess > limit / TOLERANCE_DIVISOR)
     }
 
     /// `maxmemory` in bytes; the maximum of the type if there is no limit.
     fn memory_limit(&self) -> i64 {
-        match self.config.limits.maxmemory {
+        match self.env.config().limits.maxmemory {
             0 => i64::MAX,
             limit => i64::try_from(limit).unwrap_or(i64::MAX),
         }
@@ -52,7 +52,7 @@ impl Core {
     /// Bytes by which the process exceeds the limit. The figures of the other cores date from the last runs of
     /// their crons.
     fn excess_memory(&self) -> i64 {
-        self.limited_memory() + self.process.memory_of_siblings(self.index) - self.memory_limit()
+        self.limited_memory() + self.env.process().memory_of_siblings(self.env.index()) - self.memory_limit()
     }
 
     /// This core's memory without the buffers for replicas and the append-only file. Evicting keys would not free
@@ -63,8 +63,8 @@ impl Core {
 
     /// Bytes of this core that eviction does not count (`mem_not_counted_for_evict`).
     pub fn not_counted_for_eviction(&self) -> u64 {
-        self.propagation.replication.excess_backlog(self.config.replication.repl_backlog_size)
-            + self.propagation.aof.buffered()
-            + self.node.exports.doubled_bytes
+        self.replication.excess_backlog(self.env.config().replication.repl_backlog_size)
+            + self.aof.buffered()
+            + self.migration.exports.doubled_bytes
     }
 }

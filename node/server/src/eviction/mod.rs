@@ -43,6 +43,10 @@ pub struct Eviction {
     policy: Option<MaxmemoryPolicy>,
     /// Since when memory has been over the limit.
     over_since: Option<Instant>,
+    /// Memory was over the limit and nothing could be evicted when the running command began.
+    pub out_of_memory: bool,
+    /// Memory used after startup, before any keys were loaded, in bytes.
+    pub startup_memory: u64,
 }
 
 impl Eviction {

@@ -16,10 +16,8 @@ use commands::{Args, CommandResult, Error, table};
 use crate::client::access::Access;
 use crate::client::connection::{Client, Role};
 use crate::client::subscriber_rules::subscriber_forbids;
+use crate::command::{Demand, OUT_OF_MEMORY, Obstacle};
 use crate::core::Core;
-
-/// The refusal of a command that needs memory.
-pub const OUT_OF_MEMORY: Error = Error::new("OOM command not allowed when used memory > 'maxmemory'.");
 
 const SAVING_FAILS: Error = Error::new(
     "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. Commands that \
@@ -27,59 +25,6 @@ const SAVING_FAILS: Error = Error::new(
      RDB snapshotting fails (stop-writes-on-bgsave-error option). Please check the Redis logs for details about the \
      RDB error.",
 );
-
-const HELD_BACK: Error = Error::new("TRYAGAIN The key is being migrated, or writes to it are paused");
-
-/// A command that asks to run, and what may still be done with it.
-#[derive(Clone, Copy)]
-pub struct Demand {
-    pub found: CommandRef,
-    /// The flags of its row, or those that its script declares.
-    pub flags: Flags,
-    /// False once a refusal would leave a request half done.
-    pub may_refuse: bool,
-    /// False within a transaction or a script, which cannot stop to wait.
-    pub may_wait: bool,
-}
-
-impl Demand {
-    /// A request of which nothing has run.
-    #[inline(always)]
-    pub fn request(found: CommandRef, flags: Flags) -> Demand {
-        Demand { found, flags, may_refuse: true, may_wait: true }
-    }
-
-    /// The rest of a request that was admitted earlier: a part of a split command, or a blocked command.
-    pub fn resumed(found: CommandRef) -> Demand {
-        Demand { may_refuse: false, ..Demand::request(found, found.command.flags) }
-    }
-
-    /// A step of an atomic request that has begun.
-    pub fn step(found: CommandRef) -> Demand {
-        Demand { may_wait: false, ..Demand::resumed(found) }
-    }
-}
-
-/// Why a command cannot run.
-#[derive(Clone)]
-pub enum Obstacle {
-    /// A pause or a migration holds it back. The core that does will say when to try again.
-    Later,
-    /// The state of a core forbids it.
-    State(Error),
-    /// No core of this process serves a key.
-    Route(Error),
-}
-
-impl Obstacle {
-    /// The error for a command that cannot wait.
-    pub fn into_error(self) -> Error {
-        match self {
-            Obstacle::Later => HELD_BACK,
-            Obstacle::State(error) | Obstacle::Route(error) => error,
-        }
-    }
-}
 
 impl Core {
     /// Whether `client` may send this command: its login, its ACL rules, and the limits of a client that receives
@@ -111,10 +56,10 @@ impl Core {
         if let Some(error) = error {
             return Err(if may_wait && !may_refuse { Obstacle::Later } else { Obstacle::State(error) });
         }
-        let pause = &self.connections.pause;
+        let pause = &self.pause;
         let is_paused = match may_wait {
-            true => pause.holds(flags, self.now_ms),
-            false => flags & table::WRITE != 0 && pause.is_for_failover(self.now_ms),
+            true => pause.holds(flags, self.env.now_ms()),
+            false => flags & table::WRITE != 0 && pause.is_for_failover(self.env.now_ms()),
         };
         if is_paused || is_migrating { Err(Obstacle::Later) } else { Ok(()) }
     }
@@ -126,7 +71,7 @@ impl Core {
         if let Some(error) = self.loading_forbids(flags) {
             return Some(error);
         }
-        if self.data.out_of_memory && flags & table::DENYOOM != 0 {
+        if self.eviction.out_of_memory && flags & table::DENYOOM != 0 {
             return Some(OUT_OF_MEMORY);
         }
         if needs_disk {
@@ -142,40 +87,34 @@ impl Core {
 
     /// Whether there is any command that the state of this core forbids.
     pub fn refuses_commands(&self) -> bool {
-        !self.node.cluster.is_ok() || self.state_forbids(table::WRITE | table::DENYOOM, true).is_some()
+        !self.cluster.is_ok() || self.state_forbids(table::WRITE | table::DENYOOM, true).is_some()
     }
 
     /// Whether that may be so for any core with slots. If not, a client's core admits a command for its siblings without
     /// asking them.
     pub fn process_refuses_commands(&self) -> bool {
-        self.process.cores_refusing.load(Ordering::Relaxed) > 0 || self.owner_refuses_commands()
+        self.env.process().cores_refusing.load(Ordering::Relaxed) > 0 || self.owner_refuses_commands()
     }
 
     fn owner_refuses_commands(&self) -> bool {
-        self.refuses_commands() && self.node.cluster.myself().is_voter()
+        self.refuses_commands() && self.cluster.myself().is_voter()
     }
 
     /// Lets the process know whether this core refuses commands, and whether it holds back writes or is about to. A
     /// script cannot wait once it has begun, so it asks all cores beforehand as long as there is such a core.
     #[inline]
     pub fn publish_obstacles(&mut self) {
-        if self.process.ingress_port == 0 {
+        if self.env.process().ingress_port == 0 {
             return;
         }
-        let migrate = &self.node.migrate;
-        let holds = self.connections.pause.until_ms(self.now_ms).is_some()
-            || !self.node.exports.is_empty()
+        let migrate = &self.migration.migrate;
+        let holds = self.pause.until_ms(self.env.now_ms()).is_some()
+            || !self.migration.exports.is_empty()
             || migrate.migrating_keys.holds_any()
             || migrate.idle_connections.len() > 0;
         let refuses = self.owner_refuses_commands();
-        count_in(&self.process.cores_holding_writes, &mut self.siblings.unit.holds_writes, holds);
-        count_in(&self.process.cores_refusing, &mut self.siblings.unit.refuses, refuses);
-    }
-
-    /// Counts a command that is rejected before it runs, and returns the error.
-    pub fn reject_command(&mut self, found: CommandRef, error: Error) -> CommandResult {
-        self.telemetry.stats.command(&found).rejected += 1;
-        Err(error)
+        count_in(&self.env.process().cores_holding_writes, &mut self.coordinator.holds_writes, holds);
+        count_in(&self.env.process().cores_refusing, &mut self.coordinator.refuses, refuses);
     }
 }
 

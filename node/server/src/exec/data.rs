@@ -40,7 +40,7 @@ impl Core {
         let Run::Data(handler) = found.command.run else {
             return Err(commands::error::SYNTAX);
         };
-        if found.command.group == Group::Generic && self.node.cluster.has_open_slots() {
+        if found.command.group == Group::Generic && self.cluster.has_open_slots() {
             self.check_other_database(found, args, context)?;
         }
         let reads_every_key =
@@ -64,7 +64,7 @@ impl Core {
             db: Db::new(
                 &mut self.data.keys,
                 slot,
-                self.now_ms,
+                self.env.now_ms(),
                 &mut self.data.effects,
                 &mut self.data.garbage,
                 &self.data.settings,
@@ -124,7 +124,7 @@ impl Core {
         self.telemetry.stats.misses += effects.misses;
         self.telemetry.stats.expired_keys += effects.expired.len() as u64;
         if effects.listening && effects.dirty > 0 {
-            self.node.exports.command_wrote(context.db, found.command, args);
+            self.migration.exports.command_wrote(context.db, found.command, args);
         }
         self.notify_key_events(Some(context.session));
         let effects = &mut self.data.effects;
@@ -134,13 +134,13 @@ impl Core {
         if let (Some(block), Some(slot)) = (effects.block.take(), slot) {
             let spent_ns = start.elapsed_ns();
             // A blocked client whose retried command still found nothing keeps its place in the queue.
-            if let Some(blocked) = self.observers.blocked.get_mut(context.session) {
+            if let Some(blocked) = self.blocked.get_mut(context.session) {
                 blocked.spent_ns += spent_ns;
             } else {
                 let args = (0..args.len()).map(|i| args.to_bytes(i)).collect();
                 let mut blocked = Blocked::new(found, args, slot, block, proto, context);
                 (blocked.spent_ns, blocked.bytes) = (spent_ns, self.telemetry.slot_stats.request_bytes());
-                self.observers.blocked.add(context.session, blocked);
+                self.blocked.add(context.session, blocked);
                 self.update_event_recording();
                 self.offload_restore(context.session);
             }

@@ -60,10 +60,10 @@ impl Core {
 
     fn may_reply_later(&self, context: ExecContext) -> bool {
         // An invalidation must not overtake the reply that it is about.
-        let may_be_cached = context.tracks || self.observers.tracking.prefixes() > 0;
+        let may_be_cached = context.tracks || self.tracking.prefixes() > 0;
         context.may_block
             && context.counts
-            && !self.siblings.unit.is_open
+            && !self.coordinator.is_open
             && !may_be_cached
             && self.data.snapshots.replies.has_room()
     }

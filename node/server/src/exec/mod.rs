@@ -20,28 +20,24 @@ pub mod multi_commands;
 pub mod prefetch;
 pub mod prefetch_batch;
 pub mod request;
+pub mod resume;
 pub mod server_commands;
-
-use std::time::Duration;
 
 use base::Slot;
 use commands::table::{CommandRef, Flags, Run, ServerCommand};
 use commands::{Args, CommandResult, Error, table};
-use resp::Reply;
 use runtime::clock::TscInstant;
-use store::DbIndex;
 
+use crate::client::access::Access;
 use crate::client::connection::{Client, ReplyMode, Role};
 use crate::client::exec_context::ExecContext;
 use crate::cluster_node::route;
-use crate::cluster_node::route::{CROSS_SLOT, KeySlots, KeysPresent, Route, RouteFlags};
+use crate::cluster_node::route::{CROSS_SLOT, KeySlots, Route, RouteFlags};
+use crate::command::{Demand, Obstacle};
 use crate::core::Core;
-use crate::exec::admission::{Demand, Obstacle};
 use crate::exec::multi::{exec_flags, is_exec, passes_multi};
 use crate::exec::request::ResolvedRequest;
 use crate::process::listeners::ListenerKind;
-use crate::process::session::SessionId;
-use crate::telemetry::commandlog::LogReason;
 
 /// Where a request runs.
 #[derive(Clone, Copy)]
@@ -68,16 +64,16 @@ impl Core {
     /// Runs one request of `client`, or queues, forwards, refuses or postpones it.
     pub fn run_request(&mut self, client: &mut Client, args: &Args<'_>, read: ResolvedRequest) {
         self.run_and_reply(client, args, read);
-        if !self.connections.deferred_pushes.is_empty() {
+        if !self.clients.deferred_pushes.is_empty() {
             self.write_deferred_pushes(client);
         }
     }
 
     /// Runs one request. A reply that is ready at once is written, unless CLIENT REPLY suppresses it.
     fn run_and_reply(&mut self, client: &mut Client, args: &Args<'_>, read: ResolvedRequest) {
-        self.connections.deferred_pushes.begin(client);
+        self.clients.deferred_pushes.begin(client);
         self.make_room();
-        if !self.connections.deferred_pushes.is_empty() {
+        if !self.clients.deferred_pushes.is_empty() {
             // Keys were evicted before the command ran, so their invalidation messages precede its reply.
             self.write_deferred_pushes(client);
         }
@@ -188,9 +184,9 @@ impl Core {
         let stays = found.command.has(table::PUBSUB);
         // Fast path: a slot that is not served here nearly always belongs to a sibling core.
         if is_ingress
-            && !self.node.cluster.serves(slot)
+            && !self.cluster.serves(slot)
             && !stays
-            && let Some(core) = self.node.cluster.serving_sibling(slot)
+            && let Some(core) = self.cluster.serving_sibling(slot)
         {
             return Ok(Place::Sibling { core, slot, asking: false });
         }
@@ -205,7 +201,7 @@ impl Core {
                     return Ok(Place::Sibling { core, slot, asking: matches!(elsewhere, Route::Ask(_)) });
                 }
                 None => {
-                    return Err(route::refusal(elsewhere, &self.node.cluster, slot, route_flags.transport));
+                    return Err(route::refusal(elsewhere, &self.cluster, slot, route_flags.transport));
                 }
             },
         }
@@ -223,7 +219,7 @@ impl Core {
         place: Place,
     ) -> Result<(), Obstacle> {
         // Earlier commands of the client may still be following the slot.
-        let is_moving = |slot| self.siblings.slot_moves.holds(slot) && client.reply_queue.is_some();
+        let is_moving = |slot| self.migration.barrier.holds(slot) && client.reply_queue.is_some();
         match place {
             Place::Here(slot) => self.check_owner(
                 demand,
@@ -232,7 +228,7 @@ impl Core {
             // The owners of the keys do their own checks. A pause of this core holds its clients, wherever their keys are.
             _ => match self.loading_forbids(demand.flags) {
                 Some(error) => Err(Obstacle::State(error)),
-                None if self.connections.pause.holds(demand.flags, self.now_ms) => Err(Obstacle::Later),
+                None if self.pause.holds(demand.flags, self.env.now_ms()) => Err(Obstacle::Later),
                 None if place.slot().is_some_and(is_moving) => Err(Obstacle::Later),
                 None => Ok(()),
             },
@@ -278,27 +274,6 @@ impl Core {
             return self.script_flags(found, args);
         }
         found.command.flags
-    }
-
-    /// Decides where a command on keys of `slot` runs.
-    #[inline(always)]
-    pub fn route(
-        &self,
-        found: CommandRef,
-        args: &Args<'_>,
-        db: DbIndex,
-        slot: Slot,
-        route_flags: RouteFlags,
-    ) -> Route {
-        route::route(&self.node.cluster, found.command, slot, route_flags, || {
-            let mut presence = KeysPresent::default();
-            // A command with a malformed number of keys names none here. Its handler refuses it.
-            let _ = found.command.each_key(args, &mut |i| {
-                let entry = self.data.keys.get_in(db, slot, args[i]);
-                presence.add(args[i], entry.is_some_and(|entry| !entry.is_expired(self.now_ms)));
-            });
-            presence
-        })
     }
 
     /// The sibling core to which a command of an ingress client is forwarded, if any.
@@ -357,11 +332,10 @@ impl Core {
         let outcome = self.call_once(client, found, args, slot, context);
         // Includes the commands of a transaction or script. A command that blocks is counted when its wait ends.
         client.commands += self.telemetry.stats.commands.saturating_sub(before);
-        client.blocked |=
-            !self.observers.blocked.is_empty() && self.observers.blocked.get(context.session).is_some();
+        client.blocked |= !self.blocked.is_empty() && self.blocked.get(context.session).is_some();
         client.blocked |= self.data.snapshots.replies.blocks(context.session);
         if self.data.effects.recording {
-            client.write_offset = self.propagation.replication.offset();
+            client.write_offset = self.replication.offset();
         }
         // Serving others may serve this client too, which must be back in the table for that.
         if !client.blocked {
@@ -381,9 +355,9 @@ impl Core {
         context: ExecContext,
     ) -> CommandResult {
         let noted = self.telemetry.commandlog.mark();
-        self.connections.deferred_pushes.begin(client);
+        self.clients.deferred_pushes.begin(client);
         let outcome = match found.command.run {
-            Run::Data(_) if self.siblings.unit.is_open => {
+            Run::Data(_) if self.coordinator.is_open => {
                 self.run_data_in_unit(&mut client.reply, found, args, context)
             }
             Run::Data(_) => self.run_data(&mut client.reply, found, args, slot, context),
@@ -401,62 +375,11 @@ impl Core {
             }
             Run::Container => Err(commands::error::wrong_arity(found.command.name)),
         };
-        self.notify_monitors(client, found, args, self.index);
+        self.notify_monitors(client, found, args, self.env.index());
         if self.telemetry.commandlog.mark() != noted {
             self.telemetry.commandlog.set_client(noted, &client.peer, &client.name);
         }
         outcome
-    }
-
-    /// Counts a server command that has completed. One whose script was suspended is counted when the script ends.
-    pub fn count_server_command(
-        &mut self,
-        found: CommandRef,
-        args: &Args<'_>,
-        start: TscInstant,
-        failed: bool,
-        bytes_out: usize,
-    ) {
-        let failed = failed | std::mem::take(&mut self.telemetry.error_counted);
-        self.count(found, args, start, failed, false);
-        self.note_hot_keys(found, args, start, bytes_out);
-        self.log_large_reply(found, args, bytes_out);
-    }
-
-    /// Counts a run in the statistics, the latency monitor and the slow log.
-    #[inline(always)]
-    pub fn count(
-        &mut self,
-        found: CommandRef,
-        args: &Args<'_>,
-        start: TscInstant,
-        failed: bool,
-        is_data: bool,
-    ) {
-        let elapsed_ns = self.telemetry.command_timer.end(start);
-        let us =
-            self.telemetry.stats.count_call(&found, elapsed_ns, failed, self.config.insight.latency_tracking);
-        // Count only top-level commands: the time of a transaction or script already covers its commands. A data
-        // command opens a propagation batch of its own, hence a depth of 1.
-        if self.telemetry.slot_stats.is_on() && self.propagation.batch.depth() <= u32::from(is_data) {
-            self.telemetry.slot_stats.add_run_time(us);
-        }
-        let latency_ms = self.config.insight.latency_monitor_threshold;
-        if latency_ms > 0 {
-            let event = if found.command.has(table::FAST) { "fast-command" } else { "command" };
-            self.telemetry.latency.observe(event, Duration::from_nanos(elapsed_ns), latency_ms, self.now_ms);
-        }
-        if self.telemetry.commandlog.is_over_threshold(LogReason::Slow, elapsed_ns) {
-            self.log_command(LogReason::Slow, found, args, elapsed_ns / 1000);
-        }
-    }
-
-    /// Counts an error and replies with it. What the failed command has written to `reply` since `mark` is dropped: a
-    /// handler may find an error after it began its reply.
-    pub fn fail(&mut self, reply: &mut Reply, mark: (usize, usize), error: &Error) {
-        reply.truncate(mark);
-        self.telemetry.stats.error(error.code());
-        reply.error(error.as_str());
     }
 
     /// Counts an error and replies with it.
@@ -464,9 +387,25 @@ impl Core {
         self.telemetry.stats.error(error.code());
         client.reply.error(error.as_str());
     }
+}
 
-    /// The session ID of a client of this core.
-    pub fn session(&self, client: &Client) -> SessionId {
-        SessionId { core: self.index, index: client.index, generation: client.generation }
+impl Core {
+    /// The context for commands sent by `client` itself.
+    #[inline(always)]
+    pub fn exec_context(&self, client: &Client) -> ExecContext {
+        let user = (client.access != Access::Everything).then(|| client.user.id());
+        let session = self.session(client);
+        let tracks = client.tracks_reads && self.tracking.remembers(client.index);
+        ExecContext {
+            session,
+            reply_seq: None,
+            db: client.db,
+            origin: client.origin(),
+            may_block: true,
+            no_touch: client.no_touch,
+            user,
+            tracks,
+            counts: true,
+        }
     }
 }

@@ -11,9 +11,9 @@ use crate::client::pause::MAY_WRITE;
 use crate::client::transaction::{Queued, Transaction};
 use crate::cluster_node::route;
 use crate::cluster_node::route::{CROSS_SLOT, KeysPresent, Route, RouteFlags};
+use crate::command::{Demand, OUT_OF_MEMORY, Obstacle};
 use crate::core::Core;
 use crate::exec::Place;
-use crate::exec::admission::{Demand, OUT_OF_MEMORY, Obstacle};
 use crate::process::listeners::ListenerKind;
 
 impl Core {
@@ -33,7 +33,7 @@ impl Core {
         };
         match admitted {
             Err(Obstacle::State(error) | Obstacle::Route(error)) => return self.reject_command(found, error),
-            _ if self.data.out_of_memory => return self.reject_command(found, OUT_OF_MEMORY),
+            _ if self.eviction.out_of_memory => return self.reject_command(found, OUT_OF_MEMORY),
             // It is EXEC that waits.
             Ok(()) | Err(Obstacle::Later) => {}
         }
@@ -78,13 +78,13 @@ impl Core {
         let mut is_migrating = false;
         if let Some(slot) = transaction.slot {
             let sibling = self.route_transaction(client, transaction, exec, slot)?;
-            if client.listener == ListenerKind::Ingress && self.siblings.slot_moves.holds(slot) {
+            if client.listener == ListenerKind::Ingress && self.migration.barrier.holds(slot) {
                 return Err(Obstacle::Later);
             }
             if let Some(core) = sibling {
                 return Ok(Some((core, slot)));
             }
-            is_migrating = transaction.may_write() && self.node.migrate.migrating_keys.holds_slot(slot);
+            is_migrating = transaction.may_write() && self.migration.migrate.migrating_keys.holds_slot(slot);
         }
         let check =
             |queued: &Queued| self.check_owner(Demand::request(queued.found, queued.flags), is_migrating);
@@ -104,10 +104,10 @@ impl Core {
         let route_flags =
             RouteFlags { asking: client.asking, readonly: client.readonly, transport: client.transport() };
         let presence = || self.present_keys(client.db, transaction, slot);
-        match route::route(&self.node.cluster, sample.command, slot, route_flags, presence) {
+        match route::route(&self.cluster, sample.command, slot, route_flags, presence) {
             Route::Here => Ok(None),
             elsewhere => self.sibling_of(client, &elsewhere).map(Some).ok_or_else(|| {
-                Obstacle::Route(route::refusal(elsewhere, &self.node.cluster, slot, route_flags.transport))
+                Obstacle::Route(route::refusal(elsewhere, &self.cluster, slot, route_flags.transport))
             }),
         }
     }

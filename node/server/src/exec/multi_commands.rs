@@ -9,9 +9,10 @@ use base::key_slot;
 use commands::{Args, CommandResult, Error};
 use resp::Reply;
 
+use crate::client::call::Call;
 use crate::client::exec_context::ExecContext;
 use crate::client::transaction::{EXEC_ABORT, Queued, Transaction, exec_abort_for};
-use crate::exec::server_commands::Call;
+use crate::core::Core;
 use crate::process::listeners::ListenerKind;
 use crate::scripts::RemainingExec;
 
@@ -34,107 +35,107 @@ pub fn multi(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// WATCH key [key ...]
-pub fn watch(call: &mut Call<'_>) -> CommandResult {
+pub fn watch(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if call.client.in_multi() {
         return Err(WATCH_IN_MULTI);
     }
     if call.client.listener == ListenerKind::Ingress {
-        return call.core.watch_on_process(call.client, call.found, call.args);
+        return core.watch_on_process(call.client, call.found, call.args);
     }
     call.client.transaction.get_or_insert_default().watches = true;
-    let session = call.core.session(call.client);
+    let session = core.session(call.client);
     for key in &call.args[1..] {
-        call.core.watch_key(session, call.client.db, key_slot(key), key);
+        core.watch_key(session, call.client.db, key_slot(key), key);
     }
     call.client.reply.ok();
     Ok(())
 }
 
 /// UNWATCH
-pub fn unwatch(call: &mut Call<'_>) -> CommandResult {
-    forget_watches(call);
+pub fn unwatch(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    forget_watches(core, call);
     call.client.reply.ok();
     Ok(())
 }
 
 /// DISCARD
-pub fn discard(call: &mut Call<'_>) -> CommandResult {
+pub fn discard(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if !call.client.in_multi() {
         return Err(DISCARD_WITHOUT_MULTI);
     }
-    drop_transaction(call);
+    drop_transaction(core, call);
     call.client.reply.ok();
     Ok(())
 }
 
 /// Drops the queued commands and forgets the watched keys.
-pub fn drop_transaction(call: &mut Call<'_>) {
-    forget_watches(call);
+pub fn drop_transaction(core: &mut Core, call: &mut Call<'_>) {
+    forget_watches(core, call);
     call.client.transaction = None;
 }
 
 /// Drops the transaction, because EXEC is refused for `reason`. Returns the error that EXEC replies.
-pub fn abort_exec(call: &mut Call<'_>, reason: &Error) -> Error {
-    drop_transaction(call);
+pub fn abort_exec(core: &mut Core, call: &mut Call<'_>, reason: &Error) -> Error {
+    drop_transaction(core, call);
     exec_abort_for(reason)
 }
 
-fn forget_watches(call: &mut Call<'_>) {
+fn forget_watches(core: &mut Core, call: &mut Call<'_>) {
     let Some(transaction) = &mut call.client.transaction else { return };
     let watches = std::mem::take(&mut transaction.watches);
-    for core in std::mem::take(&mut transaction.watched_siblings) {
-        call.core.forget_remote(call.client, core);
+    for sibling in std::mem::take(&mut transaction.watched_siblings) {
+        core.forget_remote(call.client, sibling);
     }
     if watches {
-        let session = call.core.session(call.client);
-        call.core.end_watches(session);
+        let session = core.session(call.client);
+        core.end_watches(session);
     }
 }
 
 /// EXEC, which has been admitted (`exec::multi`).
-pub fn exec(call: &mut Call<'_>) -> CommandResult {
+pub fn exec(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if !call.client.in_multi() {
         return Err(EXEC_WITHOUT_MULTI);
     }
     if call.client.transaction.as_ref().is_some_and(|t| t.has_errors) {
-        drop_transaction(call);
+        drop_transaction(core, call);
         return Err(EXEC_ABORT);
     }
     let Some(transaction) = call.client.transaction.take() else { return Ok(()) };
-    let changed_here = transaction.watches && call.core.end_watches(call.core.session(call.client));
+    let changed_here = transaction.watches && core.end_watches(core.session(call.client));
     if changed_here || transaction.changed_at_sibling {
         call.client.reply.null_array();
         return Ok(());
     }
-    run_queue(call, *transaction);
+    run_queue(core, call, *transaction);
     Ok(())
 }
 
-fn run_queue(call: &mut Call<'_>, transaction: Transaction) {
+fn run_queue(core: &mut Core, call: &mut Call<'_>, transaction: Transaction) {
     // MULTI names no key, so its bytes are counted for the slot of EXEC.
-    call.core.telemetry.slot_stats.add_request_bytes(b"*1\r\n$5\r\nmulti\r\n".len());
+    core.telemetry.slot_stats.add_request_bytes(b"*1\r\n$5\r\nmulti\r\n".len());
     // A script of another client may be suspended. Commands that are allowed meanwhile do not wait for it.
-    let stood = call.core.scripting.is_suspended();
-    call.core.begin_batch();
+    let stood = core.scripting.is_suspended();
+    core.begin_batch();
     call.client.reply.array(transaction.queue.len());
     let mut queue: VecDeque<Queued> = transaction.queue.into();
     while let Some(queued) = queue.pop_front() {
         let words = queued.words();
         let args = Args::from_buffers(&words, &queued.args);
         let mark = call.client.reply.mark();
-        let context = ExecContext { may_block: false, ..call.core.exec_context(call.client) };
+        let context = ExecContext { may_block: false, ..core.exec_context(call.client) };
         let slot = transaction.slot;
-        let permitted = call.core.permit_in_exec(call.client, queued.found, &args);
+        let permitted = core.permit_in_exec(call.client, queued.found, &args);
         let outcome =
-            permitted.and_then(|()| call.core.call_once(call.client, queued.found, &args, slot, context));
+            permitted.and_then(|()| core.call_once(call.client, queued.found, &args, slot, context));
         if let Err(error) = outcome {
-            call.core.fail(&mut call.client.reply, mark, &error);
+            core.fail(&mut call.client.reply, mark, &error);
         }
-        if !stood && call.core.scripting.is_suspended() {
+        if !stood && core.scripting.is_suspended() {
             // The replies so far are in the client's buffer. The rest follows when the script has finished.
             let reply = Reply::new(call.client.proto());
-            return call.core.keep_exec(RemainingExec { queue, slot, reply });
+            return core.keep_exec(RemainingExec { queue, slot, reply });
         }
     }
-    call.core.end_batch();
+    core.end_batch();
 }

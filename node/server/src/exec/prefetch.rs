@@ -42,8 +42,8 @@ impl Core {
     /// prefetched.
     #[inline(always)]
     pub fn prefetch_slot_of<'a>(&self, batch: &mut PrefetchBatch<'a>, wanted: PrefetchKey<'a>) {
-        if !self.node.cluster.serves(wanted.slot) && !self.propagation.replication.is_replica() {
-            self.node.cluster.prefetch_owner(wanted.slot);
+        if !self.cluster.serves(wanted.slot) && !self.replication.is_replica() {
+            self.cluster.prefetch_owner(wanted.slot);
         } else if batch.has_room() {
             self.data.keys.prefetch_slot(wanted.slot);
             batch.push(wanted);

@@ -64,8 +64,8 @@ impl Core {
         if client.role == Role::Master {
             return self.receive_stream(client, data);
         }
-        self.turn.coalescer.received(client.active_ms != self.now_ms);
-        client.active_ms = self.now_ms;
+        self.scheduler.coalescer.received(client.active_ms != self.env.now_ms());
+        client.active_ms = self.env.now_ms();
         client.bytes_in += data.len() as u64;
         self.telemetry.stats.net_input_bytes += data.len() as u64;
         if client.input.is_none() && client.may_run() {
@@ -93,7 +93,7 @@ impl Core {
     }
 
     fn limits(&self, client: &Client) -> Limits {
-        let bulk_max = self.config.limits.proto_max_bulk_len as i64;
+        let bulk_max = self.env.config().limits.proto_max_bulk_len as i64;
         Limits { bulk_max, authenticated: client.access != Access::NotLoggedIn }
     }
 
@@ -222,7 +222,7 @@ impl Core {
     /// Closes a client whose unfinished request exceeds `client-query-buffer-limit`.
     fn check_query_buffer(&mut self, client: &mut Client) {
         let len = client.input.as_ref().map_or(0, |input| input.len());
-        if len > self.config.limits.client_query_buffer_limit {
+        if len > self.env.config().limits.client_query_buffer_limit {
             runtime::log::warning!("Closing client that reached max query buffer length: {}", client.peer);
             self.telemetry.stats.query_buffer_disconnections += 1;
             client.shut();

@@ -89,10 +89,10 @@ impl Core {
     #[inline]
     pub fn spans_process(&self, found: CommandRef, args: &Args<'_>) -> bool {
         let Run::Server(command) = found.command.run else { return false };
-        self.siblings.mesh.cores() > 1
+        self.mesh.cores() > 1
             && (is_report(command, args)
                 || command == ServerCommand::ClusterMigrateslots
-                || merge_of(&self.config, command, args).is_some())
+                || merge_of(self.env.config(), command, args).is_some())
     }
 
     /// Runs a command on all cores of the process.
@@ -103,7 +103,7 @@ impl Core {
         args: &Args<'_>,
     ) -> CommandResult {
         let (start, noted) = (TscInstant::now(), self.telemetry.commandlog.mark());
-        self.notify_monitors(client, found, args, self.index);
+        self.notify_monitors(client, found, args, self.env.index());
         let outcome = match found.command.run {
             Run::Server(command) if is_report(command, args) => {
                 self.collect_reports(client, command, found, args)
@@ -137,11 +137,11 @@ impl Core {
     /// Runs a command on all cores, and merges the replies.
     fn gather_parts(&mut self, client: &mut Client, found: CommandRef, args: &Args<'_>) {
         let Run::Server(command) = found.command.run else { return };
-        let Some(merge) = merge_of(&self.config, command, args) else { return };
-        let gather = PartialReply::new(merge, self.siblings.mesh.cores());
+        let Some(merge) = merge_of(self.env.config(), command, args) else { return };
+        let gather = PartialReply::new(merge, self.mesh.cores());
         let reply_seq =
-            client.reserve_reply(ReplyEntry::Gather(Box::new(gather)), &mut self.connections.spare_queues);
-        for core in self.siblings.mesh.siblings() {
+            client.reserve_reply(ReplyEntry::Gather(Box::new(gather)), &mut self.clients.spare_queues);
+        for core in self.mesh.siblings() {
             self.send_frame(client, Kind::Part, found, args, Slot::ZERO, core, reply_seq);
         }
         self.run_part(client, found, args, None, reply_seq, true);
@@ -195,7 +195,7 @@ impl Core {
             number.and_then(|word| parse_integer(word)).and_then(|number| u16::try_from(number).ok());
         let slot = number.and_then(Slot::new);
         let core = slot.and_then(|slot| self.core_of_slot(client, slot).ok().flatten());
-        let reply_seq = client.reserve_reply(ReplyEntry::Pending, &mut self.connections.spare_queues);
+        let reply_seq = client.reserve_reply(ReplyEntry::Pending, &mut self.clients.spare_queues);
         match core {
             Some(core) => self.send_frame(client, Kind::Part, found, args, Slot::ZERO, core, reply_seq),
             None => self.run_part(client, found, args, None, reply_seq, true),
@@ -219,11 +219,11 @@ impl Core {
             ReportRequest { command, args, db: client.db, client: Some(client), of_process: true },
         )?;
         let words = (0..args.len()).map(|i| args.to_bytes(i)).collect();
-        let missing = self.siblings.mesh.cores() - 1;
+        let missing = self.mesh.cores() - 1;
         let pending_report = PendingReport::new(Box::new(report), merge_reports, missing, command, words);
         let reply_seq = client
-            .reserve_reply(ReplyEntry::Report(Box::new(pending_report)), &mut self.connections.spare_queues);
-        for core in self.siblings.mesh.siblings() {
+            .reserve_reply(ReplyEntry::Report(Box::new(pending_report)), &mut self.clients.spare_queues);
+        for core in self.mesh.siblings() {
             self.send_frame(client, Kind::Report, found, args, Slot::ZERO, core, reply_seq);
         }
         Ok(())
@@ -231,11 +231,8 @@ impl Core {
 
     /// Adds a sibling's part to a report, and replies to the client after the last one.
     pub fn on_report(&mut self, session: SessionId, reply_seq: u32, part: ReportPart) {
-        let client = self
-            .connections
-            .clients
-            .get(session.index)
-            .filter(|client| client.generation == session.generation);
+        let client =
+            self.clients.table.get(session.index).filter(|client| client.generation == session.generation);
         let Some(client) = client else { return };
         let mut reply = Reply::new(client.proto());
         let seen = client.reply_queue.as_mut().and_then(|pending| pending.add_report_part(reply_seq, part));

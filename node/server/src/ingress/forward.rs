@@ -10,7 +10,7 @@
 //! `node/docs/ingress.md` lists what stays different from a single server.
 
 use base::{Slot, key_slot};
-use cluster::{NodeIndex, Owner};
+use cluster::Owner;
 use commands::table::{CommandRef, Run};
 use commands::{Args, CommandResult, Error, table};
 
@@ -20,8 +20,8 @@ use crate::client::gather::{PartialReply, ReplyMerge};
 use crate::client::reply_queue::ReplyEntry;
 use crate::cluster_node::route;
 use crate::cluster_node::route::CROSS_SLOT;
+use crate::command::Demand;
 use crate::core::Core;
-use crate::exec::admission::Demand;
 use crate::ingress::{NOT_FORWARDED, part_width};
 use crate::mesh::frame;
 use crate::mesh::frame::{Header, Kind};
@@ -32,11 +32,6 @@ use crate::scripts::handlers::runs_script;
 const LARGE_REQUEST: usize = 256 * 1024;
 
 impl Core {
-    /// The core number of a cluster node, if it is in this process.
-    pub fn core_of_node(&self, index: NodeIndex) -> Option<u16> {
-        self.node.cluster.node(index)?.core
-    }
-
     /// Sends a command to `core`, which owns `slot`, and reserves the position of its reply.
     pub fn forward(
         &mut self,
@@ -60,12 +55,12 @@ impl Core {
         self.notify_monitors(client, found, args, core);
         // A client whose command may block runs its next command only after the reply.
         client.awaits_sibling = may_block;
-        let reply_seq = client.reserve_reply(ReplyEntry::Pending, &mut self.connections.spare_queues);
+        let reply_seq = client.reserve_reply(ReplyEntry::Pending, &mut self.clients.spare_queues);
         let kind = if asking { Kind::Asking } else { Kind::Run };
         let header = self.header(client, kind, found, slot, reply_seq);
         match is_large {
             true => {
-                self.siblings.large_request =
+                self.ingress.large_request =
                     Some((core, header, (0..args.len()).map(|i| args.to_bytes(i)).collect()))
             }
             false => self.send(&header, args, core),
@@ -76,9 +71,9 @@ impl Core {
     /// Sends the request that has just been forwarded, if it is a large one.
     #[inline]
     pub fn send_large_request(&mut self) {
-        if let Some((core, header, args)) = self.siblings.large_request.take() {
+        if let Some((core, header, args)) = self.ingress.large_request.take() {
             self.telemetry.stats.forwarded += 1;
-            self.siblings.mesh.send_in_order(core, SizedMessage::large_request(header, args));
+            self.mesh.send_in_order(core, SizedMessage::large_request(header, args));
         }
     }
 
@@ -106,7 +101,7 @@ impl Core {
 
     #[inline]
     pub fn write_frame(&mut self, header: &Header, args: &Args<'_>, core: u16) {
-        if let Some(out) = self.siblings.mesh.requests(core) {
+        if let Some(out) = self.mesh.requests(core) {
             frame::write_request(out, header, args);
         }
     }
@@ -122,7 +117,7 @@ impl Core {
     ) -> Header {
         let session = self.session(client);
         let (proto, user) = (client.proto(), client.user.id());
-        let tracks = client.tracks_reads && self.observers.tracking.remembers(client.index);
+        let tracks = client.tracks_reads && self.tracking.remembers(client.index);
         let counts = kind != Kind::Part;
         Header {
             kind,
@@ -143,12 +138,12 @@ impl Core {
 
     /// The sibling that owns `slot`, or `None` for this core. Fails with a redirection if another process owns it.
     pub fn core_of_slot(&self, client: &Client, slot: Slot) -> Result<Option<u16>, Error> {
-        match self.node.cluster.owner(slot) {
+        match self.cluster.owner(slot) {
             Owner::Me => Ok(None),
             Owner::None => Err(Error::new("CLUSTERDOWN Hash slot not served")),
             Owner::Node(node) => match self.core_of_node(node) {
                 Some(core) => Ok(Some(core)),
-                None => Err(route::redirection("MOVED", &self.node.cluster, slot, node, client.transport())),
+                None => Err(route::redirection("MOVED", &self.cluster, slot, node, client.transport())),
             },
         }
     }
@@ -170,8 +165,8 @@ impl Core {
         let demand = Demand::request(found, found.command.flags);
         let place = |part| {
             let slot = key_slot(<[&[u8]]>::first(part)?);
-            let core = self.node.cluster.serving_sibling(slot);
-            let is_migrating = self.node.migrate.migrating_keys.holds_slot(slot);
+            let core = self.cluster.serving_sibling(slot);
+            let is_migrating = self.migration.migrate.migrating_keys.holds_slot(slot);
             let runs_here = || self.serves_settled(slot) && self.check_owner(demand, is_migrating).is_ok();
             (core.is_some() || runs_here()).then_some((slot, core, part))
         };
@@ -179,24 +174,23 @@ impl Core {
         let Some(parts) = parts.filter(|_| !self.process_refuses_commands()) else {
             return self.run_unit(client, found, args);
         };
-        if parts.iter().any(|(slot, ..)| self.siblings.slot_moves.holds(*slot)) {
+        if parts.iter().any(|(slot, ..)| self.migration.barrier.holds(*slot)) {
             client.paused = true;
             return Ok(());
         }
-        self.notify_monitors(client, found, args, self.index);
+        self.notify_monitors(client, found, args, self.env.index());
         let noted = self.telemetry.commandlog.mark();
         let gathered = combine.map(|combine| {
             let gather = ReplyEntry::Gather(Box::new(PartialReply::new(combine, parts.len())));
-            client.reserve_reply(gather, &mut self.connections.spare_queues)
+            client.reserve_reply(gather, &mut self.clients.spare_queues)
         });
         if gathered.is_none() && !client.is_muted() {
             client.reply.array(parts.len());
         }
         for (slot, core, part) in parts {
             let words: frame::Words<'_> = [args[0]].into_iter().chain(part.iter().copied()).collect();
-            let reply_seq = gathered.unwrap_or_else(|| {
-                client.reserve_reply(ReplyEntry::Element, &mut self.connections.spare_queues)
-            });
+            let reply_seq = gathered
+                .unwrap_or_else(|| client.reserve_reply(ReplyEntry::Element, &mut self.clients.spare_queues));
             let args = &Args::new(&words);
             match core {
                 Some(core) => {
@@ -210,7 +204,7 @@ impl Core {
             self.telemetry.commandlog.set_client(noted, &client.peer, &client.name);
         }
         // The statistics count all parts as one call.
-        self.telemetry.stats.count_call(&found, 0, false, self.config.insight.latency_tracking);
+        self.telemetry.stats.count_call(&found, 0, false, self.env.config().insight.latency_tracking);
         client.commands += 1;
         self.serve_blocked();
         Ok(())

@@ -14,8 +14,8 @@ use crate::client::exec_context::ExecContext;
 use crate::client::transaction::exec_abort_for;
 use crate::cluster_node::route;
 use crate::cluster_node::route::{Route, RouteFlags, TRY_AGAIN};
+use crate::command::{Demand, Obstacle};
 use crate::core::Core;
-use crate::exec::admission::{Demand, Obstacle};
 use crate::exec::prefetch_batch::{PrefetchBatch, PrefetchKey, REQUESTS};
 use crate::exec::server_commands;
 use crate::mesh::frame;
@@ -57,7 +57,7 @@ impl Core {
             self.telemetry.slot_stats.begin(whole.len());
             if !self.try_forwarded(Forwarded { header: &header, args: &Args::new(&words), queue }, &mut reply)
             {
-                self.connections.held.push_frames(header.session, whole);
+                self.postponed.push_frames(header.session, whole);
                 continue;
             }
             if header.hops > 0 {
@@ -84,7 +84,7 @@ impl Core {
         if !self.try_forwarded(Forwarded { header, args, queue: &[] }, &mut Reply::default()) {
             let mut frames = Vec::new();
             frame::write_request(&mut frames, header, args);
-            self.connections.held.push_frames(header.session, &frames);
+            self.postponed.push_frames(header.session, &frames);
         }
         self.telemetry.command_timer.stop();
     }
@@ -148,7 +148,7 @@ impl Core {
     #[inline(always)]
     fn admit_forwarded(&mut self, request: Forwarded<'_>) -> Result<Option<Hop>, Obstacle> {
         let Forwarded { header, args, queue } = request;
-        if self.connections.held.has_commands_of(header.session) {
+        if self.postponed.has_commands_of(header.session) {
             return Err(Obstacle::Later);
         }
         self.make_room();
@@ -188,7 +188,7 @@ impl Core {
         let demand =
             Demand { may_refuse: !header.is_admitted, ..Demand::request(found, self.flags_of(found, args)) };
         // Reads wait too: the new owner may already take writes.
-        self.check_owner(demand, self.node.migrate.migrating_keys.holds_slot(header.slot)).map(|()| None)
+        self.check_owner(demand, self.migration.migrate.migrating_keys.holds_slot(header.slot)).map(|()| None)
     }
 
     fn next_hop_of(&self, header: &Header, route: Route) -> Result<Hop, Obstacle> {
@@ -198,12 +198,7 @@ impl Core {
             Route::Here | Route::Refuse(_) => None,
         };
         hop.filter(|_| header.hops < HOPS_MAX).ok_or_else(|| {
-            Obstacle::Route(route::refusal(
-                route,
-                &self.node.cluster,
-                header.slot,
-                ClientTransport::default(),
-            ))
+            Obstacle::Route(route::refusal(route, &self.cluster, header.slot, ClientTransport::default()))
         })
     }
 
@@ -213,7 +208,7 @@ impl Core {
         if kind == Kind::Exec && self.end_watches(header.session) {
             return reply.null_array();
         }
-        if let Some(out) = self.siblings.mesh.requests(core) {
+        if let Some(out) = self.mesh.requests(core) {
             frame::write_request(out, &Header { kind, hops: header.hops + 1, ..*header }, args);
             out.extend_from_slice(queue);
         }
@@ -308,7 +303,7 @@ impl Core {
             Ok(Message::Report(header.session, header.reply_seq, Box::new(report)))
         });
         match seen {
-            Ok(seen) => self.siblings.mesh.send(header.session.core, seen),
+            Ok(seen) => self.mesh.send(header.session.core, seen),
             Err(error) => self.fail(reply, reply.mark(), &error),
         }
     }
@@ -336,8 +331,8 @@ impl Core {
     /// Watches a key for a sibling's client. If its slot has left, changes would go unseen, so it counts as changed.
     fn watch_frame(&mut self, header: &Header, args: &Args<'_>, reply: &mut Reply) {
         self.watch_key(header.session, header.db, header.slot, args[1]);
-        if !self.node.cluster.serves(header.slot) {
-            self.observers.watch.written(header.db, args[1]);
+        if !self.cluster.serves(header.slot) {
+            self.watch.written(header.db, args[1]);
         }
         reply.ok();
     }

@@ -15,6 +15,9 @@ pub mod import;
 pub mod lent_replies;
 pub mod multi;
 
+use crate::ingress::lent_replies::LentReplies;
+use crate::mesh::frame::Header;
+use bytes::Bytes;
 use commands::Error;
 use commands::table::CommandRef;
 use resp::Reply;
@@ -38,4 +41,13 @@ pub fn to_bytes(reply: &Reply) -> Vec<u8> {
     let mut out = Vec::with_capacity(reply.len());
     reply.copy_to(&mut out);
     out
+}
+
+/// What a core keeps for requests and replies between it and its siblings.
+#[derive(Default)]
+pub struct Ingress {
+    /// Large replies on their way to or from a sibling.
+    pub lent_replies: LentReplies,
+    /// A large request and the sibling that gets it, until the client's input has let go of its arguments.
+    pub large_request: Option<(u16, Header, Vec<Bytes>)>,
 }

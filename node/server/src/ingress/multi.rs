@@ -28,7 +28,7 @@ impl Core {
             }
             parts => {
                 let gather = ReplyEntry::Gather(Box::new(PartialReply::new(ReplyMerge::Ok, parts)));
-                client.reserve_reply(gather, &mut self.connections.spare_queues)
+                client.reserve_reply(gather, &mut self.clients.spare_queues)
             }
         };
         for (key, owner) in args[1..].iter().zip(owners) {
@@ -57,7 +57,7 @@ impl Core {
     /// Sends a transaction to `core`, which owns its slot.
     pub fn forward_transaction(&mut self, client: &mut Client, exec: CommandRef, core: u16, slot: Slot) {
         let Some(transaction) = client.transaction.take() else { return };
-        let reply_seq = client.reserve_reply(ReplyEntry::Pending, &mut self.connections.spare_queues);
+        let reply_seq = client.reserve_reply(ReplyEntry::Pending, &mut self.clients.spare_queues);
         client.commands += 1;
         let count = IntegerText::new(transaction.queue.len() as i64);
         self.send_frame(client, Kind::Exec, exec, &Args::new(&[count.as_bytes()]), slot, core, reply_seq);

@@ -9,6 +9,8 @@ use crate::client::exec_context::ExecContext;
 use crate::cluster_node::route::{TRY_AGAIN, is_moving};
 use crate::core::Core;
 use crate::keyspace::Data;
+use commands::ExpiredKeys;
+use std::mem;
 
 impl Core {
     /// Runs `work` with database `db` selected: lookups, notifications and propagated commands are about that one.
@@ -23,9 +25,9 @@ impl Core {
     /// Whether `key` exists in the selected database. It is deleted if it has expired, as by a command.
     pub fn key_exists(&mut self, key: &[u8]) -> bool {
         let Data { keys, effects, garbage, settings, snapshots, .. } = &mut self.data;
-        snapshots.before_read(keys, None, self.now_ms);
+        snapshots.before_read(keys, None, self.env.now_ms());
         effects.reset();
-        let exists = Db::new(keys, None, self.now_ms, effects, garbage, settings).exists(key);
+        let exists = Db::new(keys, None, self.env.now_ms(), effects, garbage, settings).exists(key);
         if !effects.expired.is_empty() {
             self.key_expired(key);
         }
@@ -40,9 +42,8 @@ impl Core {
         args: &Args<'_>,
         context: ExecContext,
     ) -> CommandResult {
-        let is_split = |(db, key): (i64, &[u8])| {
-            db != i64::from(context.db) && is_moving(&self.node.cluster, key_slot(key))
-        };
+        let is_split =
+            |(db, key): (i64, &[u8])| db != i64::from(context.db) && is_moving(&self.cluster, key_slot(key));
         match commands::other_database(found.command, args).is_some_and(is_split) && !self.is_replaying() {
             true => Err(TRY_AGAIN),
             false => Ok(()),
@@ -66,8 +67,8 @@ impl Core {
             DatabaseChange::FlushAll => {
                 self.flush_all();
                 // The RDB file must not restore the flushed keys.
-                if !self.config.persistence.save.is_empty() {
-                    self.data.saves.schedule();
+                if !self.env.config().persistence.save.is_empty() {
+                    self.saves.schedule();
                 }
             }
             DatabaseChange::FlushSelected if self.data.keys.len() == self.data.keys.sum(Keyspace::len) => {
@@ -84,11 +85,11 @@ impl Core {
                 self.tell_observers_of(|db| db == one || db == other);
                 self.data.keys.swap(one, other);
 
-                self.observers.watch.replaced_by_expired(|watched| {
+                self.watch.replaced_by_expired(|watched| {
                     [one, other].contains(&watched.db)
                         && watched
                             .entry_in(&self.data.keys)
-                            .is_some_and(|entry| entry.is_expired(self.now_ms))
+                            .is_some_and(|entry| entry.is_expired(self.env.now_ms()))
                 });
                 self.break_watches(|db| db == one || db == other);
                 self.data.dirty += 1;
@@ -117,13 +118,13 @@ impl Core {
         self.invalidate_all();
         self.fail_slot_migrations();
         self.break_watches(changes);
-        self.observers.blocked.all_written();
+        self.blocked.all_written();
     }
 
     /// Counts the watched keys that exist in some databases as changed.
     pub fn break_watches(&mut self, changes: impl Fn(DbIndex) -> bool) {
-        let (keys, now_ms) = (&self.data.keys, self.now_ms);
-        self.observers.watch.written_if(|watched| {
+        let (keys, now_ms) = (&self.data.keys, self.env.now_ms());
+        self.watch.written_if(|watched| {
             changes(watched.db)
                 && watched
                     .entry_in(keys)
@@ -136,10 +137,10 @@ impl Core {
     /// # Errors
     /// A sentence for the log that names the way in.
     pub fn check_loaded_databases(&self) -> Result<(), String> {
-        let general = &self.config.general;
-        let on_ingress = if self.process.ingress_port == 0 { 0 } else { general.databases };
+        let general = &self.env.config().general;
+        let on_ingress = if self.env.process().ingress_port == 0 { 0 } else { general.databases };
         let needed = self.data.keys.in_use().into_iter().max().map_or(1, |db| u32::from(db) + 1);
-        if needed <= on_ingress.max(general.cluster_databases) || self.node.cluster.myself().is_replica() {
+        if needed <= on_ingress.max(general.cluster_databases) || self.cluster.myself().is_replica() {
             return Ok(());
         }
         Err(format!(
@@ -148,5 +149,20 @@ impl Core {
             needed - 1,
             needed.max(general.databases)
         ))
+    }
+}
+
+impl Core {
+    /// Whether the running command comes from a master or a file.
+    pub fn is_replaying(&self) -> bool {
+        self.data.settings.expired_keys == ExpiredKeys::Keep
+    }
+
+    /// Runs `work` with another treatment of expired keys.
+    pub fn with_expired_keys<R>(&mut self, mode: ExpiredKeys, work: impl FnOnce(&mut Core) -> R) -> R {
+        let own = mem::replace(&mut self.data.settings.expired_keys, mode);
+        let result = work(self);
+        self.data.settings.expired_keys = own;
+        result
     }
 }

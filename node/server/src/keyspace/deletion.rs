@@ -45,13 +45,13 @@ impl Core {
         self.data.effects.modified(key);
         self.data.effects.notify(key, Class::Evicted, "evicted");
         self.notify_key_events(None);
-        let lazy = self.config.keyspace.lazyfree_lazy_eviction;
+        let lazy = self.env.config().keyspace.lazyfree_lazy_eviction;
         self.propagate(&[if lazy { b"UNLINK" } else { &b"DEL"[..] }, key]);
     }
 
     /// Deletes the expired fields of the hash at `key`, and the hash if it is empty then.
     fn expire_fields(&mut self, slot: Slot, key: &[u8], now_ms: u64) {
-        if self.node.migrate.migrating_keys.holds_key(key) {
+        if self.migration.migrate.migrating_keys.holds_key(key) {
             // MIGRATE is encoding the hash, so it must not change.
             return;
         }
@@ -85,7 +85,7 @@ impl Core {
     /// it.
     pub fn remove_slots(&mut self, slots: &SlotSet) -> Vec<(DbIndex, Slot, SlotTable)> {
         self.invalidate_slots(slots);
-        self.observers.watch.written_if(|watched| slots.contains(watched.slot));
+        self.watch.written_if(|watched| slots.contains(watched.slot));
         let mut taken = Vec::new();
         slots.iter().for_each(|slot| self.data.snapshots.before_slot_change(&self.data.keys, slot));
         for db in self.data.keys.in_use() {
@@ -100,7 +100,8 @@ impl Core {
 
     /// Deletes the keys of `slots`, which another node serves.
     pub fn delete_slots(&mut self, slots: &SlotSet) {
-        let name: &[u8] = if self.config.keyspace.lazyfree_lazy_server_del { b"UNLINK" } else { b"DEL" };
+        let name: &[u8] =
+            if self.env.config().keyspace.lazyfree_lazy_server_del { b"UNLINK" } else { b"DEL" };
         for (db, _, table) in self.remove_slots(slots) {
             if self.data.effects.recording {
                 self.in_database(db, |core| {
@@ -115,10 +116,11 @@ impl Core {
     pub fn delete_unowned_keys(&mut self) {
         let Some(since) = self.node.replaced_at else { return };
         let mut with_keys = SlotSet::default();
-        let slots = Slot::all()
-            .filter(|slot| self.data.keys.total_in_slot(*slot) > 0 && !self.node.importing.contains(*slot));
+        let slots = Slot::all().filter(|slot| {
+            self.data.keys.total_in_slot(*slot) > 0 && !self.migration.imports.contains(*slot)
+        });
         slots.for_each(|slot| with_keys.extend(slot, slot));
-        let unowned = self.node.cluster.unowned_slots(&with_keys, since);
+        let unowned = self.cluster.unowned_slots(&with_keys, since);
         if !unowned.confirmed.is_empty() {
             let count = unowned.confirmed.len();
             notice!("Deleting keys of {count} slots that were coming in to the old primary when it failed.");
@@ -154,7 +156,7 @@ impl Core {
                         self.data.snapshots.removed(&self.data.keys, slot, entry.view());
                         self.key_expired(entry.key());
                         // Freed later in time slices, or at the end of this block with `lazyfree-lazy-expire no`.
-                        if self.config.keyspace.lazyfree_lazy_expire {
+                        if self.env.config().keyspace.lazyfree_lazy_expire {
                             self.data.garbage.push(entry);
                         }
                     }

@@ -27,6 +27,7 @@ use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
 use crate::migration::handover_message::Handover;
 use crate::process::session::SessionId;
+use base::NodeId;
 
 /// Capacity of a queue, in messages. Further messages stay in the sender's backlog. With many cores the queues are shorter,
 /// because there is one for each pair.
@@ -92,6 +93,8 @@ struct PeerQueue {
 
 /// One core's ends of all queues.
 pub struct Mesh {
+    /// The node IDs of all cores, by core number.
+    pub node_ids: Vec<NodeId>,
     /// This core.
     own: CoreBits,
     /// Taken from `mail`: the siblings whose queues were not found empty since.
@@ -191,6 +194,7 @@ impl PeerQueue {
 impl Mesh {
     fn new(core: usize, waker: Arc<CoreWaker>, peers: Vec<Option<PeerQueue>>) -> Mesh {
         Mesh {
+            node_ids: Vec::new(),
             own: bit_of(core),
             unread: 0,
             addressed: 0,

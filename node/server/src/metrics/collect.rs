@@ -35,7 +35,7 @@ impl Core {
     /// Sends the answer for this core to a sibling.
     pub fn answer_sibling(&mut self, sibling: u16, id: u64, question: Question) {
         let answer = SizedMessage::new(|| Message::Answer(id, Box::new(self.answer_question(question))));
-        self.siblings.mesh.send(sibling, answer);
+        self.mesh.send(sibling, answer);
     }
 }
 
@@ -43,17 +43,17 @@ impl Core {
 pub async fn ask(core: &Rc<RefCell<Core>>, question: Question) -> Vec<Option<Answer>> {
     let (id, open) = begin(&mut core.borrow_mut(), question);
     executor::with_timeout(ANSWER_TIMEOUT, open.answered_by_all()).await;
-    core.borrow_mut().siblings.questions.end(id);
+    core.borrow_mut().questions.end(id);
     open.take_answers()
 }
 
 /// Answers the question for this core and sends it to all siblings.
 fn begin(core: &mut Core, question: Question) -> (u64, Rc<PendingQuestion>) {
-    let (id, open) = core.siblings.questions.begin(core.siblings.mesh.cores());
+    let (id, open) = core.questions.begin(core.mesh.cores());
     let answer = core.answer_question(question);
-    core.siblings.questions.answered(id, core.index, answer);
-    for sibling in core.siblings.mesh.siblings() {
-        core.siblings.mesh.send(sibling, SizedMessage::new(|| Message::Ask(id, question)));
+    core.questions.answered(id, core.env.index(), answer);
+    for sibling in core.mesh.siblings() {
+        core.mesh.send(sibling, SizedMessage::new(|| Message::Ask(id, question)));
     }
     (id, open)
 }

@@ -17,11 +17,11 @@ pub const PAGE: &str = include_str!("dashboard.html");
 
 /// The state of the process, its cores and the cluster, as JSON.
 pub fn state(core: &Core, process: &Report, cores: &[Option<Report>]) -> String {
-    let places = core.process.cores.iter().zip(&core.siblings.node_ids).zip(cores).enumerate();
+    let places = core.env.process().cores.iter().zip(&core.mesh.node_ids).zip(cores).enumerate();
     let cores = places.map(|(index, ((place, id), report))| {
         json!({
             "core": index,
-            "port": settings::nth_port(core.config.main_port(), index),
+            "port": settings::nth_port(core.env.config().main_port(), index),
             "cpu": place.cpu,
             "id": id.as_str(),
             "figures": report.as_ref().map(figures),
@@ -30,14 +30,14 @@ pub fn state(core: &Core, process: &Report, cores: &[Option<Report>]) -> String 
         })
     });
     let state = json!({
-        "time_ms": core.now_ms,
+        "time_ms": core.env.now_ms(),
         "pid": std::process::id(),
         "version": env!("CARGO_PKG_VERSION"),
         "slot_stats": core.telemetry.slot_stats.is_on(),
         "buckets_us": BUCKETS_US,
         "process": figures(process),
         "cores": cores.collect::<Vec<_>>(),
-        "nodes": core.node.cluster.nodes().map(|node| describe(core, node)).collect::<Vec<_>>(),
+        "nodes": core.cluster.nodes().map(|node| describe(core, node)).collect::<Vec<_>>(),
     });
     state.to_string()
 }
@@ -85,13 +85,13 @@ fn replicas(report: &Report) -> Vec<Value> {
 
 /// A cluster node, as seen by the core that serves the metrics port.
 fn describe(core: &Core, node: &Node) -> Value {
-    let master = node.master.and_then(|master| core.node.cluster.node(master));
+    let master = node.master.and_then(|master| core.cluster.node(master));
     let ranges = node.slots.ranges();
     json!({
         "id": node.id.as_str(),
         "ip": node.address.ip,
         "port": if node.address.ports.tcp == 0 { node.address.ports.tls } else { node.address.ports.tcp },
-        "core": core.siblings.node_ids.iter().position(|id| *id == node.id),
+        "core": core.mesh.node_ids.iter().position(|id| *id == node.id),
         "process": node.process.map(|process| format!("{process:?}")),
         "role": if node.is_replica() { "replica" } else { "master" },
         "master": master.map(|master| master.id.as_str().to_owned()),

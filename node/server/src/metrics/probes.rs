@@ -33,15 +33,15 @@ const READY: &[Check] = &[
 
 /// The state of `core`.
 pub fn health(core: &Core) -> Health {
-    let upstream = core.propagation.replication.upstream.as_ref();
+    let upstream = core.replication.upstream.as_ref();
     // A replica that has lost its master stays ready: it is about to take over.
     let was_in_step =
         upstream.is_some_and(|up| up.is_up() || (up.down_since_ms != 0 && up.has_master_data()));
     Health {
-        is_loading: core.data.loading.is_some(),
-        is_stopping: core.process.shutdown.is_asked(),
-        is_cluster_down: !core.node.cluster.is_ok(),
-        awaits_sync: core.node.cluster.myself().is_replica() && !was_in_step,
+        is_loading: core.loading.progress.is_some(),
+        is_stopping: core.env.process().shutdown.is_asked(),
+        is_cluster_down: !core.cluster.is_ok(),
+        awaits_sync: core.cluster.myself().is_replica() && !was_in_step,
     }
 }
 

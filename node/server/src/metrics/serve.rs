@@ -169,17 +169,17 @@ async fn reports(core: &Rc<RefCell<Core>>) -> (Report, Vec<Option<Report>>) {
 /// reported. While the default user has no password, `protected-mode` refuses remote connections.
 fn check_permission(core: &mut Core, stream: &Stream, request: &Request) -> Result<(), Response> {
     core.update_users();
-    let open = !core.connections.users.requires_auth();
-    if open && core.config.network.protected_mode && stream.is_remote() {
+    let open = !core.access.users.requires_auth();
+    if open && core.env.config().network.protected_mode && stream.is_remote() {
         return Err(Response::refusal("403 Forbidden"));
     }
-    let default = core.connections.users.default_user().clone();
+    let default = core.access.users.default_user().clone();
     let user = match &request.login {
         None if open => default,
         None => return Err(log_in_first()),
         Some((name, password)) => {
             let name = if name.is_empty() { acl::DEFAULT } else { name };
-            match core.connections.users.authenticate(name, password) {
+            match core.access.users.authenticate(name, password) {
                 Some(user) => user.clone(),
                 None => {
                     note_failed_log_in(core, name, stream);
@@ -192,7 +192,8 @@ fn check_permission(core: &mut Core, stream: &Stream, request: &Request) -> Resu
     let args = Args::new(words);
     // Clients cannot present a certificate on this port. If the server requires certificates, key names are reported
     // only to users with a password.
-    let unproven = request.path == HOT_KEYS && core.config.requires_certificate() && user.needs_no_password();
+    let unproven =
+        request.path == HOT_KEYS && core.env.config().requires_certificate() && user.needs_no_password();
     let may =
         !unproven && CommandRef::resolve_trusted(&args).is_ok_and(|found| user.check(&found, &args).is_ok());
     if may { Ok(()) } else { Err(Response::refusal("403 Forbidden")) }

@@ -26,7 +26,7 @@ impl SlotMetric {
 
 /// Reads `figure` for all slots that `core` serves, by range of slots.
 pub fn runs(core: &Core, figure: SlotMetric) -> Vec<SlotRun> {
-    let ranges = core.node.cluster.myself().slots.ranges();
+    let ranges = core.cluster.myself().slots.ranges();
     let run = |(first, last): (Slot, Slot)| {
         let slots = (first.number()..=last.number()).filter_map(Slot::new);
         SlotRun { first: first.number(), values: slots.map(|slot| figure.of(core, slot)).collect() }

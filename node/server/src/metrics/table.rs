@@ -102,7 +102,7 @@ pub const METRICS: &[Metric] = &[
         "cores",
         Kind::Gauge,
         "Cores of the process",
-        Read::One(|g| g.core.process.cores.len() as f64),
+        Read::One(|g| g.core.env.process().cores.len() as f64),
     ),
     of_process(
         "resident_memory_bytes",
@@ -239,7 +239,7 @@ pub const METRICS: &[Metric] = &[
     gauge(
         "replication_is_replica",
         "1 while the node follows a master",
-        Read::One(|g| f64::from(u8::from(g.core.propagation.replication.is_replica()))),
+        Read::One(|g| f64::from(u8::from(g.core.replication.is_replica()))),
     ),
     gauge("replication_offset_bytes", "Bytes of the replication stream", Read::Info("master_repl_offset")),
     gauge("replication_replicas", "Replicas that follow", Read::Info("connected_slaves")),
@@ -247,16 +247,17 @@ pub const METRICS: &[Metric] = &[
         "replication_replica_lag_bytes",
         "What a `replica` has not acknowledged",
         Read::Many(|g| {
-            by_replica(g, |g, replica| {
-                g.core.propagation.replication.offset().saturating_sub(replica.acked())
-            })
+            by_replica(g, |g, replica| g.core.replication.offset().saturating_sub(replica.acked()))
         }),
     ),
     gauge(
         "replication_replica_lag_seconds",
         "Time since a `replica` acknowledged last",
         Read::Many(|g| {
-            by_replica(g, |g, replica| if replica.is_online() { replica.lag_s(g.core.now_ms) } else { 0 })
+            by_replica(
+                g,
+                |g, replica| if replica.is_online() { replica.lag_s(g.core.env.now_ms()) } else { 0 },
+            )
         }),
     ),
     gauge("replication_link_up", "Of a replica: 1 while it hears its master", Read::Many(link)),
@@ -280,25 +281,25 @@ pub const METRICS: &[Metric] = &[
     gauge(
         "cluster_ok",
         "1 while the node finds the cluster in order",
-        Read::One(|g| f64::from(u8::from(g.core.node.cluster.is_ok()))),
+        Read::One(|g| f64::from(u8::from(g.core.cluster.is_ok()))),
     ),
     gauge(
         "cluster_slots_owned",
         "Slots the node serves as master",
-        Read::One(|g| g.core.node.cluster.myself().slots.len() as f64),
+        Read::One(|g| g.core.cluster.myself().slots.len() as f64),
     ),
     gauge(
         "cluster_known_nodes",
         "Nodes the node knows",
-        Read::One(|g| g.core.node.cluster.nodes().count() as f64),
+        Read::One(|g| g.core.cluster.nodes().count() as f64),
     ),
     gauge(
         "cluster_failed_nodes",
         "Nodes it takes for failed",
-        Read::One(|g| g.core.node.cluster.nodes().filter(|node| node.is_failed()).count() as f64),
+        Read::One(|g| g.core.cluster.nodes().filter(|node| node.is_failed()).count() as f64),
     ),
     gauge("cluster_links", "Open links of the bus", Read::Info("cluster_connections")),
-    gauge("cluster_epoch", "The current epoch", Read::One(|g| g.core.node.cluster.current_epoch() as f64)),
+    gauge("cluster_epoch", "The current epoch", Read::One(|g| g.core.cluster.current_epoch() as f64)),
     // Files.
     gauge("loading", "1 while the node reads its data", Read::Info("loading")),
     gauge("rdb_changes_since_save", "Changes since the last save", Read::Info("rdb_changes_since_last_save")),
@@ -311,7 +312,7 @@ pub const METRICS: &[Metric] = &[
     gauge(
         "rdb_last_save_ok",
         "1 unless the last save failed",
-        Read::One(|g| f64::from(u8::from(g.core.data.saves.results().last_ok))),
+        Read::One(|g| f64::from(u8::from(g.core.saves.results().last_ok))),
     ),
     gauge("aof_enabled", "1 while the append-only file is written", Read::Info("aof_enabled")),
     gauge("aof_size_bytes", "Size of the append-only file", Read::Info("aof_current_size")),
@@ -321,7 +322,6 @@ pub const METRICS: &[Metric] = &[
         "1 unless its last write failed",
         Read::Many(|g| {
             g.core
-                .propagation
                 .aof
                 .writer()
                 .map(|writer| Sample::plain(f64::from(u8::from(writer.last_write_ok()))))
@@ -335,7 +335,7 @@ fn build(snapshot: &CoreSnapshot<'_>) -> Samples {
     let labels = vec![
         ("version", env!("CARGO_PKG_VERSION").to_owned()),
         ("redis_version", REDIS_VERSION.to_owned()),
-        ("run_id", snapshot.core.process.run_id.clone()),
+        ("run_id", snapshot.core.env.process().run_id.clone()),
     ];
     vec![Sample { suffix: "", labels, value: 1.0 }]
 }
@@ -384,7 +384,7 @@ fn durations(snapshot: &CoreSnapshot<'_>) -> Samples {
 }
 
 fn certificates(snapshot: &CoreSnapshot<'_>) -> Samples {
-    let tls = &snapshot.core.connections.tls;
+    let tls = &snapshot.core.tls;
     let all = [
         ("server", &tls.server_certificate),
         ("client", &tls.client_certificate),
@@ -392,7 +392,7 @@ fn certificates(snapshot: &CoreSnapshot<'_>) -> Samples {
     ];
     let left = all
         .into_iter()
-        .filter_map(|(name, one)| Some((name, one.as_ref()?.seconds_left(snapshot.core.now_ms))));
+        .filter_map(|(name, one)| Some((name, one.as_ref()?.seconds_left(snapshot.core.env.now_ms()))));
     left.map(|(name, seconds)| Sample::labelled("certificate", name, seconds as f64 / 86_400.0)).collect()
 }
 
@@ -413,14 +413,14 @@ fn denied(snapshot: &CoreSnapshot<'_>) -> Samples {
 }
 
 fn by_replica(snapshot: &CoreSnapshot<'_>, value: impl Fn(&CoreSnapshot<'_>, &Replica) -> u64) -> Samples {
-    let replicas = snapshot.core.propagation.replication.replicas.iter();
+    let replicas = snapshot.core.replication.replicas.iter();
     replicas
         .map(|replica| Sample::labelled("replica", replica.name(), value(snapshot, replica) as f64))
         .collect()
 }
 
 fn link(snapshot: &CoreSnapshot<'_>) -> Samples {
-    let upstream = snapshot.core.propagation.replication.upstream.iter();
+    let upstream = snapshot.core.replication.upstream.iter();
     upstream.map(|upstream| Sample::plain(f64::from(u8::from(upstream.is_up())))).collect()
 }
 

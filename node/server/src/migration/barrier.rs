@@ -17,26 +17,22 @@ use crate::mesh::sized_message::SizedMessage;
 impl Core {
     /// `slots` moved from one sibling to another, or between this core and a sibling.
     pub fn slots_moved(&mut self, from: NodeId, to: NodeId, slots: &[Slot]) {
-        let core = |id: NodeId| self.siblings.node_ids.iter().position(|core| *core == id);
+        let core = |id: NodeId| self.mesh.node_ids.iter().position(|core| *core == id);
         let (Some(from), Some(to)) = (core(from), core(to)) else { return };
         // If this core gave the slots away, no barrier is needed: its commands follow the table through the same queue.
-        if self.process.ingress_port == 0 || from == usize::from(self.index) {
+        if self.env.process().ingress_port == 0 || from == usize::from(self.env.index()) {
             return;
         }
-        let (origin, id, to) = (self.index, self.siblings.slot_moves.begin(slots), to as u16);
-        self.siblings
-            .mesh
-            .send_in_order(from as u16, SizedMessage::new(|| Message::MoveBarrier { origin, id, to }));
+        let (origin, id, to) = (self.env.index(), self.migration.barrier.begin(slots), to as u16);
+        self.mesh.send_in_order(from as u16, SizedMessage::new(|| Message::MoveBarrier { origin, id, to }));
     }
 
     /// Forwards a barrier to the new owner `to`, or returns it to the core `origin` that waits for it.
     pub fn forward_barrier(&mut self, origin: u16, id: u64, to: u16) {
-        if to != self.index {
-            self.siblings
-                .mesh
-                .send_in_order(to, SizedMessage::new(|| Message::MoveBarrier { origin, id, to }));
-        } else if origin != self.index {
-            self.siblings.mesh.send(origin, SizedMessage::new(|| Message::MoveBarrierReturned(id)));
+        if to != self.env.index() {
+            self.mesh.send_in_order(to, SizedMessage::new(|| Message::MoveBarrier { origin, id, to }));
+        } else if origin != self.env.index() {
+            self.mesh.send(origin, SizedMessage::new(|| Message::MoveBarrierReturned(id)));
         } else {
             self.barrier_returned(id);
         }
@@ -44,7 +40,7 @@ impl Core {
 
     /// All earlier commands have arrived: resumes the held ones.
     pub fn barrier_returned(&mut self, id: u64) {
-        self.siblings.slot_moves.end(id);
+        self.migration.barrier.end(id);
         self.resume_paused();
     }
 }

@@ -42,9 +42,9 @@ impl Core {
     /// # Errors
     /// The slots cannot be moved now. Nothing has changed.
     pub fn move_slots(&mut self, slots: SlotSet, target: NodeId) -> Result<(), Error> {
-        let sibling = self.siblings.node_ids.iter().position(|id| *id == target);
+        let sibling = self.mesh.node_ids.iter().position(|id| *id == target);
         // A unit counts on its slots staying until it ends, which they do while a copy is made.
-        let in_unit = self.siblings.unit.is_open || self.siblings.unit.is_held;
+        let in_unit = self.coordinator.is_open || self.coordinator.is_held;
         match sibling.filter(|_| !self.data.effects.recording && !in_unit) {
             Some(core) => self.hand_over(&slots.iter().collect::<Vec<Slot>>(), core as u16),
             None => self.copy_slots(slots, target),
@@ -53,7 +53,7 @@ impl Core {
 
     fn copy_slots(&mut self, slots: SlotSet, target: NodeId) -> Result<(), Error> {
         self.check_staying()?;
-        let mut claimed = self.process.dumps.claimed();
+        let mut claimed = self.env.process().dumps.claimed();
         *claimed = claimed.iter().filter(|slot| !slots.contains(*slot)).collect();
         drop(claimed);
         self.begin_export(slots, target);
@@ -75,22 +75,27 @@ impl Core {
             return Err(IN_TRANSACTION);
         }
         if slots.iter().any(|slot| {
-            self.node.migrate.migrating_keys.holds_slot(*slot) || self.node.exports.holds_slot(*slot)
+            self.migration.migrate.migrating_keys.holds_slot(*slot)
+                || self.migration.exports.holds_slot(*slot)
         }) {
             return Err(KEYS_LEAVING);
         }
         if self.data.effects.recording {
             return Err(RECORDED);
         }
-        let (from, taker) = (self.node.cluster.my_id(), self.siblings.node_ids[usize::from(to)]);
+        let (from, taker) = (self.cluster.my_id(), self.mesh.node_ids[usize::from(to)]);
         let refused = |e: cluster::CommandError| Error::text(e.to_string());
-        self.node.cluster.check_handover(slots, taker).map_err(refused)?;
+        self.cluster.check_handover(slots, taker).map_err(refused)?;
         let name = self.random_name();
-        let job = Migration::new(name, Direction::Export, slots, from, taker, self.now_ms / 1000);
-        self.node.migrations.begin(job, "failover-granted", self.config.cluster.slot_migration_log_max_len);
+        let job = Migration::new(name, Direction::Export, slots, from, taker, self.env.now_ms() / 1000);
+        self.migration.log.begin(
+            job,
+            "failover-granted",
+            self.env.config().cluster.slot_migration_log_max_len,
+        );
         self.send_slots(name, slots, to);
-        let now = self.bus_now();
-        self.node.cluster.give_slots(slots, taker, now).map_err(refused)?;
+        let now = self.env.bus_now();
+        self.cluster.give_slots(slots, taker, now).map_err(refused)?;
         self.cluster_changed();
         Ok(())
     }
@@ -98,7 +103,7 @@ impl Core {
     /// Removes slots and their blocked ingress clients from this core and sends them to the sibling `to`.
     fn send_slots(&mut self, name: NodeId, slots: &[Slot], to: u16) {
         let leaving: SlotSet = slots.iter().copied().collect();
-        let blocked = self.observers.blocked.in_slots(|slot| leaving.contains(slot)).into_iter();
+        let blocked = self.blocked.in_slots(|slot| leaving.contains(slot)).into_iter();
         let waits: Vec<_> =
             blocked.filter_map(|(session, _)| Some((session, self.take_ingress_wait(session)?))).collect();
         let tables = self.remove_slots(&leaving);
@@ -106,7 +111,7 @@ impl Core {
         let looks = |table: &store::SlotTable| (table.len() * MEASURED_KEYS).div_ceil(count);
         let keys: usize = tables.iter().map(|(_, _, table)| table.memory_usage(looks(table))).sum();
         let moved = allocator::bytes_of(&tables) + keys as isize;
-        let epoch = self.node.cluster.current_epoch();
+        let epoch = self.cluster.current_epoch();
         let (mut handover, made) = allocator::measure_allocation(|| {
             let waits = waits.iter().map(|(session, wait)| (*session, wait.copied())).collect();
             Box::new(Handover {
@@ -120,15 +125,15 @@ impl Core {
             })
         });
         handover.bytes = moved + made;
-        self.siblings.mesh.send(to, handover.into_message());
+        self.mesh.send(to, handover.into_message());
     }
 
     /// Takes over slots from the sibling `from`, or takes back slots that it refused. Refuses them if this core is a
     /// replica, has replicas or has an append-only file.
     pub fn take_handover(&mut self, from: u16, mut handover: Box<Handover>) {
-        if !handover.returned && (!self.node.cluster.myself().is_master() || self.data.effects.recording) {
+        if !handover.returned && (!self.cluster.myself().is_master() || self.data.effects.recording) {
             handover.returned = true;
-            return self.siblings.mesh.send(from, handover.into_message());
+            return self.mesh.send(from, handover.into_message());
         }
         let Handover { name, epoch, slots: numbers, tables, blocked: waits, returned, .. } = *handover;
         self.delete_slots(&numbers.iter().copied().collect());
@@ -142,52 +147,52 @@ impl Core {
             self.in_database(db, |core| core.data.keys.put_slot(slot, table));
         }
         for (session, wait) in waits {
-            self.observers.blocked.add(session, wait);
+            self.blocked.add(session, wait);
             self.confirm_wait(session);
             self.offload_restore(session);
         }
         self.update_event_recording();
-        let (giver, now) = (self.siblings.node_ids[usize::from(from)], self.bus_now());
-        self.node.cluster.raise_current_epoch(epoch);
-        self.node.cluster.take_slots(&numbers, giver, now);
+        let (giver, now) = (self.mesh.node_ids[usize::from(from)], self.env.bus_now());
+        self.cluster.raise_current_epoch(epoch);
+        self.cluster.take_slots(&numbers, giver, now);
         self.cluster_changed();
-        if returned && self.node.cluster.check_handover(&numbers, giver).is_ok() {
+        if returned && self.cluster.check_handover(&numbers, giver).is_ok() {
             let reason = "Target node records its writes: the slots are copied instead";
-            self.node.migrations.end(name, "cancelled", reason, self.now_ms / 1000);
+            self.migration.log.end(name, "cancelled", reason, self.env.now_ms() / 1000);
             if let Err(e) = self.copy_slots(numbers.into_iter().collect(), giver) {
-                self.node.migrations.end(name, "failed", e.as_str(), self.now_ms / 1000);
+                self.migration.log.end(name, "failed", e.as_str(), self.env.now_ms() / 1000);
             }
             return;
         }
         if returned {
             let reason = "Target node is not a master that can take slots";
-            return self.node.migrations.end(name, "failed", reason, self.now_ms / 1000);
+            return self.migration.log.end(name, "failed", reason, self.env.now_ms() / 1000);
         }
-        let me = self.node.cluster.my_id();
-        let job = Migration::new(name, Direction::Import, &numbers, giver, me, self.now_ms / 1000);
-        self.node.migrations.begin(job, "success", self.config.cluster.slot_migration_log_max_len);
+        let me = self.cluster.my_id();
+        let job = Migration::new(name, Direction::Import, &numbers, giver, me, self.env.now_ms() / 1000);
+        self.migration.log.begin(job, "success", self.env.config().cluster.slot_migration_log_max_len);
         self.send_when_saved(HeldMessage::Message(from, SizedMessage::new(|| Message::HandoverTaken(name))));
     }
 
     /// Takes over the slots that have arrived, without handling the messages before them.
     pub fn take_arrived_slots(&mut self) {
-        while let Some((from, handover)) = self.siblings.mesh.next_handover() {
+        while let Some((from, handover)) = self.mesh.next_handover() {
             self.take_handover(from, handover);
         }
     }
 
     /// Within a unit: holds `cores` and completes the handovers between them, so that every key is on a core.
     pub fn collect_moving_slots(&mut self, cores: &[u16]) {
-        self.on_cores(cores, |core| core.siblings.mesh.send_early());
+        self.on_cores(cores, |core| core.mesh.send_early());
         self.on_cores(cores, Core::take_arrived_slots);
     }
 
     /// The sibling serves the slots, and its claim is on disk.
     pub fn handover_taken(&mut self, name: NodeId) {
-        let now = self.bus_now();
-        self.node.cluster.slots_were_taken(now);
+        let now = self.env.bus_now();
+        self.cluster.slots_were_taken(now);
         self.cluster_changed();
-        self.node.migrations.end(name, "success", "", self.now_ms / 1000);
+        self.migration.log.end(name, "success", "", self.env.now_ms() / 1000);
     }
 
     /// A random ID for a migration.

@@ -3,37 +3,38 @@
 use cluster::{Owner, SlotSet};
 use commands::{ClusterScan, CommandResult, Error, error};
 
+use crate::client::call::Call;
 use crate::client::connection::Role;
 use crate::cluster_node::handlers::slot_argument;
 use crate::cluster_node::route;
-use crate::exec::server_commands::Call;
+use crate::core::Core;
 
 /// CLUSTERSCAN cursor [MATCH pattern] [COUNT count] [TYPE type] [SLOT slot]
-pub fn clusterscan(call: &mut Call<'_>) -> CommandResult {
+pub fn clusterscan(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let scan = ClusterScan::parse(call.args)?;
-    let (cluster, readonly) = (&call.core.node.cluster, call.client.readonly);
+    let (cluster, readonly) = (&core.cluster, call.client.readonly);
     let serves = |slot| cluster.serves(slot) || readonly && cluster.is_mine_or_my_masters(slot);
     if let Some(slot) = scan.slot.filter(|slot| !serves(*slot)) {
         let Owner::Node(node) = cluster.owner(slot) else { return Err(route::NOT_SERVED) };
         return Err(route::redirection("MOVED", cluster, slot, node, call.client.transport()));
     }
-    let before = call.core.data.keys.select(call.client.db);
-    scan.run(&call.core.data.keys, serves, call.core.now_ms, &mut call.client.reply);
-    call.core.data.keys.select(before);
+    let before = core.data.keys.select(call.client.db);
+    scan.run(&core.data.keys, serves, core.env.now_ms(), &mut call.client.reply);
+    core.data.keys.select(before);
     Ok(())
 }
 
 /// CLUSTER FLUSHSLOT slot [ASYNC | SYNC]. Memory is freed in the background either way.
-pub fn flushslot(call: &mut Call<'_>) -> CommandResult {
+pub fn flushslot(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (args, slot) = (call.args, slot_argument(call, 2)?);
     if args.len() > 4 || args.len() == 4 && !args.is(3, "async") && !args.is(3, "sync") {
         return Err(error::SYNTAX);
     }
-    delete(call, &[slot].into_iter().collect())
+    delete(core, call, &[slot].into_iter().collect())
 }
 
 /// TRIMSLOTS RANGES count first last [first last ...]: Redis 8.4 sends it to its replicas after slots have left.
-pub fn trimslots(call: &mut Call<'_>) -> CommandResult {
+pub fn trimslots(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if !call.args.is(1, "ranges") {
         return Err(Error::new("ERR missing ranges argument"));
     }
@@ -41,10 +42,10 @@ pub fn trimslots(call: &mut Call<'_>) -> CommandResult {
         return Err(Error::new("ERR invalid number of ranges"));
     }
     let slots = ranges(call, 3)?;
-    let is_repeated = call.client.role == Role::Master || call.core.data.loading.is_some();
-    match slots.iter().find(|slot| !is_repeated && call.core.node.cluster.serves(*slot)) {
+    let is_repeated = call.client.role == Role::Master || core.loading.progress.is_some();
+    match slots.iter().find(|slot| !is_repeated && core.cluster.serves(*slot)) {
         Some(slot) => Err(Error::text(format!("ERR the slot {slot} is served by this node"))),
-        None => delete(call, &slots),
+        None => delete(core, call, &slots),
     }
 }
 
@@ -63,19 +64,19 @@ pub fn ranges(call: &Call<'_>, from: usize) -> Result<SlotSet, Error> {
     Ok(slots)
 }
 
-fn delete(call: &mut Call<'_>, slots: &SlotSet) -> CommandResult {
-    let node = &call.core.node;
+fn delete(core: &mut Core, call: &mut Call<'_>, slots: &SlotSet) -> CommandResult {
+    let migration = &core.migration;
     // The other node would keep the keys that it has got, or lack those that it has sent.
     let moves = |slot: &_| {
-        node.importing.contains(*slot)
-            || node.exports.holds_slot(*slot)
-            || node.migrate.migrating_keys.holds_slot(*slot)
+        migration.imports.contains(*slot)
+            || migration.exports.holds_slot(*slot)
+            || migration.migrate.migrating_keys.holds_slot(*slot)
     };
     if let Some(slot) = slots.iter().find(moves) {
         return Err(Error::text(format!("TRYAGAIN Slot {slot} is being migrated")));
     }
-    call.core.delete_slots(slots);
-    call.core.observers.blocked.all_written();
+    core.delete_slots(slots);
+    core.blocked.all_written();
     call.client.reply.ok();
     Ok(())
 }

@@ -18,6 +18,7 @@
 
 pub mod descriptors;
 pub mod dumps;
+pub mod env;
 pub mod first_start;
 pub mod folders;
 pub mod host_warnings;

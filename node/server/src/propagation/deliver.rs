@@ -67,13 +67,13 @@ impl Core {
 
     /// Propagates the deletion of the expired `key`.
     pub fn propagate_expired(&mut self, key: &[u8]) {
-        let lazy = self.config.keyspace.lazyfree_lazy_expire;
+        let lazy = self.env.config().keyspace.lazyfree_lazy_expire;
         self.propagate(&[if lazy { b"UNLINK" } else { &b"DEL"[..] }, key]);
     }
 
     /// Propagates the data command `args` according to its effects.
     pub fn propagate_effects(&mut self, found: CommandRef, args: &Args<'_>) {
-        let lazy = self.config.keyspace.lazyfree_lazy_expire;
+        let lazy = self.env.config().keyspace.lazyfree_lazy_expire;
         let db = self.data.keys.selected();
         let (effects, batch, spread) =
             (&mut self.data.effects, &mut self.propagation.batch, self.propagation.propagate_to);
@@ -107,25 +107,23 @@ impl Core {
         let (batch, mut own) = (&self.propagation.batch, None);
         let parts = batch.commands_for(|spread| spread.replicas, &mut own);
         if !parts.is_empty() {
-            self.propagation.replication.feed(&parts, batch.span());
+            self.replication.feed(&parts, batch.span());
             let bytes: usize = parts.iter().map(|part| part.bytes().len()).sum();
-            self.telemetry
-                .slot_stats
-                .add_replicated_bytes(bytes * self.propagation.replication.replicas.len());
+            self.telemetry.slot_stats.add_replicated_bytes(bytes * self.replication.replicas.len());
         }
-        if self.propagation.aof.is_recording() {
+        if self.aof.is_recording() {
             let mut own = None;
             let parts = batch.commands_for(|spread| spread.aof, &mut own);
-            let now_s = self.config.persistence.aof_timestamp_enabled.then_some(self.now_ms / 1000);
+            let now_s =
+                self.env.config().persistence.aof_timestamp_enabled.then_some(self.env.now_ms() / 1000);
             if !parts.is_empty() {
-                self.propagation.aof.append(&parts, batch.span(), now_s);
+                self.aof.append(&parts, batch.span(), now_s);
             }
         }
     }
 
     /// Turns the recording of commands on if any target takes them, and off otherwise.
     pub fn update_recording(&mut self) {
-        self.data.effects.recording =
-            self.propagation.replication.takes_commands() || self.propagation.aof.is_recording();
+        self.data.effects.recording = self.replication.takes_commands() || self.aof.is_recording();
     }
 }

@@ -36,31 +36,27 @@ impl Core {
 
     /// Sends a message to the nodes outside this process that must get it.
     pub fn publish_to_peers(&mut self, kind: Kind, channel: &[u8], message: &[u8]) {
-        self.node.cluster.publish(channel, message, kind == Kind::Shard);
+        self.cluster.publish(channel, message, kind == Kind::Shard);
         self.apply_cluster_effects();
     }
 
     /// Sends a message to the other cores that must get it.
     pub fn publish_to_siblings(&mut self, kind: Kind, channel: &[u8], message: &Bytes) {
-        if self.siblings.mesh.cores() == 1 {
+        if self.mesh.cores() == 1 {
             return;
         }
-        for core in self.siblings.mesh.siblings() {
+        for core in self.mesh.siblings() {
             let Some(audience) = self.audience_at(core, kind) else { continue };
-            self.siblings.mesh.send(core, published(kind, channel, message, audience));
+            self.mesh.send(core, published(kind, channel, message, audience));
         }
     }
 
     /// Sends a keyspace notification of this core to the ingress clients of other cores. Only they have subscribed to
     /// the whole process.
     pub fn publish_to_ingress(&mut self, channel: &[u8], message: &Bytes) {
-        for core in self
-            .siblings
-            .mesh
-            .siblings()
-            .filter(|core| self.observers.sibling_interests[usize::from(*core)].events)
+        for core in self.mesh.siblings().filter(|core| self.interests.of_siblings[usize::from(*core)].events)
         {
-            self.siblings.mesh.send(core, published(Kind::Channel, channel, message, Audience::Ingress));
+            self.mesh.send(core, published(Kind::Channel, channel, message, Audience::Ingress));
         }
     }
 
@@ -70,20 +66,20 @@ impl Core {
         self.update_event_recording();
         self.update_monitors();
         let wants = Interests {
-            events: self.observers.pubsub.has_ingress_listeners(),
-            commands: self.observers.monitors.any(false),
-            all_commands: self.observers.monitors.any(true),
+            events: self.pubsub.has_ingress_listeners(),
+            commands: self.monitors.any(false),
+            all_commands: self.monitors.any(true),
         };
-        if std::mem::replace(&mut self.observers.announced_interests, wants) != wants {
-            for core in self.siblings.mesh.siblings() {
-                self.siblings.mesh.send(core, SizedMessage::new(|| Message::Interests(wants)));
+        if std::mem::replace(&mut self.interests.announced, wants) != wants {
+            for core in self.mesh.siblings() {
+                self.mesh.send(core, SizedMessage::new(|| Message::Interests(wants)));
             }
         }
     }
 
     /// Another core wants to receive something else now.
     pub fn on_interests(&mut self, core: u16, wants: Interests) {
-        self.observers.sibling_interests[usize::from(core)] = wants;
+        self.interests.of_siblings[usize::from(core)] = wants;
         self.update_event_recording();
         self.update_monitors();
     }
@@ -91,12 +87,11 @@ impl Core {
     /// Which subscribers on another core receive this core's messages: all if it is in the same cluster (for shard
     /// channels: in the same shard), otherwise only those at the ingress port.
     fn audience_at(&self, core: u16, kind: Kind) -> Option<Audience> {
-        let node = self.node.cluster.find_node(self.siblings.node_ids[usize::from(core)]);
-        let all =
-            node.is_some_and(|node| kind != Kind::Shard || node.shard_id == self.node.cluster.my_shard_id());
+        let node = self.cluster.find_node(self.mesh.node_ids[usize::from(core)]);
+        let all = node.is_some_and(|node| kind != Kind::Shard || node.shard_id == self.cluster.my_shard_id());
         match all {
             true => Some(Audience::All),
-            false => (self.process.ingress_port != 0).then_some(Audience::Ingress),
+            false => (self.env.process().ingress_port != 0).then_some(Audience::Ingress),
         }
     }
 
@@ -105,7 +100,7 @@ impl Core {
     /// channel the core that received the command.
     pub fn publish_part(&mut self, kind: Kind, channel: &[u8], message: &Bytes) -> usize {
         let receivers = self.publish_here(kind, channel, message, Audience::All);
-        if kind == Kind::Shard && self.node.cluster.owner(key_slot(channel)) == Owner::Me {
+        if kind == Kind::Shard && self.cluster.owner(key_slot(channel)) == Owner::Me {
             self.publish_to_peers(kind, channel, message);
         }
         receivers
@@ -120,9 +115,8 @@ impl Core {
     /// This core may belong to another shard now. Ends subscriptions to shard channels whose slots its shard does not
     /// own.
     pub fn shard_changed(&mut self) {
-        let slots = self.observers.pubsub.shard_slots();
-        let foreign: Vec<Slot> =
-            slots.filter(|slot| !self.node.cluster.is_mine_or_my_masters(*slot)).collect();
+        let slots = self.pubsub.shard_slots();
+        let foreign: Vec<Slot> = slots.filter(|slot| !self.cluster.is_mine_or_my_masters(*slot)).collect();
         self.slots_released(&foreign);
     }
 
@@ -130,15 +124,15 @@ impl Core {
     /// end on all cores, unless another core of the process owns the slot now.
     pub fn slots_released(&mut self, slots: &[Slot]) {
         self.end_shard_channels(slots, false);
-        let ours = |slot: &Slot| match self.node.cluster.owner(*slot) {
+        let ours = |slot: &Slot| match self.cluster.owner(*slot) {
             Owner::Me => true,
             Owner::Node(node) => self.core_of_node(node).is_some(),
             Owner::None => false,
         };
         let gone: Vec<Slot> = slots.iter().copied().filter(|slot| !ours(slot)).collect();
-        if !gone.is_empty() && self.process.ingress_port != 0 {
-            for core in self.siblings.mesh.siblings() {
-                self.siblings.mesh.send(core, SizedMessage::new(|| Message::SlotsGone(gone.clone())));
+        if !gone.is_empty() && self.env.process().ingress_port != 0 {
+            for core in self.mesh.siblings() {
+                self.mesh.send(core, SizedMessage::new(|| Message::SlotsGone(gone.clone())));
             }
             self.end_shard_channels(&gone, true);
         }

@@ -18,18 +18,17 @@ use crate::pubsub::replies::confirm;
 impl Core {
     /// Sends a message to this core's subscribers. Returns how many received it.
     pub fn publish_here(&mut self, kind: Kind, channel: &[u8], message: &Bytes, audience: Audience) -> usize {
-        if kind == Kind::Channel && !self.observers.pubsub.has_listeners() {
+        if kind == Kind::Channel && !self.pubsub.has_listeners() {
             return 0;
         }
-        let named: Vec<u32> =
-            self.observers.pubsub.subscribers(kind, channel).into_iter().flatten().copied().collect();
+        let named: Vec<u32> = self.pubsub.subscribers(kind, channel).into_iter().flatten().copied().collect();
         if kind == Kind::Shard {
             let (receivers, bytes) =
                 self.send_to_subscribers(&[b"smessage", channel], message, &named, audience);
             self.telemetry.slot_stats.add_published_bytes(key_slot(channel), bytes);
             return receivers;
         }
-        let matching: Vec<(Bytes, Vec<u32>)> = (self.observers.pubsub.matching(channel))
+        let matching: Vec<(Bytes, Vec<u32>)> = (self.pubsub.matching(channel))
             .map(|(pattern, clients)| (pattern.clone(), clients.iter().copied().collect()))
             .collect();
         let (mut receivers, _) = self.send_to_subscribers(&[b"message", channel], message, &named, audience);
@@ -57,7 +56,7 @@ impl Core {
         let head = head.into_buffer();
         let (mut receivers, mut bytes) = (0, 0);
         for client in clients {
-            if audience == Audience::Ingress && !self.observers.pubsub.is_ingress(*client) {
+            if audience == Audience::Ingress && !self.pubsub.is_ingress(*client) {
                 continue;
             }
             receivers += 1;
@@ -76,12 +75,12 @@ impl Core {
     /// clients: those at the ingress port, or all others.
     pub fn end_shard_channels(&mut self, slots: &[Slot], ingress: bool) {
         for slot in slots {
-            let ending: Vec<(Bytes, Vec<u32>)> = (self.observers.pubsub.shard_channels(*slot))
+            let ending: Vec<(Bytes, Vec<u32>)> = (self.pubsub.shard_channels(*slot))
                 .map(|(channel, clients)| (channel.clone(), clients.iter().copied().collect()))
                 .collect();
             for (channel, clients) in ending {
                 for client in clients {
-                    if self.observers.pubsub.is_ingress(client) == ingress {
+                    if self.pubsub.is_ingress(client) == ingress {
                         self.end_shard_channel(client, &channel);
                     }
                 }
@@ -90,21 +89,21 @@ impl Core {
     }
 
     fn end_shard_channel(&mut self, client: u32, channel: &[u8]) {
-        self.observers.pubsub.unsubscribe(client, Kind::Shard, channel);
-        let count = self.observers.pubsub.count(client, Kind::Shard);
+        self.pubsub.unsubscribe(client, Kind::Shard, channel);
+        let count = self.pubsub.count(client, Kind::Shard);
         let session = self.session_at(client);
         self.push_to_client(session, |reply| {
             confirm(reply, Kind::Shard.unsubscribed(), Some(channel), count);
         });
-        if let Some(subscriber) = self.connections.clients.get(client) {
-            subscriber.subscriber = self.observers.pubsub.of(client).is_some();
+        if let Some(subscriber) = self.clients.table.get(client) {
+            subscriber.subscriber = self.pubsub.of(client).is_some();
         }
     }
 
     /// Ends all subscriptions of a client without notifying it.
     pub fn forget_subscriptions(&mut self, client: &mut Client) {
         if std::mem::take(&mut client.subscriber) {
-            self.observers.pubsub.forget(client.index);
+            self.pubsub.forget(client.index);
             self.update_interests();
         }
     }

@@ -30,3 +30,18 @@ pub struct Published {
     pub message: Box<[u8]>,
     pub audience: Audience,
 }
+
+/// What this core and its siblings want to receive from one another.
+pub struct SiblingInterests {
+    /// What each other core wants to receive from this one, by core.
+    pub of_siblings: Vec<Interests>,
+    /// What this core has last told the others that it wants to receive.
+    pub announced: Interests,
+}
+
+impl SiblingInterests {
+    /// No core wants anything yet.
+    pub fn new(cores: usize) -> SiblingInterests {
+        SiblingInterests { of_siblings: vec![Interests::default(); cores], announced: Interests::default() }
+    }
+}

@@ -21,7 +21,7 @@ use crate::pubsub::interests::Audience;
 impl Core {
     /// Publishes that `event` happened to `key`, if the configuration asks for it.
     pub fn notify(&mut self, class: Class, event: &'static str, db: DbIndex, key: &Bytes) {
-        let asked = self.config.keyspace.notify_keyspace_events;
+        let asked = self.env.config().keyspace.notify_keyspace_events;
         if asked & bit(class) == 0 {
             return;
         }
@@ -45,11 +45,10 @@ impl Core {
 
     /// Whether events must be recorded: the configuration selects some, and there are subscribers.
     pub fn wants_events(&self) -> bool {
-        let asked = self.config.keyspace.notify_keyspace_events;
+        let asked = self.env.config().keyspace.notify_keyspace_events;
         asked & (KEYSPACE | KEYEVENT) != 0
             && asked & !(KEYSPACE | KEYEVENT) != 0
-            && (self.observers.pubsub.has_listeners()
-                || self.observers.sibling_interests.iter().any(|wants| wants.events))
+            && (self.pubsub.has_listeners() || self.interests.of_siblings.iter().any(|wants| wants.events))
     }
 }
 

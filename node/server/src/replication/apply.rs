@@ -50,15 +50,15 @@ impl Core {
     /// Applies the bytes that `client`, the master, sent. While a script is suspended they are only kept: neither its
     /// keys nor its code may change under it.
     pub fn receive_stream(&mut self, client: &mut Client, data: &[u8]) {
-        client.active_ms = self.now_ms;
+        client.active_ms = self.env.now_ms();
         client.bytes_in += data.len() as u64;
         self.telemetry.stats.net_input_bytes += data.len() as u64;
         self.telemetry.stats.net_repl_input_bytes += data.len() as u64;
-        let now = self.bus_now();
-        if let Some(upstream) = &mut self.propagation.replication.upstream {
+        let now = self.env.bus_now();
+        if let Some(upstream) = &mut self.replication.upstream {
             upstream.heard_ms = now;
         }
-        let mut inbound = std::mem::take(&mut self.propagation.replication.inbound);
+        let mut inbound = std::mem::take(&mut self.replication.inbound);
         let mut input = std::mem::take(&mut inbound.input);
         input.append(data);
         self.run_stream(client, &mut inbound, &mut input);
@@ -67,38 +67,38 @@ impl Core {
         }
         let ack_asked = std::mem::take(&mut inbound.ack_asked);
         if client.closing == Closing::No {
-            self.propagation.replication.inbound = inbound;
+            self.replication.inbound = inbound;
         }
         if ack_asked || client.closing == Closing::AfterReply {
             self.send_ack(client);
         }
         self.serve_blocked();
-        if self.node.cluster.is_failing_over() {
+        if self.cluster.is_failing_over() {
             // The master's clients wait until this replica has caught up.
-            self.node.cluster.stream_processed(self.replication_facts(), now);
-            self.turn.has_background_work |= self.node.cluster.has_effects();
+            self.cluster.stream_processed(self.replication_facts(), now);
+            self.scheduler.has_background_work |= self.cluster.has_effects();
         }
     }
 
     /// Applies what the master sent while a script was suspended.
     pub fn apply_kept_stream(&mut self) {
-        let link = self.propagation.replication.upstream.as_ref().map(|upstream| upstream.link);
+        let link = self.replication.upstream.as_ref().map(|upstream| upstream.link);
         if let Some(Link::Streaming(index, generation)) = link
-            && !self.propagation.replication.inbound.input.is_empty()
-            && let Some(mut client) = self.connections.clients.take(index, generation)
+            && !self.replication.inbound.input.is_empty()
+            && let Some(mut client) = self.clients.table.take(index, generation)
         {
             // It counts even if the master has disconnected since.
             let closing = std::mem::take(&mut client.closing);
             self.receive_stream(&mut client, &[]);
             client.closing = client.closing.max(closing);
-            self.connections.clients.put(client);
+            self.clients.table.put(client);
             self.queue_flush(index);
         }
     }
 
     /// Applies the kept stream before the link ends, since the master may be gone for good. That kills the script.
     pub fn finish_kept_stream(&mut self) {
-        while !self.propagation.replication.inbound.input.is_empty() && self.scripting.abort() {
+        while !self.replication.inbound.input.is_empty() && self.scripting.abort() {
             warning!(
                 "The link with the primary ends: killing the script that keeps its last writes from being applied."
             );
@@ -148,7 +148,7 @@ impl Core {
         if inbound.queue.is_some() {
             return input.each_part(|part| inbound.queued_bytes.append_segment(part));
         }
-        let replication = &mut self.propagation.replication;
+        let replication = &mut self.replication;
         if !inbound.queued_bytes.is_empty() {
             std::mem::take(&mut inbound.queued_bytes)
                 .segments()
@@ -160,7 +160,7 @@ impl Core {
     /// Closes this link if a command made this node follow another master: a SETSLOT that took its master's last slot.
     /// The old master waits for the acknowledgement, so that is still sent.
     fn leave_old_master(&self, client: &mut Client) {
-        if self.propagation.replication.upstream.as_ref().is_none_or(|upstream| !upstream.is_client(client)) {
+        if self.replication.upstream.as_ref().is_none_or(|upstream| !upstream.is_client(client)) {
             client.closing = Closing::AfterReply;
         }
     }
@@ -204,12 +204,12 @@ impl Core {
         client.last_row = Some(found.id);
         client.commands += 1;
         let mark = client.reply.mark();
-        client.db = self.propagation.replication.master_db;
+        client.db = self.replication.master_db;
         let context = ExecContext { may_block: false, ..self.exec_context(client) };
         self.data.settings.expired_keys = ExpiredKeys::Keep;
         let outcome = self.call_once(client, found, args, slot, context);
         self.data.settings.expired_keys = ExpiredKeys::Hide;
-        self.propagation.replication.master_db = client.db;
+        self.replication.master_db = client.db;
         client.reply.truncate(mark);
         if let Err(error) = outcome {
             self.log_apply_error(args, &error);
@@ -227,7 +227,7 @@ impl Core {
             "== CRITICAL == This replica is sending an error to its primary: '{error}' after processing the command \
              '{command}'"
         );
-        if self.config.replication.propagation_error_behavior != PropagationError::Ignore {
+        if self.env.config().replication.propagation_error_behavior != PropagationError::Ignore {
             fatal(&format!(
                 "This replica panicked sending an error to its primary after processing the command '{command}'"
             ));
@@ -240,17 +240,17 @@ impl Core {
         if self.aof_error().is_none() && !self.save_error_blocks_writes() {
             return;
         }
-        if !self.config.replication.replica_ignore_disk_write_errors {
+        if !self.env.config().replication.replica_ignore_disk_write_errors {
             fatal("Replica was unable to write command to disk.");
         }
-        if self.propagation.replication.is_disk_warning_due(self.now_ms) {
+        if self.replication.is_disk_warning_due(self.env.now_ms()) {
             warning!("Replica is applying a command even though it is unable to write to disk.");
         }
     }
 
     /// Sends the master this node's offset, and the offset up to which its append-only file is fsynced.
     pub fn send_ack(&mut self, client: &mut Client) {
-        let offset = self.propagation.replication.offset().to_string();
+        let offset = self.replication.offset().to_string();
         let synced = self.aof_synced_offset().map(|offset| offset.to_string());
         let mut words = vec!["REPLCONF", "ACK", &offset];
         words.extend(synced.iter().flat_map(|synced| ["FACK", synced]));
@@ -260,9 +260,8 @@ impl Core {
 
     /// Handles the loss of the master's connection. Commands received in part are discarded.
     pub fn master_lost(&mut self, client: &Client) {
-        self.propagation.replication.inbound = Inbound::default();
-        let current =
-            self.propagation.replication.upstream.as_ref().is_some_and(|upstream| upstream.is_client(client));
+        self.replication.inbound = Inbound::default();
+        let current = self.replication.upstream.as_ref().is_some_and(|upstream| upstream.is_client(client));
         if current {
             notice!("Connection with primary lost.");
             self.reconnect();

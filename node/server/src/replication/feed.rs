@@ -15,42 +15,39 @@ impl Core {
     /// Queues the replicas if there is something to send, and trims the backlog. Called once per event loop iteration.
     #[inline]
     pub fn push_stream(&mut self) {
-        if self.propagation.replication.must_serve_replicas() {
+        if self.replication.must_serve_replicas() {
             self.push_stream_now();
         }
-        if let Some(backlog) =
-            self.propagation.replication.backlog.as_mut().filter(|backlog| backlog.has_borrowed())
-        {
+        if let Some(backlog) = self.replication.backlog.as_mut().filter(|backlog| backlog.has_borrowed()) {
             backlog.copy_borrowed();
             self.trim_backlog();
-            self.turn.has_background_work = true;
+            self.scheduler.has_background_work = true;
         }
     }
 
     fn push_stream_now(&mut self) {
         self.begin_requested_full_sync();
-        let paused = self.connections.pause.until_ms(self.now_ms).is_some();
+        let paused = self.pause.until_ms(self.env.now_ms()).is_some();
         // A failover compares offsets, so the stream must not grow during a pause.
-        self.propagation.replication.begin_serving(paused);
+        self.replication.begin_serving(paused);
         self.trim_backlog();
-        let readers: Vec<u32> =
-            self.propagation.replication.replicas.iter().map(|replica| replica.index).collect();
+        let readers: Vec<u32> = self.replication.replicas.iter().map(|replica| replica.index).collect();
         readers.into_iter().for_each(|index| self.queue_flush(index));
     }
 
     /// Frees the part of the backlog that is no longer needed.
     pub fn trim_backlog(&mut self) {
-        let needed = self.propagation.replication.replicas.min_cursor();
-        if let Some(backlog) = &mut self.propagation.replication.backlog {
-            backlog.trim(self.config.replication.repl_backlog_size as usize, needed);
+        let needed = self.replication.replicas.min_cursor();
+        if let Some(backlog) = &mut self.replication.backlog {
+            backlog.trim(self.env.config().replication.repl_backlog_size as usize, needed);
         }
     }
 
     /// Puts the next part of the stream into the output of the replica at `index`, once everything before was sent.
     pub fn fill_replica(&mut self, index: u32) {
-        let Some(client) = self.connections.clients.get(index) else { return };
-        let Some(replica) = self.propagation.replication.replicas.get(index) else { return };
-        let Some(backlog) = &self.propagation.replication.backlog else { return };
+        let Some(client) = self.clients.table.get(index) else { return };
+        let Some(replica) = self.replication.replicas.get(index) else { return };
+        let Some(backlog) = &self.replication.backlog else { return };
         if replica.stage != ReplicaState::Online || client.sending.is_some() || !client.reply.is_empty() {
             return;
         }
@@ -65,18 +62,18 @@ impl Core {
 
     /// Bytes of the stream that the replica at `index` has not been sent. They count toward its output buffer limit.
     pub fn stream_backlog(&self, index: u32) -> u64 {
-        let replica = self.propagation.replication.replicas.iter().find(|replica| replica.index == index);
+        let replica = self.replication.replicas.iter().find(|replica| replica.index == index);
         let reads = replica.filter(|replica| {
             !matches!(replica.stage, ReplicaState::Waiting(_) | ReplicaState::SnapshotSent)
         });
-        reads.map_or(0, |replica| self.propagation.replication.offset().saturating_sub(replica.cursor))
+        reads.map_or(0, |replica| self.replication.offset().saturating_sub(replica.cursor))
     }
 
     /// The output buffer limit of replicas: at least the size of the backlog, which exists so that replicas can lag
     /// that far.
     pub fn replica_limit(&self) -> BufferLimit {
-        let limit = self.config.limits.client_output_buffer_limit[1];
-        let least = self.config.replication.repl_backlog_size;
+        let limit = self.env.config().limits.client_output_buffer_limit[1];
+        let least = self.env.config().replication.repl_backlog_size;
         let at_least = |bytes: u64| if bytes == 0 { 0 } else { bytes.max(least) };
         BufferLimit {
             hard_bytes: at_least(limit.hard_bytes),
@@ -87,13 +84,13 @@ impl Core {
 
     /// Notes that a send to the replica `client` completed.
     pub fn replica_send_done(&mut self, client: &Client) {
-        let now_ms = self.now_ms;
-        if let Some(replica) = self.propagation.replication.replicas.get(client.index) {
+        let now_ms = self.env.now_ms();
+        if let Some(replica) = self.replication.replicas.get(client.index) {
             // While it receives a snapshot, completed sends show that the replica is alive. Later its acknowledgements
             // do.
             if let ReplicaState::Receiving(_) = replica.stage {
                 replica.note_seen(now_ms);
-                self.propagation.replication.full_sync.wake();
+                self.replication.full_sync.wake();
             }
         }
     }
@@ -108,9 +105,9 @@ impl Core {
             }
             Role::Master => self.master_lost(client),
         }
-        self.propagation.replication.replicas.forget(client.index);
+        self.replication.replicas.forget(client.index);
         if client.role == Role::Replica {
-            self.propagation.replication.count_idle_from(self.now_ms);
+            self.replication.count_idle_from(self.env.now_ms());
             self.count_good_replicas();
             self.trim_backlog();
         }
@@ -118,16 +115,15 @@ impl Core {
 
     /// Counts the replicas for `min-replicas-to-write`.
     pub fn count_good_replicas(&mut self) {
-        let lag_s = u64::from(self.config.replication.min_replicas_max_lag);
-        self.propagation.replication.replicas.count_good(lag_s, self.now_ms);
+        let lag_s = u64::from(self.env.config().replication.min_replicas_max_lag);
+        self.replication.replicas.count_good(lag_s, self.env.now_ms());
     }
 
     /// Disconnects all replicas. They reconnect and learn the stream's new replication ID.
     pub fn disconnect_replicas(&mut self) {
-        let indexes: Vec<u32> =
-            self.propagation.replication.replicas.iter().map(|replica| replica.index).collect();
+        let indexes: Vec<u32> = self.replication.replicas.iter().map(|replica| replica.index).collect();
         for index in indexes {
-            if let Some(client) = self.connections.clients.get(index) {
+            if let Some(client) = self.clients.table.get(index) {
                 client.shut();
             }
             self.queue_flush(index);

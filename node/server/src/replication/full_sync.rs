@@ -63,28 +63,28 @@ impl From<io::Error> for SendError {
 impl Core {
     /// Begins a snapshot at once if that was asked for.
     pub fn begin_requested_full_sync(&mut self) {
-        if self.propagation.replication.full_sync.take_request() {
+        if self.replication.full_sync.take_request() {
             self.begin_due_full_sync(true);
         }
     }
 
     /// Begins a snapshot if replicas wait for one and the delay is over, or without delay if `at_once`.
     pub fn begin_due_full_sync(&mut self, at_once: bool) {
-        let config = &self.config.replication;
+        let config = &self.env.config().replication;
         let (diskless, delay_s) = (config.repl_diskless_sync, config.repl_diskless_sync_delay);
         let enough = config.repl_diskless_sync_max_replicas as usize;
         // The writes of a suspended script would be in the snapshot, and again in the stream behind it.
-        if self.propagation.replication.full_sync.is_busy() || self.scripting.is_busy() {
+        if self.replication.full_sync.is_busy() || self.scripting.is_busy() {
             return;
         }
         let waiting = |replica: &&Replica| matches!(replica.stage, ReplicaState::Waiting(_));
-        let replicas = &self.propagation.replication.replicas;
+        let replicas = &self.replication.replicas;
         let needs = |replica: &Replica| (replica.filter, self.family_of(replica));
         let Some((filter, family)) = replicas.iter().find(waiting).map(needs) else { return };
         let group: Vec<&Replica> =
             replicas.iter().filter(waiting).filter(|r| needs(r) == (filter, family)).collect();
         let waited = |replica: &&Replica| match replica.stage {
-            ReplicaState::Waiting(since_ms) => self.now_ms.saturating_sub(since_ms) / 1000,
+            ReplicaState::Waiting(since_ms) => self.env.now_ms().saturating_sub(since_ms) / 1000,
             _ => 0,
         };
         let longest_s = group.iter().map(waited).max().unwrap_or(0);
@@ -112,17 +112,17 @@ impl Core {
         let target = if to_sockets { "replicas sockets" } else { "disk" };
         notice!("Starting BGSAVE for SYNC with target: {target} using: normal sync");
         let snapshot = self.begin_replica_snapshot(filter, family);
-        let offset = self.propagation.replication.offset();
-        let number = self.propagation.replication.full_sync.begin();
+        let offset = self.replication.offset();
+        let number = self.replication.full_sync.begin();
         // A replica that loads the snapshot has not selected a database yet.
-        self.propagation.replication.select_again();
+        self.replication.select_again();
         for index in receivers {
-            let Some(replica) = self.propagation.replication.replicas.get(index) else { continue };
+            let Some(replica) = self.replication.replicas.get(index) else { continue };
             replica.stage = ReplicaState::Receiving(number);
             replica.cursor = offset;
-            replica.note_seen(self.now_ms);
+            replica.note_seen(self.env.now_ms());
             if replica.acknowledges {
-                let answer = format!("+FULLRESYNC {} {offset}\r\n", self.propagation.replication.history.id);
+                let answer = format!("+FULLRESYNC {} {offset}\r\n", self.replication.history.id);
                 self.write_to_replica(index, answer.as_bytes());
             }
         }
@@ -137,8 +137,8 @@ impl Core {
     fn begin_replica_snapshot(&mut self, filter: Filter, family: Family) -> SnapshotId {
         let mut aux = self.replication_aux_fields();
         aux.push(("aof-base", b"0".to_vec()));
-        if self.node.cluster.has_open_slots() {
-            aux.push((OPEN_SLOTS, self.node.cluster.open_slots_text().into_bytes()));
+        if self.cluster.has_open_slots() {
+            aux.push((OPEN_SLOTS, self.cluster.open_slots_text().into_bytes()));
         }
         let libraries = self.scripting.engine.libraries().filter(|_| !filter.no_functions);
         let functions = libraries.map(|library| library.code.clone()).collect();
@@ -155,7 +155,7 @@ impl Core {
 
     /// Appends bytes outside the stream to the output of the replica at `index`.
     pub fn write_to_replica(&mut self, index: u32, bytes: &[u8]) {
-        if let Some(client) = self.connections.clients.get(index) {
+        if let Some(client) = self.clients.table.get(index) {
             client.reply.raw(bytes);
         }
         self.queue_flush(index);
@@ -163,14 +163,14 @@ impl Core {
 
     fn receivers(&self, number: u64) -> Vec<u32> {
         let of_this = |replica: &&Replica| replica.stage == ReplicaState::Receiving(number);
-        self.propagation.replication.replicas.iter().filter(of_this).map(|replica| replica.index).collect()
+        self.replication.replicas.iter().filter(of_this).map(|replica| replica.index).collect()
     }
 
     /// Appends the next bytes of the snapshot to the output of all receivers.
     fn send_snapshot_bytes(&mut self, number: u64, bytes: &Bytes) {
-        self.propagation.replication.full_sync.note_started();
+        self.replication.full_sync.note_started();
         for index in self.receivers(number) {
-            if let Some(client) = self.connections.clients.get(index) {
+            if let Some(client) = self.clients.table.get(index) {
                 client.reply.shared(bytes.clone());
             }
             self.queue_flush(index);
@@ -180,23 +180,22 @@ impl Core {
     /// Whether all receivers have room for more bytes; `None` if there are no receivers left.
     fn has_room(&mut self, number: u64) -> Option<bool> {
         let receivers = self.receivers(number);
-        let full =
-            |index: &u32| self.connections.clients.get(*index).is_some_and(|c| c.unsent() >= WINDOW_BYTES);
+        let full = |index: &u32| self.clients.table.get(*index).is_some_and(|c| c.unsent() >= WINDOW_BYTES);
         if receivers.is_empty() { None } else { Some(!receivers.iter().any(full)) }
     }
 
     /// Takes the replica at `index` out of its snapshot. The sending task stops when no receiver is left.
     pub fn end_full_sync_for(&mut self, index: u32) {
-        if let Some(replica) = self.propagation.replication.replicas.get(index) {
+        if let Some(replica) = self.replication.replicas.get(index) {
             replica.stage = ReplicaState::Handshake;
         }
-        self.propagation.replication.full_sync.wake();
+        self.replication.full_sync.wake();
     }
 
     fn end_full_sync(&mut self, number: u64, source: &Source, outcome: Result<(), SendError>) {
         let (Source::Keys(snapshot, _) | Source::File(snapshot, _)) = source;
         self.end_snapshot(*snapshot);
-        self.propagation.replication.full_sync.end();
+        self.replication.full_sync.end();
         match outcome {
             Ok(()) => self.receivers(number).into_iter().for_each(|index| self.snapshot_sent(index, source)),
             Err(SendError::Unwanted) => {
@@ -208,7 +207,7 @@ impl Core {
                 }
                 for index in self.receivers(number) {
                     self.end_full_sync_for(index);
-                    if let Some(client) = self.connections.clients.get(index) {
+                    if let Some(client) = self.clients.table.get(index) {
                         client.shut();
                     }
                     self.queue_flush(index);
@@ -221,14 +220,14 @@ impl Core {
 
     /// All bytes of the snapshot were queued for the replica at `index`: the next state begins.
     fn snapshot_sent(&mut self, index: u32, source: &Source) {
-        let now_ms = self.now_ms;
-        let Some(replica) = self.propagation.replication.replicas.get(index) else { return };
+        let now_ms = self.env.now_ms();
+        let Some(replica) = self.replication.replicas.get(index) else { return };
         replica.note_seen(now_ms);
         let name = replica.name();
         if replica.snapshot_only {
             replica.stage = ReplicaState::SnapshotSent;
             notice!("RDB transfer completed, rdb only replica ({name}) should be disconnected asap");
-            if let Some(client) = self.connections.clients.get(index) {
+            if let Some(client) = self.clients.table.get(index) {
                 client.closing = Closing::AfterReply;
             }
             return self.queue_flush(index);
@@ -262,7 +261,7 @@ async fn wait_for_room(core: &Rc<RefCell<Core>>, number: u64) -> Result<(), Send
             None => Poll::Ready(Err(SendError::Unwanted)),
             Some(true) => Poll::Ready(Ok(())),
             Some(false) => {
-                core.propagation.replication.full_sync.wait(context.waker());
+                core.replication.full_sync.wait(context.waker());
                 Poll::Pending
             }
         }

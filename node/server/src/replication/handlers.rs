@@ -5,8 +5,9 @@ use replication::FullSyncReason;
 use resp::{parse_integer, split_line};
 use runtime::log::{notice, warning};
 
+use crate::client::call::Call;
 use crate::client::connection::Role;
-use crate::exec::server_commands::Call;
+use crate::core::Core;
 use crate::process::import::SourceLink;
 use crate::replication::replicas::{Filter, Replica, ReplicaState};
 use crate::replication::waits::{Wait, WaitKind};
@@ -52,8 +53,8 @@ const LOCAL_OUT_OF_RANGE: Error = Error::new("ERR value is out of range, value m
 const ADDRESS_MAX: usize = 256;
 
 /// REPLICAOF host port | NO ONE: on the ingress only. A node of a cluster is told CLUSTER REPLICATE instead.
-pub fn replicaof(call: &mut Call<'_>) -> CommandResult {
-    if !call.core.siblings.unit.is_open {
+pub fn replicaof(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    if !core.coordinator.is_open {
         return Err(NO_REPLICAOF);
     }
     let mut address = None;
@@ -64,12 +65,12 @@ pub fn replicaof(call: &mut Call<'_>) -> CommandResult {
             port.ok_or(Error::new("ERR Invalid master port"))?,
         ));
     }
-    let linked = call.core.process.import.source().clone().filter(|source| source.link != SourceLink::Down);
+    let linked = core.env.process().import.source().clone().filter(|source| source.link != SourceLink::Down);
     if linked.is_some_and(|source| address == Some((source.host, source.port))) {
         call.client.reply.simple("OK Already connected to specified master");
         return Ok(());
     }
-    call.core.set_source(address)?;
+    core.set_source(address)?;
     call.client.reply.ok();
     Ok(())
 }
@@ -80,60 +81,59 @@ pub fn failover(_call: &mut Call<'_>) -> CommandResult {
 }
 
 /// SYNC
-pub fn sync(call: &mut Call<'_>) -> CommandResult {
+pub fn sync(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if call.client.role == Role::Replica {
         return Ok(());
     }
-    check_sync(call)?;
-    begin_full_sync(call, false);
+    check_sync(core, call)?;
+    begin_full_sync(core, call, false);
     Ok(())
 }
 
 /// PSYNC id offset
-pub fn psync(call: &mut Call<'_>) -> CommandResult {
+pub fn psync(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if call.client.role == Role::Replica {
         return Ok(());
     }
-    check_sync(call)?;
+    check_sync(core, call)?;
     let (id, wanted) = (call.args[1], parse_integer(call.args[2]));
     let Some(wanted) = wanted else {
         warning!("Replica {} asks for synchronization but with a wrong offset", call.client.peer);
         return Err(error::NOT_INTEGER);
     };
-    let replication = &call.core.propagation.replication;
+    let replication = &core.replication;
     match replication.history.resume_offset(replication.backlog.as_ref(), id, wanted) {
         Ok(cursor) => {
-            continue_stream(call, cursor);
+            continue_stream(core, call, cursor);
             Ok(())
         }
         Err(refusal) => {
-            log_refusal(call, &refusal, id, wanted);
-            call.core.propagation.replication.refused_syncs +=
-                u64::from(refusal != FullSyncReason::Requested);
-            begin_full_sync(call, true);
+            log_refusal(core, call, &refusal, id, wanted);
+            core.replication.refused_syncs += u64::from(refusal != FullSyncReason::Requested);
+            begin_full_sync(core, call, true);
             Ok(())
         }
     }
 }
 
-fn check_sync(call: &mut Call<'_>) -> CommandResult {
+fn check_sync(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     // Each core has all functions, but only its own keys.
-    let known = call.core.propagation.replication.replicas.get(call.client.index);
+    let known = core.replication.replicas.get(call.client.index);
     let wants_keys = !known.is_some_and(|replica| replica.filter.no_keys && replica.snapshot_only);
-    if wants_keys && call.client.origin() == Origin::Ingress && call.core.siblings.mesh.cores() > 1 {
+    if wants_keys && call.client.origin() == Origin::Ingress && core.mesh.cores() > 1 {
         return Err(ONE_CORE_ONLY);
     }
-    if call.core.propagation.replication.upstream.as_ref().is_some_and(|upstream| !upstream.is_up()) {
+    if core.replication.upstream.as_ref().is_some_and(|upstream| !upstream.is_up()) {
         return Err(NO_MASTER_LINK);
     }
-    if call.core.node.cluster.may_be_stale() {
+    if core.cluster.may_be_stale() {
         return Err(MAY_BE_STALE);
     }
     if call.client.unsent() > 0 {
         return Err(PENDING_OUTPUT);
     }
-    let now_ms = call.core.now_ms;
-    let replica = call.core.propagation.replication.replicas.entry_of(call.client, now_ms);
+    let now_ms = core.env.now_ms();
+    let replica = core.replication.replicas.entry_of(call.client, now_ms);
     if replica.filter != Filter::default() && !replica.supports_eof_marker {
         return Err(FILTER_NEEDS_EOF);
     }
@@ -141,10 +141,9 @@ fn check_sync(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-fn log_refusal(call: &mut Call<'_>, refusal: &FullSyncReason, id: &[u8], wanted: i64) {
-    let (history, offset) =
-        (&call.core.propagation.replication.history, call.core.propagation.replication.offset());
-    let second = call.core.propagation.replication.second_id();
+fn log_refusal(core: &mut Core, call: &mut Call<'_>, refusal: &FullSyncReason, id: &[u8], wanted: i64) {
+    let (history, offset) = (&core.replication.history, core.replication.offset());
+    let second = core.replication.second_id();
     let peer = &call.client.peer;
     let asked = String::from_utf8_lossy(id);
     match refusal {
@@ -173,10 +172,10 @@ fn log_refusal(call: &mut Call<'_>, refusal: &FullSyncReason, id: &[u8], wanted:
 }
 
 /// Partial resync: the replica has the stream up to `cursor` and continues from there.
-fn continue_stream(call: &mut Call<'_>, cursor: u64) {
-    let (now_ms, id) = (call.core.now_ms, call.core.propagation.replication.history.id);
-    let behind = call.core.propagation.replication.offset() - cursor;
-    let replica = call.core.propagation.replication.replicas.entry_of(call.client, now_ms);
+fn continue_stream(core: &mut Core, call: &mut Call<'_>, cursor: u64) {
+    let (now_ms, id) = (core.env.now_ms(), core.replication.history.id);
+    let behind = core.replication.offset() - cursor;
+    let replica = core.replication.replicas.entry_of(call.client, now_ms);
     replica.stage = ReplicaState::Online;
     replica.acknowledges = true;
     replica.cursor = cursor;
@@ -187,57 +186,56 @@ fn continue_stream(call: &mut Call<'_>, cursor: u64) {
             .as_bytes(),
     );
     call.client.role = Role::Replica;
-    call.core.propagation.replication.partial_syncs += 1;
+    core.replication.partial_syncs += 1;
     notice!(
         "Partial resynchronization request from {name} accepted. Sending {behind} bytes of backlog starting from offset \
          {from}."
     );
 }
 
-fn begin_full_sync(call: &mut Call<'_>, acknowledges: bool) {
-    let core = &mut *call.core;
-    core.propagation.replication.full_sync_count += 1;
-    let now_ms = core.now_ms;
-    let replica = core.propagation.replication.replicas.entry_of(call.client, now_ms);
+fn begin_full_sync(core: &mut Core, call: &mut Call<'_>, acknowledges: bool) {
+    core.replication.full_sync_count += 1;
+    let now_ms = core.env.now_ms();
+    let replica = core.replication.replicas.entry_of(call.client, now_ms);
     replica.stage = ReplicaState::Waiting(now_ms);
     replica.acknowledges = acknowledges;
     let marks = replica.supports_eof_marker;
     call.client.role = Role::Replica;
     core.start_stream();
-    if core.config.replication.repl_disable_tcp_nodelay {
+    if core.env.config().replication.repl_disable_tcp_nodelay {
         call.client.set_nodelay(false);
     }
-    if core.propagation.replication.is_sending_snapshot() {
+    if core.replication.is_sending_snapshot() {
         notice!("Current BGSAVE has socket target. Waiting for next BGSAVE for SYNC");
-    } else if core.config.replication.repl_diskless_sync
+    } else if core.env.config().replication.repl_diskless_sync
         && marks
-        && core.config.replication.repl_diskless_sync_delay > 0
+        && core.env.config().replication.repl_diskless_sync_delay > 0
     {
         notice!("Delay next BGSAVE for diskless SYNC");
     } else {
-        core.propagation.replication.request_full_sync();
+        core.replication.request_full_sync();
     }
 }
 
 /// REPLCONF option value [option value ...]
-pub fn replconf(call: &mut Call<'_>) -> CommandResult {
+pub fn replconf(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     if args.len().is_multiple_of(2) {
         return Err(error::SYNTAX);
     }
-    let now_ms = call.core.now_ms;
+    let now_ms = core.env.now_ms();
     for at in (1..args.len()).step_by(2) {
         let (option, value) = (args[at].to_ascii_lowercase(), args[at + 1]);
         match &option[..] {
             b"ack" => {
-                acknowledge(call, at);
+                acknowledge(core, call, at);
                 return Ok(());
             }
             // Only a master sends GETACK, and the stream of a master is executed in `replication::apply`, not
             // here.
             b"getack" => return Ok(()),
             option => {
-                let replica = call.core.propagation.replication.replicas.entry_of(call.client, now_ms);
+                let replica = core.replication.replicas.entry_of(call.client, now_ms);
                 configure(replica, option, value)?;
             }
         }
@@ -247,7 +245,7 @@ pub fn replconf(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// REPLCONF ACK offset [FACK offset]
-fn acknowledge(call: &mut Call<'_>, at: usize) {
+fn acknowledge(core: &mut Core, call: &mut Call<'_>, at: usize) {
     if call.client.role != Role::Replica {
         return;
     }
@@ -255,14 +253,14 @@ fn acknowledge(call: &mut Call<'_>, at: usize) {
     let offset =
         |at: usize| args.get(at).and_then(|text| parse_integer(text)).and_then(|n| u64::try_from(n).ok());
     let Some(acked) = offset(at + 1) else { return };
-    let now_ms = call.core.now_ms;
-    let Some(replica) = call.core.propagation.replication.replicas.get(call.client.index) else { return };
+    let now_ms = core.env.now_ms();
+    let Some(replica) = core.replication.replicas.get(call.client.index) else { return };
     let synced = if args.is(at + 2, "fack") { offset(at + 3).unwrap_or(0) } else { 0 };
     if replica.acknowledge(acked, synced, now_ms) {
         notice!("Synchronization with replica {} succeeded", replica.name());
-        call.core.count_good_replicas();
+        core.count_good_replicas();
     }
-    call.core.answer_waits();
+    core.answer_waits();
 }
 
 fn flag(value: &[u8]) -> Result<bool, Error> {
@@ -323,11 +321,11 @@ fn read_version(value: &[u8]) -> Result<[u8; 3], Error> {
 }
 
 /// ROLE
-pub fn role(call: &mut Call<'_>) -> CommandResult {
-    let replication = &call.core.propagation.replication;
+pub fn role(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let replication = &core.replication;
     let offset = replication.offset() as i64;
     let source =
-        call.core.process.import.source().clone().filter(|_| call.client.origin() == Origin::Ingress);
+        core.env.process().import.source().clone().filter(|_| call.client.origin() == Origin::Ingress);
     let source = source.map(|source| (source.host, source.port, source.link.name(), source.offset as i64));
     let upstream = replication
         .upstream
@@ -358,19 +356,19 @@ pub fn role(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// WAIT replicas timeout: replies how many replicas have processed all writes of this client.
-pub fn wait(call: &mut Call<'_>) -> CommandResult {
-    if call.core.propagation.replication.is_replica() {
+pub fn wait(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    if core.replication.is_replica() {
         return Err(WAIT_ON_REPLICA);
     }
     let replicas = call.args.integer(1)?;
     let timeout_ms = timeout_ms(call, 2)?;
-    wait_for(call, usize::try_from(replicas).unwrap_or(0), WaitKind::Acked, timeout_ms);
+    wait_for(core, call, usize::try_from(replicas).unwrap_or(0), WaitKind::Acked, timeout_ms);
     Ok(())
 }
 
 /// WAITAOF local replicas timeout: replies whether the writes of this client are synced to the local append-only file,
 /// and on how many replicas.
-pub fn waitaof(call: &mut Call<'_>) -> CommandResult {
+pub fn waitaof(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let local = call.args.integer(1)?;
     if !(0..=1).contains(&local) {
         return Err(LOCAL_OUT_OF_RANGE);
@@ -378,33 +376,33 @@ pub fn waitaof(call: &mut Call<'_>) -> CommandResult {
     let replicas = call.args.integer(2)?;
     let replicas = usize::try_from(replicas).map_err(|_| error::NOT_POSITIVE)?;
     let timeout_ms = timeout_ms(call, 3)?;
-    if call.core.propagation.replication.is_replica() {
+    if core.replication.is_replica() {
         return Err(WAITAOF_ON_REPLICA);
     }
-    if local > 0 && !call.core.config.persistence.appendonly {
+    if local > 0 && !core.env.config().persistence.appendonly {
         return Err(WAITAOF_WITHOUT_LOG);
     }
-    wait_for(call, replicas, WaitKind::Synced { local: local == 1 }, timeout_ms);
+    wait_for(core, call, replicas, WaitKind::Synced { local: local == 1 }, timeout_ms);
     Ok(())
 }
 
 /// Replies at once if enough replicas have the client's writes, otherwise blocks the client. A write of an ingress
 /// client may have come to this core through any other, or with its slot, so it waits for all writes of this core so far.
-fn wait_for(call: &mut Call<'_>, replicas: usize, then: WaitKind, timeout_ms: u64) {
-    let own = (call.core.session(call.client), None);
+fn wait_for(core: &mut Core, call: &mut Call<'_>, replicas: usize, then: WaitKind, timeout_ms: u64) {
+    let own = (core.session(call.client), None);
     let (session, reply_seq) = call.part.map_or(own, |(session, reply_seq)| (session, Some(reply_seq)));
     let offset = match call.client.is_internal() || call.client.origin() == Origin::Ingress {
-        true => call.core.propagation.replication.offset(),
+        true => core.replication.offset(),
         false => call.client.write_offset,
     };
-    let deadline_ms = (timeout_ms > 0).then(|| call.core.now_ms.saturating_add(timeout_ms));
+    let deadline_ms = (timeout_ms > 0).then(|| core.env.now_ms().saturating_add(timeout_ms));
     let wait = Wait { session, reply_seq, offset, replicas, deadline_ms, kind: then };
-    let reached = call.core.reached(&wait);
+    let reached = core.reached(&wait);
     // Nothing may block inside a transaction or a script.
-    if reached.satisfies(&wait) || call.core.in_batch() {
+    if reached.satisfies(&wait) || core.in_batch() {
         return reached.write(&wait.kind, &mut call.client.reply);
     }
-    call.core.begin_wait(wait);
+    core.begin_wait(wait);
     call.client.blocked = call.part.is_none();
 }
 

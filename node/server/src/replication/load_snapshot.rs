@@ -37,7 +37,7 @@ pub async fn receive_snapshot(
     }
     notice!("PRIMARY <-> REPLICA sync: Loading DB in memory");
     let mut staged = StagedLoad::new(&core.borrow(), ExpiredPolicy::Keep);
-    let mut loading = Loading::new(core.borrow().now_ms, payload.length().unwrap_or(0));
+    let mut loading = Loading::new(core.borrow().env.now_ms(), payload.length().unwrap_or(0));
     let (mut len, mut buffer) = (rest.len(), rest);
     loop {
         let mut image = Vec::new();
@@ -84,14 +84,14 @@ impl Core {
         if !staged.is_complete() {
             return Err(LinkError::Failed("The image of the PRIMARY ends too soon".to_owned()));
         }
-        let now = self.bus_now();
-        self.node.cluster.load_open_slots(staged.open_slots(), now).map_err(failed)?;
+        let now = self.env.bus_now();
+        self.cluster.load_open_slots(staged.open_slots(), now).map_err(failed)?;
         self.disconnect_replicas();
         notice!("PRIMARY <-> REPLICA sync: Flushing old data");
         let stream_db = staged.stream_db();
         let counts = staged.install(self, ExistingKeys::Replaced).map_err(failed)?;
-        self.propagation.replication.master_db = stream_db;
-        self.data.last_load = counts;
+        self.replication.master_db = stream_db;
+        self.loading.last_load = counts;
         self.restart_aof();
         Ok(())
     }

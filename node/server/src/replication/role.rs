@@ -32,21 +32,21 @@ const MASTER_DOWN: Error =
 impl Core {
     /// Creates the backlog if there is none, and records commands from now on.
     pub fn start_stream(&mut self) {
-        self.propagation.replication.ensure_backlog();
+        self.replication.ensure_backlog();
         self.update_recording();
     }
 
     /// The fields of a snapshot that tell its position in the replication stream; none if there is no stream.
     pub fn replication_aux_fields(&self) -> Vec<(&'static str, Vec<u8>)> {
         // Without them, a replica that has been away for `repl-backlog-ttl` would seem newer than the snapshot.
-        if self.propagation.replication.backlog.is_none() && !self.node.cluster.has_replicas() {
+        if self.replication.backlog.is_none() && !self.cluster.has_replicas() {
             return Vec::new();
         }
         let text = |text: &dyn fmt::Display| text.to_string().into_bytes();
         vec![
-            ("repl-stream-db", text(&self.propagation.replication.master_db)),
-            ("repl-id", text(&self.propagation.replication.history.id)),
-            ("repl-offset", text(&self.propagation.replication.offset())),
+            ("repl-stream-db", text(&self.replication.master_db)),
+            ("repl-id", text(&self.replication.history.id)),
+            ("repl-offset", text(&self.replication.offset())),
         ]
     }
 
@@ -54,23 +54,20 @@ impl Core {
     /// its master for a partial resynchronization. A master starts a new replication ID, and its former replicas can
     /// resume.
     pub fn restore_replication_position(&mut self, id: Id, offset: u64) {
-        self.propagation.replication.restart_stream(History::new(id), offset);
-        if !self.node.cluster.myself().is_replica() {
-            self.propagation.replication.history.promote(random_id(), offset);
-            self.propagation.replication.count_idle_from(self.now_ms);
+        self.replication.restart_stream(History::new(id), offset);
+        if !self.cluster.myself().is_replica() {
+            self.replication.history.promote(random_id(), offset);
+            self.replication.count_idle_from(self.env.now_ms());
         }
         self.update_recording();
     }
 
     /// What the cluster state machine must know about this node's data.
     pub fn replication_facts(&self) -> cluster::Replication {
-        let upstream = self.propagation.replication.upstream.as_ref();
+        let upstream = self.replication.upstream.as_ref();
         // Data of another history count as offset 0.
-        let offset = if upstream.is_none_or(Upstream::has_master_data) {
-            self.propagation.replication.offset()
-        } else {
-            0
-        };
+        let offset =
+            if upstream.is_none_or(Upstream::has_master_data) { self.replication.offset() } else { 0 };
         cluster::Replication {
             offset: offset as i64,
             master_last_seen: upstream.map_or(0, Upstream::last_seen_ms),
@@ -82,7 +79,7 @@ impl Core {
     /// Passes these facts to the cluster state machine.
     pub fn update_cluster_facts(&mut self) {
         let facts = self.replication_facts();
-        self.node.cluster.set_replication(facts);
+        self.cluster.set_replication(facts);
     }
 
     /// Whether this node deletes expired keys. A replica leaves that to its master, and during a pause of writes
@@ -94,21 +91,21 @@ impl Core {
     /// Updates how expired keys are treated, after a change of role or pause.
     pub fn update_expired_keys_mode(&mut self) {
         let keeps = self.data.is_imported
-            || self.propagation.replication.is_replica()
-            || self.connections.pause.until_ms(self.now_ms).is_some();
+            || self.replication.is_replica()
+            || self.pause.until_ms(self.env.now_ms()).is_some();
         self.data.settings.expired_keys = if keeps { ExpiredKeys::Hide } else { ExpiredKeys::Delete };
     }
 
     /// Why a command with these flags cannot run now because of this node's role or its replicas.
     pub fn role_forbids(&self, flags: Flags) -> Option<Error> {
-        let config = &self.config.replication;
+        let config = &self.env.config().replication;
         let writes = flags & table::WRITE != 0;
-        let Some(upstream) = &self.propagation.replication.upstream else {
+        let Some(upstream) = &self.replication.upstream else {
             if self.data.is_imported && writes && !self.is_replaying() {
                 return Some(READ_ONLY);
             }
             let (wanted, lag_s) = (config.min_replicas_to_write, config.min_replicas_max_lag);
-            let lacks = wanted > 0 && lag_s > 0 && self.propagation.replication.replicas.good() < wanted;
+            let lacks = wanted > 0 && lag_s > 0 && self.replication.replicas.good() < wanted;
             return (lacks && writes).then_some(NO_REPLICAS);
         };
         if writes && config.replica_read_only {

@@ -36,12 +36,11 @@ impl Core {
     /// Starts to follow the master at `host` and `port`. `foreign` means that this node's data belong to another
     /// history, so only a full synchronization is possible.
     pub fn follow(&mut self, host: String, port: u16, foreign: bool) {
-        let old = self.propagation.replication.upstream.as_ref().map(|old| (old.attempt, old.can_resume));
+        let old = self.replication.upstream.as_ref().map(|old| (old.attempt, old.can_resume));
         if old.is_none() {
             // The offsets that WAIT counts mean nothing in the stream of another master. Clients that are blocked on
             // keys are redirected by `cluster_changed`.
-            let waiting: Vec<_> =
-                self.propagation.replication.waits.iter().map(|wait| wait.session).collect();
+            let waiting: Vec<_> = self.replication.waits.iter().map(|wait| wait.session).collect();
             for session in waiting {
                 self.answer_wait(session);
             }
@@ -53,8 +52,8 @@ impl Core {
             }
         }
         self.close_link();
-        let (attempt, resume) = old.unwrap_or((self.propagation.replication.last_attempt, true));
-        self.propagation.replication.upstream = Some(Upstream {
+        let (attempt, resume) = old.unwrap_or((self.replication.last_attempt, true));
+        self.replication.upstream = Some(Upstream {
             host,
             port,
             link: Link::Down,
@@ -72,15 +71,15 @@ impl Core {
 
     /// Stops following a master. This node's stream continues under a new replication ID.
     pub fn unfollow(&mut self) {
-        if !self.propagation.replication.is_replica() {
+        if !self.replication.is_replica() {
             return;
         }
         self.close_link();
-        let upstream = self.propagation.replication.upstream.take();
-        self.propagation.replication.last_attempt = upstream.map_or(0, |upstream| upstream.attempt);
-        let offset = self.propagation.replication.offset();
-        self.propagation.replication.history.promote(random_id(), offset);
-        let History { id, second } = &self.propagation.replication.history;
+        let upstream = self.replication.upstream.take();
+        self.replication.last_attempt = upstream.map_or(0, |upstream| upstream.attempt);
+        let offset = self.replication.offset();
+        self.replication.history.promote(random_id(), offset);
+        let History { id, second } = &self.replication.history;
         if let Some((old, last)) = second {
             notice!(
                 "Setting secondary replication ID to {old}, valid up to offset: {last}. New replication ID is {id}"
@@ -88,8 +87,8 @@ impl Core {
         }
         // The replicas reconnect and learn the new ID.
         self.disconnect_replicas();
-        self.propagation.replication.select_again();
-        self.propagation.replication.count_idle_from(self.now_ms);
+        self.replication.select_again();
+        self.replication.count_idle_from(self.env.now_ms());
         self.role_changed();
     }
 
@@ -102,7 +101,7 @@ impl Core {
 
     /// Closes the link, or stops the attempt to connect.
     fn close_link(&mut self) {
-        let Some(upstream) = &mut self.propagation.replication.upstream else { return };
+        let Some(upstream) = &mut self.replication.upstream else { return };
         upstream.attempt += 1;
         if let Some(socket) = upstream.socket.take() {
             socket.shut();
@@ -110,19 +109,19 @@ impl Core {
         if let Link::Streaming(index, _) = std::mem::replace(&mut upstream.link, Link::Down) {
             // A loss may be noticed late, so the age of the data counts from the last bytes received.
             upstream.down_since_ms = upstream.heard_ms;
-            if let Some(client) = self.connections.clients.get(index) {
+            if let Some(client) = self.clients.table.get(index) {
                 client.shut();
             }
             self.queue_flush(index);
         }
-        self.propagation.replication.inbound = Default::default();
+        self.replication.inbound = Default::default();
     }
 
     /// Closes the link for good, because the stream has a command that this server cannot repeat. Going on would leave
     /// other data here than on the master, and a new attempt would meet the same command.
     pub fn stop_replication(&mut self, command: &[u8]) {
         self.close_link();
-        let Some(upstream) = &mut self.propagation.replication.upstream else { return };
+        let Some(upstream) = &mut self.replication.upstream else { return };
         let command = command[..command.len().min(64)].escape_ascii();
         let why = format!("the primary sent '{command}' in a form that is not known here");
         runtime::log::warning!(
@@ -136,16 +135,16 @@ impl Core {
 
     /// Whether [`Core::stop_replication`] is in force.
     pub fn is_replication_stopped(&self) -> bool {
-        self.propagation.replication.upstream.as_ref().is_some_and(|upstream| upstream.stopped.is_some())
+        self.replication.upstream.as_ref().is_some_and(|upstream| upstream.stopped.is_some())
     }
 
     /// Closes the link and connects again at once. While data are loaded at startup, it only closes the link.
     pub fn reconnect(&mut self) {
         self.close_link();
-        if self.data.loading.is_some() {
+        if self.loading.progress.is_some() {
             return;
         }
-        let Some(upstream) = &mut self.propagation.replication.upstream else { return };
+        let Some(upstream) = &mut self.replication.upstream else { return };
         upstream.stopped = None;
         notice!("Connecting to PRIMARY {}:{}", upstream.host, upstream.port);
         let attempt = upstream.attempt;
@@ -154,47 +153,45 @@ impl Core {
 
     /// The link's state, if task `attempt` is still the current one.
     pub fn upstream_of(&mut self, attempt: u64) -> Result<&mut Upstream, LinkError> {
-        let upstream = self.propagation.replication.upstream.as_mut();
+        let upstream = self.replication.upstream.as_mut();
         upstream.filter(|upstream| upstream.attempt == attempt).ok_or(LinkError::Replaced)
     }
 
     /// What this node tells a master about itself.
     pub fn replica_info(&self) -> ReplicaInfo {
-        let config = &self.config.replication;
-        let resume =
-            self.propagation.replication.upstream.as_ref().is_some_and(|upstream| upstream.can_resume);
-        let announced = config.replica_announce_port.of_core(usize::from(self.index));
-        let (plain, tls) = (self.port(), self.tls_port());
-        let own = if self.config.tls.replication && tls != 0 { tls } else { plain };
+        let config = &self.env.config().replication;
+        let resume = self.replication.upstream.as_ref().is_some_and(|upstream| upstream.can_resume);
+        let announced = config.replica_announce_port.of_core(usize::from(self.env.index()));
+        let (plain, tls) = (self.env.port(), self.env.tls_port());
+        let own = if self.env.config().tls.replication && tls != 0 { tls } else { plain };
         ReplicaInfo {
             user: config.masteruser.clone(),
             password: config.masterauth.clone(),
             port: if announced != 0 { announced } else { own },
             ip: config.replica_announce_ip.clone(),
             version: SPEAKS_VERSION.to_owned(),
-            resume: resume
-                .then(|| (self.propagation.replication.history.id, self.propagation.replication.offset())),
+            resume: resume.then(|| (self.replication.history.id, self.replication.offset())),
         }
     }
 
     /// Handles the start of a full synchronization from the stream `id`. If this node's data belong to another stream,
     /// they can no longer be resumed, even if the snapshot never arrives completely.
     fn drop_foreign_history(&mut self, attempt: u64, id: Option<Id>) -> Result<(), LinkError> {
-        let same = id == Some(self.propagation.replication.history.id);
+        let same = id == Some(self.replication.history.id);
         self.upstream_of(attempt)?.can_resume &= same;
         Ok(())
     }
 
     /// Continues this node's stream after a partial resynchronization, perhaps under a new replication ID.
     fn resume_stream(&mut self, id: Option<Id>) {
-        let offset = self.propagation.replication.offset();
-        let replication = &mut self.propagation.replication;
+        let offset = self.replication.offset();
+        let replication = &mut self.replication;
         if let Some(id) = id.filter(|id| *id != replication.history.id) {
             notice!("Primary replication ID changed to {id}");
             replication.history.promote(id, offset);
             self.disconnect_replicas();
         }
-        let backlog = &mut self.propagation.replication.backlog;
+        let backlog = &mut self.replication.backlog;
         backlog.get_or_insert_with(|| Backlog::new(offset));
         notice!("PRIMARY <-> REPLICA sync: Primary accepted a Partial Resynchronization.");
     }
@@ -205,29 +202,29 @@ impl Core {
         let (socket, secure, unread) = stream.hand_over().map_err(unusable)?;
         rest.extend_from_slice(&unread);
         let (peer, local, _) = listen::addresses(&socket, ListenerKind::Node);
-        let user = self.connections.users.default_user().clone();
+        let user = self.access.users.default_user().clone();
         let mut client =
-            Client::new(socket, ListenerKind::Node, peer.into(), local.into(), user, self.now_ms);
+            Client::new(socket, ListenerKind::Node, peer.into(), local.into(), user, self.env.now_ms());
         client.role = Role::Master;
         client.secure = secure;
         client.authenticated = true;
         client.access = Access::Everything;
-        let index = self.connections.clients.insert(Box::new(client));
-        let now = self.bus_now();
-        let generation = self.connections.clients.get(index).map_or(0, |client| client.generation);
+        let index = self.clients.table.insert(Box::new(client));
+        let now = self.env.bus_now();
+        let generation = self.clients.table.get(index).map_or(0, |client| client.generation);
         let upstream = self.upstream_of(attempt)?;
         upstream.link = Link::Streaming(index, generation);
         (upstream.can_resume, upstream.left_behind) = (true, false);
         upstream.socket = None;
         (upstream.heard_ms, upstream.down_since_ms) = (now, 0);
-        self.propagation.replication.inbound = Default::default();
-        if let Some(mut client) = self.connections.clients.take(index, generation) {
+        self.replication.inbound = Default::default();
+        if let Some(mut client) = self.clients.table.take(index, generation) {
             // After a full synchronization the master sends nothing before this acknowledgement.
             self.send_ack(&mut client);
             self.receive_stream(&mut client, &rest);
-            self.connections.clients.put(client);
+            self.clients.table.put(client);
         }
-        self.connections.recv_rearm.push(index);
+        self.clients.recv_rearm.push(index);
         self.queue_flush(index);
         self.role_changed();
         Ok(())
@@ -256,8 +253,8 @@ async fn link(core: Rc<RefCell<Core>>, attempt: u64) {
 async fn try_link(core: &Rc<RefCell<Core>>, attempt: u64) -> Result<(), LinkError> {
     let (host, port, limit, greeting) = {
         let mut core = core.borrow_mut();
-        let now = core.bus_now();
-        let (greeting, limit) = (core.replica_info(), core.config.replication.repl_timeout);
+        let now = core.env.bus_now();
+        let (greeting, limit) = (core.replica_info(), core.env.config().replication.repl_timeout);
         let upstream = core.upstream_of(attempt)?;
         upstream.link = Link::Connecting;
         upstream.heard_ms = now;
@@ -269,7 +266,7 @@ async fn try_link(core: &Rc<RefCell<Core>>, attempt: u64) -> Result<(), LinkErro
         address.map_err(|e| LinkError::Failed(format!("Unable to connect to PRIMARY {host}: {e}")))?;
     let (source, tls) = {
         let core = core.borrow();
-        (settings::source_address(&core.config), core.connections.tls.to_master.clone())
+        (settings::source_address(core.env.config()), core.tls.to_master.clone())
     };
     let connected = Channel::connect(address, source, limit, tls).await;
     let failed = |e: std::io::Error| LinkError::Failed(format!("Error condition on socket for SYNC: {e}"));
@@ -277,7 +274,7 @@ async fn try_link(core: &Rc<RefCell<Core>>, attempt: u64) -> Result<(), LinkErro
     core.borrow_mut().upstream_of(attempt)?;
     let mut stream = connected.map_err(failed)?;
     let since = Instant::now();
-    while !core.borrow().node.cluster.trusts_master_address(since.elapsed().as_millis() as u64) {
+    while !core.borrow().cluster.trusts_master_address(since.elapsed().as_millis() as u64) {
         core.borrow_mut().upstream_of(attempt)?;
         executor::sleep(PONG_POLL).await;
     }
@@ -301,7 +298,7 @@ async fn try_link(core: &Rc<RefCell<Core>>, attempt: u64) -> Result<(), LinkErro
             let mut core = core.borrow_mut();
             core.upstream_of(attempt)?;
             let (id, offset) = place.unwrap_or_else(|| (random_id(), 0));
-            core.propagation.replication.restart_stream(History::new(id), offset);
+            core.replication.restart_stream(History::new(id), offset);
             core.attach_master(attempt, stream, rest)?;
             notice!("PRIMARY <-> REPLICA sync: Finished with success");
             Ok(())
@@ -318,7 +315,7 @@ pub async fn read(
 ) -> Result<usize, LinkError> {
     let read = stream.read(buffer).await;
     let mut core = core.borrow_mut();
-    let now = core.bus_now();
+    let now = core.env.bus_now();
     let upstream = core.upstream_of(attempt)?;
     upstream.heard_ms = now;
     upstream.left_behind |= matches!(read, Ok(1..));

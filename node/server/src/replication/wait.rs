@@ -12,21 +12,21 @@ use crate::replication::waits::{Wait, WaitKind, WaitProgress};
 impl Core {
     /// Begins a wait and asks the replicas for their offsets.
     pub fn begin_wait(&mut self, wait: Wait) {
-        self.propagation.replication.waits.add(wait);
-        self.propagation.replication.ask_for_acks();
+        self.replication.waits.add(wait);
+        self.replication.ask_for_acks();
     }
 
     /// Ends the waits that are satisfied or timed out.
     pub fn answer_waits(&mut self) {
-        if self.propagation.replication.waits.is_empty() {
+        if self.replication.waits.is_empty() {
             return;
         }
-        let now_ms = self.now_ms;
+        let now_ms = self.env.now_ms();
         let is_over = |wait: &&Wait| {
             self.reached(wait).satisfies(wait) || wait.deadline_ms.is_some_and(|at| at <= now_ms)
         };
         let done: Vec<SessionId> =
-            self.propagation.replication.waits.iter().filter(is_over).map(|wait| wait.session).collect();
+            self.replication.waits.iter().filter(is_over).map(|wait| wait.session).collect();
         for session in done {
             self.answer_wait(session);
         }
@@ -34,7 +34,7 @@ impl Core {
 
     /// Ends the wait of `session` with its present result. Returns whether there was one.
     pub fn answer_wait(&mut self, session: SessionId) -> bool {
-        let Some(wait) = self.propagation.replication.waits.remove(session) else { return false };
+        let Some(wait) = self.replication.waits.remove(session) else { return false };
         let reached = self.reached(&wait);
         let answer = match &wait.kind {
             WaitKind::SetSlot(_) if reached.replicas < wait.replicas => Err(NO_REPLICAS),
@@ -47,7 +47,7 @@ impl Core {
 
     /// Ends the wait of `session` with an error. Returns whether there was one.
     pub fn refuse_wait(&mut self, session: SessionId, error: Error) -> bool {
-        let wait = self.propagation.replication.waits.remove(session);
+        let wait = self.replication.waits.remove(session);
         wait.map(|wait| self.end_replica_wait(&wait, Err(error))).is_some()
     }
 
@@ -69,7 +69,7 @@ impl Core {
 
     /// How many nodes have the write that `wait` is about.
     pub fn reached(&self, wait: &Wait) -> WaitProgress {
-        let replicas = &self.propagation.replication.replicas;
+        let replicas = &self.replication.replicas;
         match wait.kind {
             WaitKind::Acked | WaitKind::SetSlot(_) => {
                 WaitProgress { local: false, replicas: replicas.acked(wait.offset) }
@@ -83,8 +83,7 @@ impl Core {
 
     /// Unblocks a waiting client of this core and writes its reply.
     pub fn resume_waiter(&mut self, session: SessionId, write: impl FnOnce(&mut resp::Reply)) {
-        let client =
-            self.connections.clients.get(session.index).filter(|c| c.generation == session.generation);
+        let client = self.clients.table.get(session.index).filter(|c| c.generation == session.generation);
         if let Some(client) = client {
             if client.end_wait() {
                 write(&mut client.reply);

@@ -20,7 +20,7 @@ use crate::scheduler::idle_sleep::IdleSleep;
 pub const BACKGROUND_SLICE: Duration = Duration::from_micros(100);
 
 /// The current iteration of the event loop.
-pub struct LoopIteration {
+pub struct Scheduler {
     /// Sliced work is pending: the event loop must not sleep.
     pub has_background_work: bool,
     /// A background slice ended: serve clients before the next one.
@@ -35,10 +35,10 @@ pub struct LoopIteration {
     pub cron_paused: bool,
 }
 
-impl LoopIteration {
+impl Scheduler {
     /// The first iteration begins now.
-    pub fn new() -> LoopIteration {
-        LoopIteration {
+    pub fn new() -> Scheduler {
+        Scheduler {
             has_background_work: false,
             serve_clients_next: false,
             started: TscInstant::now(),
@@ -48,3 +48,9 @@ impl LoopIteration {
         }
     }
 }
+
+/// Maximum length of one slice of background work.
+pub const SLICE: Duration = Duration::from_micros(200);
+
+/// Interval of the task: usually, and while a client waits for a deadline.
+pub const INTERVAL: Duration = Duration::from_millis(100);

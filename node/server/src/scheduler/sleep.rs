@@ -11,17 +11,17 @@ use crate::core::Core;
 
 /// Sleeps for `time`, or until [`IdleSleep::wake`](crate::scheduler::idle_sleep::IdleSleep::wake).
 pub async fn idle_sleep(core: &RefCell<Core>, time: Duration) {
-    let until_ms = core.borrow().bus_now() + time.as_millis() as u64;
-    core.borrow_mut().turn.idle_sleep.set_end(until_ms);
+    let until_ms = core.borrow().env.bus_now() + time.as_millis() as u64;
+    core.borrow_mut().scheduler.idle_sleep.set_end(until_ms);
     let mut is_asleep = false;
-    let woken = poll_fn(|context| core.borrow_mut().turn.idle_sleep.poll(&mut is_asleep, context));
+    let woken = poll_fn(|context| core.borrow_mut().scheduler.idle_sleep.poll(&mut is_asleep, context));
     executor::with_timeout(time, woken).await;
-    core.borrow_mut().turn.idle_sleep.finish();
+    core.borrow_mut().scheduler.idle_sleep.finish();
 }
 
 impl Core {
     /// Ends the sleep if the cluster state machine has a deadline before its end.
     pub fn wake_for_cluster(&mut self) {
-        self.turn.idle_sleep.wake_before(self.node.cluster.next_deadline());
+        self.scheduler.idle_sleep.wake_before(self.cluster.next_deadline());
     }
 }

@@ -6,9 +6,9 @@ impl Core {
     /// Starts a new iteration of the coalescer.
     #[inline]
     pub fn update_coalescing(&mut self) {
-        self.turn.coalescer.begin_iteration(
-            self.now_ms,
-            self.config.network.coalesce_usec,
+        self.scheduler.coalescer.begin_iteration(
+            self.env.now_ms(),
+            self.env.config().network.coalesce_usec,
             self.telemetry.stats.commands,
         );
     }

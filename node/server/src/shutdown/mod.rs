@@ -40,8 +40,8 @@ impl Core {
     /// Requests a shutdown for the client of `session`. It gets a reply only if the shutdown does not happen.
     pub fn ask_shutdown(&mut self, session: SessionId, flags: u32) {
         self.shutdown.add_waiter(session);
-        self.process.shutdown.request(ShutdownRequest::Command(flags));
-        self.process.wake_cores();
+        self.env.process().shutdown.request(ShutdownRequest::Command(flags));
+        self.env.process().wake_cores();
     }
 
     /// The number of clients that wait for the shutdown.
@@ -51,13 +51,13 @@ impl Core {
 
     /// How long the core will still wait for its replicas at most, in milliseconds; `None` if it does not wait.
     pub fn shutdown_ms(&self) -> Option<u64> {
-        self.shutdown.remaining_ms(self.now_ms)
+        self.shutdown.remaining_ms(self.env.now_ms())
     }
 
     /// Whether a shutdown is in progress.
     #[inline]
     pub fn is_shutting_down(&self) -> bool {
-        self.process.shutdown.is_asked() || self.shutdown.step() != Step::None
+        self.env.process().shutdown.is_asked() || self.shutdown.step() != Step::None
     }
 
     /// Takes the next step of a shutdown, or cancels it. Called in every event loop iteration.
@@ -69,7 +69,7 @@ impl Core {
     }
 
     fn advance_shutdown_now(&mut self) {
-        let asked = self.process.shutdown.asked();
+        let asked = self.env.process().shutdown.asked();
         if asked.is_some() {
             self.cancel_imports();
         }
@@ -80,34 +80,34 @@ impl Core {
             (Step::EndingMoves { round, flags, until_ms, step_end_ms }, _) => {
                 let is_granted =
                     |job: &Migration| job.direction == Direction::Export && job.state == "failover-granted";
-                if self.now_ms >= step_end_ms || !self.node.migrations.iter().any(is_granted) {
+                if self.env.now_ms() >= step_end_ms || !self.migration.log.iter().any(is_granted) {
                     self.leave_cluster(round, flags, until_ms);
                 }
             }
             (Step::FailingOver { round, flags, until_ms, step_end_ms }, _) => {
-                if self.node.cluster.myself().is_replica() {
+                if self.cluster.myself().is_replica() {
                     notice!("A replica has taken over.");
-                    let step_end_ms = until_ms.min(self.now_ms + REDIRECT_MS);
+                    let step_end_ms = until_ms.min(self.env.now_ms() + REDIRECT_MS);
                     self.shutdown.enter(Step::Redirecting { round, flags, until_ms, step_end_ms });
-                } else if self.now_ms >= step_end_ms || !self.node.cluster.awaits_successor() {
+                } else if self.env.now_ms() >= step_end_ms || !self.cluster.awaits_successor() {
                     warning!("No replica has taken over: shutting down as a master.");
                     self.pause_writes(round, flags, until_ms);
                 }
             }
             (Step::Redirecting { round, flags, until_ms, step_end_ms }, _) => {
-                if self.now_ms >= step_end_ms {
+                if self.env.now_ms() >= step_end_ms {
                     self.pause_writes(round, flags, until_ms);
                 }
             }
             (Step::Paused { round, flags, until_ms }, _) => {
                 // What other cores sent before they paused is processed in the next iteration.
-                if self.process.shutdown.all_paused(round) {
+                if self.env.process().shutdown.all_paused(round) {
                     self.shutdown.enter(Step::AllPaused { round, flags, until_ms });
-                    self.turn.has_background_work = true;
+                    self.scheduler.has_background_work = true;
                 }
             }
             (Step::AllPaused { round, flags, until_ms }, _) => {
-                let waits = self.now_ms < until_ms && self.lagging_replicas() > 0;
+                let waits = self.env.now_ms() < until_ms && self.lagging_replicas() > 0;
                 // A suspended script may have made only some of its changes, and these must not be saved.
                 let stands = self.scripting.is_busy() && self.saves_at_end(flags);
                 if !waits && !stands {
@@ -128,11 +128,9 @@ impl Core {
     /// Cancels the imports, whose sources keep their slots then. A sibling ends its exports itself before it pauses.
     fn cancel_imports(&mut self) {
         let have_all_paused = matches!(self.shutdown.step(), Step::AllPaused { .. } | Step::Ready { .. });
-        let imports = self.node.migrations.iter().filter(|job| job.direction == Direction::Import);
+        let imports = self.migration.log.iter().filter(|job| job.direction == Direction::Import);
         let names: Vec<NodeId> = imports
-            .filter(|job| {
-                !job.has_ended() && (have_all_paused || !self.siblings.node_ids.contains(&job.source))
-            })
+            .filter(|job| !job.has_ended() && (have_all_paused || !self.mesh.node_ids.contains(&job.source)))
             .map(|job| job.name)
             .collect();
         for name in names {
@@ -142,27 +140,28 @@ impl Core {
 
     /// Cancels the exports.
     fn begin_shutdown(&mut self, round: u64, request: ShutdownRequest) {
-        let mut flags = request.flags(&self.config);
-        if self.data.loading.is_some() {
+        let mut flags = request.flags(self.env.config());
+        if self.loading.progress.is_some() {
             flags = flags & !flag::SAVE | flag::NOSAVE | flag::NOW;
         }
-        let timeout_ms = u64::from(self.config.general.shutdown_timeout) * 1000;
-        let until_ms = if flags & flag::NOW != 0 { 0 } else { self.now_ms + timeout_ms };
-        let step_end_ms = self.now_ms + self.config.cluster.manual_failover_timeout;
-        self.node.exports.cancel_all();
+        let timeout_ms = u64::from(self.env.config().general.shutdown_timeout) * 1000;
+        let until_ms = if flags & flag::NOW != 0 { 0 } else { self.env.now_ms() + timeout_ms };
+        let step_end_ms = self.env.now_ms() + self.env.config().cluster.manual_failover_timeout;
+        self.migration.exports.cancel_all();
         self.shutdown.enter(Step::EndingMoves { round, flags, until_ms, step_end_ms });
-        self.turn.has_background_work = true;
+        self.scheduler.has_background_work = true;
     }
 
     /// Asks a replica to take over, or else pauses writes at once.
     fn leave_cluster(&mut self, round: u64, flags: u32, until_ms: u64) {
-        let is_ordered = flags & flag::FAILOVER != 0 && self.data.loading.is_none();
-        let fails_over = is_ordered || (self.config.ringmaster.shutdown_failover && self.now_ms < until_ms);
-        self.node.cluster.leave(fails_over, self.bus_now());
-        self.turn.has_background_work = true;
-        self.turn.idle_sleep.wake();
-        if self.node.cluster.awaits_successor() {
-            let timeout_at = self.now_ms + self.config.cluster.manual_failover_timeout;
+        let is_ordered = flags & flag::FAILOVER != 0 && self.loading.progress.is_none();
+        let fails_over =
+            is_ordered || (self.env.config().ringmaster.shutdown_failover && self.env.now_ms() < until_ms);
+        self.cluster.leave(fails_over, self.env.bus_now());
+        self.scheduler.has_background_work = true;
+        self.scheduler.idle_sleep.wake();
+        if self.cluster.awaits_successor() {
+            let timeout_at = self.env.now_ms() + self.env.config().cluster.manual_failover_timeout;
             let step_end_ms = if is_ordered { timeout_at } else { timeout_at.min(until_ms) };
             self.shutdown.enter(Step::FailingOver { round, flags, until_ms, step_end_ms });
         } else {
@@ -172,14 +171,14 @@ impl Core {
 
     /// Pauses writes, and asks replicas that lag behind for their offsets.
     fn pause_writes(&mut self, round: u64, flags: u32, until_ms: u64) {
-        if self.now_ms < until_ms && self.lagging_replicas() > 0 {
+        if self.env.now_ms() < until_ms && self.lagging_replicas() > 0 {
             notice!("Waiting for replicas before shutting down.");
-            self.propagation.replication.ask_for_acks();
+            self.replication.ask_for_acks();
         }
-        self.connections.pause.start(PauseReason::Shutdown, u64::MAX, PauseScope::Writes, self.now_ms);
+        self.pause.start(PauseReason::Shutdown, u64::MAX, PauseScope::Writes, self.env.now_ms());
         self.update_expired_keys_mode();
         self.shutdown.enter(Step::Paused { round, flags, until_ms });
-        let process = self.process.clone();
+        let process = self.env.process().clone();
         process.shutdown.report_paused(round);
         process.wake_cores();
     }
@@ -187,29 +186,29 @@ impl Core {
     /// Cancels the shutdown: clients are served again.
     fn cancel_shutdown(&mut self) {
         self.shutdown.enter(Step::None);
-        self.node.cluster.stay();
-        let aof = &mut self.propagation.aof;
+        self.cluster.stay();
+        let aof = &mut self.aof;
         if aof.state() == LogState::WaitingForBase && aof.rewrites.running_s().is_none() {
             aof.rewrites.schedule();
         }
-        self.connections.pause.stop(PauseReason::Shutdown);
+        self.pause.stop(PauseReason::Shutdown);
         self.update_expired_keys_mode();
         self.resume_paused();
         for session in self.shutdown.take_waiters() {
             self.resume_waiter(session, |reply| reply.error(FAILED.as_str()));
         }
-        self.turn.has_background_work = true;
+        self.scheduler.has_background_work = true;
     }
 
     fn saves_at_end(&self, flags: u32) -> bool {
-        let points = !self.config.persistence.save.is_empty() && flags & flag::NOSAVE == 0;
-        self.data.loading.is_none() && (points || flags & flag::SAVE != 0)
+        let points = !self.env.config().persistence.save.is_empty() && flags & flag::NOSAVE == 0;
+        self.loading.progress.is_none() && (points || flags & flag::SAVE != 0)
     }
 
     /// Saves the data and reports whether that worked.
     fn prepare_shutdown(&mut self, round: u64, flags: u32) {
         self.log_lagging_replicas();
-        let is_needed = flags & flag::SAFE != 0 && self.node.cluster.myself().is_voter();
+        let is_needed = flags & flag::SAFE != 0 && self.cluster.myself().is_voter();
         if is_needed {
             warning!("This master still has slots: it is not SAFE to exit.");
         }
@@ -218,16 +217,16 @@ impl Core {
             warning!("Exiting nevertheless: FORCE was said.");
         }
         self.shutdown.enter(Step::Ready { round, has_snapshot: kept && self.saves_at_end(flags) });
-        self.process.shutdown.report_ready(round, kept || flags & flag::FORCE != 0);
-        self.process.wake_main_thread();
+        self.env.process().shutdown.report_ready(round, kept || flags & flag::FORCE != 0);
+        self.env.process().wake_main_thread();
     }
 
     fn save_data(&mut self, flags: u32) -> bool {
-        if self.propagation.aof.state() == LogState::WaitingForBase && flags & flag::FORCE == 0 {
+        if self.aof.state() == LogState::WaitingForBase && flags & flag::FORCE == 0 {
             warning!("Writing initial AOF, can't exit.");
             return false;
         }
-        if self.propagation.aof.needs_rewrite() && flags & flag::FORCE == 0 {
+        if self.aof.needs_rewrite() && flags & flag::FORCE == 0 {
             warning!("The AOF is not rewritten yet after a failed fsync, can't exit.");
             return false;
         }
@@ -252,13 +251,11 @@ impl Core {
     }
 
     fn log_lagging_replicas(&self) {
-        let (all, lagging) = (self.propagation.replication.replicas.len(), self.lagging_replicas());
-        let offset = self.propagation.replication.offset();
-        for replica in
-            self.propagation.replication.replicas.iter().filter(|replica| !replica.has_acked(offset))
-        {
+        let (all, lagging) = (self.replication.replicas.len(), self.lagging_replicas());
+        let offset = self.replication.offset();
+        for replica in self.replication.replicas.iter().filter(|replica| !replica.has_acked(offset)) {
             let (name, behind) = (replica.name(), offset.saturating_sub(replica.acked()));
-            let (lag, state) = (replica.lag_s(self.now_ms), replica.state());
+            let (lag, state) = (replica.lag_s(self.env.now_ms()), replica.state());
             warning!(
                 "Lagging replica {name} reported offset {behind} behind master, lag={lag}, state={state}."
             );
@@ -269,7 +266,6 @@ impl Core {
     }
 
     fn lagging_replicas(&self) -> usize {
-        self.propagation.replication.replicas.len()
-            - self.propagation.replication.replicas.acked(self.propagation.replication.offset())
+        self.replication.replicas.len() - self.replication.replicas.acked(self.replication.offset())
     }
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 use commands::{CommandResult, Error};
 use runtime::log::{notice, warning};
 
-use crate::exec::server_commands::Call;
+use crate::client::call::Call;
+use crate::core::Core;
 use crate::storage::load_options::ExistingKeys;
 
 const NOT_LOADED: Error = Error::new("ERR Error trying to load the AOF files, check server logs");
@@ -15,7 +16,7 @@ const NOT_RELOADED: Error = Error::new("ERR Error trying to load the RDB dump, c
 const BAD_OPTION: Error = Error::new("ERR DEBUG RELOAD only supports the MERGE, NOFLUSH and NOSAVE options.");
 
 /// DEBUG RELOAD [MERGE] [NOFLUSH] [NOSAVE]
-pub fn reload(call: &mut Call<'_>) -> CommandResult {
+pub fn reload(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (mut save, mut flush, mut merge) = (true, true, false);
     for index in 2..call.args.len() {
         match () {
@@ -30,11 +31,11 @@ pub fn reload(call: &mut Call<'_>) -> CommandResult {
         (false, true) => ExistingKeys::Merged,
         (false, false) => ExistingKeys::Kept,
     };
-    call.core.fail_slot_migrations();
+    core.fail_slot_migrations();
     if save {
-        call.core.save_despite_running()?;
+        core.save_despite_running()?;
     }
-    call.core.reload_rdb_file(present).map_err(|sentence| {
+    core.reload_rdb_file(present).map_err(|sentence| {
         warning!("{sentence}");
         NOT_RELOADED
     })?;
@@ -44,9 +45,9 @@ pub fn reload(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// DEBUG LOADAOF
-pub fn load_aof(call: &mut Call<'_>) -> CommandResult {
-    call.core.fail_slot_migrations();
-    call.core.reload_aof().map_err(|sentence| {
+pub fn load_aof(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    core.fail_slot_migrations();
+    core.reload_aof().map_err(|sentence| {
         warning!("{sentence}");
         NOT_LOADED
     })?;
@@ -56,9 +57,9 @@ pub fn load_aof(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// DEBUG AOF-FLUSH-SLEEP microseconds
-pub fn flush_sleep(call: &mut Call<'_>) -> CommandResult {
+pub fn flush_sleep(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let us = call.args.integer(2)?;
-    call.core.propagation.aof.set_write_delay(Duration::from_micros(us.max(0).unsigned_abs()));
+    core.aof.set_write_delay(Duration::from_micros(us.max(0).unsigned_abs()));
     call.client.reply.ok();
     Ok(())
 }

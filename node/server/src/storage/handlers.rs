@@ -2,12 +2,13 @@
 
 use commands::{CommandResult, error};
 
-use crate::exec::server_commands::Call;
+use crate::client::call::Call;
+use crate::core::Core;
 use crate::storage::rdb::save_state::IN_PROGRESS;
 
 /// SAVE
-pub fn save(call: &mut Call<'_>) -> CommandResult {
-    call.core.save_now()?;
+pub fn save(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    core.save_now()?;
     call.client.reply.ok();
     Ok(())
 }
@@ -16,8 +17,8 @@ pub fn save(call: &mut Call<'_>) -> CommandResult {
 /// difference.
 ///
 /// Inside a transaction or a script the keys are in an intermediate state, so the save starts after it.
-pub fn bgsave(call: &mut Call<'_>) -> CommandResult {
-    let (core, reply) = (&mut *call.core, &mut call.client.reply);
+pub fn bgsave(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let reply = &mut call.client.reply;
     match call.args.len() {
         1 => {}
         2 if call.args.is(1, "schedule") => {}
@@ -28,10 +29,10 @@ pub fn bgsave(call: &mut Call<'_>) -> CommandResult {
         _ => return Err(error::SYNTAX),
     }
     if core.in_batch() {
-        if core.data.saves.running().is_some() {
+        if core.saves.running().is_some() {
             return Err(IN_PROGRESS);
         }
-        core.data.saves.schedule();
+        core.saves.schedule();
         reply.simple("Background saving scheduled");
     } else {
         core.begin_requested_save()?;
@@ -41,13 +42,13 @@ pub fn bgsave(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// BGREWRITEAOF
-pub fn bgrewriteaof(call: &mut Call<'_>) -> CommandResult {
-    call.client.reply.simple(call.core.request_aof_rewrite()?);
+pub fn bgrewriteaof(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    call.client.reply.simple(core.request_aof_rewrite()?);
     Ok(())
 }
 
 /// LASTSAVE: unix seconds.
-pub fn lastsave(call: &mut Call<'_>) -> CommandResult {
-    call.client.reply.integer(call.core.data.saves.results().last_s as i64);
+pub fn lastsave(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    call.client.reply.integer(core.saves.results().last_s as i64);
     Ok(())
 }

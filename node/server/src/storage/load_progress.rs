@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use crate::storage::load_options::KeyCounts;
 use crate::telemetry::value::Value;
 
 /// The progress of loading.
@@ -63,4 +64,13 @@ impl Loading {
         let left = self.left_bytes() as f64;
         (self.started.elapsed().as_secs_f64() * left / self.loaded_bytes.max(1) as f64) as u64
     }
+}
+
+/// The state of loading on a core.
+#[derive(Default)]
+pub struct LoadState {
+    /// The progress of loading the core's files; `None` once that is done.
+    pub progress: Option<Loading>,
+    /// Key counts of the snapshot that was loaded last.
+    pub last_load: KeyCounts,
 }

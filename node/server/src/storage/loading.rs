@@ -17,31 +17,31 @@ const LOADING: Error = Error::new("LOADING Redis is loading the dataset in memor
 impl Core {
     /// Begins loading `total_bytes` of data.
     pub fn begin_loading(&mut self, total_bytes: u64) {
-        self.data.loading = Some(Loading::new(self.now_ms, total_bytes));
+        self.loading.progress = Some(Loading::new(self.env.now_ms(), total_bytes));
     }
 
     /// Adds to the number of bytes loaded.
     pub fn note_loaded(&mut self, bytes: u64) {
-        if let Some(loading) = &mut self.data.loading {
+        if let Some(loading) = &mut self.loading.progress {
             loading.advance(bytes);
         }
     }
 
     /// Ends loading: commands may use the data.
     pub fn end_loading(&mut self) {
-        self.data.loading = None;
+        self.loading.progress = None;
     }
 
     /// The error for a command with these flags if it cannot run during loading.
     #[inline]
     pub fn loading_forbids(&self, flags: Flags) -> Option<Error> {
-        (self.data.loading.is_some() && flags & table::LOADING == 0 && !self.is_replaying())
+        (self.loading.progress.is_some() && flags & table::LOADING == 0 && !self.is_replaying())
             .then_some(LOADING)
     }
 
     /// The progress of the master's snapshot, if one is being received.
     pub fn incoming_snapshot(&self) -> Option<Loading> {
-        match self.propagation.replication.upstream.as_ref()?.link {
+        match self.replication.upstream.as_ref()?.link {
             Link::ReceivingSnapshot(loading) => Some(loading),
             _ => None,
         }
@@ -50,6 +50,6 @@ impl Core {
     /// Whether INFO reports a master's snapshot as `async_loading` instead of `loading`. Reads are served in both
     /// cases. But clients that check for `loading` stay away, and only `swapdb` asks for old data to be served.
     pub fn shows_old_data(&self) -> bool {
-        self.config.replication.repl_diskless_load == DisklessLoad::SwapDb
+        self.env.config().replication.repl_diskless_load == DisklessLoad::SwapDb
     }
 }

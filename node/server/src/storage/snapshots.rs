@@ -41,7 +41,7 @@ impl Core {
             ("redis-ver", REDIS_VERSION.into()),
             (FAMILY, if self.data.settings.family == Family::Redis { "redis" } else { "valkey" }.into()),
             ("redis-bits", usize::BITS.to_string().into_bytes()),
-            ("ctime", (self.now_ms / 1000).to_string().into_bytes()),
+            ("ctime", (self.env.now_ms() / 1000).to_string().into_bytes()),
             ("used-mem", self.used_memory().to_string().into_bytes()),
         ];
         own_aux.extend(aux);
@@ -50,8 +50,8 @@ impl Core {
             aux: own_aux,
             functions,
             usage: self.recorded_usage(),
-            now_ms: self.now_ms,
-            checksum: self.config.persistence.rdbchecksum,
+            now_ms: self.env.now_ms(),
+            checksum: self.env.config().persistence.rdbchecksum,
         };
         self.begin_snapshot_as(file, slots, on_flush)
     }
@@ -67,7 +67,8 @@ impl Core {
             Slot::all().for_each(|slot| all.set(slot, true));
             all
         });
-        let image = Snapshot::new(format, &self.data.keys, slots, self.config.persistence.rdbcompression);
+        let image =
+            Snapshot::new(format, &self.data.keys, slots, self.env.config().persistence.rdbcompression);
         self.data.snapshots.begin(Box::new(image), on_flush)
     }
 
@@ -76,7 +77,7 @@ impl Core {
         let start = Instant::now();
         let Some(image) = self.data.snapshots.wanted(id) else { return Pull::Cancelled };
         let end = out.len() + CHUNK;
-        let delayed = self.config.persistence.rdb_key_save_delay != 0;
+        let delayed = self.env.config().persistence.rdb_key_save_delay != 0;
         let written = image.progress().0;
         image.take(CHUNK, out);
         while out.len() < end && start.elapsed() < SLICE && !image.is_done() {
@@ -87,7 +88,7 @@ impl Core {
             }
         }
         let more = !image.is_done();
-        self.turn.has_background_work |= more;
+        self.scheduler.has_background_work |= more;
         if more { Pull::More } else { Pull::Done }
     }
 
@@ -100,7 +101,7 @@ impl Core {
     /// Saves the old values of the keys that a data command is about to change. Call this before the command runs.
     pub fn preserve_old_values(&mut self, found: CommandRef, args: &Args<'_>, slot: Option<Slot>) {
         let keys = &self.data.keys;
-        self.data.snapshots.before_read(keys, slot, self.now_ms);
+        self.data.snapshots.before_read(keys, slot, self.env.now_ms());
         if !found.command.has(table::WRITE) {
             return;
         }
@@ -116,7 +117,7 @@ impl Core {
 
     /// Which usage data of a key the snapshot contains: those that the eviction policy needs.
     fn recorded_usage(&self) -> Usage {
-        match self.config.limits.maxmemory_policy {
+        match self.env.config().limits.maxmemory_policy {
             MaxmemoryPolicy::VolatileLru
             | MaxmemoryPolicy::AllkeysLru
             | MaxmemoryPolicy::VolatileLrm

@@ -52,7 +52,7 @@ impl StagedLoad {
     pub fn new(core: &Core, expired: ExpiredPolicy) -> StagedLoad {
         StagedLoad {
             loader: Loader::new(
-                core.config.persistence.rdbchecksum,
+                core.env.config().persistence.rdbchecksum,
                 core.data.settings.restore_checks.versions,
             ),
             keys: Databases::new(),
@@ -134,7 +134,7 @@ impl StagedLoad {
             Event::ModuleData(module) => notice!("Skipping the auxiliary data of the module '{module}'"),
             Event::Key(key) => {
                 self.add_key(core, key)?;
-                debug_delay(core.config.persistence.key_load_delay, self.counts.loaded);
+                debug_delay(core.env.config().persistence.key_load_delay, self.counts.loaded);
             }
         }
         Ok(())
@@ -172,7 +172,7 @@ impl StagedLoad {
             }
             return Ok(());
         };
-        if self.expired == ExpiredPolicy::Drop && expire_ms.is_some_and(|at_ms| at_ms < core.now_ms) {
+        if self.expired == ExpiredPolicy::Drop && expire_ms.is_some_and(|at_ms| at_ms < core.env.now_ms()) {
             self.counts.expired += 1;
             return Ok(());
         }
@@ -190,7 +190,7 @@ impl StagedLoad {
             .or(idle_s.map(AccessInfo::IdleSeconds))
             .unwrap_or(AccessInfo::IdleSeconds(0));
         if let (Some(clock), Some(entry)) =
-            (used.clock(core.now_ms, core.data.settings.lfu), self.keys.get(slot, &key))
+            (used.clock(core.env.now_ms(), core.data.settings.lfu), self.keys.get(slot, &key))
         {
             entry.set_clock(clock);
         }
@@ -217,7 +217,7 @@ impl StagedLoad {
         core.load_function_libraries(&self.functions, policy)
             .map_err(|why| format!("a library of functions cannot be loaded: {why}"))?;
         // Nothing can fail from here on.
-        core.data.settings.family = rdb_family(&core.config, self.origin);
+        core.data.settings.family = rdb_family(core.env.config(), self.origin);
         if present == ExistingKeys::Replaced {
             core.flush_all();
         }

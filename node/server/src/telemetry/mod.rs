@@ -8,6 +8,7 @@ pub mod cpu;
 pub mod hotkeys;
 pub mod latency;
 pub mod loop_stats;
+pub mod record;
 pub mod run_times;
 pub mod sample;
 pub mod secrets;

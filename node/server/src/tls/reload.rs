@@ -17,13 +17,13 @@ impl Core {
     pub fn adopt_tls(&mut self, settings: Result<tls::Settings, String>) {
         match settings {
             Ok(settings) => {
-                if self.index == 0 {
-                    let new = settings.warnings.difference(&self.connections.tls.warnings);
+                if self.env.index() == 0 {
+                    let new = settings.warnings.difference(&self.tls.warnings);
                     new.for_each(|text| warning!("{text}"));
                 }
-                self.connections.tls = settings;
+                self.tls = settings;
             }
-            Err(e) if self.index == 0 => warning!("TLS stays as it is: {e}"),
+            Err(e) if self.env.index() == 0 => warning!("TLS stays as it is: {e}"),
             Err(_) => {}
         }
     }
@@ -31,11 +31,11 @@ impl Core {
     /// Looks for changed files, if it is time.
     pub fn reload_tls_if_due(&mut self) {
         // Not while loading: the end of a reload tells systemd that the server is ready.
-        if self.data.loading.is_none() && self.process.reload.begin(self.index) {
+        if self.loading.progress.is_none() && self.env.process().reload.begin(self.env.index()) {
             self.spawn(reload_on_request);
         }
-        let (tls, now_ms) = (&mut self.connections.tls, self.process.clock.uptime_ms());
-        let interval_ms = u64::from(self.config.tls.auto_reload_interval) * 1000;
+        let (tls, now_ms) = (&mut self.tls, self.env.process().clock.uptime_ms());
+        let interval_ms = u64::from(self.env.config().tls.auto_reload_interval) * 1000;
         if interval_ms != 0 && tls.fingerprint.is_some() && now_ms >= tls.compared_ms + interval_ms {
             tls.compared_ms = now_ms;
             self.spawn(reload);
@@ -44,16 +44,16 @@ impl Core {
 }
 
 async fn reload_on_request(core: Rc<RefCell<Core>>) {
-    if core.borrow().connections.tls.fingerprint.is_some() {
+    if core.borrow().tls.fingerprint.is_some() {
         reload(core.clone()).await;
     }
-    core.borrow().process.reload.end();
+    core.borrow().env.process().reload.end();
 }
 
 async fn reload(core: Rc<RefCell<Core>>) {
     let (config, version, known) = {
         let core = core.borrow();
-        (core.config.clone(), core.config_version, core.connections.tls.fingerprint)
+        (core.env.config().clone(), core.env.config_version(), core.tls.fingerprint)
     };
     let changed = executor::run_on_helper(move || {
         let found = Some(tls::files::fingerprint(&config.tls));
@@ -61,13 +61,13 @@ async fn reload(core: Rc<RefCell<Core>>) {
     });
     let Some((found, settings)) = changed.await else { return };
     let mut core = core.borrow_mut();
-    if core.config_version != version {
+    if core.env.config_version() != version {
         return; // CONFIG SET has read the files meanwhile, perhaps other ones.
     }
-    if core.index == 0 && settings.is_ok() {
+    if core.env.index() == 0 && settings.is_ok() {
         notice!("TLS materials reloaded successfully");
     }
     // Files that do not fit are reported once, and tried again when they change.
-    core.connections.tls.fingerprint = found;
+    core.tls.fingerprint = found;
     core.adopt_tls(settings);
 }

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use commands::{CommandResult, Error, error};
 
-use crate::exec::server_commands::Call;
+use crate::client::call::Call;
+use crate::core::Core;
 use crate::process::listeners::ListenerKind;
 use crate::process::session::SessionId;
 use crate::tracking::{Mode, TrackingMode};
@@ -52,18 +53,15 @@ struct Options {
 }
 
 /// CLIENT TRACKING ON | OFF [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]
-pub fn tracking(call: &mut Call<'_>) -> CommandResult {
-    let options = parse(call)?;
+pub fn tracking(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let options = parse(core, call)?;
     if call.args.is(2, "on") {
         let ingress = call.client.listener == ListenerKind::Ingress;
-        let wishes = TrackingMode {
-            ingress,
-            ..new_mode(options, call.core.observers.tracking.of(call.client.index))?
-        };
+        let wishes = TrackingMode { ingress, ..new_mode(options, core.tracking.of(call.client.index))? };
         call.client.tracks_reads = wishes.mode != Mode::Broadcast;
-        call.core.track(call.core.session(call.client), wishes);
+        core.track(core.session(call.client), wishes);
     } else if call.args.is(2, "off") {
-        call.core.stop_tracking(call.client);
+        core.stop_tracking(call.client);
     } else {
         return Err(error::SYNTAX);
     }
@@ -71,7 +69,7 @@ pub fn tracking(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-fn parse(call: &mut Call<'_>) -> Result<Options, Error> {
+fn parse(core: &mut Core, call: &mut Call<'_>) -> Result<Options, Error> {
     let args = call.args;
     let mut options = Options::default();
     let mut at = 3;
@@ -82,7 +80,7 @@ fn parse(call: &mut Call<'_>) -> Result<Options, Error> {
             if options.redirect.is_some() {
                 return Err(REDIRECTED_TWICE);
             }
-            options.redirect = Some(target(call, args.integer(at)?)?);
+            options.redirect = Some(target(core, call, args.integer(at)?)?);
         } else if args.is(at, "prefix") && more {
             at += 1;
             options.prefixes.push(args.to_bytes(at));
@@ -103,14 +101,13 @@ fn parse(call: &mut Call<'_>) -> Result<Options, Error> {
 }
 
 /// Finds the client to redirect to: on this core, or for a client of the ingress on any.
-fn target(call: &mut Call<'_>, id: i64) -> Result<(u64, SessionId), Error> {
+fn target(core: &mut Core, call: &mut Call<'_>, id: i64) -> Result<(u64, SessionId), Error> {
     let id = u64::try_from(id).map_err(|_| NO_SUCH_TARGET)?;
-    let cores =
-        if call.core.siblings.unit.is_open { call.core.all_cores() } else { call.core.cores_of_unit() };
-    let found = call.core.on_cores(&cores, |core| {
-        core.connections.clients.iter().find(|client| client.id == id).map(|client| core.session(client))
+    let cores = if core.coordinator.is_open { core.all_cores() } else { core.cores_of_unit() };
+    let found = core.on_cores(&cores, |core| {
+        core.clients.table.iter().find(|client| client.id == id).map(|client| core.session(client))
     });
-    let own = (call.client.id == id).then(|| call.core.session(call.client));
+    let own = (call.client.id == id).then(|| core.session(call.client));
     found.into_iter().fold(own, Option::or).map(|session| (id, session)).ok_or(NO_SUCH_TARGET)
 }
 
@@ -168,8 +165,8 @@ fn add_prefixes(prefixes: &mut BTreeSet<Bytes>, new: Vec<Bytes>) -> CommandResul
 }
 
 /// CLIENT CACHING YES | NO
-pub fn caching(call: &mut Call<'_>) -> CommandResult {
-    let wishes = call.core.observers.tracking.of_mut(call.client.index).ok_or(CACHING_WITHOUT_MODE)?;
+pub fn caching(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let wishes = core.tracking.of_mut(call.client.index).ok_or(CACHING_WITHOUT_MODE)?;
     if call.args.is(2, "yes") {
         if wishes.mode != Mode::OptIn {
             return Err(CACHING_YES);
@@ -187,22 +184,22 @@ pub fn caching(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// CLIENT GETREDIR
-pub fn getredir(call: &mut Call<'_>) -> CommandResult {
-    let id = call.core.observers.tracking.redirection(call.client.index);
+pub fn getredir(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let id = core.tracking.redirection(call.client.index);
     call.client.reply.integer(id);
     Ok(())
 }
 
 /// CLIENT TRACKINGINFO
-pub fn trackinginfo(call: &mut Call<'_>) -> CommandResult {
-    let (wishes, reply) = (call.core.observers.tracking.of(call.client.index), &mut call.client.reply);
+pub fn trackinginfo(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let (wishes, reply) = (core.tracking.of(call.client.index), &mut call.client.reply);
     let flags = flags(wishes);
     reply.map(3);
     reply.bulk(b"flags");
     reply.set(flags.len());
     flags.iter().for_each(|flag| reply.bulk(flag.as_bytes()));
     reply.bulk(b"redirect");
-    reply.integer(call.core.observers.tracking.redirection(call.client.index));
+    reply.integer(core.tracking.redirection(call.client.index));
     reply.bulk(b"prefixes");
     reply.array(wishes.map_or(0, |wishes| wishes.prefixes.len()));
     wishes.iter().flat_map(|wishes| &wishes.prefixes).for_each(|prefix| reply.bulk(prefix));

@@ -29,25 +29,22 @@ impl Core {
     /// Starts tracking for a client of this core.
     pub fn track(&mut self, session: SessionId, wishes: TrackingMode) {
         if wishes.mode == Mode::Broadcast {
-            wishes
-                .prefixes
-                .iter()
-                .for_each(|p| self.observers.tracking.prefixes.add(p, session, !wishes.no_loop));
+            wishes.prefixes.iter().for_each(|p| self.tracking.prefixes.add(p, session, !wishes.no_loop));
             if wishes.ingress {
                 self.request_broadcasts(session, &wishes);
             }
         }
-        self.observers.tracking.add(session.index, wishes);
+        self.tracking.add(session.index, wishes);
         self.update_event_recording();
     }
 
     /// Ends tracking for a client of this core. The keys that it has read stay in the table until they change.
     pub fn stop_tracking(&mut self, client: &mut Client) {
         client.tracks_reads = false;
-        let Some(wishes) = self.observers.tracking.remove(client.index) else { return };
+        let Some(wishes) = self.tracking.remove(client.index) else { return };
         let session = self.session(client);
         if wishes.mode == Mode::Broadcast {
-            self.observers.tracking.prefixes.forget(session);
+            self.tracking.prefixes.forget(session);
             if wishes.ingress {
                 self.end_broadcast_from_siblings(session);
             }
@@ -61,14 +58,14 @@ impl Core {
         let lasts = client.in_multi()
             || client.paused
             || found.and_then(|found| found.container).is_some_and(|container| container.name == "client");
-        if let Some(wishes) = self.observers.tracking.of_mut(client.index).filter(|_| !lasts) {
+        if let Some(wishes) = self.tracking.of_mut(client.index).filter(|_| !lasts) {
             wishes.caching = false;
         }
     }
 
     /// Remembers that a client has read the keys of this command.
     pub fn remember_read(&mut self, found: CommandRef, args: &Args<'_>, session: SessionId) {
-        let table = &mut self.observers.tracking.table;
+        let table = &mut self.tracking.table;
         let _ = found.command.each_key(args, &mut |i| table.remember(args[i], session));
         self.data.effects.listening = true;
         self.limit_tracking();
@@ -77,14 +74,14 @@ impl Core {
     /// Removes random keys from the table while there are more than `tracking-table-max-keys`, and notifies their
     /// readers. One call removes a limited number.
     pub fn limit_tracking(&mut self) {
-        let most = self.config.limits.tracking_table_max_keys as usize;
+        let most = self.env.config().limits.tracking_table_max_keys as usize;
         for _ in 0..EVICTIONS {
-            let keys = self.observers.tracking.table.len();
+            let keys = self.tracking.table.len();
             if most == 0 || keys <= most {
                 return;
             }
             let place = self.random.below(keys as u64) as usize;
-            if let Some(key) = self.observers.tracking.table.key_at(place) {
+            if let Some(key) = self.tracking.table.key_at(place) {
                 self.invalidate_readers(&key, None);
             }
         }
@@ -93,26 +90,26 @@ impl Core {
     /// Notifies clients that `key` has changed. `writer` is the client that changed it. `of_itself`: the key has
     /// expired or moves away, so in broadcasting mode the writer is notified too, even with NOLOOP.
     pub fn invalidate(&mut self, key: &Bytes, writer: Option<SessionId>, of_itself: bool) {
-        if !self.observers.tracking.prefixes.is_empty() {
-            self.observers.tracking.prefixes.written(key, writer.filter(|_| !of_itself));
+        if !self.tracking.prefixes.is_empty() {
+            self.tracking.prefixes.written(key, writer.filter(|_| !of_itself));
         }
-        if !self.observers.tracking.table.is_empty() {
+        if !self.tracking.table.is_empty() {
             self.invalidate_readers(key, writer);
         }
     }
 
     /// Removes `key` from the table and notifies all clients that have read it.
     fn invalidate_readers(&mut self, key: &Bytes, writer: Option<SessionId>) {
-        let Some(readers) = self.observers.tracking.table.take(key) else { return };
+        let Some(readers) = self.tracking.table.take(key) else { return };
         for session in readers.iter() {
             let (own, keys) = (writer == Some(session), std::slice::from_ref(key));
-            if session.core != self.index {
+            if session.core != self.env.index() {
                 self.invalidate_remote(
                     session,
                     keys,
                     if own { InvalidationKind::Own } else { InvalidationKind::Read },
                 );
-            } else if self.connections.clients.generation(session.index) == session.generation {
+            } else if self.clients.table.generation(session.index) == session.generation {
                 self.invalidate_reader(session, keys, own);
             }
         }
@@ -120,7 +117,7 @@ impl Core {
 
     /// Notifies a client of this core that keys it has read have changed. `own`: it changed them itself.
     pub fn invalidate_reader(&mut self, session: SessionId, keys: &[Bytes], own: bool) {
-        let wishes = self.observers.tracking.of(session.index);
+        let wishes = self.tracking.of(session.index);
         // If it has switched to broadcasting mode, what it read before does not matter.
         if wishes.is_some_and(|w| w.mode != Mode::Broadcast && !(own && w.no_loop)) {
             self.send_invalidation(session, &Invalidation::Keys(keys));
@@ -129,9 +126,9 @@ impl Core {
 
     /// Sends the collected changes to clients in broadcasting mode, at the end of an event loop iteration.
     pub fn broadcast(&mut self) {
-        for (sessions, keys) in self.observers.tracking.prefixes.take() {
+        for (sessions, keys) in self.tracking.prefixes.take() {
             for session in sessions {
-                if session.core == self.index {
+                if session.core == self.env.index() {
                     self.send_invalidation(session, &Invalidation::Keys(&keys));
                 } else {
                     self.invalidate_remote(session, &keys, InvalidationKind::Broadcast);
@@ -142,8 +139,8 @@ impl Core {
 
     /// Notifies all tracking clients that all keys were deleted.
     pub fn invalidate_all(&mut self) {
-        let gone = self.observers.tracking.table.clear();
-        for client in self.observers.tracking.all() {
+        let gone = self.tracking.table.clear();
+        for client in self.tracking.all() {
             self.send_invalidation(self.session_at(client), &Invalidation::All);
         }
         self.invalidate_all_remote();
@@ -152,8 +149,8 @@ impl Core {
 
     /// Notifies clients of all keys in these slots, which are about to leave this core.
     pub fn invalidate_slots(&mut self, slots: &SlotSet) {
-        let mut gone = self.observers.tracking.table.keys_where(|key| slots.contains(key_slot(key)));
-        if !self.observers.tracking.prefixes.is_empty() {
+        let mut gone = self.tracking.table.keys_where(|key| slots.contains(key_slot(key)));
+        if !self.tracking.prefixes.is_empty() {
             let mut add = |entry: EntryRef<'_>| gone.push(Bytes::copy_from_slice(entry.key()));
             for (_, keys) in self.data.keys.each() {
                 slots.iter().for_each(|slot| keys.keys_in_slot(slot, usize::MAX, &mut add));
@@ -164,11 +161,11 @@ impl Core {
 
     /// Sends an invalidation to a tracking client of this core, or to the connection it has named with REDIRECT.
     pub fn send_invalidation(&mut self, session: SessionId, stale: &Invalidation<'_>) {
-        let Some(wishes) = self.observers.tracking.of_mut(session.index) else { return };
+        let Some(wishes) = self.tracking.of_mut(session.index) else { return };
         let Some((_, target)) = wishes.redirect else {
             return self.push_to_client(session, |reply| write_invalidation(reply, stale, false));
         };
-        if target.core != self.index {
+        if target.core != self.env.index() {
             self.redirect_to_sibling(session, target, stale);
         } else if !self.push_redirected(target, stale) {
             self.break_redirect(session, target);
@@ -179,10 +176,10 @@ impl Core {
     pub fn push_redirected(&mut self, target: SessionId, stale: &Invalidation<'_>) -> bool {
         // After QUIT a connection receives no more messages, although it may stay open a moment longer.
         let listens = |client: &mut Box<Client>| client.closing == Closing::No;
-        if self.connections.clients.generation(target.index) == target.generation
-            && self.connections.clients.get(target.index).is_none_or(listens)
+        if self.clients.table.generation(target.index) == target.generation
+            && self.clients.table.get(target.index).is_none_or(listens)
         {
-            let subscribed = self.observers.pubsub.of(target.index).is_some();
+            let subscribed = self.pubsub.of(target.index).is_some();
             self.push_to_client(target, |reply| write_invalidation(reply, stale, subscribed));
             return true;
         }
@@ -191,7 +188,7 @@ impl Core {
 
     /// Tells a client that the `target` of its REDIRECT is gone.
     pub fn break_redirect(&mut self, session: SessionId, target: SessionId) {
-        let Some(wishes) = self.observers.tracking.of_mut(session.index) else { return };
+        let Some(wishes) = self.tracking.of_mut(session.index) else { return };
         let Some((id, _)) = wishes.redirect.filter(|(_, own)| *own == target) else { return };
         wishes.broken = true;
         self.push_to_client(session, |reply| {

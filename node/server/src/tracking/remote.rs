@@ -17,8 +17,8 @@ use crate::tracking::{Invalidation, Mode, TrackingMode};
 impl Core {
     /// Notifies a client of another core that keys have changed.
     pub fn invalidate_remote(&mut self, session: SessionId, keys: &[Bytes], news: InvalidationKind) {
-        let held = self.observers.tracking.behind_reply.as_mut().filter(|(running, _)| *running == session);
-        if let Some(out) = held.map(|(_, frames)| frames).or(self.siblings.mesh.replies(session.core)) {
+        let held = self.tracking.behind_reply.as_mut().filter(|(running, _)| *running == session);
+        if let Some(out) = held.map(|(_, frames)| frames).or(self.mesh.replies(session.core)) {
             frame::write_invalidation_frame(out, session, news, keys);
         }
     }
@@ -26,13 +26,13 @@ impl Core {
     /// Keeps the invalidations for a client of a sibling until its running command has been answered.
     pub fn hold_invalidations(&mut self, session: SessionId) {
         self.release_invalidations();
-        self.observers.tracking.behind_reply = Some((session, Vec::new()));
+        self.tracking.behind_reply = Some((session, Vec::new()));
     }
 
     /// Sends what [`Core::hold_invalidations`] has kept.
     pub fn release_invalidations(&mut self) {
-        if let Some((session, frames)) = self.observers.tracking.behind_reply.take()
-            && let Some(out) = self.siblings.mesh.replies(session.core)
+        if let Some((session, frames)) = self.tracking.behind_reply.take()
+            && let Some(out) = self.mesh.replies(session.core)
         {
             out.extend(frames);
         }
@@ -40,13 +40,13 @@ impl Core {
 
     /// Another core reports that keys have changed.
     pub fn on_invalidation(&mut self, session: SessionId, news: InvalidationKind, keys: &[Bytes]) {
-        if self.connections.clients.generation(session.index) != session.generation {
+        if self.clients.table.generation(session.index) != session.generation {
             return;
         }
         if news != InvalidationKind::Broadcast {
             return self.invalidate_reader(session, keys, news == InvalidationKind::Own);
         }
-        if self.observers.tracking.of(session.index).is_some_and(|wishes| wishes.mode == Mode::Broadcast) {
+        if self.tracking.of(session.index).is_some_and(|wishes| wishes.mode == Mode::Broadcast) {
             self.send_invalidation(session, &Invalidation::Keys(keys));
         }
     }
@@ -57,35 +57,32 @@ impl Core {
             Invalidation::Keys(keys) => Some(keys.iter().map(|key| Bytes::copy_from_slice(key)).collect()),
             Invalidation::All => None,
         };
-        self.siblings
-            .mesh
+        self.mesh
             .send(target.core, SizedMessage::new(|| Message::Redirected { session, target, keys: keys() }));
     }
 
     /// Another core has passed an invalidation on.
     pub fn on_redirected(&mut self, session: SessionId, target: SessionId, keys: Option<&[Bytes]>) {
         if !self.push_redirected(target, &keys.map_or(Invalidation::All, Invalidation::Keys)) {
-            self.siblings
-                .mesh
-                .send(session.core, SizedMessage::new(|| Message::RedirectBroken(session, target)));
+            self.mesh.send(session.core, SizedMessage::new(|| Message::RedirectBroken(session, target)));
         }
     }
 
     /// Asks the other cores to notify an ingress client in broadcasting mode of their keys too.
     pub fn request_broadcasts(&mut self, session: SessionId, wishes: &TrackingMode) {
-        for core in self.siblings.mesh.siblings() {
+        for core in self.mesh.siblings() {
             let broadcast = SizedMessage::new(|| {
                 let prefixes = wishes.prefixes.iter().map(|prefix| prefix[..].into()).collect();
                 Message::Broadcast(Box::new(Broadcast { session, prefixes, own_too: !wishes.no_loop }))
             });
-            self.siblings.mesh.send(core, broadcast);
+            self.mesh.send(core, broadcast);
         }
     }
 
     /// Tells the other cores to stop notifying this client.
     pub fn end_broadcast_from_siblings(&mut self, session: SessionId) {
-        for core in self.siblings.mesh.siblings() {
-            self.siblings.mesh.send(core, SizedMessage::new(|| Message::EndBroadcast(session)));
+        for core in self.mesh.siblings() {
+            self.mesh.send(core, SizedMessage::new(|| Message::EndBroadcast(session)));
         }
     }
 
@@ -93,40 +90,40 @@ impl Core {
     pub fn add_remote_broadcast(&mut self, broadcast: &Broadcast) {
         let Broadcast { session, prefixes, own_too } = broadcast;
         for prefix in prefixes {
-            self.observers.tracking.prefixes.add(&Bytes::copy_from_slice(prefix), *session, *own_too);
+            self.tracking.prefixes.add(&Bytes::copy_from_slice(prefix), *session, *own_too);
         }
         self.update_event_recording();
     }
 
     /// Stops notifying a client of another core.
     pub fn end_broadcast_to_sibling(&mut self, session: SessionId) {
-        self.observers.tracking.prefixes.forget(session);
+        self.tracking.prefixes.forget(session);
         self.update_event_recording();
     }
 
     /// Tells the other cores that all keys of this core were deleted, because their clients may have some of them.
     pub fn invalidate_all_remote(&mut self) {
-        if self.process.ingress_port != 0 {
-            let in_unit = self.siblings.unit.is_open || self.siblings.unit.is_held;
-            let tracking = &mut self.observers.tracking;
+        if self.env.process().ingress_port != 0 {
+            let in_unit = self.coordinator.is_open || self.coordinator.is_held;
+            let tracking = &mut self.tracking;
             tracking.flushed_before_replies = self
-                .connections
                 .clients
+                .table
                 .iter()
                 .any(|client| client.reply_queue.is_some() && tracking.of(client.index).is_some());
-            for core in self.siblings.mesh.siblings() {
-                self.siblings.mesh.send(core, SizedMessage::new(|| Message::AllInvalid { in_unit }));
+            for core in self.mesh.siblings() {
+                self.mesh.send(core, SizedMessage::new(|| Message::AllInvalid { in_unit }));
             }
         }
     }
 
     /// All keys of another core were deleted: notifies the tracking clients of the ingress port.
     pub fn on_all_invalid(&mut self, in_unit: bool) {
-        if in_unit && !self.observers.tracking.flushed_before_replies {
+        if in_unit && !self.tracking.flushed_before_replies {
             // They have been told.
             return;
         }
-        for client in self.observers.tracking.of_ingress() {
+        for client in self.tracking.of_ingress() {
             self.send_invalidation(self.session_at(client), &Invalidation::All);
         }
     }

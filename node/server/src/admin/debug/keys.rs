@@ -9,8 +9,8 @@ use store::types::List;
 use store::types::list::NodeRef;
 use store::{DbIndex, EntryRef, Keyspace, Value};
 
+use crate::client::call::Call;
 use crate::core::Core;
-use crate::exec::server_commands::Call;
 use crate::keyspace::Data;
 
 const NO_SUCH_DB: Error = Error::new("ERR Out of range database");
@@ -21,18 +21,18 @@ fn entry<'a>(core: &'a Core, db: DbIndex, key: &[u8]) -> Result<EntryRef<'a>, Er
 }
 
 /// DEBUG OBJECT key [fast]
-pub fn object(call: &mut Call<'_>) -> CommandResult {
-    let entry = entry(call.core, call.client.db, call.args[2])?;
+pub fn object(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let entry = entry(core, call.client.db, call.args[2])?;
     let clock = entry.clock();
     // A key is stored in the allocation of its value, so its address changes when the value moves.
     let mut text = format!(
         "Value at:{:p} refcount:1 encoding:{} lru:{clock} lru_seconds_idle:{}",
         entry.key().as_ptr(),
         entry.encoding_name(),
-        idle_seconds(clock, call.core.now_ms)
+        idle_seconds(clock, core.env.now_ms())
     );
     if let (Some(list), "quicklist") = (entry.get::<List>(), entry.encoding_name()) {
-        describe_quicklist(&mut text, list, call.core, call.args.is(3, "fast"));
+        describe_quicklist(&mut text, list, core, call.args.is(3, "fast"));
     }
     call.client.reply.simple(&text);
     Ok(())
@@ -59,14 +59,10 @@ fn describe_quicklist(text: &mut String, list: &List, core: &Core, fast: bool) {
 }
 
 /// DEBUG HTSTATS db [full]
-pub fn table_stats(call: &mut Call<'_>) -> CommandResult {
-    let db = call
-        .core
-        .data
-        .settings
-        .database(call.client.origin(), call.args.integer(2)?)
-        .map_err(|_| NO_SUCH_DB)?;
-    let text = call.core.in_database(db, |core| describe_tables(&core.data.keys));
+pub fn table_stats(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let db =
+        core.data.settings.database(call.client.origin(), call.args.integer(2)?).map_err(|_| NO_SUCH_DB)?;
+    let text = core.in_database(db, |core| describe_tables(&core.data.keys));
     call.client.reply.verbatim("txt", &text);
     Ok(())
 }
@@ -87,24 +83,24 @@ fn describe_tables(keys: &Keyspace) -> String {
 ///
 /// Only WATCH notices the new keys: they are not propagated, and no notifications are sent. If the command runs on all
 /// cores, each core creates the keys of its own slots.
-pub fn populate(call: &mut Call<'_>) -> CommandResult {
+pub fn populate(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     let count = not_negative(args, 2)?;
     let prefix = args.get(3).copied().unwrap_or(b"key");
     let size = if args.len() > 4 { not_negative(args, 4)? } else { 0 };
-    if size > call.core.data.settings.string_max as u64 {
+    if size > core.data.settings.string_max as u64 {
         return Err(error::STRING_TOO_LONG);
     }
     for number in 0..count {
         let key = [prefix, format!(":{number}").as_bytes()].concat();
-        if call.part.is_some() && call.core.node.cluster.owner(key_slot(&key)) != Owner::Me {
+        if call.part.is_some() && core.cluster.owner(key_slot(&key)) != Owner::Me {
             continue;
         }
         let mut value = format!("value:{number}").into_bytes();
         if size > 0 {
             value.resize(size as usize, 0);
         }
-        call.core.in_database(call.client.db, |core| add(core, &key, &value));
+        core.in_database(call.client.db, |core| add(core, &key, &value));
     }
     call.client.reply.ok();
     Ok(())
@@ -118,9 +114,9 @@ fn not_negative(args: &Args<'_>, index: usize) -> Result<u64, Error> {
 fn add(core: &mut Core, key: &[u8], value: &[u8]) {
     core.data.effects.reset();
     let Data { keys, effects, garbage, settings, .. } = &mut core.data;
-    let mut db = Db::new(keys, None, core.now_ms, effects, garbage, settings);
+    let mut db = Db::new(keys, None, core.env.now_ms(), effects, garbage, settings);
     if !db.exists(key) {
         db.set(key, Value::Bytes(value), Expire::Clear);
-        core.observers.watch.written(keys.selected(), key);
+        core.watch.written(keys.selected(), key);
     }
 }

@@ -19,8 +19,9 @@ use runtime::log::warning;
 use crate::admin::config::rewrite_all;
 use crate::admin::help;
 use crate::admin::report;
+use crate::client::call::Call;
 use crate::client::gather::ReplyMerge;
-use crate::exec::server_commands::Call;
+use crate::core::Core;
 use crate::storage;
 
 const BAD_THRESHOLD: Error =
@@ -37,7 +38,7 @@ struct Row {
     /// On the ingress port the command runs on all cores, and this tells how to merge their replies. With `None` it
     /// runs only on the core that got it, unless it is a report ([`is_report`]).
     merge: Option<ReplyMerge>,
-    run: fn(&mut Call<'_>) -> CommandResult,
+    run: fn(&mut Core, &mut Call<'_>) -> CommandResult,
 }
 
 /// The subcommands, except HELP.
@@ -88,7 +89,7 @@ const ROWS: &[Row] = &[
         usage: "<0|1>",
         summary: "Accepted: tables here grow in small steps and never resize as a whole.",
         merge: None,
-        run: accept_flag,
+        run: |_, call| accept_flag(call),
     },
     Row {
         name: "digest",
@@ -120,7 +121,7 @@ const ROWS: &[Row] = &[
         usage: "<text>",
         summary: "Answers with this error.",
         merge: None,
-        run: protocol::error,
+        run: |_, call| protocol::error(call),
     },
     Row {
         name: "htstats",
@@ -144,7 +145,7 @@ const ROWS: &[Row] = &[
         usage: "<text>",
         summary: "Writes a line to the log.",
         merge: None,
-        run: log,
+        run: |_, call| log(call),
     },
     Row {
         name: "object",
@@ -176,7 +177,7 @@ const ROWS: &[Row] = &[
         usage: "<type>",
         summary: protocol::SUMMARY,
         merge: None,
-        run: protocol::protocol,
+        run: |_, call| protocol::protocol(call),
     },
     Row {
         name: "quicklist-packed-threshold",
@@ -200,7 +201,7 @@ const ROWS: &[Row] = &[
         usage: "<PEAK-RESET-TIME|RESIZING> <value>",
         summary: "Accepted: reply buffers here are taken for a batch and given back after it.",
         merge: None,
-        run: reply_buffer,
+        run: |_, call| reply_buffer(call),
     },
     Row {
         name: "set-active-expire",
@@ -232,7 +233,7 @@ const ROWS: &[Row] = &[
         usage: "<seconds>",
         summary: "Does nothing for so long, and keeps the whole core from doing anything.",
         merge: None,
-        run: sleep,
+        run: |_, call| sleep(call),
     },
     Row {
         name: "stringmatch-len",
@@ -240,12 +241,12 @@ const ROWS: &[Row] = &[
         usage: "<pattern> <text>",
         summary: "Whether a text matches a glob pattern.",
         merge: None,
-        run: string_match,
+        run: |_, call| string_match(call),
     },
 ];
 
 /// DEBUG subcommand [argument ...]
-pub fn debug(call: &mut Call<'_>) -> CommandResult {
+pub fn debug(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     if args.len() == 2 && args.is(1, "help") {
         let usage =
@@ -255,7 +256,7 @@ pub fn debug(call: &mut Call<'_>) -> CommandResult {
         return Ok(());
     }
     match find(args) {
-        Some(row) => (row.run)(call),
+        Some(row) => (row.run)(core, call),
         None => Err(unknown(args)),
     }
 }
@@ -291,26 +292,26 @@ fn accept_flag(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-fn active_expire(call: &mut Call<'_>) -> CommandResult {
-    call.core.data.active_expire = flag(call);
+fn active_expire(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    core.data.active_expire = flag(call);
     call.client.reply.ok();
     Ok(())
 }
 
-fn allow_denied_commands(call: &mut Call<'_>) -> CommandResult {
-    call.core.scripting.allows_denied_commands = flag(call);
+fn allow_denied_commands(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    core.scripting.allows_denied_commands = flag(call);
     call.client.reply.ok();
     Ok(())
 }
 
-fn change_repl_id(call: &mut Call<'_>) -> CommandResult {
-    call.core.propagation.replication.change_id();
+fn change_repl_id(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    core.replication.change_id();
     call.client.reply.ok();
     Ok(())
 }
 
-fn pause_cron(call: &mut Call<'_>) -> CommandResult {
-    call.core.turn.cron_paused = flag(call);
+fn pause_cron(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    core.scheduler.cron_paused = flag(call);
     call.client.reply.ok();
     Ok(())
 }
@@ -361,16 +362,16 @@ fn parse_memory(text: &str) -> Option<u64> {
 /// Maximum for `quicklist-packed-threshold`: an element must fit into a listpack, which is limited to 4 GiB.
 const THRESHOLD_MAX: u64 = (4 << 30) - (1 << 20);
 
-fn packed_threshold(call: &mut Call<'_>) -> CommandResult {
+fn packed_threshold(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let bytes = std::str::from_utf8(call.args[2]).ok().and_then(parse_memory);
     let bytes = bytes.filter(|bytes| *bytes <= THRESHOLD_MAX).ok_or(BAD_THRESHOLD)?;
-    call.core.data.settings.limits.quicklist_packed_threshold = bytes as usize;
+    core.data.settings.limits.quicklist_packed_threshold = bytes as usize;
     call.client.reply.ok();
     Ok(())
 }
 
-fn skip_checksums(call: &mut Call<'_>) -> CommandResult {
-    call.core.data.settings.restore_checks.skip_checksum = flag(call);
+fn skip_checksums(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    core.data.settings.restore_checks.skip_checksum = flag(call);
     call.client.reply.ok();
     Ok(())
 }
@@ -381,30 +382,30 @@ fn string_match(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-fn drop_packets(call: &mut Call<'_>) -> CommandResult {
+fn drop_packets(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let kind = call.args.integer(2)?;
-    call.core.node.cluster.debug_drop_packets(u16::try_from(kind).ok());
+    core.cluster.debug_drop_packets(u16::try_from(kind).ok());
     call.client.reply.ok();
     Ok(())
 }
 
-fn close_link_on_drop(call: &mut Call<'_>) -> CommandResult {
+fn close_link_on_drop(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let close = flag(call);
-    call.core.node.cluster.debug_close_link_on_drop(close);
+    core.cluster.debug_close_link_on_drop(close);
     call.client.reply.ok();
     Ok(())
 }
 
-fn kill_link(call: &mut Call<'_>) -> CommandResult {
+fn kill_link(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     if !args.is(2, "kill") {
         return Err(unknown(args));
     }
     let (direction, id) = (String::from_utf8_lossy(args[3]), String::from_utf8_lossy(args[4]));
-    let now = call.core.bus_now();
-    let outcome = call.core.node.cluster.debug_kill_links(&direction, &id, now);
+    let now = core.env.bus_now();
+    let outcome = core.cluster.debug_kill_links(&direction, &id, now);
     outcome.map_err(|error| Error::text(error.to_string()))?;
-    call.core.apply_cluster_effects();
+    core.apply_cluster_effects();
     call.client.reply.ok();
     Ok(())
 }

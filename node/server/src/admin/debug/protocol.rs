@@ -3,7 +3,7 @@
 use commands::{CommandResult, Error};
 use resp::Proto;
 
-use crate::exec::server_commands::Call;
+use crate::client::call::Call;
 
 /// The summary of PROTOCOL in DEBUG HELP.
 pub const SUMMARY: &str = "A reply of this type: string, integer, double, bignum, null, array, set, map, \

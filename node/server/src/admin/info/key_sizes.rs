@@ -45,7 +45,7 @@ pub fn key_sizes(snapshot: &CoreSnapshot<'_>) -> Lines {
     if keys.len() <= SAMPLE_KEYS {
         keys.iter().for_each(|(_, entry)| sizes.add(entry.value_type(), size_of(entry), 1.0));
     } else {
-        let mut random = Random::new(snapshot.core.now_ms);
+        let mut random = Random::new(snapshot.core.env.now_ms());
         let each = keys.len() as f64 / SAMPLE_KEYS as f64;
         for _ in 0..SAMPLE_KEYS {
             if let Some((_, entry)) = keys.random_key(&mut || random.next_u64()) {

@@ -51,7 +51,7 @@ pub fn commands(snapshot: &CoreSnapshot<'_>) -> Lines {
 
 /// Section Latencystats.
 pub fn latencies(snapshot: &CoreSnapshot<'_>) -> Lines {
-    let is_tracked = snapshot.core.config.insight.latency_tracking;
+    let is_tracked = snapshot.core.env.config().insight.latency_tracking;
     let commands = snapshot
         .core
         .telemetry
@@ -69,7 +69,7 @@ pub fn errors(snapshot: &CoreSnapshot<'_>) -> Lines {
 /// Section Keyspace.
 pub fn databases(snapshot: &CoreSnapshot<'_>) -> Lines {
     let in_use = snapshot.core.data.keys.each().filter(|(_, keys)| !keys.is_empty());
-    Lines::Databases(in_use.map(|(db, keys)| (db, database(keys, snapshot.core.now_ms))).collect())
+    Lines::Databases(in_use.map(|(db, keys)| (db, database(keys, snapshot.core.env.now_ms()))).collect())
 }
 
 fn database(keys: &Keyspace, now_ms: u64) -> Database {

@@ -37,9 +37,9 @@ pub const MEMORY: &[Field] = &[
     ("used_memory_scripts_human", Sum, |g| {
         Value::Size((g.scripts.script_bytes + g.scripts.library_bytes) as u64)
     }),
-    ("maxmemory", First, |g| g.core.config.limits.maxmemory.into()),
-    ("maxmemory_human", First, |g| Value::Size(g.core.config.limits.maxmemory)),
-    ("maxmemory_policy", First, |g| g.core.config.limits.maxmemory_policy.word().into()),
+    ("maxmemory", First, |g| g.core.env.config().limits.maxmemory.into()),
+    ("maxmemory_human", First, |g| Value::Size(g.core.env.config().limits.maxmemory)),
+    ("maxmemory_policy", First, |g| g.core.env.config().limits.maxmemory_policy.word().into()),
     ("mem_fragmentation_ratio", Sum, |g| g.fragmentation()),
     ("mem_fragmentation_bytes", Sum, |g| g.fragmentation_bytes()),
     ("mem_not_counted_for_evict", Sum, |g| g.core.not_counted_for_eviction().into()),

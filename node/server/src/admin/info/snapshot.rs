@@ -84,7 +84,7 @@ impl<'a> CoreSnapshot<'a> {
     /// The state of `core` alone. `running` is the calling client, which is not in the core's list while its command
     /// runs.
     pub fn of(core: &'a Core, running: Option<&Client>) -> CoreSnapshot<'a> {
-        let clients = Clients::of(core, core.connections.clients.iter().chain(running));
+        let clients = Clients::of(core, core.clients.table.iter().chain(running));
         let scripts = core.scripting.engine.usage();
         let memory = Memory::of(core, &clients, &scripts);
         CoreSnapshot {
@@ -97,7 +97,7 @@ impl<'a> CoreSnapshot<'a> {
             cpu_of_thread: LazyCell::new(Cpu::of_thread),
             scripts,
             for_ingress: running.is_some_and(|client| client.origin() == Origin::Ingress),
-            of_process: core.process.cores.len() == 1,
+            of_process: core.env.process().cores.len() == 1,
         }
     }
 
@@ -109,11 +109,11 @@ impl<'a> CoreSnapshot<'a> {
     /// This core's share of the process's resident memory. The system does not report it per core, so it is divided
     /// evenly for a sum, and else by what the cores use: each port then shows about the ratio of the process.
     fn resident_share(&self) -> Option<u64> {
-        let (resident, cores) = ((*self.resident_memory)?, &self.core.process.cores);
+        let (resident, cores) = ((*self.resident_memory)?, &self.core.env.process().cores);
         if self.of_process {
             return Some(resident / cores.len() as u64);
         }
-        let others = self.core.process.memory_of_siblings(self.core.index);
+        let others = self.core.env.process().memory_of_siblings(self.core.env.index());
         let all = self.memory.used + others.max(0) as u64;
         Some((resident as f64 * self.memory.used as f64 / all as f64) as u64)
     }
@@ -148,20 +148,20 @@ impl Clients {
 
 impl Memory {
     fn of(core: &Core, clients: &Clients, scripts: &Usage) -> Memory {
-        let (used, replication) = (core.used_memory(), &core.propagation.replication);
+        let (used, replication) = (core.used_memory(), &core.replication);
         let stream = replication.backlog.as_ref().map_or(0, |backlog| backlog.memory() as u64);
-        let replicas = replication.excess_backlog(core.config.replication.repl_backlog_size);
+        let replicas = replication.excess_backlog(core.env.config().replication.repl_backlog_size);
         let lua = scripts.eval_bytes + scripts.function_bytes + scripts.script_bytes + scripts.library_bytes;
         let mut memory = Memory {
             used,
             peak: core.telemetry.stats.note_memory(used),
-            startup: core.data.startup_memory,
+            startup: core.eviction.startup_memory,
             tables: core.data.keys.sum(Keyspace::table_bytes) as u64,
             clients: clients.memory + core.spare_memory(),
             backlog: stream - replicas,
             replicas,
-            links: core.node.cluster.links_view().iter().map(|link| link.send_buffer as u64).sum(),
-            aof: core.propagation.aof.buffered(),
+            links: core.cluster.links_view().iter().map(|link| link.send_buffer as u64).sum(),
+            aof: core.aof.buffered(),
             scripts: lua as u64,
             dataset: 0,
         };

@@ -10,8 +10,8 @@ use config::{AclPubsubDefault, Disk, Files, reason, write_atomically};
 use resp::{Reply, parse_integer};
 use runtime::log::warning;
 
+use crate::client::call::Call;
 use crate::core::Core;
-use crate::exec::server_commands::Call;
 use crate::process::random_u64;
 
 const BAD_USER_NAME: Error = Error::new("ERR Usernames can't contain spaces or null characters");
@@ -41,12 +41,12 @@ const PASSWORD_BITS_MAX: i64 = 4096;
 const LOG_COUNT: i64 = 10;
 
 /// ACL SETUSER name [rule ...]
-pub fn setuser(call: &mut Call<'_>) -> CommandResult {
+pub fn setuser(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (name, rules) = (call.args[2], &call.args[3..]);
     if !acl::check_name(name) {
         return Err(BAD_USER_NAME);
     }
-    change(call, |users, defaults| {
+    change(core, call, |users, defaults| {
         users.set(name, rules, defaults).map_err(|e| Error::text(format!("ERR {e}")))
     })?;
     call.client.reply.ok();
@@ -56,43 +56,44 @@ pub fn setuser(call: &mut Call<'_>) -> CommandResult {
 /// Changes the users of the process. Once the client has its reply, every core applies the change to all later
 /// requests.
 fn change<T>(
+    core: &mut Core,
     call: &mut Call<'_>,
     change: impl FnOnce(&mut Users, Defaults) -> Result<T, Error>,
 ) -> Result<T, Error> {
     let defaults = Defaults {
-        all_channels: call.core.config.security.acl_pubsub_default == AclPubsubDefault::AllChannels,
+        all_channels: core.env.config().security.acl_pubsub_default == AclPubsubDefault::AllChannels,
     };
-    let done = call.core.process.users.change(|users| change(users, defaults))?;
-    call.core.adopt_users(Some(call.client));
+    let done = core.env.process().users.change(|users| change(users, defaults))?;
+    core.adopt_users(Some(call.client));
     // Wake up sleeping cores: they may have clients to disconnect.
-    call.core.process.wake_cores();
+    core.env.process().wake_cores();
     Ok(done)
 }
 
 /// For CONFIG SET requirepass: makes its value the only password of the default user.
-pub fn set_default_password(call: &mut Call<'_>) -> CommandResult {
-    let password = call.core.config.security.requirepass.clone();
-    change(call, |users, _| {
+pub fn set_default_password(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let password = core.env.config().security.requirepass.clone();
+    change(core, call, |users, _| {
         users.set_default_password(password.as_bytes());
         Ok(())
     })
 }
 
 /// ACL DELUSER name [name ...]
-pub fn deluser(call: &mut Call<'_>) -> CommandResult {
+pub fn deluser(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let names = &call.args[2..];
     if names.contains(&acl::DEFAULT) {
         return Err(DEFAULT_STAYS);
     }
-    let removed = change(call, |users, _| Ok(names.iter().filter(|name| users.remove(name)).count()))?;
+    let removed = change(core, call, |users, _| Ok(names.iter().filter(|name| users.remove(name)).count()))?;
     call.client.reply.integer(removed as i64);
     Ok(())
 }
 
 /// ACL GETUSER name
-pub fn getuser(call: &mut Call<'_>) -> CommandResult {
+pub fn getuser(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let reply = &mut call.client.reply;
-    let Some(user) = call.core.connections.users.get(call.args[2]) else {
+    let Some(user) = core.access.users.get(call.args[2]) else {
         reply.null();
         return Ok(());
     };
@@ -129,17 +130,17 @@ fn write_selector(reply: &mut Reply, selector: &Selector) {
 }
 
 /// ACL LIST
-pub fn list(call: &mut Call<'_>) -> CommandResult {
-    write_users(call, User::describe)
+pub fn list(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    write_users(core, call, User::describe)
 }
 
 /// ACL USERS
-pub fn users(call: &mut Call<'_>) -> CommandResult {
-    write_users(call, |user| user.name().to_vec())
+pub fn users(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    write_users(core, call, |user| user.name().to_vec())
 }
 
-fn write_users(call: &mut Call<'_>, text: impl Fn(&User) -> Vec<u8>) -> CommandResult {
-    let (reply, users) = (&mut call.client.reply, call.core.connections.users.iter());
+fn write_users(core: &mut Core, call: &mut Call<'_>, text: impl Fn(&User) -> Vec<u8>) -> CommandResult {
+    let (reply, users) = (&mut call.client.reply, core.access.users.iter());
     reply.array(users.len());
     users.for_each(|user| reply.bulk(&text(user)));
     Ok(())
@@ -152,12 +153,12 @@ pub fn whoami(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// ACL LOAD
-pub fn load(call: &mut Call<'_>) -> CommandResult {
-    let file = file(call)?;
+pub fn load(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let file = file(core, call)?;
     let content = Disk
         .read(&file)
         .map_err(|e| Error::text(format!("ERR Error loading ACLs, opening file '{file}': {}", reason(&e))))?;
-    change(call, |users, defaults| {
+    change(core, call, |users, defaults| {
         *users = users.load(&content, &file, defaults).map_err(|e| Error::text(format!("ERR {e}")))?;
         Ok(())
     })?;
@@ -166,9 +167,9 @@ pub fn load(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// ACL SAVE
-pub fn save(call: &mut Call<'_>) -> CommandResult {
-    let file = file(call)?;
-    let process = &call.core.process;
+pub fn save(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let file = file(core, call)?;
+    let process = core.env.process();
     let saved = process
         .config
         .save_in_turn(|_| write_atomically(file.as_ref(), &process.users.read(|users| users.save())));
@@ -180,8 +181,8 @@ pub fn save(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-fn file(call: &Call<'_>) -> Result<String, Error> {
-    let file = &call.core.config.security.aclfile;
+fn file(core: &Core, call: &Call<'_>) -> Result<String, Error> {
+    let file = &core.env.config().security.aclfile;
     if file.is_empty() { Err(NO_FILE) } else { Ok(file.clone()) }
 }
 
@@ -239,8 +240,8 @@ pub fn is_log_reset(args: &Args<'_>) -> bool {
 }
 
 /// ACL LOG RESET
-pub fn reset_log(call: &mut Call<'_>) -> CommandResult {
-    call.core.connections.acl_log.clear();
+pub fn reset_log(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    core.access.log.clear();
     call.client.reply.ok();
     Ok(())
 }
@@ -248,7 +249,7 @@ pub fn reset_log(call: &mut Call<'_>) -> CommandResult {
 /// All entries of this core's log, for ACL LOG [count].
 pub fn log_entries(core: &Core, args: &Args<'_>) -> Result<Vec<Entry>, Error> {
     log_count(args)?;
-    Ok(core.connections.acl_log.entries().cloned().collect())
+    Ok(core.access.log.entries().cloned().collect())
 }
 
 fn log_count(args: &Args<'_>) -> Result<usize, Error> {
@@ -263,9 +264,9 @@ fn log_count(args: &Args<'_>) -> Result<usize, Error> {
 /// Writes the newest entries, as many as ACL LOG asks for. `entries` may come from several cores.
 pub fn write_log(entries: &[Entry], core: &Core, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
     let mut entries = merge(entries);
-    entries.truncate(log_count(args)?.min(core.config.security.acllog_max_len as usize));
+    entries.truncate(log_count(args)?.min(core.env.config().security.acllog_max_len as usize));
     reply.array(entries.len());
-    entries.iter().for_each(|entry| write_entry(reply, entry, core.now_ms));
+    entries.iter().for_each(|entry| write_entry(reply, entry, core.env.now_ms()));
     Ok(())
 }
 
@@ -299,10 +300,10 @@ fn write_entry(reply: &mut Reply, entry: &Entry, now_ms: u64) {
 }
 
 /// ACL DRYRUN user command [argument ...]. A missing permission is reported as a bulk string, not as an error.
-pub fn dryrun(call: &mut Call<'_>) -> CommandResult {
+pub fn dryrun(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (name, args) = (call.args[2], Args::new(&call.args[3..]));
     let shown = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let user = call.core.connections.users.get(name);
+    let user = core.access.users.get(name);
     let user = user.ok_or_else(|| Error::text(format!("ERR User '{}' not found", shown(name))))?;
     let unknown = || Error::text(format!("ERR Command '{}' not found", shown(args[0])));
     let mut found = table::find(args[0]).ok_or_else(unknown)?;

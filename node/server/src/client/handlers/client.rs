@@ -5,13 +5,13 @@ use std::time::Duration;
 use commands::{Args, CommandResult, Error, error};
 use resp::{Reply, parse_integer};
 
+use crate::client::call::Call;
 use crate::client::connection::{Client, Closing, ReplyMode};
 use crate::client::describe::describe;
 use crate::client::handlers::connection;
 use crate::client::handlers::filter::Filter;
 use crate::client::pause::{PauseReason, PauseScope};
 use crate::core::Core;
-use crate::exec::server_commands::Call;
 use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
 
@@ -28,8 +28,8 @@ pub fn id(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// CLIENT INFO
-pub fn info(call: &mut Call<'_>) -> CommandResult {
-    let line = describe(call.client, call.core) + "\n";
+pub fn info(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let line = describe(call.client, core) + "\n";
     call.client.reply.verbatim("txt", &line);
     Ok(())
 }
@@ -39,7 +39,7 @@ pub fn info(call: &mut Call<'_>) -> CommandResult {
 pub fn lines(core: &Core, running: Option<&Client>, args: &Args<'_>) -> Result<Vec<(u64, String)>, Error> {
     let filter = Filter::parse(core, args)?;
     let running = running.filter(|_| filter.skips_caller != Some(true));
-    let clients = core.connections.clients.iter().chain(running).filter(|client| filter.matches(client));
+    let clients = core.clients.table.iter().chain(running).filter(|client| filter.matches(client));
     Ok(clients.map(|client| (client.id, describe(client, core))).collect())
 }
 
@@ -52,24 +52,24 @@ pub fn write_list(lines: &[(u64, String)], reply: &mut Reply) {
 }
 
 /// CLIENT KILL address | filter value [filter value ...]
-pub fn kill(call: &mut Call<'_>) -> CommandResult {
+pub fn kill(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     let old_form = args.len() == 3;
     let by_address = [args[0], args[1], b"addr", args[2], b"skipme", b"no"];
-    let filter = Filter::parse(call.core, &Args::new(if old_form { &by_address } else { args }))?;
-    let others = call.core.connections.clients.iter().filter(|client| filter.matches(client));
+    let filter = Filter::parse(core, &Args::new(if old_form { &by_address } else { args }))?;
+    let others = core.clients.table.iter().filter(|client| filter.matches(client));
     let others: Vec<u32> = others.map(|client| client.index).collect();
     let kills_caller =
         filter.skips_caller == Some(false) && !call.client.is_internal() && filter.matches(call.client);
     drop(filter);
     let mut killed = others.len() as i64;
     for index in others {
-        if let Some(client) = call.core.connections.clients.get(index) {
+        if let Some(client) = core.clients.table.get(index) {
             client.shut();
         }
-        call.core.abandon_wait(index);
+        core.abandon_wait(index);
         // There may be no further receive completion for it, so queue it for the event loop.
-        call.core.queue_flush(index);
+        core.queue_flush(index);
     }
     if kills_caller {
         call.client.closing = Closing::AfterReply;
@@ -181,7 +181,7 @@ pub fn no_touch(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// CLIENT PAUSE timeout [WRITE | ALL]
-pub fn pause(call: &mut Call<'_>) -> CommandResult {
+pub fn pause(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let what = match call.args.len() {
         3 => PauseScope::All,
         4 if call.args.is(3, "all") => PauseScope::All,
@@ -191,26 +191,26 @@ pub fn pause(call: &mut Call<'_>) -> CommandResult {
     };
     let ms = parse_integer(call.args[2]).ok_or(BAD_PAUSE)?;
     let ms = u64::try_from(ms).map_err(|_| NEGATIVE_PAUSE)?;
-    let now_ms = call.core.now_ms;
+    let now_ms = core.env.now_ms();
     let until =
         now_ms.checked_add(Duration::from_millis(ms).as_millis() as u64).filter(|t| *t < i64::MAX as u64);
-    call.core.connections.pause.start(PauseReason::Client, until.ok_or(BAD_PAUSE)?, what, now_ms);
-    call.core.update_expired_keys_mode();
+    core.pause.start(PauseReason::Client, until.ok_or(BAD_PAUSE)?, what, now_ms);
+    core.update_expired_keys_mode();
     call.client.reply.ok();
     Ok(())
 }
 
 /// CLIENT UNPAUSE
-pub fn unpause(call: &mut Call<'_>) -> CommandResult {
-    call.core.connections.pause.stop(PauseReason::Client);
-    call.core.update_expired_keys_mode();
-    call.core.resume_paused();
+pub fn unpause(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    core.pause.stop(PauseReason::Client);
+    core.update_expired_keys_mode();
+    core.resume_paused();
     call.client.reply.ok();
     Ok(())
 }
 
 /// CLIENT UNBLOCK id [TIMEOUT | ERROR]
-pub fn unblock(call: &mut Call<'_>) -> CommandResult {
+pub fn unblock(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let with_error = match call.args.len() {
         3 => false,
         4 if call.args.is(3, "timeout") => false,
@@ -218,20 +218,19 @@ pub fn unblock(call: &mut Call<'_>) -> CommandResult {
         _ => return Err(Error::new("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")),
     };
     let id = call.args.integer(2)?;
-    let core = &*call.core;
     let waits =
         |client: &&Client| client.blocked && core.can_unblock(core.session(client)) || client.awaits_sibling;
-    let client = call.core.connections.clients.iter().find(|client| client.id as i64 == id).filter(waits);
-    let waiting = client.map(|client| (call.core.session(client), client.awaits_sibling));
+    let client = core.clients.table.iter().find(|client| client.id as i64 == id).filter(waits);
+    let waiting = client.map(|client| (core.session(client), client.awaits_sibling));
     if let Some((session, elsewhere)) = waiting {
-        if let Some(client) = call.core.connections.clients.get(session.index).filter(|_| elsewhere) {
+        if let Some(client) = core.clients.table.get(session.index).filter(|_| elsewhere) {
             client.unblocked_with_error = Some(with_error);
         }
-        call.core.unblock(session, with_error);
+        core.unblock(session, with_error);
         if elsewhere {
-            for core in call.core.siblings.mesh.siblings() {
+            for sibling in core.mesh.siblings() {
                 let unblock = SizedMessage::new(|| Message::Unblock { session, with_error });
-                call.core.siblings.mesh.send_in_order(core, unblock);
+                core.mesh.send_in_order(sibling, unblock);
             }
         }
     }

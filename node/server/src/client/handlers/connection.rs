@@ -5,10 +5,10 @@ use commands::{CommandResult, Error, Origin, error};
 use resp::{Proto, Reply, parse_integer};
 
 use crate::client::access::Access;
+use crate::client::call::Call;
 use crate::client::connection::{Closing, ReplyMode};
 use crate::core::Core;
 use crate::exec::multi_commands;
-use crate::exec::server_commands::Call;
 use crate::process::REDIS_VERSION;
 
 const WRONG_PASSWORD: Error = Error::new("WRONGPASS invalid username-password pair or user is disabled.");
@@ -30,21 +30,21 @@ const BAD_NAME: Error = Error::new("ERR Client names cannot contain spaces, newl
 const NO_SUCH_DB: Error = Error::new("ERR SELECT is not allowed in cluster mode");
 
 /// AUTH password | user password
-pub fn auth(call: &mut Call<'_>) -> CommandResult {
+pub fn auth(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     let (user, password) = match args.len() {
-        2 if call.core.connections.users.default_user().needs_no_password() => return Err(NO_PASSWORD_SET),
+        2 if core.access.users.default_user().needs_no_password() => return Err(NO_PASSWORD_SET),
         2 => (acl::DEFAULT, args[1]),
         3 => (args[1], args[2]),
         _ => return Err(error::SYNTAX),
     };
-    log_in(call, user, password)?;
+    log_in(core, call, user, password)?;
     call.client.reply.ok();
     Ok(())
 }
 
-fn log_in(call: &mut Call<'_>, user: &[u8], password: &[u8]) -> CommandResult {
-    let right = call.core.log_in(call.client, call.args, user, password);
+fn log_in(core: &mut Core, call: &mut Call<'_>, user: &[u8], password: &[u8]) -> CommandResult {
+    let right = core.log_in(call.client, call.args, user, password);
     if right { Ok(()) } else { Err(WRONG_PASSWORD) }
 }
 
@@ -56,7 +56,7 @@ struct Hello<'a> {
 }
 
 /// HELLO [version [AUTH user password] [SETNAME name]]
-pub fn hello(call: &mut Call<'_>) -> CommandResult {
+pub fn hello(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     let proto = match args.get(1).map(|text| parse_integer(text)) {
         None => call.client.proto(),
@@ -81,7 +81,7 @@ pub fn hello(call: &mut Call<'_>) -> CommandResult {
         }
     }
     if let Some((user, password)) = options.user {
-        log_in(call, user, password)?;
+        log_in(core, call, user, password)?;
     }
     if call.client.access == Access::NotLoggedIn {
         return Err(HELLO_NEEDS_AUTH);
@@ -90,14 +90,14 @@ pub fn hello(call: &mut Call<'_>) -> CommandResult {
         call.client.name = args.to_bytes(index);
     }
     call.client.reply.proto = proto;
-    let (id, role) = (call.client.id, role_name(call.core));
+    let (id, role) = (call.client.id, role_name(core));
     let mode = if call.client.origin() == Origin::Ingress { "standalone" } else { "cluster" };
-    describe_server(&mut call.client.reply, id, mode, role, &call.core.config.general.availability_zone);
+    describe_server(&mut call.client.reply, id, mode, role, &core.env.config().general.availability_zone);
     Ok(())
 }
 
 fn role_name(core: &Core) -> &'static str {
-    if core.node.cluster.myself().is_replica() { "replica" } else { "master" }
+    if core.cluster.myself().is_replica() { "replica" } else { "master" }
 }
 
 fn describe_server(reply: &mut Reply, id: u64, mode: &str, role: &str, zone: &str) {
@@ -156,30 +156,30 @@ pub fn quit(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// RESET
-pub fn reset(call: &mut Call<'_>) -> CommandResult {
-    multi_commands::drop_transaction(call);
-    call.core.forget_subscriptions(call.client);
-    call.core.forget_monitor(call.client);
-    let session = call.core.session(call.client);
-    call.core.observers.maintenance.clients.remove(&session);
-    call.core.stop_tracking(call.client);
+pub fn reset(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    multi_commands::drop_transaction(core, call);
+    core.forget_subscriptions(call.client);
+    core.forget_monitor(call.client);
+    let session = core.session(call.client);
+    core.maintenance.clients.remove(&session);
+    core.stop_tracking(call.client);
     let client = &mut *call.client;
     client.reply.proto = Proto::Resp2;
     client.name = bytes::Bytes::new();
     (client.readonly, client.asking, client.no_evict, client.no_touch) = (false, false, false, false);
     client.db = 0;
     client.reply_mode = ReplyMode::On;
-    call.core.set_default_user(client);
+    core.set_default_user(client);
     client.reply.simple("RESET");
     Ok(())
 }
 
 /// SELECT index
-pub fn select(call: &mut Call<'_>) -> CommandResult {
-    let (settings, number) = (&call.core.data.settings, call.args.integer(1)?);
+pub fn select(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let (settings, number) = (&core.data.settings, call.args.integer(1)?);
     // A node that sends slots may fill every database that clients of this process can reach.
     let fills_ingress = call.client.import.is_some()
-        && call.core.process.ingress_port != 0
+        && core.env.process().ingress_port != 0
         && settings.databases > settings.cluster_databases;
     let origin = if fills_ingress { Origin::Ingress } else { call.client.origin() };
     if settings.lacks_databases(origin) && (1..16).contains(&number) {

@@ -80,7 +80,7 @@ fn test<'a>(core: &'a Core, name: &str, value: &'a [u8]) -> Result<Test<'a>, Err
         "name" => Box::new(move |client| client.name == value),
         "lib-name" => Box::new(move |client| client.lib_name == value),
         "lib-ver" => Box::new(move |client| client.lib_version == value),
-        "user" if core.connections.users.get(value).is_some() => {
+        "user" if core.access.users.get(value).is_some() => {
             Box::new(move |client| client.user.name() == value)
         }
         "user" => return Err(Error::text(format!("ERR No such user '{shown}'"))),
@@ -98,7 +98,7 @@ fn test<'a>(core: &'a Core, name: &str, value: &'a [u8]) -> Result<Test<'a>, Err
             let seconds =
                 seconds.ok_or_else(|| Error::text(format!("ERR {name} should be greater than 0")))?;
             let (until_ms, is_idle) =
-                (core.now_ms.saturating_sub(seconds.saturating_mul(1000)), name == "idle");
+                (core.env.now_ms().saturating_sub(seconds.saturating_mul(1000)), name == "idle");
             Box::new(move |client| until_ms >= if is_idle { client.active_ms } else { client.created_ms })
         }
         "type" => match &value.to_ascii_lowercase()[..] {

@@ -3,7 +3,8 @@
 use commands::{CommandResult, Error, error};
 use resp::Proto;
 
-use crate::exec::server_commands::Call;
+use crate::client::call::Call;
+use crate::core::Core;
 use crate::process::listeners::ListenerKind;
 
 const NEEDS_RESP3: Error = Error::new("ERR Maintenance notifications require RESP3");
@@ -12,7 +13,7 @@ const NEEDS_RESP3: Error = Error::new("ERR Maintenance notifications require RES
 const ENDPOINT_TYPES: [&str; 5] = ["internal-ip", "internal-fqdn", "external-ip", "external-fqdn", "none"];
 
 /// CLIENT MAINT_NOTIFICATIONS ON | OFF [moving-endpoint-type type]
-pub fn notifications(call: &mut Call<'_>) -> CommandResult {
+pub fn notifications(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let args = &call.args;
     let has_type =
         args.len() == 5 && args.is(3, "moving-endpoint-type") && ENDPOINT_TYPES.iter().any(|t| args.is(4, t));
@@ -23,12 +24,12 @@ pub fn notifications(call: &mut Call<'_>) -> CommandResult {
     if on && call.client.reply.proto != Proto::Resp3 {
         return Err(NEEDS_RESP3);
     }
-    let session = call.core.session(call.client);
+    let session = core.session(call.client);
     // A client of the ingress knows no slots and no nodes.
     if on && call.client.listener != ListenerKind::Ingress {
-        call.core.start_maintenance_notifications(session);
+        core.start_maintenance_notifications(session);
     } else {
-        call.core.observers.maintenance.clients.remove(&session);
+        core.maintenance.clients.remove(&session);
     }
     call.client.reply.ok();
     Ok(())

@@ -45,19 +45,19 @@ impl Push {
 impl Core {
     /// Sends maintenance notifications to `session` from now on.
     pub fn start_maintenance_notifications(&mut self, session: SessionId) {
-        let maintenance = &mut self.observers.maintenance;
+        let maintenance = &mut self.maintenance;
         if maintenance.clients.is_empty() {
-            (maintenance.slots, maintenance.migrating) = (self.node.cluster.myself().slots.clone(), false);
+            (maintenance.slots, maintenance.migrating) = (self.cluster.myself().slots.clone(), false);
         }
         maintenance.clients.insert(session);
     }
 
     /// Tells that the pause of a manual failover begins or ends.
     pub fn notify_of_failover(&mut self, begins: bool) {
-        if std::mem::replace(&mut self.observers.maintenance.failing_over, begins) == begins {
+        if std::mem::replace(&mut self.maintenance.failing_over, begins) == begins {
             return;
         }
-        let seconds = self.config.cluster.manual_failover_timeout.div_ceil(1000) as i64;
+        let seconds = self.env.config().cluster.manual_failover_timeout.div_ceil(1000) as i64;
         self.notify_of_maintenance(|core, _, push| {
             if begins {
                 push.begin("FAILING_OVER", 2).integer(seconds);
@@ -69,17 +69,17 @@ impl Core {
     }
 
     fn write_shards(&self, reply: &mut Reply) {
-        reply.bulk(format!("[\"{}\"]", self.node.cluster.myself().shard_id).as_bytes());
+        reply.bulk(format!("[\"{}\"]", self.cluster.myself().shard_id).as_bytes());
     }
 
     /// Tells of slots that have left for other shards since the last look, or are on their way.
     pub fn notify_of_slot_moves(&mut self, now: u64) {
-        let (maintenance, cluster) = (&mut self.observers.maintenance, &self.node.cluster);
+        let (maintenance, cluster) = (&mut self.maintenance, &self.cluster);
         if maintenance.clients.is_empty() || now < maintenance.next_look {
             return;
         }
         maintenance.next_look = now + LOOK_MS;
-        let (myself, exports) = (cluster.myself(), &self.node.exports);
+        let (myself, exports) = (cluster.myself(), &self.migration.exports);
         if maintenance.slots == myself.slots && exports.is_empty() && !maintenance.migrating {
             return;
         }
@@ -106,7 +106,7 @@ impl Core {
     }
 
     fn write_moves(&self, moved: &[(NodeIndex, String)], transport: ClientTransport, push: &mut Push) {
-        let cluster = &self.node.cluster;
+        let cluster = &self.cluster;
         let address = |node: &Node| {
             let (host, port) = cluster.endpoint(node, transport);
             (!host.is_empty() && !host.contains([':', '?'])).then(|| format!("{host}:{port}"))
@@ -131,7 +131,7 @@ impl Core {
     /// Pushes what `write` writes for each client.
     fn notify_of_maintenance(&mut self, write: impl Fn(&Core, ClientTransport, &mut Push)) {
         let id = (random_u64() >> 12) as i64; // JavaScript's numbers have 53 bits.
-        for session in self.observers.maintenance.clients.clone() {
+        for session in self.maintenance.clients.clone() {
             let mut push = Push { id, reply: Reply::new(Proto::Resp3) };
             write(
                 self,

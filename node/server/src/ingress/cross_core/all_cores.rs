@@ -47,10 +47,10 @@ impl Core {
 
     /// Runs a data command on all cores, as one call.
     pub fn run_on_each_core(&mut self, request: Request<'_>) -> Vec<Outcome> {
-        let leader = self.index;
+        let leader = self.env.index();
         let parts = self.on_cores(&self.all_cores(), |core| {
             let request =
-                if core.index == leader { request } else { request.step(request.found, request.words) };
+                if core.env.index() == leader { request } else { request.step(request.found, request.words) };
             core.run_for_leader(request, &mut |_| ())
         });
         parts.into_iter().map(Parcel::open).collect()
@@ -61,7 +61,7 @@ impl Core {
     pub fn counts_moving_keys(&self, found: CommandRef) -> bool {
         use ServerCommand::{ClusterCountkeysinslot, ClusterGetkeysinslot, Info};
         matches!(found.command.run, Run::Server(Info | ClusterCountkeysinslot | ClusterGetkeysinslot))
-            && self.process.cores_holding_writes.load(Ordering::Relaxed) > 0
+            && self.env.process().cores_holding_writes.load(Ordering::Relaxed) > 0
     }
 
     /// Runs a server command. Within a unit, one about the whole server runs on all cores.
@@ -81,12 +81,12 @@ impl Core {
                 | ServerCommand::ConfigSet
                 | ServerCommand::HotkeysStart
         );
-        if self.siblings.unit.is_open && self.siblings.unit.leads && !stays_here {
+        if self.coordinator.is_open && self.coordinator.leads && !stays_here {
             if is_report(command, args) {
                 return self.report_of_all_cores(client, command, args);
             }
             // Of an order to move slots, only the part of their owner succeeds.
-            let merge = merge_of(&self.config, command, args).unwrap_or(ReplyMerge::FirstSuccess);
+            let merge = merge_of(self.env.config(), command, args).unwrap_or(ReplyMerge::FirstSuccess);
             if self.spans_process(found, args) {
                 let request = Request { found, words: args, proto: client.proto(), context };
                 self.run_parts(client, request, merge);
@@ -102,8 +102,7 @@ impl Core {
         command: ServerCommand,
         args: &Args<'_>,
     ) -> CommandResult {
-        let (db, words, siblings): (_, &[&[u8]], Cores) =
-            (client.db, args, self.siblings.mesh.siblings().collect());
+        let (db, words, siblings): (_, &[&[u8]], Cores) = (client.db, args, self.mesh.siblings().collect());
         let collect = |core: &Core, client: Option<&Client>| {
             CoreReport::collect(
                 core,
@@ -129,7 +128,7 @@ impl Core {
             self.collect_moving_slots(&cores);
         } else {
             // This part may concern the client itself, as CLIENT KILL does.
-            cores.retain(|core| *core != self.index);
+            cores.retain(|core| *core != self.env.index());
             let earlier = std::mem::replace(&mut client.reply, Reply::new(proto));
             if let Err(error) = run(self, client) {
                 self.fail(&mut client.reply, (0, 0), &error);

@@ -11,9 +11,9 @@ use resp::Reply;
 use crate::blocking::unblock::WaitResult;
 use crate::blocking::{Blocked, Spread};
 use crate::client::reply_queue::ReplyEntry;
+use crate::command::{Demand, Obstacle};
 use crate::coordinator::distinct;
 use crate::core::Core;
-use crate::exec::admission::{Demand, Obstacle};
 use crate::ingress::cross_core::keys::{Request, copies};
 use crate::ingress::to_bytes;
 use crate::mesh::frame::Words;
@@ -27,17 +27,16 @@ impl Core {
         let (session, keys): (_, Words<'_>) =
             (context.session, block.keys.iter().map(|key| &key[..]).collect());
         let owners = self.locate(Demand::step(found), &keys, context).map_err(Obstacle::into_error)?;
-        let (number, earlier) =
-            self.on_core(session.core, |home| match home.observers.blocked.get(session) {
-                Some(Blocked { spread: Spread::Home(number, cores), .. }) => {
-                    (*number, Parcel::new(|| cores.clone()))
-                }
-                _ => (home.observers.blocked.next_spread(), Parcel::new(Vec::new)),
-            });
+        let (number, earlier) = self.on_core(session.core, |home| match home.blocked.get(session) {
+            Some(Blocked { spread: Spread::Home(number, cores), .. }) => {
+                (*number, Parcel::new(|| cores.clone()))
+            }
+            _ => (home.blocked.next_spread(), Parcel::new(Vec::new)),
+        });
         let cores = distinct(owners.iter().copied().chain(earlier.open()).chain([session.core]));
         self.on_cores(&cores, |core| {
-            let is_home = core.index == session.core;
-            let own = keys.iter().zip(&owners).filter(|(_, owner)| **owner == core.index);
+            let is_home = core.env.index() == session.core;
+            let own = keys.iter().zip(&owners).filter(|(_, owner)| **owner == core.env.index());
             let block = Block {
                 keys: copies(own.map(|(key, _)| key)),
                 deadline_ms: block.deadline_ms.filter(|_| is_home),
@@ -46,7 +45,7 @@ impl Core {
             };
             let mut wait = Blocked::new(found, copies(words), Slot::ZERO, block, proto, context);
             wait.spread = if is_home { Spread::Home(number, cores.to_vec()) } else { Spread::Copy(number) };
-            core.observers.blocked.add_spread(session, wait);
+            core.blocked.add_spread(session, wait);
             core.update_event_recording();
         });
         Ok(())
@@ -55,7 +54,7 @@ impl Core {
     /// Within a unit: runs the command of a spread wait again, if the client still waits.
     pub fn rerun_spread_wait(&mut self, session: SessionId) {
         let wait = self.on_core(session.core, |home| {
-            let wait = home.observers.blocked.get(session).filter(|wait| wait.spread != Spread::No);
+            let wait = home.blocked.get(session).filter(|wait| wait.spread != Spread::No);
             Parcel::new(|| wait.map(Blocked::copied))
         });
         let Some(Blocked { found, args, proto, context, .. }) = wait.open() else { return };
@@ -64,7 +63,7 @@ impl Core {
         // As with a wait in one slot, a lack of memory does not end it.
         let flags = found.command.flags & !commands::table::DENYOOM;
         let admitted = match self.admit(Demand::request(found, flags), args, context) {
-            Err(Obstacle::Later | Obstacle::State(_)) => return self.observers.blocked.postpone(session),
+            Err(Obstacle::Later | Obstacle::State(_)) => return self.blocked.postpone(session),
             Err(Obstacle::Route(error)) => Err(error),
             Ok(()) => self
                 .on_core(session.core, |home| {
@@ -87,11 +86,11 @@ impl Core {
 
     /// Gives the client its reply, behind the append-only files of the cores that took part.
     fn finish_spread_wait(&mut self, session: SessionId, resp: &[u8], end: WaitResult) {
-        let commits = if self.config.persistence.appendonly { self.siblings.unit.held.len() } else { 0 };
+        let commits = if self.env.config().persistence.appendonly { self.coordinator.held.len() } else { 0 };
         let commit = self.on_core(session.core, |home| {
-            let client = home.connections.clients.get(session.index).filter(|_| commits > 0);
+            let client = home.clients.table.get(session.index).filter(|_| commits > 0);
             let commit = client.map(|client| {
-                client.reserve_reply(ReplyEntry::Commit(commits), &mut home.connections.spare_queues)
+                client.reserve_reply(ReplyEntry::Commit(commits), &mut home.clients.spare_queues)
             });
             let mut reply = Reply::default();
             reply.raw(resp);

@@ -13,9 +13,9 @@ use crate::client::exec_context::ExecContext;
 use crate::client::gather::{array, line_number};
 use crate::cluster_node::route;
 use crate::cluster_node::route::KeySlots;
+use crate::command::{Demand, Obstacle};
 use crate::coordinator::distinct;
 use crate::core::Core;
-use crate::exec::admission::{Demand, Obstacle};
 use crate::ingress::cross_core::all_cores::is_on_all_keys;
 use crate::ingress::cross_core::lend::has_patterns;
 use crate::ingress::to_bytes;
@@ -90,10 +90,13 @@ impl Core {
         let request = Request { found, words: args, proto: reply.proto, context };
         let keys = keys_of(found, args);
         let owners = self.locate(Demand::step(found), &keys, context).map_err(Obstacle::into_error)?;
-        let first = owners.first().copied().unwrap_or(self.index);
+        let first = owners.first().copied().unwrap_or(self.env.index());
         let on_one_core =
             owners.iter().all(|core| *core == first) && !has_patterns(found, args) && !is_on_all_keys(found);
-        if on_one_core && first == self.index && !(context.may_block && found.command.has(table::BLOCKING)) {
+        if on_one_core
+            && first == self.env.index()
+            && !(context.may_block && found.command.has(table::BLOCKING))
+        {
             return self.run_data(reply, found, args, slot_of(found, args), context);
         }
         self.begin_batch();
@@ -151,15 +154,15 @@ impl Core {
     ) -> Outcome {
         let Some((items, options)) = request.words[first..].split_at_checked(owners.len() * width) else {
             // A value is missing, which the handler says before it looks at a key.
-            return self.run_at(self.index, request);
+            return self.run_at(self.env.index(), request);
         };
         let items_of = |core: u16| {
             items.chunks(width).zip(owners).filter(move |(_, owner)| **owner == core).map(|(item, _)| item)
         };
         let run_piece = |core: &mut Core, counts: bool| {
-            let count = IntegerText::new(items_of(core.index).count() as i64);
+            let count = IntegerText::new(items_of(core.env.index()).count() as i64);
             let mut words = Words::from_slice(&[request.words[0], count.as_bytes()][..first]);
-            items_of(core.index).chain([options]).for_each(|item| words.extend_from_slice(item));
+            items_of(core.env.index()).chain([options]).for_each(|item| words.extend_from_slice(item));
             core.run_for_leader(
                 Request { words: &words, context: ExecContext { counts, ..request.context }, ..request },
                 &mut |_| (),
@@ -169,14 +172,15 @@ impl Core {
         let has = |option: &[u8]| options.iter().any(|word| word.eq_ignore_ascii_case(option));
         if name == "msetnx" || has(b"nx") || has(b"xx") {
             // If the condition fails on one core, the reply of that core is the whole outcome.
-            let fails =
-                |core: &mut Core| items_of(core.index).any(|item| core.key_exists(item[0]) != has(b"xx"));
+            let fails = |core: &mut Core| {
+                items_of(core.env.index()).any(|item| core.key_exists(item[0]) != has(b"xx"))
+            };
             let failed = self.on_cores(&cores, |core| core.in_database(request.context.db, fails));
             if let Some(place) = failed.iter().position(|fails| *fails) {
                 return self.on_core(cores[place], |core| run_piece(core, true)).open();
             }
         }
-        let pieces = self.on_cores(&cores, |core| run_piece(core, core.index == cores[0]));
+        let pieces = self.on_cores(&cores, |core| run_piece(core, core.env.index() == cores[0]));
         let mut pieces: Vec<Outcome> = pieces.into_iter().map(Parcel::open).collect();
         let mut reply = Reply::new(request.proto);
         match name {

@@ -19,9 +19,9 @@ use store::SlotTable;
 use crate::client::exec_context::ExecContext;
 use crate::client::gather::line_number;
 use crate::cluster_node::route::{CROSS_SLOT, TRY_AGAIN};
+use crate::command::{Demand, Obstacle};
 use crate::coordinator::distinct;
 use crate::core::Core;
-use crate::exec::admission::{Demand, Obstacle};
 use crate::ingress::cross_core::keys::{Outcome, Request};
 use crate::mesh::frame::Words;
 use crate::mesh::sized_message::Parcel;
@@ -86,7 +86,7 @@ impl Core {
         let exchange = |core: &mut Core| {
             core.in_database(context.db, |core| {
                 loans.each(
-                    |owner| owner == core.index,
+                    |owner| owner == core.env.index(),
                     |slot, table| core.data.keys.exchange_uncounted(slot, table),
                 );
             })
@@ -131,12 +131,12 @@ impl Core {
     /// Does for this core's keys what only their owner can: deletes the expired ones, and remembers who has read them.
     /// Returns the place of the first one that exists.
     fn prepare_keys(&mut self, request: Request<'_>, keys: &[&[u8]], owners: &[u16]) -> Option<usize> {
-        let (Request { found, context, .. }, index) = (request, self.index);
+        let (Request { found, context, .. }, index) = (request, self.env.index());
         let own = || (0..keys.len()).filter(|place| owners[*place] == index);
         let first =
             self.in_database(context.db, |core| own().filter(|place| core.key_exists(keys[*place])).min());
         if context.tracks && found.command.has(table::READONLY) {
-            own().for_each(|place| self.observers.tracking.table.remember(keys[place], context.session));
+            own().for_each(|place| self.tracking.table.remember(keys[place], context.session));
             self.update_event_recording();
         }
         first
@@ -148,8 +148,10 @@ impl Core {
         loans: &Loans,
         written: Option<&[u8]>,
     ) -> (Parcel<Outcome>, Parcel<Option<OwnersPart>>) {
-        let (index, request) =
-            (self.index, Request { context: ExecContext { tracks: false, ..request.context }, ..request });
+        let (index, request) = (
+            self.env.index(),
+            Request { context: ExecContext { tracks: false, ..request.context }, ..request },
+        );
         loans.each(
             |owner| owner != index,
             |slot, table| self.data.keys.borrow_table(slot, std::mem::take(table)),

@@ -14,9 +14,9 @@ use crate::client::exec_context::ExecContext;
 use crate::client::pause::MAY_WRITE;
 use crate::cluster_node::route;
 use crate::cluster_node::route::{KeysPresent, Route, RouteFlags};
+use crate::command::{Demand, Obstacle};
 use crate::coordinator::{Cores, distinct};
 use crate::core::Core;
-use crate::exec::admission::{Demand, Obstacle};
 use crate::ingress::cross_core::all_cores::is_on_all_keys;
 use crate::ingress::cross_core::keys::keys_of;
 use crate::ingress::forward::is_script;
@@ -36,20 +36,20 @@ struct Question {
 impl Core {
     /// Whether this core serves `slot`, and no keys of it are on their way out.
     pub fn serves_settled(&self, slot: Slot) -> bool {
-        self.node.cluster.serves(slot) && self.node.cluster.migrating_to(slot).is_none()
+        self.cluster.serves(slot) && self.cluster.migrating_to(slot).is_none()
     }
 
     /// Asks the cores that a command needs whether it may run.
     pub fn admit(&mut self, demand: Demand, args: &Args<'_>, context: ExecContext) -> Result<(), Obstacle> {
-        let (found, question) = (demand.found, Question { leader: self.index, demand, context });
+        let (found, question) = (demand.found, Question { leader: self.env.index(), demand, context });
         // A message touches no data, and scripts send many.
         let spans = self.spans_process(found, args) && !found.command.has(table::PUBSUB);
         if spans || is_on_all_keys(found) || self.counts_moving_keys(found) {
             return self.ask_all_cores(question);
         }
         if is_script(found)
-            && (self.process.cores_holding_writes.load(Ordering::Relaxed) > 0
-                || self.process.shutdown.is_asked())
+            && (self.env.process().cores_holding_writes.load(Ordering::Relaxed) > 0
+                || self.env.process().shutdown.is_asked())
         {
             self.ask_all_cores(question)?;
         }
@@ -63,9 +63,9 @@ impl Core {
         let answers = self.on_cores(&self.all_cores(), |core| {
             let writes = question.demand.found.command.flags & MAY_WRITE != 0;
             // Keys that are granted, or that MIGRATE is sending, would be seen on two cores.
-            let cluster = &core.node.cluster;
+            let cluster = &core.cluster;
             let is_migrating = (writes || cluster.has_open_slots())
-                && core.node.migrate.migrating_keys.holds_any()
+                && core.migration.migrate.migrating_keys.holds_any()
                 || cluster.has_granted_to_sibling();
             let answer = match core.obstacle(question, is_migrating) {
                 // The script may never come to this core.
@@ -87,8 +87,8 @@ impl Core {
     ) -> Result<Cores, Obstacle> {
         let slots: SmallVec<[Slot; 12]> = keys.iter().map(|key| key_slot(key)).collect();
         self.confirm_owners(&slots);
-        let question = Question { leader: self.index, demand, context };
-        let owner = |(key, slot): (&&[u8], Slot)| match self.siblings.unit.owners.get(&slot) {
+        let question = Question { leader: self.env.index(), demand, context };
+        let owner = |(key, slot): (&&[u8], Slot)| match self.coordinator.owners.get(&slot) {
             Some(core) => Ok(*core),
             None => self.follow_key(question, key),
         };
@@ -97,30 +97,33 @@ impl Core {
 
     /// The usual case, in one job for all: the cores that this one takes for the owners are, and admit any command.
     pub fn confirm_owners(&mut self, slots: &[Slot]) {
-        let new = slots.iter().filter(|slot| !self.siblings.unit.owners.contains_key(slot));
-        let guesses: SmallVec<[(Slot, u16); 12]> =
-            new.map(|slot| (*slot, self.node.cluster.serving_sibling(*slot).unwrap_or(self.index))).collect();
+        let new = slots.iter().filter(|slot| !self.coordinator.owners.contains_key(slot));
+        let guesses: SmallVec<[(Slot, u16); 12]> = new
+            .map(|slot| (*slot, self.cluster.serving_sibling(*slot).unwrap_or(self.env.index())))
+            .collect();
         let cores = distinct(guesses.iter().map(|(_, core)| *core));
         let confirmed = self.on_cores(&cores, |core| {
             core.holds_nothing_back()
                 && !core.refuses_commands()
-                && guesses.iter().all(|(slot, owner)| *owner != core.index || core.serves_settled(*slot))
+                && guesses
+                    .iter()
+                    .all(|(slot, owner)| *owner != core.env.index() || core.serves_settled(*slot))
         });
         let is_confirmed =
             |(_, core): &(Slot, u16)| cores.binary_search(core).is_ok_and(|place| confirmed[place]);
-        self.siblings.unit.owners.extend(guesses.into_iter().filter(is_confirmed));
+        self.coordinator.owners.extend(guesses.into_iter().filter(is_confirmed));
     }
 
     /// Whether the cluster is up, and no pause or migration holds commands back.
     pub fn holds_nothing_back(&self) -> bool {
-        self.node.cluster.is_ok()
-            && self.connections.pause.until_ms(self.now_ms).is_none()
-            && !self.node.migrate.migrating_keys.holds_any()
+        self.cluster.is_ok()
+            && self.pause.until_ms(self.env.now_ms()).is_none()
+            && !self.migration.migrate.migrating_keys.holds_any()
     }
 
     /// Asks one core after another for `key`, as a cluster client follows MOVED and ASK.
     fn follow_key(&mut self, question: Question, key: &[u8]) -> Result<u16, Obstacle> {
-        let (mut at, mut asking) = (self.index, false);
+        let (mut at, mut asking) = (self.env.index(), false);
         for _ in 0..HOPS_MAX {
             let answer = self.on_core(at, |core| {
                 let answer = core.next_hop(question, key, asking);
@@ -140,37 +143,31 @@ impl Core {
         asking: bool,
     ) -> Result<Option<(u16, bool)>, Obstacle> {
         self.take_arrived_slots();
-        self.siblings.mesh.send_early();
+        self.mesh.send_early();
         let (slot, route_flags) = (key_slot(key), RouteFlags { asking, ..RouteFlags::default() });
-        let route =
-            route::route(&self.node.cluster, question.demand.found.command, slot, route_flags, || {
-                let (mut presence, entry) =
-                    (KeysPresent::default(), self.data.keys.get_in(question.context.db, slot, key));
-                presence.add(key, entry.is_some_and(|entry| !entry.is_expired(self.now_ms)));
-                presence
-            });
+        let route = route::route(&self.cluster, question.demand.found.command, slot, route_flags, || {
+            let (mut presence, entry) =
+                (KeysPresent::default(), self.data.keys.get_in(question.context.db, slot, key));
+            presence.add(key, entry.is_some_and(|entry| !entry.is_expired(self.env.now_ms())));
+            presence
+        });
         if let Route::Node(node) | Route::Ask(node) = route
             && let Some(core) = self.core_of_node(node)
         {
             return Ok(Some((core, matches!(route, Route::Ask(_)))));
         }
         if route != Route::Here {
-            return Err(Obstacle::Route(route::refusal(
-                route,
-                &self.node.cluster,
-                slot,
-                route_flags.transport,
-            )));
+            return Err(Obstacle::Route(route::refusal(route, &self.cluster, slot, route_flags.transport)));
         }
         // Reads wait too: the new owner may already take writes.
-        self.obstacle(question, self.node.migrate.migrating_keys.holds_slot(slot)).map(|()| None)
+        self.obstacle(question, self.migration.migrate.migrating_keys.holds_slot(slot)).map(|()| None)
     }
 
     /// Checks a command on this core. If it has to wait, its leader is told when to try again.
     fn obstacle(&mut self, question: Question, is_migrating: bool) -> Result<(), Obstacle> {
         let admitted = self.check_owner(question.demand, is_migrating);
         if let Err(Obstacle::Later) = admitted {
-            self.siblings.unit.postponed.insert(question.leader);
+            self.coordinator.postponed.insert(question.leader);
         }
         admitted
     }

@@ -23,8 +23,8 @@ use crate::client::reply_queue::ReplyEntry;
 use crate::client::transaction::Transaction;
 use crate::cluster_node::route;
 use crate::cluster_node::route::KeySlots;
+use crate::command::{Demand, Obstacle};
 use crate::core::Core;
-use crate::exec::admission::{Demand, Obstacle};
 use crate::ingress::cross_core::all_cores::is_on_all_keys;
 use crate::ingress::cross_core::keys::keys_of;
 use crate::ingress::cross_core::lend::has_patterns;
@@ -40,7 +40,9 @@ impl Core {
             (Run::Data(_), KeySlots::None) => is_on_all_keys(found),
             (Run::Server(ServerCommand::Migrate), _) => false,
             (Run::Server(ServerCommand::Watch), _) | (_, KeySlots::Across) => true,
-            (_, KeySlots::In(_)) => is_script(found) && !self.config.ringmaster.ingress_parallel_scripts,
+            (_, KeySlots::In(_)) => {
+                is_script(found) && !self.env.config().ringmaster.ingress_parallel_scripts
+            }
             (_, KeySlots::None) => is_script(found),
         }
     }
@@ -53,7 +55,7 @@ impl Core {
         args: &Args<'_>,
         slot: Option<Slot>,
     ) -> CommandResult {
-        let splits = self.config.ringmaster.ingress_split_commands && part_width(found).is_some();
+        let splits = self.env.config().ringmaster.ingress_split_commands && part_width(found).is_some();
         let is_unit = match found.command.run {
             Run::Server(ServerCommand::Exec) => {
                 client.transaction.as_deref().is_some_and(|t| self.is_unit(t))
@@ -75,14 +77,14 @@ impl Core {
             () if self.spans_process(found, args) => self.run_on_process(client, found, args),
             () => return self.run_here(client, found, args, slot),
         };
-        client.release_ready(&mut self.connections.spare_queues);
+        client.release_ready(&mut self.clients.spare_queues);
         outcome
     }
 
     /// Whether a transaction runs and needs more than data commands on one slot, with its watched keys on that core.
     fn is_unit(&self, transaction: &Transaction) -> bool {
         let is_plain = |slot: Slot| {
-            let watched_there = match self.node.cluster.serving_sibling(slot) {
+            let watched_there = match self.cluster.serving_sibling(slot) {
                 Some(core) => {
                     !transaction.watches && transaction.watched_siblings.iter().all(|one| *one == core)
                 }
@@ -133,10 +135,10 @@ impl Core {
         }
         // The reply follows what the siblings have to write to their files, and the invalidations that they send.
         let siblings_follow =
-            self.config.persistence.appendonly || self.observers.tracking.of(client.index).is_some();
-        let waits = self.siblings.unit.leads && siblings_follow && !client.is_muted();
+            self.env.config().persistence.appendonly || self.tracking.of(client.index).is_some();
+        let waits = self.coordinator.leads && siblings_follow && !client.is_muted();
         let commit =
-            waits.then(|| client.reserve_reply(ReplyEntry::Commit(0), &mut self.connections.spare_queues));
+            waits.then(|| client.reserve_reply(ReplyEntry::Commit(0), &mut self.clients.spare_queues));
         let mark = client.reply.mark();
         if let Err(error) = self.call(client, found, args, None) {
             self.fail(&mut client.reply, mark, &error);
@@ -144,15 +146,15 @@ impl Core {
         let (session, suspended) =
             (self.session(client), self.scripting.running().map(|script| script.origin));
         if let Some((reply_seq, queue)) = commit.zip(client.reply_queue.as_mut()) {
-            let all = self.siblings.mesh.cores() - 1;
+            let all = self.mesh.cores() - 1;
             queue.expect_commits(
                 reply_seq,
                 if suspended.is_some() { all } else { self.request_commits(session, reply_seq) },
             );
-            client.release_ready(&mut self.connections.spare_queues);
+            client.release_ready(&mut self.clients.spare_queues);
         }
         if suspended.is_some() {
-            self.siblings.unit.commit = commit.map(|reply_seq| (session, reply_seq));
+            self.coordinator.commit = commit.map(|reply_seq| (session, reply_seq));
             self.set_siblings_busy(suspended);
             self.release_siblings();
         } else {
@@ -164,7 +166,7 @@ impl Core {
     /// Ends a unit whose script had been suspended.
     pub fn end_suspended_unit(&mut self) {
         self.set_siblings_busy(None);
-        if let Some((session, reply_seq)) = self.siblings.unit.commit.take() {
+        if let Some((session, reply_seq)) = self.coordinator.commit.take() {
             self.request_commits(session, reply_seq);
         }
         self.end_unit(true);

@@ -22,8 +22,8 @@ use crate::storage::aof::files::Folder;
 /// # Errors
 /// One sentence for the log.
 pub async fn import_files(core: &RefCell<Core>) -> Result<(), String> {
-    let (files, mut feed) = (files_to_import(&core.borrow().config)?, Feed::replacing_all());
-    let may_truncate = core.borrow().config.persistence.aof_load_truncated;
+    let (files, mut feed) = (files_to_import(core.borrow().env.config())?, Feed::replacing_all());
+    let may_truncate = core.borrow().env.config().persistence.aof_load_truncated;
     for path in &files {
         let failure = |why: &str| format!("{} cannot be imported: {why}. Exiting.", path.display());
         read_file(core, path, &mut feed).await.map_err(|why| failure(&why))?;
@@ -39,7 +39,7 @@ pub async fn import_files(core: &RefCell<Core>) -> Result<(), String> {
             path.display()
         );
     }
-    warn_of_others(&core.borrow().config, &files);
+    warn_of_others(core.borrow().env.config(), &files);
     core.borrow_mut().finish_import()
 }
 
@@ -70,7 +70,8 @@ fn warn_of_others(config: &Config, imported: &[PathBuf]) {
 async fn read_file(core: &RefCell<Core>, path: &Path, feed: &mut Feed) -> Result<(), String> {
     let (mut file, mut buffer) = (fs::File::open(path).map_err(|e| reason(&e))?, vec![0; READ_BYTES]);
     let mut len = file.read(&mut buffer).map_err(|e| reason(&e))?;
-    if rdb::load::begins_file(&buffer[..len]) || path.ends_with(&core.borrow().config.persistence.dbfilename)
+    if rdb::load::begins_file(&buffer[..len])
+        || path.ends_with(&core.borrow().env.config().persistence.dbfilename)
     {
         feed.expect_snapshot(core.borrow().snapshot_loader());
     }
@@ -87,7 +88,7 @@ async fn read_file(core: &RefCell<Core>, path: &Path, feed: &mut Feed) -> Result
 impl Core {
     /// A reader of snapshots that checks them as the configuration says.
     pub fn snapshot_loader(&self) -> Loader {
-        Loader::new(self.config.persistence.rdbchecksum, self.data.settings.restore_checks.versions)
+        Loader::new(self.env.config().persistence.rdbchecksum, self.data.settings.restore_checks.versions)
     }
 
     fn finish_import(&mut self) -> Result<(), String> {
@@ -95,7 +96,7 @@ impl Core {
         let stored = self.on_cores(&self.all_cores(), |core| {
             core.end_loading();
             core.finish_aof();
-            if core.config.persistence.appendonly {
+            if core.env.config().persistence.appendonly {
                 core.aof_error().is_none()
             } else {
                 core.save_despite_running().is_ok()
@@ -105,7 +106,7 @@ impl Core {
             return Err("The imported data cannot be stored: see above. Exiting.".to_owned());
         }
         // If the mark came back after a power failure, the next start would drop all that was written since.
-        let mark = unfinished_mark(&self.config, &self.process.cores);
+        let mark = unfinished_mark(self.env.config(), &self.env.process().cores);
         let removed =
             fs::remove_file(&mark).and_then(|()| fs::File::open(mark.with_file_name("."))?.sync_all());
         removed.map_err(|e| format!("{} cannot be removed: {}. Exiting.", mark.display(), reason(&e)))?;

@@ -58,15 +58,13 @@ impl Core {
     /// Keys of the source would belong to other processes.
     pub fn set_source(&mut self, address: Option<(String, u16)>) -> Result<(), Error> {
         let (cores, follows, id) = (self.all_cores(), address.is_some(), random_u64());
-        let has_replica =
-            self.on_cores(&cores, |core| core.node.cluster.myself().is_replica()).contains(&true);
-        let is_ours =
-            |slot| self.node.cluster.serves(slot) || self.node.cluster.serving_sibling(slot).is_some();
+        let has_replica = self.on_cores(&cores, |core| core.cluster.myself().is_replica()).contains(&true);
+        let is_ours = |slot| self.cluster.serves(slot) || self.cluster.serving_sibling(slot).is_some();
         if follows && (has_replica || !Slot::all().all(is_ours)) {
             return Err(NOT_ALL_SLOTS);
         }
         let source = address.map(|(host, port)| Source { id, host, port, link: SourceLink::Down, offset: 0 });
-        match std::mem::replace(&mut *self.process.import.source(), source) {
+        match std::mem::replace(&mut *self.env.process().import.source(), source) {
             Some(Source { link: SourceLink::Up, offset, .. }) => {
                 notice!("The import ends at offset {offset}")
             }
@@ -79,7 +77,7 @@ impl Core {
             core.data.is_imported = follows;
             core.update_expired_keys_mode();
         });
-        let process = self.process.clone();
+        let process = self.env.process().clone();
         self.spawn(move |core| Follower { core, process, id, feed: Feed::default(), history: None }.run());
         Ok(())
     }
@@ -122,15 +120,16 @@ impl Follower {
     }
 
     fn timeout(&self) -> Duration {
-        Duration::from_secs(u64::from(self.core.borrow().config.replication.repl_timeout))
+        Duration::from_secs(u64::from(self.core.borrow().env.config().replication.repl_timeout))
     }
 
     async fn link(&mut self, host: &str, port: u16) -> Result<Infallible, Ended> {
         let (own, tls, greeting) = {
             let core = self.core.borrow();
             let resume = self.history.map(|id| (id, self.feed.offset));
-            let greeting = ReplicaInfo { port: core.process.ingress_port, resume, ..core.replica_info() };
-            (settings::source_address(&core.config), core.connections.tls.to_master.clone(), greeting)
+            let greeting =
+                ReplicaInfo { port: core.env.process().ingress_port, resume, ..core.replica_info() };
+            (settings::source_address(core.env.config()), core.tls.to_master.clone(), greeting)
         };
         let mut stream =
             Channel::connect(executor::resolve(host, port).await?, own, self.timeout(), tls).await?;
@@ -177,7 +176,7 @@ impl Follower {
 
     async fn apply(&mut self, bytes: &[u8], link: SourceLink) -> Result<(), Ended> {
         self.feed.push(bytes);
-        let is_wanted = |core: &Core| core.process.import.with(self.id, |_| ()).is_some();
+        let is_wanted = |core: &Core| core.env.process().import.with(self.id, |_| ()).is_some();
         apply(&self.core, &mut self.feed, is_wanted).await.map_err(Ended::Unusable)?;
         Ok(self.report(link)?)
     }

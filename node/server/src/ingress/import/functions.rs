@@ -14,8 +14,8 @@ impl Core {
     /// Whether this core, which has loaded its files, must wait for [`share_functions`]. The start that added it is not
     /// enough to tell: the process may have ended before the core stored anything.
     pub fn awaits_functions(&self, had_files: bool) -> bool {
-        let myself = self.node.cluster.myself();
-        self.process.cores.len() > 1
+        let myself = self.cluster.myself();
+        self.env.process().cores.len() > 1
             && !myself.is_replica()
             && (!had_files || myself.slots.is_empty())
             && self.scripting.engine.libraries().next().is_none()
@@ -48,9 +48,9 @@ pub async fn share_functions(core: &RefCell<Core>) {
     });
     let codes = libraries.into_iter().map(Parcel::open).rev().max_by_key(Vec::len).unwrap_or_default();
     core.on_cores(&cores, |core| {
-        if core.data.loading.is_some() {
+        if core.loading.progress.is_some() {
             // It may have become a replica meanwhile.
-            if !codes.is_empty() && !core.node.cluster.myself().is_replica() {
+            if !codes.is_empty() && !core.cluster.myself().is_replica() {
                 core.adopt_libraries(&codes);
             }
             core.end_loading();

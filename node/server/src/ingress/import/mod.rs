@@ -107,7 +107,7 @@ impl Core {
             ));
         }
         let (context, mut reply) = (
-            ExecContext { origin: Origin::Ingress, ..ExecContext::replay(self.index, *db) },
+            ExecContext { origin: Origin::Ingress, ..ExecContext::replay(self.env.index(), *db) },
             Reply::default(),
         );
         self.with_internal_client(&mut reply, context, |core, client| {

@@ -102,8 +102,8 @@ impl Task {
         self.enter("failover-paused")?;
         let limit = {
             let mut core = self.core.borrow_mut();
-            self.slots.iter().for_each(|slot| core.node.migrate.migrating_keys.block_writes(*slot));
-            Duration::from_millis(core.config.cluster.manual_failover_timeout)
+            self.slots.iter().for_each(|slot| core.migration.migrate.migrating_keys.block_writes(*slot));
+            Duration::from_millis(core.env.config().cluster.manual_failover_timeout)
         };
         let give_up = async { Ok(self.grant_slots(&mut link, Instant::now() + limit / 2).await) };
         executor::with_deadline(limit, give_up).await.unwrap_or_else(|_| {
@@ -126,8 +126,8 @@ impl Task {
             return Err(MigrationError::Failed("Target asked for the slots too late".into()));
         }
         self.enter("failover-granted")?;
-        self.core.borrow_mut().node.cluster.grant_slots(&self.slots, self.target);
-        let shard = self.core.borrow().node.cluster.my_shard_id();
+        self.core.borrow_mut().cluster.grant_slots(&self.slots, self.target);
+        let shard = self.core.borrow().cluster.my_shard_id();
         // A write that fails may have arrived all the same, so writes stay paused.
         let _ = link.send_word("FAILOVER-GRANTED").await;
         self.wait_for_claim(shard).await;
@@ -137,18 +137,21 @@ impl Task {
     /// Checks that the export may continue, and records its new state.
     fn enter(&self, state: &'static str) -> Result<(), MigrationError> {
         let mut core = self.core.borrow_mut();
-        core.node.exports.check(self.name)?;
+        core.migration.exports.check(self.name)?;
         core.check_export(self.name)?;
-        let now_s = core.now_ms / 1000;
-        core.node.migrations.set_state(self.name, state, now_s);
+        let now_s = core.env.now_ms() / 1000;
+        core.migration.log.set_state(self.name, state, now_s);
         Ok(())
     }
 
     async fn connect(&self) -> Result<Link, MigrationError> {
         let (me, ranges) = {
-            let node = &mut self.core.borrow_mut().node;
-            node.exports.check(self.name)?;
-            (node.cluster.my_id(), node.exports.slots(self.name).map(SlotSet::ranges).unwrap_or_default())
+            let core = &mut *self.core.borrow_mut();
+            core.migration.exports.check(self.name)?;
+            (
+                core.cluster.my_id(),
+                core.migration.exports.slots(self.name).map(SlotSet::ranges).unwrap_or_default(),
+            )
         };
         let mut link = connect_to(&self.core, self.target).await?;
         let mut words: Vec<String> =
@@ -170,8 +173,8 @@ impl Task {
             let (mut keys, mut bytes) = (Vec::new(), 0);
             {
                 let mut core = self.core.borrow_mut();
-                core.node.exports.check(self.name)?;
-                let to_sibling = core.siblings.node_ids.contains(&self.target);
+                core.migration.exports.check(self.name)?;
+                let to_sibling = core.mesh.node_ids.contains(&self.target);
                 loop {
                     let emit = &mut |entry: &store::Entry| {
                         keys.push((db, Bytes::copy_from_slice(entry.key())));
@@ -184,7 +187,7 @@ impl Task {
                     }
                 }
                 self.doubled_bytes.set(self.doubled_bytes.get() + bytes);
-                core.node.exports.doubled_bytes += bytes;
+                core.migration.exports.doubled_bytes += bytes;
                 core.publish_memory();
             }
             self.send_keys(link, keys).await?;
@@ -197,8 +200,8 @@ impl Task {
     /// Takes the keys that were written since the last call.
     fn take_dirty(&self) -> Result<Vec<(DbIndex, Bytes)>, MigrationError> {
         let mut core = self.core.borrow_mut();
-        core.node.exports.check(self.name)?;
-        Ok(core.node.exports.take_dirty(self.name).into_iter().collect())
+        core.migration.exports.check(self.name)?;
+        Ok(core.migration.exports.take_dirty(self.name).into_iter().collect())
     }
 
     /// Sends the present values of keys, and a DEL for each key that does not exist.
@@ -225,7 +228,7 @@ impl Task {
     async fn yield_if_due(&self, link: &mut Link) -> Result<(), MigrationError> {
         if self.slice.get().elapsed() >= BACKGROUND_SLICE {
             link.flush().await?;
-            self.core.borrow_mut().turn.serve_clients_next = true;
+            self.core.borrow_mut().scheduler.serve_clients_next = true;
             executor::yield_now().await;
             self.slice.set(Instant::now());
         }
@@ -237,7 +240,7 @@ impl Task {
         while self.doubled_bytes.get() > 0 && !self.core.borrow().data.garbage.is_empty() {
             executor::sleep(FREED_POLL).await;
         }
-        self.core.borrow_mut().node.exports.doubled_bytes -= self.doubled_bytes.get();
+        self.core.borrow_mut().migration.exports.doubled_bytes -= self.doubled_bytes.get();
     }
 
     /// Waits until the slots have left `shard`: the target's claim has arrived over the bus, or that of a node to which
@@ -246,9 +249,8 @@ impl Task {
         loop {
             {
                 let core = self.core.borrow();
-                let theirs = |slot: &Slot| match core.node.cluster.owner(*slot) {
+                let theirs = |slot: &Slot| match core.cluster.owner(*slot) {
                     Owner::Node(node) => core
-                        .node
                         .cluster
                         .node(node)
                         .is_some_and(|node| node.id == self.target || node.shard_id != shard),
@@ -268,10 +270,10 @@ pub async fn connect_to(core: &Rc<RefCell<Core>>, node: NodeId) -> Result<Link, 
     let (host, port, tls, config) = {
         let core = core.borrow();
         let gone = || MigrationError::Failed("Target node is not known any more".into());
-        let node = core.node.cluster.find_node(node).ok_or_else(gone)?;
-        let tls = core.connections.tls.to_master.clone();
+        let node = core.cluster.find_node(node).ok_or_else(gone)?;
+        let tls = core.tls.to_master.clone();
         // As for replication: what clients are told may be of no use between nodes.
-        (node.address.ip.clone(), node.main_port(tls.is_some()), tls, core.config.clone())
+        (node.address.ip.clone(), node.main_port(tls.is_some()), tls, core.env.config().clone())
     };
     let (address, source) = (executor::resolve(&host, port).await?, settings::source_address(&config));
     let limit = Duration::from_secs(u64::from(config.replication.repl_timeout));

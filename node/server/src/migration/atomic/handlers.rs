@@ -11,7 +11,8 @@ use cluster::{Owner, SlotSet};
 use commands::{CommandResult, Error, error};
 use resp::parse_integer;
 
-use crate::exec::server_commands::Call;
+use crate::client::call::Call;
+use crate::core::Core;
 use crate::migration::log::Direction;
 
 const NOT_A_MASTER: Error = Error::new("ERR Slot migration can only be used on primary nodes.");
@@ -35,33 +36,33 @@ const NOT_TO_A_MASTER: Error = Error::new("ERR Target node is not a master");
 const NONE_ONGOING: Error = Error::new("ERR No migrations ongoing");
 
 /// CLUSTER MIGRATESLOTS SLOTSRANGE first last [first last ...] NODE id [SLOTSRANGE ... NODE id ...]
-pub fn migrate_slots(call: &mut Call<'_>) -> CommandResult {
-    if !call.core.node.cluster.myself().is_master() {
+pub fn migrate_slots(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    if !core.cluster.myself().is_master() {
         return Err(NOT_A_MASTER);
     }
-    if call.core.node.cluster.has_open_slots() {
+    if core.cluster.has_open_slots() {
         return Err(MANUAL_MIGRATION);
     }
     let (mut groups, mut all, mut at) = (Vec::new(), SlotSet::default(), 2);
     while at < call.args.len() {
         let slots = read_ranges(call, &mut at)?;
-        let target = read_target(call, &mut at)?;
-        if slots.iter().any(|slot| call.core.node.cluster.owner(slot) != Owner::Me) {
+        let target = read_target(core, call, &mut at)?;
+        if slots.iter().any(|slot| core.cluster.owner(slot) != Owner::Me) {
             return Err(NOT_SERVED);
         }
         if !slots.iter().all(|slot| all.insert(slot)) {
             return Err(OVERLAP);
         }
-        if call.core.node.cluster.find_node(target).is_none_or(|node| !node.is_master()) {
+        if core.cluster.find_node(target).is_none_or(|node| !node.is_master()) {
             return Err(NOT_TO_A_MASTER);
         }
-        if let Some(slot) = slots.iter().find(|slot| call.core.node.exports.holds_slot(*slot)) {
+        if let Some(slot) = slots.iter().find(|slot| core.migration.exports.holds_slot(*slot)) {
             return Err(Error::text(format!("ERR I am already migrating slot {slot}.")));
         }
         groups.push((slots, target));
     }
     for (slots, target) in groups {
-        call.core.move_slots(slots, target)?;
+        core.move_slots(slots, target)?;
     }
     call.client.reply.ok();
     Ok(())
@@ -102,7 +103,7 @@ fn read_ranges(call: &Call<'_>, at: &mut usize) -> Result<SlotSet, Error> {
 }
 
 /// Parses `NODE id`. The node must be known and must not be this one.
-fn read_target(call: &Call<'_>, at: &mut usize) -> Result<NodeId, Error> {
+fn read_target(core: &Core, call: &Call<'_>, at: &mut usize) -> Result<NodeId, Error> {
     let (true, Some(name)) = (call.args.is(*at, "node"), call.args.get(*at + 1)) else {
         return Err(error::SYNTAX);
     };
@@ -110,15 +111,15 @@ fn read_target(call: &Call<'_>, at: &mut usize) -> Result<NodeId, Error> {
     let text = || String::from_utf8_lossy(name);
     let id =
         NodeId::from_bytes(name).map_err(|_| Error::text(format!("ERR Invalid node name: {}", text())))?;
-    if call.core.node.cluster.find_node(id).is_none() {
+    if core.cluster.find_node(id).is_none() {
         return Err(Error::text(format!("ERR Unknown node name: {}", text())));
     }
-    if id == call.core.node.cluster.my_id() { Err(TO_MYSELF) } else { Ok(id) }
+    if id == core.cluster.my_id() { Err(TO_MYSELF) } else { Ok(id) }
 }
 
 /// CLUSTER GETSLOTMIGRATIONS
-pub fn get_slot_migrations(call: &mut Call<'_>) -> CommandResult {
-    let jobs = call.core.node.migrations.iter();
+pub fn get_slot_migrations(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let jobs = core.migration.log.iter();
     let reply = &mut call.client.reply;
     reply.array(jobs.len());
     for job in jobs {
@@ -153,8 +154,8 @@ pub fn get_slot_migrations(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// CLUSTER CANCELSLOTMIGRATIONS. A direct handover between cores cannot be cancelled: it completes within one command.
-pub fn cancel_slot_migrations(call: &mut Call<'_>) -> CommandResult {
-    if !call.core.node.exports.cancel_all() {
+pub fn cancel_slot_migrations(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    if !core.migration.exports.cancel_all() {
         return Err(NONE_ONGOING);
     }
     call.client.reply.ok();
@@ -163,16 +164,16 @@ pub fn cancel_slot_migrations(call: &mut Call<'_>) -> CommandResult {
 
 /// CLUSTER SYNCSLOTS: the protocol between source and target. `ESTABLISH SOURCE id NAME name SLOTSRANGE first last ...`
 /// starts a migration, `CAPA ...` announces capabilities, the other words advance the migration.
-pub fn sync_slots(call: &mut Call<'_>) -> CommandResult {
+pub fn sync_slots(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let word = String::from_utf8_lossy(call.args[2]).to_ascii_lowercase();
     match word.as_str() {
-        "establish" => establish(call),
+        "establish" => establish(core, call),
         "capa" => {
             call.client.reply.ok();
             Ok(())
         }
         "ack" | "snapshot-eof" | "paused" | "failover-granted" if call.client.import.is_some() => {
-            call.core.advance_import(call.client, &word);
+            core.advance_import(call.client, &word);
             Ok(())
         }
         "ack" | "snapshot-eof" | "paused" | "failover-granted" | "request-pause" | "request-failover" => {
@@ -185,7 +186,7 @@ pub fn sync_slots(call: &mut Call<'_>) -> CommandResult {
     }
 }
 
-fn establish(call: &mut Call<'_>) -> CommandResult {
+fn establish(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (mut source, mut name, mut slots, mut at) = (None, None, None, 3);
     while at < call.args.len() {
         if call.args.is(at, "slotsrange") {
@@ -201,5 +202,5 @@ fn establish(call: &mut Call<'_>) -> CommandResult {
         at += 2;
     }
     let (Some(source), Some(name), Some(slots)) = (source, name, slots) else { return Err(error::SYNTAX) };
-    call.core.begin_import(call.client, name, source, slots)
+    core.begin_import(call.client, name, source, slots)
 }

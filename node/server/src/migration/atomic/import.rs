@@ -41,33 +41,37 @@ impl Core {
         source: NodeId,
         slots: SlotSet,
     ) -> CommandResult {
-        if !self.node.cluster.myself().is_master() {
+        if !self.cluster.myself().is_master() {
             return Err(NOT_A_MASTER);
         }
-        if let Some(why) = role_forbids_migration(&self.node.cluster) {
+        if let Some(why) = role_forbids_migration(&self.cluster) {
             return Err(Error::text(format!("ERR {why}")));
         }
-        if self.node.cluster.find_node(source).is_none() {
+        if self.cluster.find_node(source).is_none() {
             return Err(UNKNOWN_SOURCE);
         }
-        if !owns_all(&self.node.cluster, source, &slots) {
+        if !owns_all(&self.cluster, source, &slots) {
             return Err(NOT_THE_SOURCES);
         }
-        if slots.iter().any(|slot| self.node.cluster.importing_from(slot).is_some()) {
+        if slots.iter().any(|slot| self.cluster.importing_from(slot).is_some()) {
             return Err(BY_HAND); // This node already has keys of the slot that exist nowhere else.
         }
-        if client.import.is_some() || slots.iter().any(|slot| self.node.importing.contains(slot)) {
+        if client.import.is_some() || slots.iter().any(|slot| self.migration.imports.contains(slot)) {
             return Err(BUSY);
         }
         self.delete_slots(&slots);
         let numbers: Vec<_> = slots.iter().collect();
-        let me = self.node.cluster.my_id();
+        let me = self.cluster.my_id();
         // An import that this node asked for keeps the name that its client was given.
-        let name = self.node.migrations.requested(source, &slots).unwrap_or(name);
-        let job = Migration::new(name, Direction::Import, &numbers, source, me, self.now_ms / 1000);
-        self.node.migrations.begin(job, "receiving-snapshot", self.config.cluster.slot_migration_log_max_len);
+        let name = self.migration.log.requested(source, &slots).unwrap_or(name);
+        let job = Migration::new(name, Direction::Import, &numbers, source, me, self.env.now_ms() / 1000);
+        self.migration.log.begin(
+            job,
+            "receiving-snapshot",
+            self.env.config().cluster.slot_migration_log_max_len,
+        );
         notice!("Slot migration {name} begins: {} slots from node {source}", numbers.len());
-        self.node.importing.add(Import { name, source, slots, sender: self.session(client) });
+        self.migration.imports.add(Import { name, source, slots, sender: self.session(client) });
         self.hide_imported_keys();
         client.import = Some(Box::default());
         client.reply.ok();
@@ -76,21 +80,21 @@ impl Core {
 
     /// Handles the CLUSTER SYNCSLOTS subcommands that follow ESTABLISH.
     pub fn advance_import(&mut self, client: &mut Client, word: &str) {
-        let name = self.node.importing.of(self.session(client)).map(|import| import.name);
+        let name = self.migration.imports.of(self.session(client)).map(|import| import.name);
         let (Some(name), Some(progress)) = (name, &mut client.import) else { return client.shut() };
         if progress.is_granted_by(word) {
             // The source grants the slots in the first half of its pause. This check uses up at most another quarter,
             // which leaves a quarter for the claim to reach the source.
-            if progress.waited_ms(self.now_ms) > self.config.cluster.manual_failover_timeout / 4 {
+            if progress.waited_ms(self.env.now_ms()) > self.env.config().cluster.manual_failover_timeout / 4 {
                 return self.fail_import(client, "Slots were granted too late");
             }
             return self.claim_import(client);
         }
-        let Some((state, answer)) = progress.advance(word, self.now_ms) else {
+        let Some((state, answer)) = progress.advance(word, self.env.now_ms()) else {
             return self.fail_import(client, "Unexpected state machine transition");
         };
         if let Some(state) = state {
-            self.node.migrations.set_state(name, state, self.now_ms / 1000);
+            self.migration.log.set_state(name, state, self.env.now_ms() / 1000);
         }
         if word != "snapshot-eof" || !self.begin_saving_import(self.session(client), answer) {
             send_word(client, answer);
@@ -101,30 +105,30 @@ impl Core {
     fn claim_import(&mut self, client: &mut Client) {
         self.fail_hopeless_imports();
         let sender = self.session(client);
-        let Some(import) = self.node.importing.take(|import| import.sender == sender) else {
+        let Some(import) = self.migration.imports.take(|import| import.sender == sender) else {
             return client.shut();
         };
         client.import = None;
         self.hide_imported_keys();
         self.store_imported_slots(&import.slots);
-        let (slots, now) = (import.slots.iter().collect::<Vec<_>>(), self.bus_now());
-        self.node.cluster.take_granted_slots(&slots, import.source, now);
+        let (slots, now) = (import.slots.iter().collect::<Vec<_>>(), self.env.bus_now());
+        self.cluster.take_granted_slots(&slots, import.source, now);
         self.cluster_changed();
         self.node.nodes_file.hold_replies();
         notice!("Slot migration {} completed: this node serves the slots now", import.name);
-        self.node.migrations.end(import.name, "success", "", self.now_ms / 1000);
+        self.migration.log.end(import.name, "success", "", self.env.now_ms() / 1000);
     }
 
     fn hide_imported_keys(&mut self) {
-        self.data.keys.hide_slots(self.node.importing.slots());
+        self.data.keys.hide_slots(self.migration.imports.slots());
     }
 
     /// Runs a command of the source other than SYNCSLOTS.
     pub fn run_import(&mut self, client: &mut Client, found: CommandRef, keys: KeySlots, args: &Args<'_>) {
-        let Some(import) = self.node.importing.of(self.session(client)) else { return client.shut() };
+        let Some(import) = self.migration.imports.of(self.session(client)) else { return client.shut() };
         // The keys of a sibling are in this process already.
-        let needs_memory = found.command.has(DENYOOM) && !self.siblings.node_ids.contains(&import.source);
-        if needs_memory && self.data.out_of_memory {
+        let needs_memory = found.command.has(DENYOOM) && !self.mesh.node_ids.contains(&import.source);
+        if needs_memory && self.eviction.out_of_memory {
             return self.fail_import(client, "Ran out of memory (OOM) during slot import");
         }
         let mark = client.reply.mark();
@@ -146,15 +150,15 @@ impl Core {
             warning!("Slot migration command {} failed: {error}", found.full_name());
             self.fail_import(client, COMMAND_FAILED);
         }
-        if self.turn.started.elapsed_ns() >= BACKGROUND_SLICE.as_nanos() as u64 {
+        if self.scheduler.started.elapsed_ns() >= BACKGROUND_SLICE.as_nanos() as u64 {
             self.yield_client(client);
-            self.turn.serve_clients_next = true;
+            self.scheduler.serve_clients_next = true;
         }
     }
 
     /// Fails the import of `session`, if it has one, because a command that it had to wait for failed.
     pub fn fail_import_of(&mut self, session: SessionId, error: &Error) {
-        if let Some(import) = self.node.importing.take(|import| import.sender == session) {
+        if let Some(import) = self.migration.imports.take(|import| import.sender == session) {
             warning!("Slot migration command failed: {error}");
             self.drop_import(&import, COMMAND_FAILED);
         }
@@ -163,7 +167,7 @@ impl Core {
     /// Fails the import of `client`, if it has one.
     pub fn fail_import(&mut self, client: &mut Client, why: &str) {
         let sender = self.session(client);
-        if let Some(import) = self.node.importing.take(|import| import.sender == sender) {
+        if let Some(import) = self.migration.imports.take(|import| import.sender == sender) {
             self.drop_import(&import, why);
             client.shut();
         }
@@ -171,7 +175,7 @@ impl Core {
 
     /// Fails all imports.
     pub fn fail_imports(&mut self, why: &str) {
-        while let Some(import) = self.node.importing.take(|_| true) {
+        while let Some(import) = self.migration.imports.take(|_| true) {
             self.drop_import(&import, why);
         }
     }
@@ -179,11 +183,11 @@ impl Core {
     /// Fails the imports that the state of the cluster rules out. Call this before the effects of a change are
     /// applied: a master must write nothing during the pause of a failover, and a replica nothing of its own.
     pub fn fail_hopeless_imports(&mut self) {
-        if let Some(why) = role_forbids_migration(&self.node.cluster) {
+        if let Some(why) = role_forbids_migration(&self.cluster) {
             return self.fail_imports(why);
         }
         while let Some(import) =
-            self.node.importing.take(|import| !owns_all(&self.node.cluster, import.source, &import.slots))
+            self.migration.imports.take(|import| !owns_all(&self.cluster, import.source, &import.slots))
         {
             self.drop_import(&import, "Slots are no longer owned by source node");
         }
@@ -193,16 +197,15 @@ impl Core {
     pub fn drop_import(&mut self, import: &Import, why: &str) {
         warning!("Slot migration {} failed: {why}", import.name);
         // A replica leaves that to its master, which may be the source.
-        if self.node.cluster.myself().is_master() {
-            let foreign = import.slots.iter().filter(|slot| !self.node.cluster.serves(*slot));
+        if self.cluster.myself().is_master() {
+            let foreign = import.slots.iter().filter(|slot| !self.cluster.serves(*slot));
             self.delete_slots(&foreign.collect());
         }
         self.hide_imported_keys();
-        self.node.migrations.end(import.name, "failed", why, self.now_ms / 1000);
-        if let Some(mut sender) = self.connections.clients.take(import.sender.index, import.sender.generation)
-        {
+        self.migration.log.end(import.name, "failed", why, self.env.now_ms() / 1000);
+        if let Some(mut sender) = self.clients.table.take(import.sender.index, import.sender.generation) {
             sender.shut();
-            self.connections.clients.put(sender);
+            self.clients.table.put(sender);
             self.queue_flush(import.sender.index);
         }
     }

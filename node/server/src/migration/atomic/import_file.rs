@@ -29,11 +29,11 @@ impl Core {
     /// core keeps no snapshots, its log has the keys, or the file of a sibling does.
     pub fn begin_saving_import(&mut self, sender: SessionId, answer: &'static str) -> bool {
         let has_only_snapshots =
-            !self.config.persistence.save.is_empty() && self.propagation.aof.state() != State::On;
+            !self.env.config().persistence.save.is_empty() && self.aof.state() != State::On;
         let import =
-            self.node.importing.of(sender).filter(|import| !self.siblings.node_ids.contains(&import.source));
+            self.migration.imports.of(sender).filter(|import| !self.mesh.node_ids.contains(&import.source));
         let Some(import) = import.filter(|_| has_only_snapshots) else { return false };
-        let holding = Holding::whole(self.process.dumps.next_stamp(), import.slots.clone());
+        let holding = Holding::whole(self.env.process().dumps.next_stamp(), import.slots.clone());
         let id = self.begin_snapshot(SnapshotOptions {
             slots: Some(slots_where(|slot| holding.slots.contains(slot))),
             aux: vec![(Holding::FIELD, holding.to_text().into_bytes())],
@@ -41,7 +41,7 @@ impl Core {
             // Whatever cuts it short fails the import.
             on_flush: OnFlush::Truncate,
         });
-        let path = self.folder().join(dumps::moved_name(&self.rdb_file(), holding.stamp));
+        let path = self.env.folder().join(dumps::moved_name(&self.rdb_file(), holding.stamp));
         self.spawn(move |core| async move {
             let is_saved = future::or(save(&core, id, sender, &path), keep_alive(&core, sender)).await;
             if is_saved {
@@ -55,14 +55,14 @@ impl Core {
     }
 
     fn fail_unsaved_import(&mut self, sender: SessionId) {
-        if let Some(import) = self.node.importing.take(|import| import.sender == sender) {
+        if let Some(import) = self.migration.imports.take(|import| import.sender == sender) {
             self.drop_import(&import, "The imported keys cannot be saved");
         }
     }
 
     fn tell_source(&mut self, sender: SessionId, word: &str) {
-        if self.node.importing.of(sender).is_some()
-            && let Some(client) = self.connections.clients.get(sender.index)
+        if self.migration.imports.of(sender).is_some()
+            && let Some(client) = self.clients.table.get(sender.index)
         {
             send_word(client, word);
             self.queue_flush(sender.index);
@@ -73,10 +73,10 @@ impl Core {
 /// Writes the snapshot `id` to `path`. Returns whether that worked.
 async fn save(core: &Rc<RefCell<Core>>, id: SnapshotId, sender: SessionId, path: &Path) -> bool {
     let temporary = core.borrow().temporary_path("temp", id, "rdb");
-    let incremental = core.borrow().config.persistence.rdb_save_incremental_fsync;
+    let incremental = core.borrow().env.config().persistence.rdb_save_incremental_fsync;
     let written = write_temporary(core, id, &temporary, incremental).await;
     core.borrow_mut().end_snapshot(id);
-    let is_whole = written.is_ok() && core.borrow().node.importing.of(sender).is_some();
+    let is_whole = written.is_ok() && core.borrow().migration.imports.of(sender).is_some();
     // On the helper thread, so behind any removal of files that was decided before the import began.
     let is_saved = is_whole && executor::rename(&temporary, path).await.is_ok();
     if !is_saved {
@@ -95,7 +95,7 @@ async fn keep_alive(core: &RefCell<Core>, sender: SessionId) -> bool {
 }
 
 async fn remove_unless_claimed(core: &RefCell<Core>, sender: SessionId, slots: &SlotSet, path: &Path) {
-    while core.borrow().node.importing.of(sender).is_some() {
+    while core.borrow().migration.imports.of(sender).is_some() {
         executor::sleep(INTERVAL).await;
     }
     if !slots.iter().any(|slot| core.borrow().is_in_process(slot)) {

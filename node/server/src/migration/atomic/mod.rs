@@ -54,21 +54,21 @@ impl Core {
             name,
             Direction::Export,
             &numbers,
-            self.node.cluster.my_id(),
+            self.cluster.my_id(),
             target,
-            self.now_ms / 1000,
+            self.env.now_ms() / 1000,
         );
-        self.node.migrations.begin(job, "connecting", self.config.cluster.slot_migration_log_max_len);
+        self.migration.log.begin(job, "connecting", self.env.config().cluster.slot_migration_log_max_len);
         notice!("Slot migration {name} begins: {} slots to node {target}", numbers.len());
-        self.node.exports.begin(name, slots);
+        self.migration.exports.begin(name, slots);
         self.update_event_recording();
         self.spawn_between_scripts(move |core| export::run(core, name, numbers, target));
     }
 
     /// Fails if this node is no longer a master that owns all slots of the export.
     fn check_export(&self, name: NodeId) -> Result<(), MigrationError> {
-        let Some(slots) = self.node.exports.slots(name) else { return Err(MigrationError::Cancelled) };
-        let cluster = &self.node.cluster;
+        let Some(slots) = self.migration.exports.slots(name) else { return Err(MigrationError::Cancelled) };
+        let cluster = &self.cluster;
         if !slots.iter().all(|slot| cluster.serves(slot)) {
             return Err(MigrationError::Failed("Slots are no longer owned by myself".into()));
         }
@@ -78,17 +78,17 @@ impl Core {
     /// Fails all exports and imports. Call this before whole databases change: source and target would differ.
     pub fn fail_slot_migrations(&mut self) {
         const WHY: &str = "Data was flushed";
-        self.node.exports.fail_all(WHY);
+        self.migration.exports.fail_all(WHY);
         self.fail_imports(WHY);
     }
 
     fn end_export(&mut self, name: NodeId, slots: &[Slot], outcome: Result<(), MigrationError>) {
-        self.node.exports.end(name);
-        let now = self.bus_now();
-        self.node.cluster.end_grant(slots, now);
+        self.migration.exports.end(name);
+        let now = self.env.bus_now();
+        self.cluster.end_grant(slots, now);
         self.cluster_changed();
         self.update_event_recording();
-        slots.iter().for_each(|slot| self.node.migrate.migrating_keys.allow_writes(*slot));
+        slots.iter().for_each(|slot| self.migration.migrate.migrating_keys.allow_writes(*slot));
         self.retry_held();
         let (state, message) = match outcome {
             Ok(()) => ("success", String::new()),
@@ -99,7 +99,7 @@ impl Core {
             "" => notice!("Slot migration {name} finished. State: {state}"),
             why => warning!("Slot migration {name} finished. State: {state}, Message: {why}"),
         }
-        self.node.migrations.end(name, state, &message, self.now_ms / 1000);
+        self.migration.log.end(name, state, &message, self.env.now_ms() / 1000);
         self.serve_blocked();
     }
 }

@@ -7,8 +7,9 @@ use cluster::Owner;
 use commands::{CommandResult, Error, error};
 use resp::Reply;
 
+use crate::client::call::Call;
 use crate::cluster_node::handlers::NOT_ON_INGRESS;
-use crate::exec::server_commands::Call;
+use crate::core::Core;
 use crate::migration::log::{Direction, Migration};
 use crate::migration::slot_keys;
 use crate::process::listeners::ListenerKind;
@@ -16,27 +17,27 @@ use crate::process::listeners::ListenerKind;
 const UNKNOWN: Error = Error::new("ERR unknown argument");
 
 /// CLUSTER MIGRATION IMPORT first last [first last ...] | CANCEL ID id | CANCEL ALL | STATUS ID id | STATUS ALL
-pub fn migration(call: &mut Call<'_>) -> CommandResult {
-    if call.client.listener == ListenerKind::Ingress && call.core.siblings.mesh.cores() > 1 {
+pub fn migration(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    if call.client.listener == ListenerKind::Ingress && core.mesh.cores() > 1 {
         return Err(NOT_ON_INGRESS);
     }
     let args = call.args;
     if args.is(2, "import") {
-        return import(call);
+        return import(core, call);
     }
     let id = match args.len() {
         4 if args.is(3, "all") => None,
         5 if args.is(3, "id") => Some(args[4]),
         _ => return Err(UNKNOWN),
     };
-    let jobs = call.core.node.migrations.iter().filter(|job| id.is_none_or(|id| id == job.name.as_bytes()));
+    let jobs = core.migration.log.iter().filter(|job| id.is_none_or(|id| id == job.name.as_bytes()));
     if args.is(2, "status") {
         let jobs: Vec<&Migration> = jobs.collect();
         call.client.reply.array(jobs.len());
         jobs.into_iter().for_each(|job| write_status(job, &mut call.client.reply));
     } else if args.is(2, "cancel") {
         let names: Vec<NodeId> = jobs.filter(|job| !job.has_ended()).map(|job| job.name).collect();
-        let count = names.into_iter().filter(|name| call.core.cancel_migration(*name)).count();
+        let count = names.into_iter().filter(|name| core.cancel_migration(*name)).count();
         call.client.reply.integer(count as i64);
     } else {
         return Err(UNKNOWN);
@@ -44,11 +45,11 @@ pub fn migration(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-fn import(call: &mut Call<'_>) -> CommandResult {
+fn import(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if call.args.len().is_multiple_of(2) {
         return Err(error::wrong_arity("cluster|migration"));
     }
-    let (slots, cluster) = (slot_keys::ranges(call, 3)?, &call.core.node.cluster);
+    let (slots, cluster) = (slot_keys::ranges(call, 3)?, &core.cluster);
     if !cluster.myself().is_master() {
         return Err(Error::new("ERR slot migration not allowed on replica."));
     }
@@ -62,13 +63,12 @@ fn import(call: &mut Call<'_>) -> CommandResult {
         Owner::None => None,
     };
     let source = source.ok_or_else(|| Error::text(format!("ERR slot has no owner: {first}")))?;
-    let mut moving =
-        call.core.node.migrations.iter().filter(|job| !job.has_ended()).flat_map(|job| &job.ranges);
+    let mut moving = core.migration.log.iter().filter(|job| !job.has_ended()).flat_map(|job| &job.ranges);
     if let Some((a, b)) = moving.find(|(a, b)| slots.iter().any(|slot| (*a..=*b).contains(&slot))) {
         return Err(Error::text(format!("ERR overlapping import exists for slot range: {a}-{b}")));
     }
     drop(moving);
-    let name = call.core.request_import(slots, source);
+    let name = core.request_import(slots, source);
     call.client.reply.bulk(name.as_bytes());
     Ok(())
 }

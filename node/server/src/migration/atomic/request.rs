@@ -19,10 +19,10 @@ const LOOK: Duration = Duration::from_millis(10);
 impl Core {
     /// Asks `source` for `slots`. Returns the name of the migration on this node.
     pub fn request_import(&mut self, slots: SlotSet, source: NodeId) -> NodeId {
-        let (name, me) = (self.random_name(), self.node.cluster.my_id());
+        let (name, me) = (self.random_name(), self.cluster.my_id());
         let numbers: Vec<Slot> = slots.iter().collect();
-        let job = Migration::new(name, Direction::Import, &numbers, source, me, self.now_ms / 1000);
-        self.node.migrations.begin(job, REQUESTED, self.config.cluster.slot_migration_log_max_len);
+        let job = Migration::new(name, Direction::Import, &numbers, source, me, self.env.now_ms() / 1000);
+        self.migration.log.begin(job, REQUESTED, self.env.config().cluster.slot_migration_log_max_len);
         self.spawn(move |core| async move {
             let (state, why) = match request(&core, &slots, source, name).await {
                 Ok(()) => ("success", String::new()),
@@ -30,8 +30,8 @@ impl Core {
                 Err(MigrationError::Cancelled) => ("cancelled", String::new()),
             };
             let core = &mut *core.borrow_mut();
-            if core.node.migrations.requested(source, &slots) == Some(name) {
-                core.node.migrations.end(name, state, &why, core.now_ms / 1000);
+            if core.migration.log.requested(source, &slots) == Some(name) {
+                core.migration.log.end(name, state, &why, core.env.now_ms() / 1000);
             }
         });
         name
@@ -39,11 +39,11 @@ impl Core {
 
     /// Cancels an export or an import. Returns false if its keys are not on their way.
     pub fn cancel_migration(&mut self, name: NodeId) -> bool {
-        let Some(import) = self.node.importing.take(|import| import.name == name) else {
-            return self.node.exports.cancel(name);
+        let Some(import) = self.migration.imports.take(|import| import.name == name) else {
+            return self.migration.exports.cancel(name);
         };
         self.drop_import(&import, "Cancelled");
-        self.node.migrations.end(name, "cancelled", "", self.now_ms / 1000);
+        self.migration.log.end(name, "cancelled", "", self.env.now_ms() / 1000);
         true
     }
 }
@@ -56,15 +56,14 @@ async fn request(
     name: NodeId,
 ) -> Result<(), MigrationError> {
     let ranges: String = slots.ranges().iter().map(|(first, last)| format!(" {first} {last}")).collect();
-    let command =
-        format!("CLUSTER MIGRATESLOTS SLOTSRANGE{ranges} NODE {}", core.borrow().node.cluster.my_id());
+    let command = format!("CLUSTER MIGRATESLOTS SLOTSRANGE{ranges} NODE {}", core.borrow().cluster.my_id());
     let mut link = connect_to(core, source).await?;
     link.send(&command.split(' ').map(str::as_bytes).collect::<Vec<_>>()).await?;
     link.expect_ok().await?;
-    let (start, limit_s) = (Instant::now(), core.borrow().config.replication.repl_timeout);
+    let (start, limit_s) = (Instant::now(), core.borrow().env.config().replication.repl_timeout);
     let waits = |core: &Core| {
-        core.node.migrations.requested(source, slots) == Some(name)
-            && !slots.iter().all(|slot| core.node.cluster.serves(slot))
+        core.migration.log.requested(source, slots) == Some(name)
+            && !slots.iter().all(|slot| core.cluster.serves(slot))
     };
     while waits(&core.borrow()) {
         if start.elapsed().as_secs() >= u64::from(limit_s) {

@@ -14,7 +14,6 @@ use base::Slot;
 use config::SlotBalance;
 use runtime::log::{notice, warning};
 
-use crate::cluster_node::ClusterNode;
 use crate::core::Core;
 use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
@@ -31,28 +30,28 @@ const COOLDOWN_FAILED: u32 = 60;
 impl Core {
     /// Measures the load, and moves slots if necessary. Called once a second.
     pub fn balance_slots(&mut self) {
-        let policy = self.config.ringmaster.slot_balance;
-        if policy == SlotBalance::Off || self.siblings.node_ids.len() < 2 {
+        let policy = self.env.config().ringmaster.slot_balance;
+        if policy == SlotBalance::Off || self.mesh.node_ids.len() < 2 {
             return;
         }
         let mine = self.slot_costs();
         let share = CoreLoad { load: mine.iter().map(|(_, cost)| cost).sum(), slots: mine.len() };
-        let is_known = self.node.balance.core_cost.is_known();
-        let share = (self.node.cluster.myself().is_master() && is_known).then_some(share);
-        for core in self.siblings.mesh.siblings() {
-            self.siblings.mesh.send(core, SizedMessage::new(|| Message::Load(share)));
+        let is_known = self.migration.balance.core_cost.is_known();
+        let share = (self.cluster.myself().is_master() && is_known).then_some(share);
+        for core in self.mesh.siblings() {
+            self.mesh.send(core, SizedMessage::new(|| Message::Load(share)));
         }
-        self.node.balance.on_load(self.index, share);
+        self.migration.balance.on_load(self.env.index(), share);
         // A save would have to write the leaving slots at once, while clients wait.
-        if self.node.balance.count_cooldown()
-            || self.data.saves.running().is_some()
+        if self.migration.balance.count_cooldown()
+            || self.saves.running().is_some()
             || self.is_shutting_down()
         {
             return;
         }
         let shares = self.known_loads();
-        let plan = share.and_then(|_| plan::plan(usize::from(self.index), &shares, &mine));
-        if let Some(plan) = self.node.balance.confirm(plan) {
+        let plan = share.and_then(|_| plan::plan(usize::from(self.env.index()), &shares, &mine));
+        if let Some(plan) = self.migration.balance.confirm(plan) {
             self.apply_move(plan, policy);
         }
     }
@@ -60,15 +59,15 @@ impl Core {
     /// The loads of all cores, without those that are not in the cluster yet.
     fn known_loads(&self) -> Vec<Option<CoreLoad>> {
         let is_known = |core: usize| {
-            self.siblings.node_ids.get(core).is_some_and(|id| self.node.cluster.find_node(*id).is_some())
+            self.mesh.node_ids.get(core).is_some_and(|id| self.cluster.find_node(*id).is_some())
         };
-        let shares = self.node.balance.loads().iter().enumerate();
+        let shares = self.migration.balance.loads().iter().enumerate();
         shares.map(|(core, share)| share.filter(|_| is_known(core))).collect()
     }
 
     /// The slots of this core, each with its cost in microseconds of CPU time per second.
     fn slot_costs(&mut self) -> Vec<(Slot, u64)> {
-        let ClusterNode { cluster, balance, .. } = &mut self.node;
+        let (cluster, balance) = (&self.cluster, &mut self.migration.balance);
         let Telemetry { slot_stats, stats, .. } = &self.telemetry;
         let (mut costs, mut same) = (Vec::new(), true);
         for slot in Slot::all() {
@@ -91,21 +90,25 @@ impl Core {
 
     fn apply_move(&mut self, plan: Move, policy: SlotBalance) {
         let Move { to, slots, reason, .. } = plan;
-        let (count, id) = (slots.len(), self.siblings.node_ids[to]);
-        self.node.balance.cool_down(COOLDOWN);
+        let (count, id) = (slots.len(), self.mesh.node_ids[to]);
+        self.migration.balance.cool_down(COOLDOWN);
         if policy == SlotBalance::Advise {
             notice!("slot-balance advises: {count} slots to core {to} ({id}): {reason}");
-            self.node.balance.cool_down(COOLDOWN_FAILED);
+            self.migration.balance.cool_down(COOLDOWN_FAILED);
             return;
         }
-        if !self.node.balance.count_move(self.now_ms, self.config.ringmaster.slot_balance_moves_per_minute) {
+        if !self
+            .migration
+            .balance
+            .count_move(self.env.now_ms(), self.env.config().ringmaster.slot_balance_moves_per_minute)
+        {
             return;
         }
         match self.move_slots(slots.into_iter().collect(), id) {
             Ok(()) => notice!("slot-balance: {count} slots to core {to} ({id}): {reason}"),
             Err(e) => {
                 warning!("slot-balance: {count} slots should go to core {to} ({id}): {reason}; but: {e}");
-                self.node.balance.cool_down(COOLDOWN_FAILED);
+                self.migration.balance.cool_down(COOLDOWN_FAILED);
             }
         }
     }

@@ -3,7 +3,8 @@
 use commands::{CommandResult, Error};
 
 use crate::client::access::Access;
-use crate::exec::server_commands::Call;
+use crate::client::call::Call;
+use crate::core::Core;
 use crate::migration::migrate::args::MigrateArgs;
 
 const MOVING: Error = Error::new("ERR The slot is being migrated as a whole");
@@ -12,16 +13,16 @@ const IN_TRANSACTION: Error =
     Error::new("ERR MIGRATE waits for another server, which a transaction or a script cannot do");
 
 /// MIGRATE host port key|"" db timeout [COPY] [REPLACE] [AUTH password | AUTH2 user password] [KEYS key ...]
-pub fn migrate(call: &mut Call<'_>) -> CommandResult {
+pub fn migrate(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let mut words = MigrateArgs::read(call.args)?;
-    let session = call.core.session(call.client);
+    let session = core.session(call.client);
     // Resharding tools get further keys of the slot moved along (`migration::migrate::reshard_tools`). The client did not
     // name these keys, so it must have permission for all keys.
     let may_all = call.client.access == Access::Everything;
     let db = call.client.db;
     let ahead =
-        if may_all { call.core.in_database(db, |core| core.extra_keys(session, &words)) } else { Vec::new() };
-    let (slot, now_ms, core) = (words.slot, call.core.now_ms, &*call.core);
+        if may_all { core.in_database(db, |core| core.extra_keys(session, &words)) } else { Vec::new() };
+    let (slot, now_ms) = (words.slot, core.env.now_ms());
     words
         .keys
         .retain(|key| core.data.keys.get_in(db, slot, key).is_some_and(|entry| !entry.is_expired(now_ms)));
@@ -29,14 +30,14 @@ pub fn migrate(call: &mut Call<'_>) -> CommandResult {
         call.client.reply.simple("NOKEY");
         return Ok(());
     }
-    if call.core.node.exports.holds_slot(slot) {
+    if core.migration.exports.holds_slot(slot) {
         return Err(MOVING);
     }
-    if !call.may_block || call.core.in_batch() {
+    if !call.may_block || core.in_batch() {
         return Err(IN_TRANSACTION);
     }
-    let (context, proto) = (call.core.exec_context(call.client), call.client.proto());
-    call.core.begin_migrate(words, ahead, context, proto);
+    let (context, proto) = (core.exec_context(call.client), call.client.proto());
+    core.begin_migrate(words, ahead, context, proto);
     call.client.blocked = true;
     Ok(())
 }

@@ -32,21 +32,21 @@ const KEY_BYTES_MAX: usize = 4 * 1024;
 impl Core {
     /// Remembers that CLUSTER GETKEYSINSLOT returned `count` keys of `slot` to `session`, if the slot is migrating.
     pub fn note_listed_keys(&mut self, session: SessionId, slot: Slot, count: usize) {
-        self.node.migrate.expected_migrate = None;
-        if count < STEP_MIN || self.node.cluster.migrating_to(slot).is_none() {
+        self.migration.migrate.expected_migrate = None;
+        if count < STEP_MIN || self.cluster.migrating_to(slot).is_none() {
             return;
         }
         let mut keys = Vec::with_capacity(count);
         self.data.keys.keys_in_slot(slot, count, |entry| keys.push(Bytes::copy_from_slice(entry.key())));
         if keys.len() == count {
-            self.node.migrate.expected_migrate = Some(ListedKeys::new(session, slot, keys));
+            self.migration.migrate.expected_migrate = Some(ListedKeys::new(session, slot, keys));
         }
     }
 
     /// The keys to send along with those of `words`. Empty unless `session` migrates exactly the keys it was just
     /// given.
     pub fn extra_keys(&mut self, session: SessionId, words: &MigrateArgs) -> Vec<Bytes> {
-        let listed = self.node.migrate.expected_migrate.take();
+        let listed = self.migration.migrate.expected_migrate.take();
         let is_step = listed.is_some_and(|listed| listed.are_named(session, words));
         if !is_step || words.copy || !self.is_migrating_to(words.slot, &words.host, words.port) {
             return Vec::new();
@@ -55,11 +55,12 @@ impl Core {
         let mut ahead = Vec::new();
         self.data.keys.keys_in_slot(words.slot, named.len() + KEYS_MAX, |entry| {
             let memory = entry.memory_usage();
-            let fits =
-                memory <= KEY_BYTES_MAX && bytes + memory <= BYTES_MAX && !entry.is_expired(self.now_ms);
+            let fits = memory <= KEY_BYTES_MAX
+                && bytes + memory <= BYTES_MAX
+                && !entry.is_expired(self.env.now_ms());
             if fits
                 && !named.contains(entry.key())
-                && !self.node.migrate.migrating_keys.holds_key(entry.key())
+                && !self.migration.migrate.migrating_keys.holds_key(entry.key())
             {
                 bytes += memory;
                 ahead.push(Bytes::copy_from_slice(entry.key()));
@@ -70,7 +71,7 @@ impl Core {
 
     /// Whether `slot` is migrating to the node at this address.
     fn is_migrating_to(&self, slot: Slot, host: &str, port: u16) -> bool {
-        let target = self.node.cluster.migrating_to(slot).and_then(|node| self.node.cluster.node(node));
+        let target = self.cluster.migrating_to(slot).and_then(|node| self.cluster.node(node));
         target.is_some_and(|node| {
             let address = &node.address;
             address.ip == host && [address.ports.tcp, address.ports.tls].contains(&port)

@@ -44,7 +44,7 @@ impl Core {
     ) {
         let named = words.keys.len();
         words.keys.extend(ahead);
-        self.node.migrate.migrating_keys.add(words.slot, &words.keys);
+        self.migration.migrate.migrating_keys.add(words.slot, &words.keys);
         let job = Job { words, named, context, proto };
         self.spawn_between_scripts(move |core| transfer::run(core, job));
     }
@@ -52,9 +52,9 @@ impl Core {
     /// Deletes the keys that have arrived, replies to the client and resumes held commands.
     pub fn end_migrate(&mut self, job: &Job, outcome: Outcome) {
         let MigrateArgs { slot, keys, copy, .. } = &job.words;
-        self.node.migrate.migrating_keys.remove(*slot, keys);
+        self.migration.migrate.migrating_keys.remove(*slot, keys);
         // If this node has become a replica, its master must delete the keys.
-        if !copy && self.node.cluster.myself().is_master() {
+        if !copy && self.cluster.myself().is_master() {
             self.in_database(job.context.db, |core| core.delete_migrated(job, &outcome.arrived));
         }
         let mut reply = Reply::new(job.proto);
@@ -95,7 +95,7 @@ impl Core {
     /// Whether a command on keys of `slot` must wait for a migration.
     #[inline(always)]
     pub fn migration_holds(&self, slot: base::Slot, found: CommandRef, args: &Args<'_>) -> bool {
-        let migrating = &self.node.migrate.migrating_keys;
+        let migrating = &self.migration.migrate.migrating_keys;
         migrating.holds_any()
             && migrating.holds_slot(slot)
             && migrating.holds(slot, found, self.flags_of(found, args), args)
@@ -103,7 +103,7 @@ impl Core {
 
     /// Closes connections to other servers that were idle for too long.
     pub fn close_idle_targets(&mut self) {
-        self.node.migrate.idle_connections.close_idle(self.now_ms);
+        self.migration.migrate.idle_connections.close_idle(self.env.now_ms());
     }
 }
 

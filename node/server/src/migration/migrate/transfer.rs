@@ -78,8 +78,8 @@ async fn transfer(core: &Rc<RefCell<Core>>, job: &Job) -> Outcome {
         if broken.is_none() {
             target.db = refused.is_none().then_some(job.words.db);
             let mut core = core.borrow_mut();
-            let now_ms = core.now_ms;
-            core.node.migrate.idle_connections.give(&job.words.host, job.words.port, target, now_ms);
+            let now_ms = core.env.now_ms();
+            core.migration.migrate.idle_connections.give(&job.words.host, job.words.port, target, now_ms);
         }
         let error = match (refused, broken) {
             (Some(text), _) => Some(Error::text(format!("ERR Target instance replied with error: {text}"))),
@@ -98,13 +98,13 @@ async fn transfer(core: &Rc<RefCell<Core>>, job: &Job) -> Outcome {
 
 async fn target(core: &Rc<RefCell<Core>>, job: &Job) -> io::Result<Connection> {
     let words = &job.words;
-    if let Some(target) = core.borrow_mut().node.migrate.idle_connections.take(&words.host, words.port) {
+    if let Some(target) = core.borrow_mut().migration.migrate.idle_connections.take(&words.host, words.port) {
         return Ok(target);
     }
     let address = executor::resolve(&words.host, words.port).await?;
     let (source, tls) = {
         let core = core.borrow();
-        (settings::source_address(&core.config), core.connections.tls.to_nodes.clone())
+        (settings::source_address(core.env.config()), core.tls.to_nodes.clone())
     };
     let stream = Channel::connect(address, source, words.timeout, tls).await?;
     Ok(Connection { stream, db: None, family: core.borrow().data.settings.family })
@@ -263,13 +263,13 @@ pub async fn dump_locked(
     let (slot, held, mut begun) = (key_slot(key), [key.clone()], None);
     let mut dumped = dump_slice(&core.borrow(), db, slot, key, Family::Valkey, &mut begun);
     if matches!(dumped, Dumped::Part) {
-        core.borrow_mut().node.migrate.migrating_keys.add(slot, &held);
+        core.borrow_mut().migration.migrate.migrating_keys.add(slot, &held);
         while matches!(dumped, Dumped::Part) {
             executor::yield_now().await;
             dumped = dump_slice(&core.borrow(), db, slot, key, Family::Valkey, &mut begun);
         }
         let mut core = core.borrow_mut();
-        core.node.migrate.migrating_keys.remove(slot, &held);
+        core.migration.migrate.migrating_keys.remove(slot, &held);
         core.retry_held();
     }
     match dumped {

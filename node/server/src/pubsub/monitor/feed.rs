@@ -23,7 +23,7 @@ impl Core {
     /// Shows a client's command to the monitors. `core` is the one that runs it.
     #[inline]
     pub fn notify_monitors(&mut self, client: &Client, found: CommandRef, args: &Args<'_>, core: u16) {
-        if self.observers.monitors.are_fed() && is_shown(found) {
+        if self.monitors.are_fed() && is_shown(found) {
             self.feed_monitors(client.db, &sender(client), found, args, core);
         }
     }
@@ -37,28 +37,27 @@ impl Core {
         args: &Args<'_>,
         core: u16,
     ) {
-        if self.observers.monitors.are_fed() {
+        if self.monitors.are_fed() {
             self.feed_monitors(client.db, &sender(client), found, args, core);
         }
     }
 
     /// Shows a command that a script has called.
     pub fn notify_monitors_of_call(&mut self, db: DbIndex, found: CommandRef, args: &Args<'_>) {
-        if self.observers.monitors.are_fed() && is_shown(found) {
-            self.feed_monitors(db, "lua", found, args, self.index);
+        if self.monitors.are_fed() && is_shown(found) {
+            self.feed_monitors(db, "lua", found, args, self.env.index());
         }
     }
 
     /// Shows a command of `sender` to the monitors on all cores. `core` is the one that runs it.
     fn feed_monitors(&mut self, db: DbIndex, sender: &str, found: CommandRef, args: &Args<'_>, core: u16) {
         let line = Bytes::from(line(db, sender, found, args));
-        self.send_to_monitors(&line, core == self.index);
-        for sibling in self.siblings.mesh.siblings() {
-            let wants = self.observers.sibling_interests[usize::from(sibling)];
+        self.send_to_monitors(&line, core == self.env.index());
+        for sibling in self.mesh.siblings() {
+            let wants = self.interests.of_siblings[usize::from(sibling)];
             if wants.all_commands || (wants.commands && sibling == core) {
                 let here = sibling == core;
-                self.siblings
-                    .mesh
+                self.mesh
                     .send(sibling, SizedMessage::new(|| Message::Monitored { line: line[..].into(), here }));
             }
         }
@@ -67,23 +66,22 @@ impl Core {
     /// Removes a monitor.
     pub fn forget_monitor(&mut self, client: &mut Client) {
         if std::mem::take(&mut client.monitor) {
-            self.observers.monitors.remove(client.index);
+            self.monitors.remove(client.index);
             self.update_interests();
         }
     }
 
     /// Sends a line to this core's monitors. `here`: the command ran on this core.
     pub fn send_to_monitors(&mut self, line: &[u8], here: bool) {
-        for client in self.observers.monitors.receivers(here) {
+        for client in self.monitors.receivers(here) {
             self.push_to_client(self.session_at(client), |reply| reply.raw(line));
         }
     }
 
     /// Updates whether lines must be made, after monitors were added or removed.
     pub fn update_monitors(&mut self) {
-        let wanted =
-            self.observers.sibling_interests.iter().any(|wants| wants.commands || wants.all_commands);
-        self.observers.monitors.update(wanted);
+        let wanted = self.interests.of_siblings.iter().any(|wants| wants.commands || wants.all_commands);
+        self.monitors.update(wanted);
     }
 }
 

@@ -2,18 +2,19 @@
 
 use commands::{CommandResult, Error};
 
-use crate::exec::server_commands::Call;
+use crate::client::call::Call;
+use crate::core::Core;
 
 const NOT_IN_EXEC: Error = Error::new("ERR MONITOR isn't allowed for DENY BLOCKING client");
 
 /// MONITOR
-pub fn monitor(call: &mut Call<'_>) -> CommandResult {
+pub fn monitor(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if !call.may_block {
         return Err(NOT_IN_EXEC);
     }
     call.client.reply.ok();
     call.client.monitor = true;
-    call.core.observers.monitors.add(call.client);
-    call.core.update_interests();
+    core.monitors.add(call.client);
+    core.update_interests();
     Ok(())
 }

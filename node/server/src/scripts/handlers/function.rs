@@ -72,7 +72,7 @@ pub fn flush(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandResu
 /// FUNCTION DUMP
 pub fn dump(core: &mut Core, reply: &mut Reply) -> CommandResult {
     let codes = core.scripting.engine.libraries().map(|library| library.code.as_ref());
-    reply.bulk(&functions::dump(codes, core.config.persistence.rdbcompression));
+    reply.bulk(&functions::dump(codes, core.env.config().persistence.rdbcompression));
     Ok(())
 }
 

@@ -9,33 +9,34 @@ pub mod script;
 use commands::CommandResult;
 use commands::table::ServerCommand;
 
+use crate::client::call::Call;
 use crate::client::describe::describe;
 use crate::cluster_node::route::RouteFlags;
-use crate::exec::server_commands::Call;
+use crate::core::Core;
 use crate::scripts::Caller;
 
 /// EVAL, EVALSHA, FCALL and their read-only forms.
-pub fn eval(call: &mut Call<'_>) -> CommandResult {
+pub fn eval(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let route_flags = RouteFlags {
         asking: call.client.asking,
         readonly: call.client.readonly,
         transport: call.client.transport(),
     };
-    let caller = Caller { context: call.core.exec_context(call.client), route_flags };
-    call.core.notify_monitors_of_script(call.client, call.found, call.args, call.core.index);
-    let outcome = call.core.run_script(caller, call.found, call.args, &mut call.client.reply);
-    if call.core.connections.acl_log.lacks_client() {
-        let line = describe(call.client, call.core);
-        call.core.connections.acl_log.set_client(&line);
+    let caller = Caller { context: core.exec_context(call.client), route_flags };
+    core.notify_monitors_of_script(call.client, call.found, call.args, core.env.index());
+    let outcome = core.run_script(caller, call.found, call.args, &mut call.client.reply);
+    if core.access.log.lacks_client() {
+        let line = describe(call.client, core);
+        core.access.log.set_client(&line);
     }
     outcome?;
-    call.client.blocked |= call.core.scripting.is_suspended();
+    call.client.blocked |= core.scripting.is_suspended();
     Ok(())
 }
 
 /// SCRIPT and FUNCTION subcommands.
-pub fn manage(call: &mut Call<'_>) -> CommandResult {
-    let (core, args, reply) = (&mut *call.core, call.args, &mut call.client.reply);
+pub fn manage(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let (args, reply) = (call.args, &mut call.client.reply);
     match call.command {
         ServerCommand::FunctionDelete => function::delete(core, args, reply),
         ServerCommand::FunctionDump => function::dump(core, reply),

@@ -40,7 +40,7 @@ impl Core {
     /// Runs a script that was started by the command `args`. Writes its reply when it completes, or suspends it after
     /// `busy-reply-threshold`.
     pub fn drive_script(&mut self, step: Step, found: CommandRef, args: &Args<'_>, reply: &mut Reply) {
-        let threshold_ms = u64::try_from(self.config.limits.busy_reply_threshold).unwrap_or(0);
+        let threshold_ms = u64::try_from(self.env.config().limits.busy_reply_threshold).unwrap_or(0);
         let limit_ns = match threshold_ms {
             0 => u64::MAX,
             ms => ms.saturating_mul(NANOSECONDS_A_MILLISECOND),

@@ -25,15 +25,15 @@ impl Core {
             }
         }
         let session = caller.context.session;
-        let own = session.core == self.index;
-        let client = own.then(|| self.connections.clients.take(session.index, session.generation)).flatten();
+        let own = session.core == self.env.index();
+        let client = own.then(|| self.clients.table.take(session.index, session.generation)).flatten();
         let whole = match client {
             Some(mut client) => {
                 let whole = self.run_remaining(&mut client, caller, rest);
-                if !self.connections.deferred_pushes.is_empty() {
+                if !self.clients.deferred_pushes.is_empty() {
                     self.write_deferred_pushes(&mut client);
                 }
-                self.connections.clients.put(client);
+                self.clients.table.put(client);
                 whole
             }
             // The client belongs to a sibling core or has disconnected. The transaction runs to its end in any case.

@@ -34,7 +34,7 @@ impl Core {
     #[inline]
     pub fn busy_forbids(&self, flags: Flags) -> Option<Error> {
         // While the script of a sibling is suspended, all jobs are those of that script.
-        let is_its_job = || self.siblings.unit.is_held && !self.scripting.is_suspended();
+        let is_its_job = || self.coordinator.is_held && !self.scripting.is_suspended();
         if self.scripting.is_busy() && flags & table::ALLOW_BUSY == 0 && !is_its_job() {
             return Some(self.scripting.busy());
         }

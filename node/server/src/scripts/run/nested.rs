@@ -13,8 +13,8 @@ use crate::client::connection::{Client, NO_INDEX};
 use crate::client::exec_context::ExecContext;
 use crate::cluster_node::route;
 use crate::cluster_node::route::{KeySlots, Route};
+use crate::command::{Demand, Obstacle};
 use crate::core::Core;
-use crate::exec::admission::{Demand, Obstacle};
 use crate::process::listeners::ListenerKind;
 
 pub const DENIED: Error = Error::new("ERR This Redis command is not allowed from script");
@@ -67,7 +67,7 @@ impl Core {
         let mark = reply.mark();
         let outer = std::mem::replace(&mut self.propagation.propagate_to, spread);
         let outcome = match found.command.run {
-            Run::Data(_) if self.siblings.unit.is_open => self.run_data_in_unit(reply, found, &args, context),
+            Run::Data(_) if self.coordinator.is_open => self.run_data_in_unit(reply, found, &args, context),
             Run::Data(_) => self.run_data(reply, found, &args, slot, context),
             Run::Server(command) => self.run_with_internal_client(reply, command, found, &args, context),
             Run::Container => return Err(UNKNOWN),
@@ -206,8 +206,8 @@ impl Core {
     pub fn take_internal_client(&mut self, context: ExecContext) -> Result<Box<Client>, Error> {
         let user = context
             .user
-            .and_then(|user| self.connections.users.by_id(user))
-            .unwrap_or(self.connections.users.default_user());
+            .and_then(|user| self.access.users.by_id(user))
+            .unwrap_or(self.access.users.default_user());
         let (user, access) = (user.clone(), context.user.map_or(Access::Everything, |_| Access::Restricted));
         let listener =
             if context.origin == Origin::Ingress { ListenerKind::Ingress } else { ListenerKind::Node };
@@ -218,7 +218,7 @@ impl Core {
         let nowhere = std::fs::File::open("/dev/null")
             .map_err(|e| Error::text(format!("ERR no descriptor for a script's client: {e}")))?;
         let mut client =
-            Box::new(Client::new(nowhere.into(), listener, "".into(), "".into(), user, self.now_ms));
+            Box::new(Client::new(nowhere.into(), listener, "".into(), "".into(), user, self.env.now_ms()));
         (client.authenticated, client.access) = (true, access);
         (client.index, client.db) = (NO_INDEX, context.db);
         Ok(client)

@@ -27,7 +27,7 @@ impl Core {
         // After the last step of a shutdown, its writes would not reach the replicas.
         if self.scripting.is_suspended() && !matches!(self.shutdown.step(), Step::Ready { .. }) {
             self.run_slice();
-            self.turn.has_background_work |= self.scripting.is_suspended();
+            self.scheduler.has_background_work |= self.scripting.is_suspended();
         }
         if self.scripting.take_end() {
             self.apply_kept_stream();
@@ -52,9 +52,9 @@ impl Core {
         let SuspendedScript { answer, found, args, proto, then } = *suspended;
         let Some(running) = self.scripting.running() else { return };
         let (caller, started, in_unit) = (running.caller, running.started, running.in_unit);
-        self.siblings.unit.is_open = in_unit;
+        self.coordinator.is_open = in_unit;
         // The script's clock is frozen at its start time.
-        let now_ms = std::mem::replace(&mut self.now_ms, running.started_us / 1000);
+        let now_ms = self.env.set_clock(running.started_us / 1000);
         let step = self.scripting.engine.resume(answer);
         match self.run_steps(step, TimeLimit::new(SLICE.as_nanos() as u64)) {
             Err(answer) => {
@@ -63,7 +63,7 @@ impl Core {
             Ok(finished) => {
                 let mut reply = Reply::new(proto);
                 self.end_script(finished, &mut reply);
-                let cores = if in_unit { self.all_cores() } else { [self.index].into_iter().collect() };
+                let cores = if in_unit { self.all_cores() } else { [self.env.index()].into_iter().collect() };
                 let is_demoted = self.on_cores(&cores, |core| core.scripting.take_demotion()).contains(&true);
                 if is_demoted {
                     self.fail(&mut reply, (0, 0), &DEMOTED);
@@ -80,7 +80,7 @@ impl Core {
                 }
             }
         }
-        self.now_ms = now_ms;
+        self.env.set_clock(now_ms);
         match (in_unit, self.scripting.is_suspended()) {
             (true, true) => self.release_siblings(),
             (true, false) => self.end_suspended_unit(),

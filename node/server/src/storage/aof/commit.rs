@@ -26,14 +26,14 @@ impl Core {
     /// iteration's replies.
     #[inline]
     pub fn commit(&mut self, ring: &mut ClientRing) -> ReplyGate {
-        if self.propagation.aof.is_recording() { self.commit_file(ring) } else { ReplyGate::SendNow }
+        if self.aof.is_recording() { self.commit_file(ring) } else { ReplyGate::SendNow }
     }
 
     fn commit_file(&mut self, ring: &mut ClientRing) -> ReplyGate {
         self.check_aof_sync();
         let policy = self.fsync_policy();
-        self.propagation.aof.debug_delay();
-        let Some(writer) = self.propagation.aof.writer_mut() else { return ReplyGate::SendNow };
+        self.aof.debug_delay();
+        let Some(writer) = self.aof.writer_mut() else { return ReplyGate::SendNow };
         // During an fsync nothing is written: the bytes would belong to the next fsync anyway.
         let grouped = policy == AppendFsync::Always && writer.is_syncing();
         if !grouped
@@ -55,7 +55,7 @@ impl Core {
             AppendFsync::EverySec | AppendFsync::No => ReplyGate::SendNow,
         };
         if let Some(appended) = asked {
-            self.propagation.aof.add_sync_point(appended, self.propagation.replication.offset());
+            self.aof.add_sync_point(appended, self.replication.offset());
         }
         gate
     }
@@ -63,20 +63,19 @@ impl Core {
     /// The fsync policy at this moment. With `no-appendfsync-on-rewrite` there is none during a save or a rewrite.
     /// After a failed fsync there is none either, because it would prove nothing.
     fn fsync_policy(&self) -> AppendFsync {
-        let config = &self.config.persistence;
-        let writes =
-            self.propagation.aof.rewrites.running_s().is_some() || self.data.saves.running().is_some();
-        let is_off = config.no_appendfsync_on_rewrite && writes || self.propagation.aof.needs_rewrite();
+        let config = &self.env.config().persistence;
+        let writes = self.aof.rewrites.running_s().is_some() || self.saves.running().is_some();
+        let is_off = config.no_appendfsync_on_rewrite && writes || self.aof.needs_rewrite();
         if is_off { AppendFsync::No } else { config.appendfsync }
     }
 
     /// Handles the end of an fsync: sends the replies that waited for it.
     pub fn finish_aof_sync(&mut self, serial: u32, result: i32, ring: &mut ClientRing) {
-        if self.propagation.aof.finish_closing_sync(serial, result) {
+        if self.aof.finish_closing_sync(serial, result) {
             // Everything was already flushed when the AOF was turned off.
             return self.release_held_replies_of_sync(ring);
         }
-        if !self.propagation.aof.finish_sync(serial, result) {
+        if !self.aof.finish_sync(serial, result) {
             return;
         }
         self.check_aof_sync();
@@ -86,8 +85,8 @@ impl Core {
 
     /// Ends the process if an fsync has just failed under `always`, before any reply leaves that waited for it.
     fn check_aof_sync(&mut self) {
-        if let Some(errno) = self.propagation.aof.writer_mut().and_then(Writer::take_new_sync_error)
-            && self.config.persistence.appendfsync == AppendFsync::Always
+        if let Some(errno) = self.aof.writer_mut().and_then(Writer::take_new_sync_error)
+            && self.env.config().persistence.appendfsync == AppendFsync::Always
         {
             let reason = reason(&io::Error::from_raw_os_error(errno));
             fatal(&format!(
@@ -98,21 +97,21 @@ impl Core {
 
     /// Sends the parked replies, and queues clients whose replies waited in their buffers.
     fn release_held_replies_of_sync(&mut self, ring: &mut ClientRing) {
-        for index in self.propagation.aof.held_replies.take_parked() {
-            if let Some(client) = self.connections.clients.get(index) {
+        for index in self.held_replies.take_parked() {
+            if let Some(client) = self.clients.table.get(index) {
                 client.send_parked(ring);
                 // If the client is closing, it can continue to do so now.
                 self.queue_flush(index);
             }
         }
         self.release_waiting();
-        self.siblings.mesh.release();
+        self.mesh.release();
     }
 
     /// Queues the clients whose replies wait in their buffers.
     pub fn release_waiting(&mut self) {
-        for index in self.propagation.aof.held_replies.take_waiting() {
-            if let Some(client) = self.connections.clients.get(index) {
+        for index in self.held_replies.take_waiting() {
+            if let Some(client) = self.clients.table.get(index) {
                 client.waits_for_fsync = false;
                 self.queue_flush(index);
             }

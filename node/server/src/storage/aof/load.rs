@@ -56,7 +56,7 @@ pub async fn load_aof(core: &Rc<RefCell<Core>>) -> Result<(), String> {
             if !loader.step(&mut core, SLICE)? {
                 return Ok(());
             }
-            core.turn.has_background_work = true;
+            core.scheduler.has_background_work = true;
         }
         executor::yield_now().await;
     }
@@ -69,13 +69,13 @@ impl Core {
     /// One sentence for the log: why it could not be loaded. An AOF without a base file cannot be loaded yet; then the
     /// keys stay.
     pub fn reload_aof(&mut self) -> Result<(), String> {
-        if self.propagation.aof.state() == State::WaitingForBase {
+        if self.aof.state() == State::WaitingForBase {
             return Err("The append only file was turned on and has no base yet".into());
         }
-        if self.propagation.aof.needs_rewrite() {
+        if self.aof.needs_rewrite() {
             return Err("The append only file may lack commands after a failed fsync".into());
         }
-        if let Some(writer) = self.propagation.aof.writer_mut() {
+        if let Some(writer) = self.aof.writer_mut() {
             // The keys are deleted next: commands that are not in the file would be lost.
             if let WriteOutcome::Failed = writer.write() {
                 return Err("The append only file cannot be written".into());
@@ -133,14 +133,14 @@ impl Loader {
     /// # Errors
     /// One sentence for the log.
     pub fn new(core: &mut Core) -> Result<Loader, String> {
-        let files = core.propagation.aof.find_files()?;
+        let files = core.aof.find_files()?;
         let total: u64 = files.iter().map(|(_, size, _)| size).sum();
         core.begin_loading(total);
         Ok(Loader {
-            folder: core.propagation.aof.folder.clone(),
+            folder: core.aof.folder.clone(),
             files,
             current: None,
-            may_truncate: core.config.persistence.aof_load_truncated,
+            may_truncate: core.env.config().persistence.aof_load_truncated,
             started: Instant::now(),
             is_empty: total == 0,
         })
@@ -213,8 +213,7 @@ impl Loader {
             if self.files.iter().any(|(_, size, _)| *size > 0) {
                 return Err("Fatal error: the truncated file is not the last file".to_owned());
             }
-            core.propagation
-                .aof
+            core.aof
                 .note_truncation(current.offset + current.buffer.len() as u64 - valid, self.files.is_empty());
         }
         notice!("DB loaded from {what} file {name}: {:.3} seconds", started.elapsed().as_secs_f64());
@@ -313,7 +312,7 @@ impl OpenFile {
         }
         self.start = self.buffer.len() - image.rest().len();
         self.valid = self.offset + self.start as u64;
-        core.data.last_load =
+        core.loading.last_load =
             image.install(core, ExistingKeys::Kept).map_err(|why| failed(&self.name, why))?;
         Ok(None)
     }

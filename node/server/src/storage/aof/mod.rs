@@ -30,7 +30,6 @@ use resp::Segment;
 use runtime::log::notice;
 use store::DbIndex;
 
-use crate::client::held_replies::HeldReplies;
 use crate::propagation::batch::{DatabaseSpan, select};
 use crate::storage::aof::files::Folder;
 use crate::storage::aof::rewrite_state::Rewrites;
@@ -63,8 +62,6 @@ pub struct Aof {
     other_bytes: u64,
     /// Size of the base file in bytes. The growth of the AOF is measured against it.
     base_bytes: u64,
-    /// Replies that wait for an fsync.
-    pub held_replies: HeldReplies,
     /// For each fsync requested: the bytes appended by then, and the replication offset at that moment.
     sync_points: VecDeque<(u64, u64)>,
     /// Everything up to this replication offset is fsynced.
@@ -90,7 +87,6 @@ impl Aof {
             rewrites: Rewrites::default(),
             other_bytes: 0,
             base_bytes: 0,
-            held_replies: HeldReplies::default(),
             sync_points: VecDeque::new(),
             synced_offset: 0,
             selected: None,

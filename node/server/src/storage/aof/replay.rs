@@ -76,9 +76,13 @@ impl Replay {
             KeySlots::In(slot) => Some(slot),
         };
         let outcome = match found.command.run {
-            Run::Data(_) => {
-                core.run_data(&mut self.reply, found, &args, slot, ExecContext::replay(core.index, self.db))
-            }
+            Run::Data(_) => core.run_data(
+                &mut self.reply,
+                found,
+                &args,
+                slot,
+                ExecContext::replay(core.env.index(), self.db),
+            ),
             Run::Server(ServerCommand::Select) => {
                 let db =
                     args.integer(1).and_then(|number| core.data.settings.database(Origin::Replay, number));
@@ -95,7 +99,7 @@ impl Replay {
                 error.as_str(),
                 found.command.name
             );
-            if core.config.replication.propagation_error_behavior == PropagationError::Panic {
+            if core.env.config().replication.propagation_error_behavior == PropagationError::Panic {
                 return Err(format!("The command '{}' failed", found.command.name));
             }
         }
@@ -111,10 +115,11 @@ fn run_server_command(
     slot: Option<base::Slot>,
 ) -> Result<(), Error> {
     let nowhere = std::fs::File::open("/dev/null").map_err(|e| Error::text(format!("ERR {e}")))?;
-    let user = core.connections.users.default_user().clone();
-    let mut client = Client::new(nowhere.into(), ListenerKind::Unix, "".into(), "".into(), user, core.now_ms);
+    let user = core.access.users.default_user().clone();
+    let mut client =
+        Client::new(nowhere.into(), ListenerKind::Unix, "".into(), "".into(), user, core.env.now_ms());
     client.access = Access::Everything;
     client.authenticated = true;
-    let context = ExecContext::replay(core.index, 0);
+    let context = ExecContext::replay(core.env.index(), 0);
     core.call_once(&mut client, found, args, slot, context)
 }

@@ -37,11 +37,11 @@ impl Core {
     /// # Errors
     /// A rewrite is in progress, or none can begin.
     pub fn request_aof_rewrite(&mut self) -> Result<&'static str, Error> {
-        if self.propagation.aof.rewrites.running_s().is_some() {
+        if self.aof.rewrites.running_s().is_some() {
             return Err(IN_PROGRESS);
         }
-        if self.data.saves.running().is_some() || self.in_batch() {
-            self.propagation.aof.rewrites.schedule_without_delay();
+        if self.saves.running().is_some() || self.in_batch() {
+            self.aof.rewrites.schedule_without_delay();
             return Ok("Background append only file rewriting scheduled");
         }
         self.begin_aof_rewrite()?;
@@ -49,27 +49,27 @@ impl Core {
     }
 
     fn begin_aof_rewrite(&mut self) -> Result<(), Error> {
-        self.propagation.aof.rewrites.unschedule();
-        let home = self.folder();
-        if let Err(e) = self.propagation.aof.begin_next_file(&home) {
+        self.aof.rewrites.unschedule();
+        let home = self.env.folder();
+        if let Err(e) = self.aof.begin_next_file(&home) {
             warning!("Can't begin to rewrite the AOF: {}", reason(&e));
-            self.propagation.aof.note_failed_rewrite();
+            self.aof.note_failed_rewrite();
             return Err(NOT_BEGUN);
         }
         let format = self.base_format();
         let id = self.begin_base(format);
         let temporary = self.temporary_path("temp-rewriteaof-bg", id, "aof");
-        self.propagation.aof.rewrites.begin(id, format, temporary.clone());
+        self.aof.rewrites.begin(id, format, temporary.clone());
         self.update_recording();
         notice!("Background append only file rewriting started by pid {}", std::process::id());
-        let incremental = self.config.persistence.aof_rewrite_incremental_fsync;
+        let incremental = self.env.config().persistence.aof_rewrite_incremental_fsync;
         self.spawn(move |core| rewrite_in_background(core, id, temporary, incremental));
         Ok(())
     }
 
     /// The format for a new base file.
     pub fn base_format(&self) -> Format {
-        if self.config.persistence.aof_use_rdb_preamble { Format::Rdb } else { Format::Commands }
+        if self.env.config().persistence.aof_use_rdb_preamble { Format::Rdb } else { Format::Commands }
     }
 
     /// Writes the base file of an AOF that is created at startup, blocking.
@@ -79,7 +79,7 @@ impl Core {
         let written = write_snapshot_blocking(self, id, &temporary, path);
         self.end_snapshot(id);
         written?;
-        self.propagation.aof.set_base_bytes(fs::metadata(path)?.len());
+        self.aof.set_base_bytes(fs::metadata(path)?.len());
         Ok(())
     }
 
@@ -93,7 +93,8 @@ impl Core {
                 self.begin_snapshot(SnapshotOptions { slots: None, aux, functions, on_flush })
             }
             Format::Commands => {
-                let noted_s = self.config.persistence.aof_timestamp_enabled.then_some(self.now_ms / 1000);
+                let noted_s =
+                    self.env.config().persistence.aof_timestamp_enabled.then_some(self.env.now_ms() / 1000);
                 self.begin_snapshot_as(CommandFormat { functions, timestamp_s: noted_s }, None, on_flush)
             }
         }
@@ -108,29 +109,29 @@ impl Core {
     ) -> Vec<PathBuf> {
         self.end_snapshot(id);
         // The rewrite may have been cancelled, and another one may be in progress.
-        let Some(format) = self.propagation.aof.rewrites.finish(id) else { return Vec::new() };
+        let Some(format) = self.aof.rewrites.finish(id) else { return Vec::new() };
         let finished = outcome.is_ok() && self.install_base(format, &temporary);
         let mut gone = Vec::new();
         if finished {
-            self.propagation.aof.rewrites.note_success();
+            self.aof.rewrites.note_success();
             notice!("Background AOF rewrite finished successfully");
-            if !self.config.persistence.aof_disable_auto_gc {
-                gone = self.propagation.aof.clear_history();
+            if !self.env.config().persistence.aof_disable_auto_gc {
+                gone = self.aof.clear_history();
             }
         } else {
             warning!("Background AOF rewrite terminated with error");
-            self.propagation.aof.note_failed_rewrite();
+            self.aof.note_failed_rewrite();
         }
         // An AOF that was just turned on still needs its base file: try again.
-        if self.propagation.aof.state() == State::WaitingForBase {
-            self.propagation.aof.rewrites.schedule();
+        if self.aof.state() == State::WaitingForBase {
+            self.aof.rewrites.schedule();
         }
         self.update_recording();
         gone
     }
 
     fn install_base(&mut self, format: Format, temporary: &Path) -> bool {
-        let placed = self.propagation.aof.finish_rewrite(format, temporary);
+        let placed = self.aof.finish_rewrite(format, temporary);
         if let Err(e) = &placed {
             warning!("Error trying to put the rewritten AOF in its place: {}", reason(e));
             // It may have been renamed already.
@@ -141,17 +142,16 @@ impl Core {
 
     /// Begins a rewrite if one is scheduled, an fsync has failed, or the AOF has grown enough.
     pub fn begin_due_aof_rewrite(&mut self) {
-        let rewrites = &self.propagation.aof.rewrites;
-        if !rewrites.may_begin() || self.data.saves.running().is_some() {
+        let rewrites = &self.aof.rewrites;
+        if !rewrites.may_begin() || self.saves.running().is_some() {
             return;
         }
-        if !rewrites.is_scheduled() && !self.propagation.aof.needs_rewrite() {
-            let (current, base) =
-                (self.propagation.aof.current_bytes(), self.propagation.aof.base_bytes().max(1));
-            let percent = u64::from(self.config.persistence.auto_aof_rewrite_percentage);
-            let least = self.config.persistence.auto_aof_rewrite_min_size;
+        if !rewrites.is_scheduled() && !self.aof.needs_rewrite() {
+            let (current, base) = (self.aof.current_bytes(), self.aof.base_bytes().max(1));
+            let percent = u64::from(self.env.config().persistence.auto_aof_rewrite_percentage);
+            let least = self.env.config().persistence.auto_aof_rewrite_min_size;
             let growth = (u128::from(current) * 100 / u128::from(base)).saturating_sub(100);
-            if self.propagation.aof.state() != State::On
+            if self.aof.state() != State::On
                 || percent == 0
                 || current <= least
                 || growth < u128::from(percent)
@@ -169,12 +169,12 @@ impl Core {
     /// # Errors
     /// Why the AOF cannot be turned on, for CONFIG SET.
     pub fn set_aof_enabled(&mut self, on: bool) -> Result<(), &'static str> {
-        match (on, self.propagation.aof.state()) {
+        match (on, self.aof.state()) {
             // At startup the files decide.
-            _ if self.data.loading.is_some() => Ok(()),
+            _ if self.loading.progress.is_some() => Ok(()),
             (true, State::Off) => self.start_aof(),
             // After CONFIG SET dir. The next start reads the new folder.
-            (true, _) if !self.propagation.aof.folder.is_in(&self.folder()) => {
+            (true, _) if !self.aof.folder.is_in(&self.env.folder()) => {
                 self.restart_aof();
                 Ok(())
             }
@@ -188,12 +188,12 @@ impl Core {
 
     /// Starts the AOF from scratch, because the old files hold other data or are in another folder.
     pub fn restart_aof(&mut self) {
-        if self.propagation.aof.state() != State::Off {
+        if self.aof.state() != State::Off {
             self.stop_aof();
             if self.start_aof().is_err() {
                 warning!("The AOF could not be begun anew: it is tried again");
-                self.propagation.aof.wait_for_base();
-                self.propagation.aof.rewrites.schedule();
+                self.aof.wait_for_base();
+                self.aof.rewrites.schedule();
             }
         }
     }
@@ -202,14 +202,14 @@ impl Core {
     /// complete, new writes are not durable.
     fn start_aof(&mut self) -> Result<(), &'static str> {
         self.cancel_aof_rewrite();
-        self.propagation.aof.wait_for_base();
+        self.aof.wait_for_base();
         if self.in_batch() {
-            self.propagation.aof.rewrites.schedule();
+            self.aof.rewrites.schedule();
             notice!(
                 "AOF was enabled during a transaction. An AOF background was scheduled to start when possible."
             );
         } else if self.begin_aof_rewrite().is_err() {
-            self.propagation.aof.abandon_base();
+            self.aof.abandon_base();
             return Err(NOT_TURNED_ON);
         }
         Ok(())
@@ -218,13 +218,13 @@ impl Core {
     fn stop_aof(&mut self) {
         self.cancel_aof_rewrite();
         self.finish_aof();
-        self.propagation.aof.turn_off();
+        self.aof.turn_off();
         self.update_recording();
     }
 
     /// Cancels the rewrite in progress, if any. The current files stay valid.
     pub fn cancel_aof_rewrite(&mut self) {
-        if let Some((id, temporary)) = self.propagation.aof.rewrites.cancel() {
+        if let Some((id, temporary)) = self.aof.rewrites.cancel() {
             notice!("Killing AOF child");
             // The task that writes the snapshot notices that it ended, and stops.
             self.end_snapshot(id);

@@ -19,32 +19,32 @@ impl Core {
     /// # Errors
     /// The system's error; it was logged.
     pub fn open_aof(&mut self) -> io::Result<()> {
-        self.propagation.aof.folder.create()?;
-        let mut manifest = self.propagation.aof.manifest().clone();
+        self.aof.folder.create()?;
+        let mut manifest = self.aof.manifest().clone();
         if manifest.is_empty() {
             let format = self.base_format();
-            let base = manifest.begin_base(self.propagation.aof.folder.prefix(), format).to_owned();
-            let path = self.propagation.aof.folder.path(&base);
+            let base = manifest.begin_base(self.aof.folder.prefix(), format).to_owned();
+            let path = self.aof.folder.path(&base);
             self.write_first_base(format, &path)?;
             notice!("Creating AOF base file {base} on server start");
         }
-        self.propagation.aof.open(manifest)
+        self.aof.open(manifest)
     }
 
     /// At shutdown: writes and fsyncs the AOF.
     pub fn finish_aof(&mut self) {
-        self.propagation.aof.finish();
+        self.aof.finish();
     }
 
     /// The replication offset up to which everything is fsynced in this node's AOF; `None` without an AOF.
     pub fn aof_synced_offset(&self) -> Option<u64> {
-        self.propagation.aof.synced_offset(self.propagation.replication.offset())
+        self.aof.synced_offset(self.replication.offset())
     }
 
     /// The error for write commands while the AOF cannot be written.
     #[inline]
     pub fn aof_error(&self) -> Option<Error> {
-        let errno = self.propagation.aof.writer()?.error()?;
+        let errno = self.aof.writer()?.error()?;
         let reason = reason(&io::Error::from_raw_os_error(errno));
         Some(Error::text(format!("MISCONF Errors writing to the AOF file: {reason}")))
     }

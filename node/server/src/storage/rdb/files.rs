@@ -48,8 +48,8 @@ impl Core {
     /// The path of the file of snapshot `id` while it is written. It has the node ID in it, because containers that share
     /// a folder have the same process ID.
     pub fn temporary_path(&self, prefix: &str, id: SnapshotId, extension: &str) -> PathBuf {
-        let (process, node) = (std::process::id(), self.node.cluster.my_id());
-        self.folder().join(format!("{prefix}-{process}-{}-{node}.{extension}", id.number()))
+        let (process, node) = (std::process::id(), self.cluster.my_id());
+        self.env.folder().join(format!("{prefix}-{process}-{}-{node}.{extension}", id.number()))
     }
 }
 
@@ -86,7 +86,7 @@ fn replace_if_wanted(
     if !core.data.snapshots.is_wanted(id) {
         return Err(WriteError::Cancelled);
     }
-    Ok(dumps::replace(from, to, &core.data.saves.slots_at_start).inspect_err(|e| {
+    Ok(dumps::replace(from, to, &core.saves.slots_at_start).inspect_err(|e| {
         warning!(
             "Error moving temp DB file {} on the final destination {}: {e}",
             from.display(),
@@ -160,7 +160,7 @@ async fn pull_portion(core: &Rc<RefCell<Core>>, id: SnapshotId) -> (Vec<u8>, Pul
 
 /// Lets other tasks run before the snapshot continues. Sleeps longer if a test asked for that (`rdb-key-save-delay`).
 pub async fn pause_after_key(core: &Rc<RefCell<Core>>, id: SnapshotId) {
-    let delay_us = core.borrow().config.persistence.rdb_key_save_delay;
+    let delay_us = core.borrow().env.config().persistence.rdb_key_save_delay;
     executor::yield_now().await;
     let until = Instant::now() + Duration::from_micros(u64::try_from(delay_us).unwrap_or(0));
     while Instant::now() < until && core.borrow().data.snapshots.is_wanted(id) {
@@ -179,7 +179,7 @@ pub fn write_snapshot_blocking(
     to: &Path,
 ) -> io::Result<()> {
     let written = pull_all(core, id, temporary).and_then(|()| {
-        dumps::replace(temporary, to, &core.data.saves.slots_at_start)?;
+        dumps::replace(temporary, to, &core.saves.slots_at_start)?;
         dumps::sync_folder_of(to)
     });
     if let Err(e) = &written {
@@ -195,7 +195,7 @@ fn pull_all(core: &mut Core, id: SnapshotId, path: &Path) -> io::Result<()> {
     let mut bytes = Vec::with_capacity(WRITE_BYTES);
     loop {
         let state = core.pull_snapshot(id, &mut bytes);
-        debug_delay(core.config.persistence.rdb_key_save_delay, core.data.snapshots.progress(id).0);
+        debug_delay(core.env.config().persistence.rdb_key_save_delay, core.data.snapshots.progress(id).0);
         if state != Pull::More || bytes.len() >= WRITE_BYTES {
             file.write_all(&bytes)?;
             bytes.clear();

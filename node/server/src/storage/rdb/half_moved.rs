@@ -15,26 +15,26 @@ impl Core {
     /// Notes that MIGRATE deletes keys of `slot` here.
     pub fn note_migrated(&self, slot: Slot) {
         if self.gives_to_sibling(slot) {
-            let stamp = self.process.dumps.next_stamp();
-            self.process.dumps.migrated().insert(slot, stamp);
+            let stamp = self.env.process().dumps.next_stamp();
+            self.env.process().dumps.migrated().insert(slot, stamp);
         }
     }
 
     /// The last MIGRATE of each slot that is spread over this core and a sibling.
     pub fn half_moves(&self) -> Migrated {
-        let mut migrated = self.process.dumps.migrated().clone();
+        let mut migrated = self.env.process().dumps.migrated().clone();
         migrated.retain(|slot, _| self.gives_to_sibling(*slot) || self.takes_from_sibling(*slot));
         migrated
     }
 
     fn gives_to_sibling(&self, slot: Slot) -> bool {
-        let cluster = &self.node.cluster;
+        let cluster = &self.cluster;
         let target = cluster.migrating_to(slot).and_then(|node| cluster.node(node));
         target.is_some_and(|node| node.sibling) && cluster.myself().slots.contains(slot)
     }
 
     fn takes_from_sibling(&self, slot: Slot) -> bool {
-        let cluster = &self.node.cluster;
+        let cluster = &self.cluster;
         let source = cluster.importing_from(slot).and_then(|node| cluster.node(node));
         source.is_some_and(|node| node.sibling) && cluster.myself().is_master()
     }
@@ -46,24 +46,24 @@ impl Core {
             for (db, keys) in self.data.keys.each() {
                 names.extend(keys.slot(slot).iter().map(|entry| (db, entry.key().to_vec())));
             }
-            self.process.dumps.imported().insert(slot, names);
+            self.env.process().dumps.imported().insert(slot, names);
         }
     }
 
     /// Frees these names, on the core whose memory they count for.
     pub fn withdraw_imported_keys(&self) {
-        self.process.dumps.imported().retain(|slot, _| !self.takes_from_sibling(*slot));
+        self.env.process().dumps.imported().retain(|slot, _| !self.takes_from_sibling(*slot));
     }
 
     /// At a start: goes on from the MIGRATEs that the targets have saved, and removes their keys from those that were
     /// loaded from the file with `stamp`. Returns whether there were any.
     pub fn resume_half_moves(&mut self, stamp: u64, arrived: &Migrated) -> bool {
-        self.process.dumps.migrated().extend(arrived);
+        self.env.process().dumps.migrated().extend(arrived);
         let left = self.slots_left_since(stamp, arrived);
-        let removed = remove_imported(&mut self.data.keys, &left, &self.process.dumps);
+        let removed = remove_imported(&mut self.data.keys, &left, &self.env.process().dumps);
         if removed > 0 {
             self.data.dirty += removed;
-            self.propagation.replication.change_id();
+            self.replication.change_id();
         }
         removed > 0
     }

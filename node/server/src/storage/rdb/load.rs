@@ -39,12 +39,12 @@ struct FileLoad {
 
 /// Loads the core's RDB file, if there is one. Ends the process if the file cannot be used.
 pub async fn load_rdb_file(core: &Rc<RefCell<Core>>) {
-    core.borrow_mut().data.saves.is_loaded = true;
+    core.borrow_mut().saves.is_loaded = true;
     let path = core.borrow().rdb_file();
     let Some(reading) = read_file(core, &path, None).await else { return };
     let mut core = core.borrow_mut();
     let stream = reading.staged.replication_position();
-    core.propagation.replication.master_db = reading.staged.stream_db();
+    core.replication.master_db = reading.staged.stream_db();
     reading.install(&mut core, ExistingKeys::Replaced).unwrap_or_else(|why| fatal(&why));
     if let Some((id, offset)) = stream {
         core.restore_replication_position(id, offset);
@@ -65,7 +65,7 @@ async fn read_file(core: &RefCell<Core>, path: &Path, slots: Option<SlotSet>) ->
         if !more.unwrap_or_else(|why| fatal(&why)) {
             return Some(reading);
         }
-        core.borrow_mut().turn.has_background_work = true;
+        core.borrow_mut().scheduler.has_background_work = true;
         executor::yield_now().await;
     }
 }
@@ -82,7 +82,7 @@ impl FileLoad {
         };
         core.begin_loading(size);
         // A replica keeps expired keys until its master deletes them.
-        let is_replica = core.node.cluster.myself().is_replica();
+        let is_replica = core.cluster.myself().is_replica();
         let staged =
             StagedLoad::new(core, if is_replica { ExpiredPolicy::Keep } else { ExpiredPolicy::Drop });
         let (buffer, started) = (vec![0; READ_BYTES], Instant::now());
@@ -119,7 +119,7 @@ impl FileLoad {
         let name = self.name;
         let counts = self.staged.install(core, present).map_err(|why| format!("{name}: {why}. Exiting."))?;
         let KeyCounts { loaded, expired, empty } = counts;
-        core.data.last_load = counts;
+        core.loading.last_load = counts;
         match empty {
             0 => notice!("Done loading RDB, keys loaded: {loaded}, keys expired: {expired}."),
             _ => notice!(

@@ -35,11 +35,11 @@ pub async fn gather_slots(core: &Rc<RefCell<Core>>) {
     let (own, offered) = core.borrow_mut().offer_files();
     core.borrow().show_imported_keys();
     wait_for_siblings(core).await;
-    let mut found = core.borrow().process.dumps.found().clone();
+    let mut found = core.borrow().env.process().dumps.found().clone();
     found.sort_by_key(|dump| Reverse(dump.holding.stamp));
     let arrived = saved_arrivals(found.iter());
     let mut must_store = core.borrow_mut().resume_half_moves(own.stamp, &arrived);
-    let mut open = core.borrow().node.cluster.myself().slots.clone();
+    let mut open = core.borrow().cluster.myself().slots.clone();
     // The slots that lack migrated keys, which are in the files from before these stamps.
     let mut gaps = Migrated::new();
     for Dump { path, holding } in found {
@@ -53,7 +53,7 @@ pub async fn gather_slots(core: &Rc<RefCell<Core>>) {
             let mut staged = read_slots(core, &path, wanted.clone()).await;
             let core = &mut *core.borrow_mut();
             let left = core.slots_left_since(holding.stamp, &arrived);
-            let doubles = remove_imported(staged.keys_mut(), &left, &core.process.dumps);
+            let doubles = remove_imported(staged.keys_mut(), &left, &core.env.process().dumps);
             // Other slots have keys here only if MIGRATE has brought them. Those are newer.
             let is_outdated = |slot: &Slot| own.slots.contains(*slot) && !gaps.contains_key(slot);
             for (_, _, table) in core.remove_slots(&wanted.iter().filter(is_outdated).collect()) {
@@ -63,11 +63,11 @@ pub async fn gather_slots(core: &Rc<RefCell<Core>>) {
             notice!("{keys} keys of this core's slots are loaded from {}", path.display());
             // The target's next save would pass for having the keys that have come back.
             must_store |= doubles > 0 || wanted.iter().any(|slot| gaps.contains_key(&slot));
-            must_store |= keys > 0 && (holding.stamp == 0 || core.propagation.aof.is_recording());
+            must_store |= keys > 0 && (holding.stamp == 0 || core.aof.is_recording());
             core.data.dirty += keys + 1;
             core.schedule_save_of_slots();
             // No replica may resume from the position of the core's own file.
-            core.propagation.replication.change_id();
+            core.replication.change_id();
         }
         for slot in held.iter() {
             let is_own = holding.stamp == own.stamp && !gaps.contains_key(&slot);
@@ -98,7 +98,7 @@ pub async fn gather_slots(core: &Rc<RefCell<Core>>) {
 }
 
 async fn wait_for_siblings(core: &RefCell<Core>) {
-    let process = core.borrow().process.clone();
+    let process = core.borrow().env.process().clone();
     let have_all = process.dumps.take_step(process.cores.len());
     while !have_all() {
         executor::sleep(LOOK).await;
@@ -107,14 +107,12 @@ async fn wait_for_siblings(core: &RefCell<Core>) {
 
 /// Writes the keys to the files that the next start reads. A failure is logged, and the file they came from is kept.
 async fn store_all(core: &RefCell<Core>) {
-    if core.borrow().propagation.aof.is_recording() {
+    if core.borrow().aof.is_recording() {
         let _ = core.borrow_mut().request_aof_rewrite();
     } else {
         let _ = core.borrow_mut().begin_requested_save();
     }
-    let writes = |core: &Core| {
-        core.data.saves.running().is_some() || core.propagation.aof.rewrites.running_s().is_some()
-    };
+    let writes = |core: &Core| core.saves.running().is_some() || core.aof.rewrites.running_s().is_some();
     while writes(&core.borrow()) {
         executor::sleep(LOOK).await;
     }
@@ -123,24 +121,25 @@ async fn store_all(core: &RefCell<Core>) {
 impl Core {
     /// What a snapshot that begins now holds, and the slots whose keys it writes.
     pub fn holding(&self) -> (Holding, store::SlotSet) {
-        let (cluster, claimed) = (&self.node.cluster, self.process.dumps.claimed());
+        let (cluster, claimed) = (&self.cluster, self.env.process().dumps.claimed());
         // An incomplete copy, or one that the new owner may have changed already.
         let is_copy = |slot| {
-            self.node.importing.contains(slot) || claimed.contains(slot) && self.node.exports.holds_slot(slot)
+            self.migration.imports.contains(slot)
+                || claimed.contains(slot) && self.migration.exports.holds_slot(slot)
         };
         // A replica that lags must not count as newer than its master in the same process.
         let counts = |slot| cluster.serves(slot) || !self.is_in_process(slot);
         let slots = cluster.shard_slots().iter().filter(|slot| counts(*slot) && !is_copy(*slot)).collect();
         let migrated = self.half_moves();
         (
-            Holding { stamp: self.process.dumps.next_stamp(), slots, migrated },
+            Holding { stamp: self.env.process().dumps.next_stamp(), slots, migrated },
             slots_where(|slot| !is_copy(slot)),
         )
     }
 
     /// Whether this core or a sibling owns `slot`.
     pub fn is_in_process(&self, slot: Slot) -> bool {
-        let cluster = &self.node.cluster;
+        let cluster = &self.cluster;
         match cluster.owner(slot) {
             Owner::Me => true,
             Owner::Node(owner) => cluster.node(owner).is_some_and(|owner| owner.sibling),
@@ -150,34 +149,34 @@ impl Core {
 
     /// Call this before claiming `slots`, whose keys were copied here: their source deletes its keys then.
     pub fn store_imported_slots(&mut self, slots: &SlotSet) {
-        if self.config.persistence.appendfsync == AppendFsync::EverySec {
+        if self.env.config().persistence.appendfsync == AppendFsync::EverySec {
             self.finish_aof();
         }
-        let mut claimed = self.process.dumps.claimed();
+        let mut claimed = self.env.process().dumps.claimed();
         *claimed = claimed.iter().chain(slots.iter()).collect();
         drop(claimed);
         self.data.dirty += 1;
-        if self.propagation.aof.state() != State::On {
+        if self.aof.state() != State::On {
             self.schedule_save_of_slots();
         }
     }
 
     /// With save points, slots that have arrived are saved soon, so that the file of their old owner can go.
     pub fn schedule_save_of_slots(&mut self) {
-        if !self.config.persistence.save.is_empty() {
-            self.data.saves.schedule();
+        if !self.env.config().persistence.save.is_empty() {
+            self.saves.schedule();
         }
     }
 
     /// Tells the siblings of this core's files. Returns what the loaded one holds, and the slots that are safe in files
     /// when their keys are left out here.
     fn offer_files(&mut self) -> (Holding, SlotSet) {
-        let (process, path) = (self.process.clone(), self.rdb_file());
+        let (process, path) = (self.env.process().clone(), self.rdb_file());
         let stamped = Dump::at(&path);
         let mut files: Vec<Dump> = stamped.iter().cloned().chain(Dump::replaced_at(&path)).collect();
         files.iter().for_each(|dump| process.dumps.note_stamp(dump.holding.stamp));
-        self.data.saves.slots_at_start = self.node.cluster.shard_slots().clone();
-        let is_from_log = !self.data.saves.is_loaded;
+        self.saves.slots_at_start = self.cluster.shard_slots().clone();
+        let is_from_log = !self.saves.is_loaded;
         if let Some(Dump { holding, .. }) = stamped.filter(|_| !is_from_log) {
             process.dumps.found().append(&mut files);
             return (holding.clone(), holding.slots);
@@ -206,7 +205,7 @@ impl Core {
 
     /// The slots of other nodes in which this master has keys that it does not import.
     fn foreign_slots(&self) -> SlotSet {
-        let cluster = &self.node.cluster;
+        let cluster = &self.cluster;
         let is_foreign =
             |slot| matches!(cluster.owner(slot), Owner::Node(_)) && cluster.importing_from(slot).is_none();
         let slots = Slot::all().filter(|slot| is_foreign(*slot) && self.has_keys_in(*slot));
@@ -218,8 +217,8 @@ impl Core {
     pub fn reconcile_slots(&mut self) {
         self.keep_aside(&self.foreign_slots(), "of other nodes, and are left out");
         let with_keys = Slot::all().filter(|slot| self.has_keys_in(*slot)).collect();
-        let now = self.bus_now();
-        self.node.cluster.reconcile_keys(&with_keys, now);
+        let now = self.env.bus_now();
+        self.cluster.reconcile_keys(&with_keys, now);
         self.apply_cluster_effects();
     }
 
@@ -230,13 +229,13 @@ impl Core {
         if keys == 0 {
             return None;
         }
-        let name = format!("{}.kept-{}", self.config.persistence.dbfilename, self.now_ms);
-        let mut kept = self.folder().join(&name);
+        let name = format!("{}.kept-{}", self.env.config().persistence.dbfilename, self.env.now_ms());
+        let mut kept = self.env.folder().join(&name);
         if kept.exists() {
             kept.set_file_name(name + "-2");
         }
         let mut written = Ok(());
-        if !self.data.saves.is_loaded || std::fs::hard_link(self.rdb_file(), &kept).is_err() {
+        if !self.saves.is_loaded || std::fs::hard_link(self.rdb_file(), &kept).is_err() {
             let slots = Some(slots_where(|slot| slots.contains(slot)));
             let options =
                 SnapshotOptions { slots, aux: Vec::new(), functions: Vec::new(), on_flush: OnFlush::Cancel };

@@ -24,7 +24,7 @@ use crate::storage::rdb::save_state::{IN_PROGRESS, NOTHING_TO_CANCEL};
 impl Core {
     /// The path of this core's RDB file.
     pub fn rdb_file(&self) -> PathBuf {
-        self.folder().join(&self.config.persistence.dbfilename)
+        self.env.folder().join(&self.env.config().persistence.dbfilename)
     }
 
     /// BGSAVE: begins a background save. It replaces a running one that was only scheduled, for example by
@@ -39,10 +39,10 @@ impl Core {
     }
 
     fn cancel_replaceable_save(&mut self) -> Result<(), Error> {
-        if let Some(id) = self.data.saves.take_replaceable() {
+        if let Some(id) = self.saves.take_replaceable() {
             self.end_snapshot(id);
         }
-        if self.data.saves.running().is_some() { Err(IN_PROGRESS) } else { Ok(()) }
+        if self.saves.running().is_some() { Err(IN_PROGRESS) } else { Ok(()) }
     }
 
     fn begin_save(&mut self) -> SnapshotId {
@@ -55,10 +55,15 @@ impl Core {
 
     /// The job that follows a save: it deletes the files that were kept for slots which are now saved elsewhere.
     fn removal_of_superseded(&self) -> impl FnOnce() + use<> {
-        let name = &self.config.persistence.dbfilename;
-        let all: Vec<PathBuf> =
-            self.process.cores.iter().map(|place| folders::folder(&self.config, place).join(name)).collect();
-        let is_needed = |slot: &Slot| self.is_in_process(*slot) || self.node.importing.contains(*slot);
+        let name = &self.env.config().persistence.dbfilename;
+        let all: Vec<PathBuf> = self
+            .env
+            .process()
+            .cores
+            .iter()
+            .map(|place| folders::folder(self.env.config(), place).join(name))
+            .collect();
+        let is_needed = |slot: &Slot| self.is_in_process(*slot) || self.migration.imports.contains(*slot);
         let (own, in_process) = (self.rdb_file(), Slot::all().filter(is_needed).collect());
         move || dumps::remove_superseded(&all, &own, &in_process)
     }
@@ -66,7 +71,7 @@ impl Core {
     /// Begins a background save. The caller makes sure that none is in progress.
     fn begin_background_save(&mut self) {
         let id = self.begin_save();
-        self.data.saves.begin(id, self.data.dirty);
+        self.saves.begin(id, self.data.dirty);
         notice!("Background saving started by pid {}", std::process::id());
         self.spawn(move |core| save_in_background(core, id));
     }
@@ -74,7 +79,7 @@ impl Core {
     fn end_background_save(&mut self, id: SnapshotId, outcome: Result<(), WriteError>) {
         self.end_snapshot(id);
         // Another save may have replaced this one.
-        let Some(dirty) = self.data.saves.finish(id) else { return };
+        let Some(dirty) = self.saves.finish(id) else { return };
         match outcome {
             Ok(()) => {
                 self.note_save(dirty);
@@ -82,7 +87,7 @@ impl Core {
                 notice!("Background saving terminated with success");
             }
             Err(WriteError::Io(_)) => {
-                self.data.saves.note_failure();
+                self.saves.note_failure();
                 warning!("Background saving error");
             }
             // This is no error: the keys were deleted, or the save is no longer wanted.
@@ -94,8 +99,8 @@ impl Core {
     fn note_save(&mut self, dirty: u64) {
         // The counter may have been reset meanwhile, when keys were loaded.
         self.data.dirty = self.data.dirty.saturating_sub(dirty);
-        self.data.saves.note_success(runtime::clock::unix_ms() / 1000);
-        if self.propagation.aof.state() == State::On {
+        self.saves.note_success(runtime::clock::unix_ms() / 1000);
+        if self.aof.state() == State::On {
             folders::unread::note_replaceable(&self.rdb_file());
         }
     }
@@ -122,7 +127,7 @@ impl Core {
         match written {
             Ok(()) => {
                 self.note_save(self.data.dirty);
-                if let Some(older) = self.data.saves.note_all_saved() {
+                if let Some(older) = self.saves.note_all_saved() {
                     self.end_snapshot(older);
                 }
                 self.removal_of_superseded()();
@@ -138,8 +143,8 @@ impl Core {
     /// # Errors
     /// There is neither.
     pub fn cancel_save(&mut self) -> Result<&'static str, Error> {
-        let scheduled = self.data.saves.unschedule();
-        match self.data.saves.running() {
+        let scheduled = self.saves.unschedule();
+        match self.saves.running() {
             Some((id, _)) => {
                 // The task that writes the snapshot notices that it ended, and stops.
                 self.end_snapshot(id);
@@ -153,16 +158,16 @@ impl Core {
     /// Begins a background save if a save point is reached or a save is scheduled. With an ingress the cores begin
     /// together, so that their files have all of a transaction or nothing.
     pub fn save_if_due(&mut self) {
-        let is_due = |core: &Core| core.data.saves.is_due(core.data.dirty, &core.config.persistence.save);
-        let together = self.process.ingress_port != 0;
+        let is_due = |core: &Core| core.saves.is_due(core.data.dirty, &core.env.config().persistence.save);
+        let together = self.env.process().ingress_port != 0;
         if self.shutdown.is_ready() || !is_due(self) || self.begin_unit(together).is_err() {
             return;
         }
         let cores = if together { self.all_cores() } else { self.cores_of_unit() };
         self.collect_moving_slots(&cores);
         self.on_cores(&cores, |core| {
-            let is_idle = core.data.loading.is_none()
-                && core.data.saves.running().is_none()
+            let is_idle = core.loading.progress.is_none()
+                && core.saves.running().is_none()
                 && !core.scripting.is_busy()
                 && !core.shutdown.is_ready();
             if is_idle && (core.data.dirty > 0 || is_due(core)) {
@@ -174,16 +179,16 @@ impl Core {
 
     /// Whether writes are refused because saving fails.
     pub fn save_error_blocks_writes(&self) -> bool {
-        !self.data.saves.results().last_ok
-            && self.config.persistence.stop_writes_on_bgsave_error
-            && !self.config.persistence.save.is_empty()
+        !self.saves.results().last_ok
+            && self.env.config().persistence.stop_writes_on_bgsave_error
+            && !self.env.config().persistence.save.is_empty()
     }
 }
 
 async fn save_in_background(core: Rc<RefCell<Core>>, id: SnapshotId) {
     let (temporary, to, incremental) = {
         let core = core.borrow();
-        let incremental = core.config.persistence.rdb_save_incremental_fsync;
+        let incremental = core.env.config().persistence.rdb_save_incremental_fsync;
         (core.temporary_path("temp", id, "rdb"), core.rdb_file(), incremental)
     };
     let outcome = files::write_snapshot(&core, id, &temporary, &to, incremental).await;

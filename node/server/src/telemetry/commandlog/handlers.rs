@@ -9,8 +9,8 @@ use commands::table::ServerCommand;
 use commands::{Args, CommandResult, Error};
 use resp::{Reply, parse_integer};
 
+use crate::client::call::Call;
 use crate::core::Core;
-use crate::exec::server_commands::Call;
 use crate::telemetry::commandlog::{Entry, LogReason};
 
 const BAD_TYPE: Error =
@@ -81,9 +81,9 @@ fn log_of(command: ServerCommand, args: &Args<'_>) -> Result<LogReason, Error> {
 }
 
 /// SLOWLOG RESET, COMMANDLOG RESET type
-pub fn reset(call: &mut Call<'_>) -> CommandResult {
+pub fn reset(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let why = log_of(call.command, call.args)?;
-    call.core.telemetry.commandlog.clear(why);
+    core.telemetry.commandlog.clear(why);
     call.client.reply.ok();
     Ok(())
 }

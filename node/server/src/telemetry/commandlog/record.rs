@@ -19,7 +19,7 @@ impl Core {
     pub fn log_command(&mut self, why: LogReason, found: CommandRef, args: &Args<'_>, value: u64) {
         if !found.command.has(SKIP_SLOWLOG) {
             let words = without_secrets(found, args);
-            let id = self.process.next_log_id(why);
+            let id = self.env.process().next_log_id(why);
             self.telemetry.commandlog.add(why, id, clock::unix_ms() / 1000, value, &Args::new(&words));
         }
     }
@@ -35,9 +35,9 @@ impl Core {
 
     #[cold]
     fn set_or_request_log_client(&mut self, session: SessionId, serials: Range<u64>) {
-        if session.core != self.index {
+        if session.core != self.env.index() {
             let unsigned = SizedMessage::new(|| Message::AskSender(session, serials.clone()));
-            return self.siblings.mesh.send(session.core, unsigned);
+            return self.mesh.send(session.core, unsigned);
         }
         if let Some((peer, name)) =
             self.client_of(session).map(|client| (client.peer.clone(), client.name.clone()))
@@ -53,7 +53,7 @@ impl Core {
                 let (peer, name) = (client.peer.clone(), client.name[..].into());
                 Message::SenderIs { serials: serials.clone(), peer, name }
             });
-            self.siblings.mesh.send(core, signed);
+            self.mesh.send(core, signed);
         }
     }
 

@@ -7,8 +7,8 @@ use cluster::{Owner, SlotSet};
 use commands::{Args, CommandResult, Error, error};
 use resp::parse_integer;
 
+use crate::client::call::Call;
 use crate::core::Core;
-use crate::exec::server_commands::Call;
 use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
 use crate::telemetry::hotkeys::TrackingOptions;
@@ -51,8 +51,8 @@ const STARTED: Error = Error::new("ERR hotkey tracking session already in progre
 const NOT_STOPPED: Error = Error::new("ERR hotkey tracking session in progress, stop tracking first");
 
 /// HOTKEYS START METRICS count [CPU] [NET] [COUNT k] [DURATION seconds] [SAMPLE ratio] [SLOTS count slot ...]
-pub fn start(call: &mut Call<'_>) -> CommandResult {
-    start_tracking(call.core, call.args, false)?;
+pub fn start(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    start_tracking(core, call.args, false)?;
     call.client.reply.ok();
     Ok(())
 }
@@ -64,15 +64,15 @@ pub fn start_tracking(core: &mut Core, args: &Args<'_>, of_process: bool) -> Com
     if let Some(slot) = strange {
         return Err(Error::text(format!("ERR slot {} not handled by this node", slot.number())));
     }
-    let own = usize::from(core.index);
-    let cores = if of_process { 0..core.siblings.mesh.cores() } else { own..own + 1 };
-    if !core.process.claim_tracking(cores) {
+    let own = usize::from(core.env.index());
+    let cores = if of_process { 0..core.mesh.cores() } else { own..own + 1 };
+    if !core.env.process().claim_tracking(cores) {
         return Err(STARTED);
     }
     if of_process {
-        for sibling in core.siblings.mesh.siblings() {
+        for sibling in core.mesh.siblings() {
             let plan = SizedMessage::new(|| Message::StartHotkeys(Box::new(plan.clone())));
-            core.siblings.mesh.send_in_order(sibling, plan);
+            core.mesh.send_in_order(sibling, plan);
         }
     }
     core.start_hotkeys(plan);
@@ -81,18 +81,18 @@ pub fn start_tracking(core: &mut Core, args: &Args<'_>, of_process: bool) -> Com
 
 /// Whether this core's shard serves `slot`. With `of_process`, the slots of all cores of the process count.
 fn serves(core: &Core, slot: Slot, of_process: bool) -> bool {
-    let of_sibling = || match core.node.cluster.owner(slot) {
+    let of_sibling = || match core.cluster.owner(slot) {
         Owner::Node(node) => of_process && core.core_of_node(node).is_some(),
         _ => false,
     };
-    core.node.cluster.shard_slots().contains(slot) || of_sibling()
+    core.cluster.shard_slots().contains(slot) || of_sibling()
 }
 
 /// HOTKEYS STOP
-pub fn stop(call: &mut Call<'_>) -> CommandResult {
-    match call.core.telemetry.hotkeys.is_on() {
+pub fn stop(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    match core.telemetry.hotkeys.is_on() {
         true => {
-            call.core.stop_hotkeys();
+            core.stop_hotkeys();
             call.client.reply.ok();
         }
         false => call.client.reply.null(),
@@ -101,12 +101,12 @@ pub fn stop(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// HOTKEYS RESET
-pub fn reset(call: &mut Call<'_>) -> CommandResult {
+pub fn reset(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     // Across the process either all cores refuse or none.
-    if call.core.telemetry.hotkeys.is_on() || call.part.is_some() && call.core.process.tracks_keys() {
+    if core.telemetry.hotkeys.is_on() || call.part.is_some() && core.env.process().tracks_keys() {
         return Err(NOT_STOPPED);
     }
-    call.core.telemetry.hotkeys.reset();
+    core.telemetry.hotkeys.reset();
     call.client.reply.ok();
     Ok(())
 }

@@ -16,12 +16,12 @@ impl Core {
     /// Stops tracking and keeps the results.
     pub fn stop_hotkeys(&mut self) {
         self.telemetry.hotkeys.stop(self.telemetry.stats.net_bytes());
-        self.location().release_tracking();
+        self.env.location().release_tracking();
     }
 
     /// Stops tracking when its duration has passed.
     pub fn end_hotkeys(&mut self) {
-        if self.telemetry.hotkeys.is_overdue(self.now_ms) {
+        if self.telemetry.hotkeys.is_overdue(self.env.now_ms()) {
             self.stop_hotkeys();
         }
     }

@@ -22,7 +22,7 @@ impl Report {
     /// The results of `core`; `None` if it has not tracked anything.
     pub fn collect(core: &Core) -> Option<Report> {
         let net_bytes = core.telemetry.stats.net_bytes();
-        core.telemetry.hotkeys.report(net_bytes, core.node.cluster.shard_slots())
+        core.telemetry.hotkeys.report(net_bytes, core.cluster.shard_slots())
     }
 
     /// Writes the reply: an array with one map, as in Redis 8.6.

@@ -9,8 +9,8 @@ use hdrhistogram::Histogram;
 use resp::Reply;
 
 use crate::admin::info::lists::ByCommand;
+use crate::client::call::Call;
 use crate::core::Core;
-use crate::exec::server_commands::Call;
 use crate::telemetry::latency::{Latency, Sample, Series};
 
 /// LATENCY LATEST: for each event the newest sample and the all-time maximum.
@@ -40,10 +40,10 @@ pub fn history(latency: &Latency, args: &Args<'_>, reply: &mut Reply) {
 
 /// LATENCY RESET [event ...]: replies the number of events that were reset. A part of it replies their names instead,
 /// because several cores may have the same event and it must count once.
-pub fn reset(call: &mut Call<'_>) -> CommandResult {
+pub fn reset(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let named = &call.args[2..];
     let is_named = |event: &str| named.iter().any(|name| name.eq_ignore_ascii_case(event.as_bytes()));
-    let gone = call.core.telemetry.latency.reset_events(|event| named.is_empty() || is_named(event));
+    let gone = core.telemetry.latency.reset_events(|event| named.is_empty() || is_named(event));
     let reply = &mut call.client.reply;
     if call.part.is_some() {
         reply.array(gone.len());

@@ -40,7 +40,7 @@ enum Query {
 
 /// How many of the figures are available.
 fn known(core: &Core) -> usize {
-    if core.config.insight.cluster_slot_stats_enabled { FIGURES.len() } else { 1 }
+    if core.env.config().insight.cluster_slot_stats_enabled { FIGURES.len() } else { 1 }
 }
 
 /// The figures of this core for the requested slots, ordered by slot.
@@ -54,7 +54,7 @@ pub fn collect(core: &Core, args: &Args<'_>) -> Result<Vec<Row>, Error> {
         let (keys, cost) = (core.data.keys.total_in_slot(slot) as u64, core.telemetry.slot_stats.of(slot));
         (slot, [keys, cost.cpu_us, cost.bytes_in, cost.bytes_out])
     };
-    Ok(core.node.cluster.shard_slots().iter().filter(is_asked).map(row).collect())
+    Ok(core.cluster.shard_slots().iter().filter(is_asked).map(row).collect())
 }
 
 /// Merges the figures of another core.

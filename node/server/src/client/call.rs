@@ -1,0 +1,24 @@
+//! A call of a server command, as its handler sees it.
+
+use crate::client::connection::Client;
+use crate::process::session::SessionId;
+use commands::Args;
+use commands::table::CommandRef;
+use commands::table::ServerCommand;
+
+/// A command call, as its handler sees it.
+pub struct Call<'a> {
+    /// The client. For a request that another core forwarded, this is an internal client that replaces it.
+    pub client: &'a mut Client,
+    /// The command.
+    pub command: ServerCommand,
+    /// Its row in the command table.
+    pub found: CommandRef,
+    /// The arguments; the first is the command's name.
+    pub args: &'a Args<'a>,
+    /// Whether the command may block the client and reply later. Inside EXEC it must write exactly one reply at once.
+    pub may_block: bool,
+    /// Set when this core runs its part of a command for the whole process: the client's session, and the number of the
+    /// reply that the part belongs to.
+    pub part: Option<(SessionId, u32)>,
+}

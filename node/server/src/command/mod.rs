@@ -1,0 +1,61 @@
+//! What a subject needs to have a command checked and run, without depending on `exec`.
+
+use commands::Error;
+use commands::table::CommandRef;
+use commands::table::Flags;
+
+const HELD_BACK: Error = Error::new("TRYAGAIN The key is being migrated, or writes to it are paused");
+
+/// A command that asks to run, and what may still be done with it.
+#[derive(Clone, Copy)]
+pub struct Demand {
+    pub found: CommandRef,
+    /// The flags of its row, or those that its script declares.
+    pub flags: Flags,
+    /// False once a refusal would leave a request half done.
+    pub may_refuse: bool,
+    /// False within a transaction or a script, which cannot stop to wait.
+    pub may_wait: bool,
+}
+
+impl Demand {
+    /// A request of which nothing has run.
+    #[inline(always)]
+    pub fn request(found: CommandRef, flags: Flags) -> Demand {
+        Demand { found, flags, may_refuse: true, may_wait: true }
+    }
+
+    /// The rest of a request that was admitted earlier: a part of a split command, or a blocked command.
+    pub fn resumed(found: CommandRef) -> Demand {
+        Demand { may_refuse: false, ..Demand::request(found, found.command.flags) }
+    }
+
+    /// A step of an atomic request that has begun.
+    pub fn step(found: CommandRef) -> Demand {
+        Demand { may_wait: false, ..Demand::resumed(found) }
+    }
+}
+
+/// Why a command cannot run.
+#[derive(Clone)]
+pub enum Obstacle {
+    /// A pause or a migration holds it back. The core that does will say when to try again.
+    Later,
+    /// The state of a core forbids it.
+    State(Error),
+    /// No core of this process serves a key.
+    Route(Error),
+}
+
+impl Obstacle {
+    /// The error for a command that cannot wait.
+    pub fn into_error(self) -> Error {
+        match self {
+            Obstacle::Later => HELD_BACK,
+            Obstacle::State(error) | Obstacle::Route(error) => error,
+        }
+    }
+}
+
+/// The refusal of a command that needs memory.
+pub const OUT_OF_MEMORY: Error = Error::new("OOM command not allowed when used memory > 'maxmemory'.");

@@ -1,0 +1,101 @@
+//! Passes each message of a sibling to the subject that handles it.
+
+use crate::client::held_replies::ReplyGate;
+use crate::client::postponed::Held;
+use crate::core::Core;
+use crate::mesh::message::Message;
+use base::prefetch;
+use runtime::ring::ClientRing;
+
+impl Core {
+    /// Handles all received messages. Returns whether there were any.
+    pub fn handle_messages(&mut self) -> bool {
+        let mut any = false;
+        while let Some((core, message)) = self.mesh.next() {
+            any = true;
+            match message {
+                Message::Requests(frames) => {
+                    prefetch::bytes(&frames);
+                    self.run_frames(&frames);
+                    self.mesh.recycle(frames);
+                }
+                Message::LargeRequest(request) => self.run_large_request(&request.0, request.1),
+                Message::Replies(frames) => {
+                    prefetch::bytes(&frames);
+                    self.take_replies(&frames);
+                    self.mesh.recycle(frames);
+                }
+                Message::LentReply(session, reply_seq, lent) => {
+                    self.ingress.lent_replies.borrow(session, reply_seq, lent)
+                }
+                Message::Config(version, config) => self.adopt_config(version, *config),
+                Message::Cluster(message) => self.on_sibling_message(core, *message),
+                Message::Handover(handover) => self.take_handover(core, handover),
+                Message::HandoverTaken(name) => self.handover_taken(name),
+                Message::MoveBarrier { origin, id, to } => self.pass_barrier(origin, id, to),
+                Message::MoveBarrierReturned(id) => self.barrier_returned(id),
+                Message::Load(share) => self.migration.balance.on_load(core, share),
+                Message::Identity(id) => {
+                    self.mesh.node_ids[usize::from(core)] = id;
+                    self.announce_siblings();
+                }
+                Message::Published(published) => self.on_published(*published),
+                Message::Interests(wants) => self.on_interests(core, wants),
+                Message::Monitored { line, here } => self.send_to_monitors(&line, here),
+                Message::Broadcast(broadcast) => self.add_remote_broadcast(&broadcast),
+                Message::EndBroadcast(session) => self.end_broadcast_to_sibling(session),
+                Message::Redirected { session, target, keys } => {
+                    self.on_redirected(session, target, keys.as_deref())
+                }
+                Message::RedirectBroken(session, target) => self.break_redirect(session, target),
+                Message::AllInvalid { in_unit } => self.on_all_invalid(in_unit),
+                Message::Ask(id, question) => self.answer_sibling(core, id, question),
+                Message::Answer(id, answer) => self.questions.answered(id, core, *answer),
+                Message::Report(session, reply_seq, report) => self.on_report(session, reply_seq, report),
+                Message::Unblock { session, with_error } => self.unblock(session, with_error),
+                Message::AskSender(session, serials) => self.send_log_client(core, session, serials),
+                Message::SenderIs { serials, peer, name } => {
+                    self.telemetry.commandlog.set_client_of(serials, &peer, &name)
+                }
+                Message::Wait(wait) => self.adopt_wait(*wait),
+                Message::ConfirmWait(session) => self.end_unwanted_wait(session, core),
+                Message::EndWait(session, number) => {
+                    self.blocked.remove_copy(session, number);
+                    self.update_event_recording();
+                }
+                Message::RetryUnits => self.resume_paused(),
+                Message::StartHotkeys(plan) => self.start_hotkeys(*plan),
+                Message::SlotsGone(slots) => self.end_shard_channels(&slots, true),
+            }
+        }
+        any
+    }
+
+    /// Sends the messages collected during this event loop iteration.
+    pub fn send_messages(&mut self, ring: &mut ClientRing, gate: ReplyGate) {
+        self.mesh.flush(ring, gate);
+    }
+
+    /// Tries again what was held back, if that is due.
+    #[inline]
+    pub fn run_held(&mut self) {
+        if !self.postponed.is_due() {
+            return;
+        }
+        for held in self.postponed.take() {
+            match held {
+                Held::Frames(frames) => self.run_held_frames(&frames),
+                Held::Wait(session) => self.rerun_blocked(session),
+                Held::Barrier { origin, id, to } => self.pass_barrier(origin, id, to),
+            }
+        }
+    }
+
+    /// Passes on the barrier of a slot move, but not ahead of commands that are held back here.
+    pub fn pass_barrier(&mut self, origin: u16, id: u64, to: u16) {
+        match self.postponed.sessions() {
+            0 => self.forward_barrier(origin, id, to),
+            _ => self.postponed.push(Held::Barrier { origin, id, to }),
+        }
+    }
+}

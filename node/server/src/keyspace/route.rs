@@ -1,0 +1,34 @@
+//! Routes a command by the keys that this core has.
+
+use crate::cluster_node::route;
+use crate::cluster_node::route::KeysPresent;
+use crate::cluster_node::route::Route;
+use crate::cluster_node::route::RouteFlags;
+use crate::core::Core;
+use base::Slot;
+use commands::Args;
+use commands::table::CommandRef;
+use store::DbIndex;
+
+impl Core {
+    /// Decides where a command on keys of `slot` runs.
+    #[inline(always)]
+    pub fn route(
+        &self,
+        found: CommandRef,
+        args: &Args<'_>,
+        db: DbIndex,
+        slot: Slot,
+        route_flags: RouteFlags,
+    ) -> Route {
+        route::route(&self.cluster, found.command, slot, route_flags, || {
+            let mut presence = KeysPresent::default();
+            // A command with a malformed number of keys names none here. Its handler refuses it.
+            let _ = found.command.each_key(args, &mut |i| {
+                let entry = self.data.keys.get_in(db, slot, args[i]);
+                presence.add(args[i], entry.is_some_and(|entry| !entry.is_expired(self.env.now_ms())));
+            });
+            presence
+        })
+    }
+}
