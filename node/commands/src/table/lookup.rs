@@ -32,6 +32,15 @@ pub struct Row {
 #[derive(Clone, Copy)]
 pub struct CommandRef(&'static Row);
 
+impl Deref for Row {
+    type Target = Command;
+
+    #[inline]
+    fn deref(&self) -> &Command {
+        self.command
+    }
+}
+
 impl Deref for CommandRef {
     type Target = Row;
 

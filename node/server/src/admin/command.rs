@@ -31,8 +31,8 @@ fn write_all(reply: &mut Reply) {
         let mut all = Reply::new(reply.proto);
         all.array(table::all().count());
         table::all()
-            .filter_map(|command| table::find(command.name.as_bytes()))
-            .for_each(|found| write_info(&mut all, found));
+            .filter_map(|row| table::find(row.name.as_bytes()))
+            .for_each(|command| write_info(&mut all, command));
         all.into_buffer().into()
     });
     reply.shared(Bytes::from_static(made));
@@ -54,7 +54,7 @@ pub fn info(call: &mut Call<'_>) -> CommandResult {
     reply.array(names.len());
     for name in names {
         match CommandRef::by_full_name(name) {
-            Some(found) => write_info(reply, found),
+            Some(command) => write_info(reply, command),
             None => reply.null(),
         }
     }
@@ -62,30 +62,30 @@ pub fn info(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// The table rows of a command's subcommands.
-fn subcommands(found: CommandRef) -> impl ExactSizeIterator<Item = CommandRef> {
-    let names = found.command.subcommands.iter();
-    names.map(move |sub| found.sub(sub.name.as_bytes()).expect("a row is found by its own name"))
+fn subcommands(command: CommandRef) -> impl ExactSizeIterator<Item = CommandRef> {
+    let names = command.subcommands.iter();
+    names.map(move |sub| command.sub(sub.name.as_bytes()).expect("a row is found by its own name"))
 }
 
-fn write_info(reply: &mut Reply, found: CommandRef) {
-    let command = found.command;
-    let (first, last, step) = command.key_range();
+fn write_info(reply: &mut Reply, command: CommandRef) {
+    let row = &command;
+    let (first, last, step) = row.key_range();
     reply.array(10);
-    reply.bulk(found.full_name().as_bytes());
-    reply.integer(i64::from(command.arity));
-    write_words(reply, &table::flag_names(command));
+    reply.bulk(command.full_name().as_bytes());
+    reply.integer(i64::from(row.arity));
+    write_words(reply, &table::flag_names(row));
     reply.integer(first);
     reply.integer(last);
     reply.integer(step);
     let categories: Vec<String> =
-        table::category_names(table::categories(command)).map(|name| ["@", name].concat()).collect();
+        table::category_names(table::categories(row)).map(|name| ["@", name].concat()).collect();
     write_words(reply, &categories);
-    reply.set(command.tips.len());
-    command.tips.iter().for_each(|tip| reply.bulk(tip.as_bytes()));
-    reply.set(command.keys.len());
-    command.keys.iter().for_each(|spec| write_key_spec(reply, spec));
-    reply.array(command.subcommands.len());
-    subcommands(found).for_each(|sub| write_info(reply, sub));
+    reply.set(row.tips.len());
+    row.tips.iter().for_each(|tip| reply.bulk(tip.as_bytes()));
+    reply.set(row.keys.len());
+    row.keys.iter().for_each(|spec| write_key_spec(reply, spec));
+    reply.array(row.subcommands.len());
+    subcommands(command).for_each(|sub| write_info(reply, sub));
 }
 
 /// Writes a set of status replies.
@@ -160,32 +160,31 @@ fn key_flag_names(flags: KeyFlags) -> Vec<&'static str> {
 /// COMMAND DOCS [name ...]: unknown names are left out.
 pub fn docs(call: &mut Call<'_>) -> CommandResult {
     let names = &call.args[2..];
-    let found: Vec<CommandRef> = match names.is_empty() {
+    let commands: Vec<CommandRef> = match names.is_empty() {
         true => table::all().filter_map(|command| table::find(command.name.as_bytes())).collect(),
         false => names.iter().filter_map(|name| CommandRef::by_full_name(name)).collect(),
     };
-    write_docs(&mut call.client.reply, found.into_iter());
+    write_docs(&mut call.client.reply, commands.into_iter());
     Ok(())
 }
 
 fn write_docs(reply: &mut Reply, commands: impl ExactSizeIterator<Item = CommandRef>) {
     reply.map(commands.len());
-    for found in commands {
-        let command = found.command;
-        reply.bulk(found.full_name().as_bytes());
-        let arguments = command.arguments();
-        reply.map(3 + usize::from(!arguments.is_empty()) + usize::from(!command.subcommands.is_empty()));
-        let texts =
-            [("summary", command.summary), ("since", command.since), ("group", group_name(command.group))];
+    for command in commands {
+        let row = &command;
+        reply.bulk(command.full_name().as_bytes());
+        let arguments = row.arguments();
+        reply.map(3 + usize::from(!arguments.is_empty()) + usize::from(!row.subcommands.is_empty()));
+        let texts = [("summary", row.summary), ("since", row.since), ("group", group_name(row.group))];
         for (name, text) in texts {
             reply.bulk(name.as_bytes());
             reply.bulk(text.as_bytes());
         }
-        let mut key_specs = (0..).map(|nth: usize| nth.min(command.keys.len().saturating_sub(1)));
+        let mut key_specs = (0..).map(|nth: usize| nth.min(row.keys.len().saturating_sub(1)));
         write_arguments(reply, &arguments, &mut key_specs);
-        if !command.subcommands.is_empty() {
+        if !row.subcommands.is_empty() {
             reply.bulk(b"subcommands");
-            write_docs(reply, subcommands(found).collect::<Vec<_>>().into_iter());
+            write_docs(reply, subcommands(command).collect::<Vec<_>>().into_iter());
         }
     }
 }
@@ -250,16 +249,16 @@ enum Filter<'a> {
 }
 
 impl Filter<'_> {
-    fn admits(&self, found: CommandRef) -> bool {
+    fn admits(&self, command: CommandRef) -> bool {
         match self {
             Filter::All => true,
             Filter::Module => false,
             Filter::Category(wanted) => {
                 let wanted = table::category(wanted).unwrap_or(0);
-                table::categories(found.command) & wanted != 0
+                table::categories(&command) & wanted != 0
             }
             Filter::Pattern(pattern) => {
-                glob::matches(pattern, found.full_name().as_bytes(), Case::Insensitive)
+                glob::matches(pattern, command.full_name().as_bytes(), Case::Insensitive)
             }
         }
     }
@@ -275,9 +274,10 @@ pub fn list(call: &mut Call<'_>) -> CommandResult {
         5 if args.is(2, "filterby") && args.is(3, "pattern") => Filter::Pattern(args[4]),
         _ => return Err(error::SYNTAX),
     };
-    let found: Vec<_> = (0..).map_while(CommandRef::by_id).filter(|found| filter.admits(*found)).collect();
-    call.client.reply.array(found.len());
-    found.iter().for_each(|found| call.client.reply.bulk(found.full_name().as_bytes()));
+    let commands: Vec<_> =
+        (0..).map_while(CommandRef::by_id).filter(|command| filter.admits(*command)).collect();
+    call.client.reply.array(commands.len());
+    commands.iter().for_each(|command| call.client.reply.bulk(command.full_name().as_bytes()));
     Ok(())
 }
 
@@ -309,20 +309,20 @@ type Keys = Vec<(usize, KeyFlags)>;
 
 /// Finds the keys of the command in `args`.
 fn keys_in(args: &Args<'_>) -> Result<Keys, Error> {
-    let mut found = table::find(args[0]).ok_or(NO_SUCH_COMMAND)?;
-    if let (Some(name), false) = (args.get(1), found.command.subcommands.is_empty()) {
-        found = found.sub(name).ok_or(NO_SUCH_COMMAND)?;
+    let mut command = table::find(args[0]).ok_or(NO_SUCH_COMMAND)?;
+    if let (Some(name), false) = (args.get(1), command.subcommands.is_empty()) {
+        command = command.sub(name).ok_or(NO_SUCH_COMMAND)?;
     }
-    let command = found.command;
-    if command.keys.iter().all(|spec| spec.flags & table::NOT_KEY != 0) {
+    let row = &command;
+    if row.keys.iter().all(|spec| spec.flags & table::NOT_KEY != 0) {
         return Err(NO_KEYS);
     }
-    if !command.arity_fits(args.len()) {
+    if !row.arity_fits(args.len()) {
         return Err(BAD_COUNT);
     }
     let mut keys = Vec::new();
-    command.each_key_use(args, &mut |index, flags| keys.push((index, flags))).map_err(|_| BAD_ARGUMENTS)?;
-    if keys.is_empty() && !command.has(table::NO_MANDATORY_KEYS) {
+    row.each_key_use(args, &mut |index, flags| keys.push((index, flags))).map_err(|_| BAD_ARGUMENTS)?;
+    if keys.is_empty() && !row.has(table::NO_MANDATORY_KEYS) {
         return Err(BAD_ARGUMENTS);
     }
     Ok(keys)

@@ -10,7 +10,7 @@ use crate::client::call::Call;
 
 /// Replies with the help of the called container.
 pub fn help(call: &mut Call<'_>) -> CommandResult {
-    let container = call.found.container.ok_or(error::SYNTAX)?;
+    let container = call.command.container.ok_or(error::SYNTAX)?;
     let others = container.subcommands.iter().filter(|sub| sub.name != "help");
     let lines = others.flat_map(|sub| usages(sub).into_iter().map(|usage| (usage, sub.summary)));
     write(&mut call.client.reply, container.name, lines);

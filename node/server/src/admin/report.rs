@@ -103,7 +103,7 @@ pub fn is_report(command: ServerCommand, args: &Args<'_>) -> bool {
 
 /// Replies with this core's report.
 pub fn show(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let (command, args) = (call.command, call.args);
+    let (command, args) = (call.kind, call.args);
     let report = CoreReport::collect(
         core,
         ReportRequest { command, args, db: call.client.db, client: Some(call.client), of_process: false },

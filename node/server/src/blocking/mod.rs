@@ -37,7 +37,7 @@ pub enum Spread {
 /// A blocked command.
 pub struct Blocked {
     /// Its row in the command table.
-    pub found: CommandRef,
+    pub command: CommandRef,
     /// Its arguments.
     pub args: Vec<Bytes>,
     pub spread: Spread,
@@ -81,9 +81,9 @@ pub struct BlockedClients {
 }
 
 impl Blocked {
-    /// Blocks the command `found` with `args`, as `block` asks.
+    /// Blocks the command `command` with `args`, as `block` asks.
     pub fn new(
-        found: CommandRef,
+        command: CommandRef,
         args: Vec<Bytes>,
         slot: Slot,
         block: Block,
@@ -94,7 +94,7 @@ impl Blocked {
         let args = resume.unwrap_or(args);
         let (spent_ns, bytes) = (0, 0);
         Blocked {
-            found,
+            command,
             args,
             spread: Spread::No,
             slot,
@@ -120,7 +120,7 @@ impl Blocked {
     /// one leave the command blocked, and so does a missing key. Only XREADGROUP runs again then, to reply with an
     /// error.
     pub fn accepts_type(&self, kind: Option<Type>) -> bool {
-        let wanted = match self.found.command.group {
+        let wanted = match self.command.group {
             Group::SortedSet => Type::Zset,
             Group::Stream => Type::Stream,
             _ => Type::List,
@@ -140,7 +140,7 @@ impl Blocked {
 
     /// Whether it is XREADGROUP, which is also unblocked if the stream is deleted or replaced by another type.
     pub fn is_xreadgroup(&self) -> bool {
-        self.found.command.name == "xreadgroup"
+        self.command.name == "xreadgroup"
     }
 }
 

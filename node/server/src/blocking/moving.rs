@@ -65,7 +65,7 @@ impl Core {
     /// Sends a wait after its keys if MIGRATE has taken them to a sibling. Returns whether it did.
     pub fn follow_migrated_keys(&mut self, session: SessionId, slot: Slot, args: &Args<'_>) -> bool {
         let Some(wait) = self.blocked.get(session) else { return false };
-        match self.route(wait.found, args, wait.context.db, slot, RouteFlags::default()) {
+        match self.route(wait.command, args, wait.context.db, slot, RouteFlags::default()) {
             Route::Ask(node) => self.pass_wait(session, node),
             _ => false,
         }

@@ -34,8 +34,8 @@ const READ_AHEAD_MAX: usize = 1024 * 1024;
 const YIELDED_READ_AHEAD_MAX: usize = 256 * 1024;
 
 /// Whether a command may wait for its value to be decoded.
-pub fn is_restore(found: CommandRef) -> bool {
-    matches!(found.command.name, "restore" | "restore-asking")
+pub fn is_restore(command: CommandRef) -> bool {
+    matches!(command.name, "restore" | "restore-asking")
 }
 
 impl Core {
@@ -107,7 +107,7 @@ impl Core {
         let words: Vec<&[u8]> = blocked.args.iter().map(|arg| &arg[..]).collect();
         // The command would not be waiting without ASKING, if ASKING was needed.
         let route_flags = RouteFlags { asking: true, readonly: false, transport };
-        match self.route(blocked.found, &Args::new(&words), blocked.context.db, slot, route_flags) {
+        match self.route(blocked.command, &Args::new(&words), blocked.context.db, slot, route_flags) {
             route if route == Route::Here || self.migration.imports.contains(slot) => {
                 self.rerun_blocked(session)
             }

@@ -87,7 +87,7 @@ impl Core {
     /// Whether a blocked command must not run now: its slot is being migrated, it is paused, or a script is suspended.
     pub fn holds_back(&self, blocked: &Blocked) -> bool {
         let is_migrating = self.migration.migrate.migrating_keys.holds_slot(blocked.slot);
-        self.check_owner(Demand::resumed(blocked.found), is_migrating).is_err()
+        self.check_owner(Demand::resumed(blocked.command), is_migrating).is_err()
     }
 
     /// Runs the command of a blocked client again. The client gets its reply, or stays blocked and keeps its place.
@@ -98,7 +98,7 @@ impl Core {
         if self.holds_back(blocked) {
             return self.postponed.push(Held::Wait(session));
         }
-        let (found, slot, proto, context) = (blocked.found, blocked.slot, blocked.proto, blocked.context);
+        let (command, slot, proto, context) = (blocked.command, blocked.slot, blocked.proto, blocked.context);
         let args: Vec<bytes::Bytes> = blocked.args.clone();
         let words: SmallVec<[&[u8]; 12]> = args.iter().map(|arg| &arg[..]).collect();
         let (args, request_bytes) = (Args::from_buffers(&words, &args), blocked.bytes);
@@ -111,9 +111,9 @@ impl Core {
         let noted = self.telemetry.commandlog.mark();
         self.begin_resumed(session);
         self.hold_invalidations(session);
-        let (outcome, end) = match self.permit_session(context, found, &args) {
-            Ok(()) => (self.run_data(&mut reply, found, &args, Some(slot), context), WaitResult::Ran),
-            Err(error) => (self.reject_command(found, error), WaitResult::Refused),
+        let (outcome, end) = match self.permit_session(context, command, &args) {
+            Ok(()) => (self.run_data(&mut reply, command, &args, Some(slot), context), WaitResult::Ran),
+            Err(error) => (self.reject_command(command, error), WaitResult::Refused),
         };
         if let Err(error) = outcome {
             self.fail_import_of(session, &error);
@@ -191,14 +191,14 @@ impl Core {
 
     /// Removes a blocked command, counts it, and sends its reply.
     pub fn finish_blocked(&mut self, session: SessionId, reply: &Reply, end: WaitResult) {
-        let Some(Blocked { found, context, spent_ns, .. }) = self.remove_blocked(session) else {
+        let Some(Blocked { command, context, spent_ns, .. }) = self.remove_blocked(session) else {
             return;
         };
         let us = match end {
-            WaitResult::Ran => self.telemetry.stats.add_blocked_time(&found, spent_ns),
+            WaitResult::Ran => self.telemetry.stats.add_blocked_time(&command, spent_ns),
             WaitResult::Refused => 0,
             WaitResult::Cancelled { failed } => self.telemetry.stats.count_call(
-                &found,
+                &command,
                 spent_ns,
                 failed,
                 self.env.config().insight.latency_tracking,

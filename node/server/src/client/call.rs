@@ -10,10 +10,10 @@ use commands::table::ServerCommand;
 pub struct Call<'a> {
     /// The client. For a request that another core forwarded, this is an internal client that replaces it.
     pub client: &'a mut Client,
-    /// The command.
-    pub command: ServerCommand,
+    /// Which handler runs it.
+    pub kind: ServerCommand,
     /// Its row in the command table.
-    pub found: CommandRef,
+    pub command: CommandRef,
     /// The arguments; the first is the command's name.
     pub args: &'a Args<'a>,
     /// Whether the command may block the client and reply later. Inside EXEC it must write exactly one reply at once.

@@ -51,7 +51,7 @@ pub fn describe(client: &Client, core: &Core) -> String {
     line.number("omem", beyond);
     line.number("tot-mem", core.client_memory(client));
     line.text("events", if sending > 0 { "rw" } else { "r" });
-    line.text("cmd", last.map_or_else(|| "NULL".to_owned(), |found| found.full_name()));
+    line.text("cmd", last.map_or_else(|| "NULL".to_owned(), |command| command.full_name()));
     line.text("user", client.user.name());
     line.number("redir", core.tracking.redirection(client.index));
     line.number("resp", if client.proto() == Proto::Resp3 { 3 } else { 2 });

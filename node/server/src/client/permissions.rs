@@ -80,28 +80,27 @@ impl Core {
     pub fn check_permissions(
         &mut self,
         client: &Client,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
     ) -> CommandResult {
-        let command = found.command;
-        if command.has(table::PROTECTED)
-            && !self.allows(client, self.env.config().security.enable_debug_command)
+        let row = &command;
+        if row.has(table::PROTECTED) && !self.allows(client, self.env.config().security.enable_debug_command)
         {
-            return self.reject_command(found, DEBUG_NOT_ALLOWED);
+            return self.reject_command(command, DEBUG_NOT_ALLOWED);
         }
-        if client.access == Access::NotLoggedIn && !command.has(table::NO_AUTH) {
-            return self.reject_command(found, NO_AUTH);
+        if client.access == Access::NotLoggedIn && !row.has(table::NO_AUTH) {
+            return self.reject_command(command, NO_AUTH);
         }
-        let is_own = matches!(command.run, Run::Server(ServerCommand::Watch | ServerCommand::Multi));
-        if client.in_multi() && command.has(table::NO_MULTI) && !is_own {
-            return self.reject_command(found, NOT_IN_MULTI);
+        let is_own = matches!(row.run, Run::Server(ServerCommand::Watch | ServerCommand::Multi));
+        if client.in_multi() && row.has(table::NO_MULTI) && !is_own {
+            return self.reject_command(command, NOT_IN_MULTI);
         }
         if client.access != Access::Everything
-            && let Err(denial) = self.permit(client, found, args, context(client))
+            && let Err(denial) = self.permit(client, command, args, context(client))
         {
             return self.reject_command(
-                found,
-                Error::text(format!("NOPERM {}", denial.message(&client.user, &found))),
+                command,
+                Error::text(format!("NOPERM {}", denial.message(&client.user, &command))),
             );
         }
         Ok(())
@@ -120,13 +119,13 @@ impl Core {
     pub fn permit(
         &mut self,
         client: &Client,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
         context: Context,
     ) -> Result<(), Denial> {
-        let Err(denial) = client.user.check_in(client.db.into(), &found, args) else { return Ok(()) };
+        let Err(denial) = client.user.check_in(client.db.into(), &command, args) else { return Ok(()) };
         let line = describe(client, self);
-        self.note_denial(denial, &client.user, found, args, context, line);
+        self.note_denial(denial, &client.user, command, args, context, line);
         Err(denial)
     }
 
@@ -134,23 +133,23 @@ impl Core {
     pub fn permit_session(
         &mut self,
         context: ExecContext,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
     ) -> Result<(), Error> {
         let ExecContext { session, user, db, .. } = context;
         let Some(user) = self.user_of(session, user) else { return Err(NO_AUTH) };
-        let Err(denial) = user.check_in(db.into(), &found, args) else { return Ok(()) };
+        let Err(denial) = user.check_in(db.into(), &command, args) else { return Ok(()) };
         let line = self.session_line(session);
-        self.note_denial(denial, &user, found, args, Context::TopLevel, line);
-        Err(Error::text(format!("NOPERM {}", denial.message(&user, &found))))
+        self.note_denial(denial, &user, command, args, Context::TopLevel, line);
+        Err(Error::text(format!("NOPERM {}", denial.message(&user, &command))))
     }
 
     /// Like [`Core::permit`], for a queued command when EXEC runs it: the rules may have changed since.
-    pub fn permit_in_exec(&mut self, client: &Client, found: CommandRef, args: &Args<'_>) -> CommandResult {
+    pub fn permit_in_exec(&mut self, client: &Client, command: CommandRef, args: &Args<'_>) -> CommandResult {
         if client.access == Access::Everything {
             return Ok(());
         }
-        self.permit(client, found, args, Context::Multi).map_err(|denial| {
+        self.permit(client, command, args, Context::Multi).map_err(|denial| {
             let reason = match denial.reason {
                 Reason::Command | Reason::Auth => "no permission to execute the command or subcommand",
                 Reason::Database => "no permission to access the database",
@@ -170,26 +169,32 @@ impl Core {
         session: SessionId,
         user: UserId,
         db: DbIndex,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
     ) -> CommandResult {
         let Some(user) = self.access.users.by_id(user).cloned() else { return Err(NO_AUTH) };
-        let Err(denial) = user.check_in(db.into(), &found, args) else { return Ok(()) };
+        let Err(denial) = user.check_in(db.into(), &command, args) else { return Ok(()) };
         let line = self.session_line(session);
-        self.note_denial(denial, &user, found, args, Context::Script, line);
-        Err(Error::text(format!("ERR ACL failure in script: {}", denial.message(&user, &found))))
+        self.note_denial(denial, &user, command, args, Context::Script, line);
+        Err(Error::text(format!("ERR ACL failure in script: {}", denial.message(&user, &command))))
     }
 
     /// Whether the rules of `user` permit a command. A denial is neither counted nor logged.
-    pub fn permits_user(&self, user: UserId, db: DbIndex, found: CommandRef, args: &Args<'_>) -> bool {
-        self.access.users.by_id(user).is_some_and(|user| user.check_in(db.into(), &found, args).is_ok())
+    pub fn permits_user(&self, user: UserId, db: DbIndex, command: CommandRef, args: &Args<'_>) -> bool {
+        self.access.users.by_id(user).is_some_and(|user| user.check_in(db.into(), &command, args).is_ok())
     }
 
     /// Whether `user` may run a command that may read keys it does not name. Such a command needs permission to read
     /// every key.
-    pub fn may_read_every_key(&self, user: UserId, db: DbIndex, found: CommandRef, args: &Args<'_>) -> bool {
-        let may = |user: &Arc<User>| user.check_reading_every_key(db.into(), &found, args);
-        !found.command.reads_unnamed_keys() || self.access.users.by_id(user).is_some_and(may)
+    pub fn may_read_every_key(
+        &self,
+        user: UserId,
+        db: DbIndex,
+        command: CommandRef,
+        args: &Args<'_>,
+    ) -> bool {
+        let may = |user: &Arc<User>| user.check_reading_every_key(db.into(), &command, args);
+        !command.reads_unnamed_keys() || self.access.users.by_id(user).is_some_and(may)
     }
 
     /// The user of a session, with its present rules.
@@ -219,13 +224,13 @@ impl Core {
         &mut self,
         denial: Denial,
         user: &User,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
         context: Context,
         client: String,
     ) {
         let object = match denial.reason {
-            Reason::Command => found.full_name().into_bytes(),
+            Reason::Command => command.full_name().into_bytes(),
             _ => args[denial.index].to_vec(),
         };
         let username = user.name().to_vec();

@@ -8,20 +8,20 @@ use crate::client::connection::{Client, Role};
 
 const STREAM_AND_KEYS: Error = Error::new("ERR Replica can't interact with the keyspace");
 
-/// The error if `client` must not run `found` because it receives messages.
-pub fn subscriber_forbids(client: &Client, found: CommandRef) -> Option<Error> {
-    if client.subscriber && client.proto() == Proto::Resp2 && !allowed_while_subscribed(found) {
-        return Some(not_for_subscribers(found));
+/// The error if `client` must not run `command` because it receives messages.
+pub fn subscriber_forbids(client: &Client, command: CommandRef) -> Option<Error> {
+    if client.subscriber && client.proto() == Proto::Resp2 && !allowed_while_subscribed(command) {
+        return Some(not_for_subscribers(command));
     }
-    let touches_keys = found.command.flags & (table::WRITE | table::READONLY | table::MAY_REPLICATE) != 0;
+    let touches_keys = command.flags & (table::WRITE | table::READONLY | table::MAY_REPLICATE) != 0;
     ((client.monitor || client.role == Role::Replica) && touches_keys).then_some(STREAM_AND_KEYS)
 }
 
-/// Whether a RESP2 client with subscriptions may run `found`. Others are forbidden, because in RESP2 the client cannot
+/// Whether a RESP2 client with subscriptions may run `command`. Others are forbidden, because in RESP2 the client cannot
 /// tell replies from messages.
-fn allowed_while_subscribed(found: CommandRef) -> bool {
+fn allowed_while_subscribed(command: CommandRef) -> bool {
     matches!(
-        found.command.run,
+        command.run,
         Run::Server(
             ServerCommand::Subscribe
                 | ServerCommand::Ssubscribe
@@ -36,10 +36,10 @@ fn allowed_while_subscribed(found: CommandRef) -> bool {
     )
 }
 
-fn not_for_subscribers(found: CommandRef) -> Error {
+fn not_for_subscribers(command: CommandRef) -> Error {
     Error::text(format!(
         "ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this \
          context",
-        found.full_name()
+        command.full_name()
     ))
 }

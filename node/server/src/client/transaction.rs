@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 /// A queued command.
 pub struct Queued {
     /// Its row in the command table.
-    pub found: CommandRef,
+    pub command: CommandRef,
     /// Its flags when it was queued.
     pub flags: Flags,
     /// Its arguments.
@@ -49,8 +49,8 @@ pub const EXEC_ABORT: Error = Error::new("EXECABORT Transaction discarded becaus
 
 impl Queued {
     /// Copies the arguments, to run the command later.
-    pub fn new(found: CommandRef, flags: Flags, args: &Args<'_>) -> Queued {
-        Queued { found, flags, args: (0..args.len()).map(|i| args.to_bytes(i)).collect() }
+    pub fn new(command: CommandRef, flags: Flags, args: &Args<'_>) -> Queued {
+        Queued { command, flags, args: (0..args.len()).map(|i| args.to_bytes(i)).collect() }
     }
 
     /// Its arguments, for [`Args::new`].

@@ -54,7 +54,7 @@ pub fn change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     const NOT_SAVED: Error = Error::new(
         "MISCONF Errors writing the cluster config file. The change is made, but not saved yet. Check server logs.",
     );
-    if matches!(call.command, ServerCommand::ClusterCountFailureReports) {
+    if matches!(call.kind, ServerCommand::ClusterCountFailureReports) {
         return run_change(core, call);
     }
     // What the master sends must be applied.
@@ -65,7 +65,7 @@ pub fn change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let mark = call.client.reply.mark();
     let outcome = run_change(core, call);
     if outcome.is_ok()
-        && matches!(call.command, ServerCommand::ClusterReplicate)
+        && matches!(call.kind, ServerCommand::ClusterReplicate)
         && core.is_replication_stopped()
     {
         core.reconnect();
@@ -82,7 +82,7 @@ fn run_change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     // On the ingress port any core may have accepted the connection. A command such as RESET or FORGET must not hit a
     // random core, so only commands that may run on any core are allowed.
     let of_any = matches!(
-        call.command,
+        call.kind,
         ServerCommand::ClusterCountFailureReports
             | ServerCommand::ClusterMeet
             | ServerCommand::ClusterSaveconfig
@@ -95,7 +95,7 @@ fn run_change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let description = call.client.peer.to_string();
     let is_master = call.client.role == Role::Master;
     let client = cluster::Client { description: &description, is_master };
-    if matches!(call.command, ServerCommand::ClusterSetslot)
+    if matches!(call.kind, ServerCommand::ClusterSetslot)
         && let Ok(slot) = slot_argument(call, 2)
     {
         check_not_migrating(&core.migration, slot)?;
@@ -108,7 +108,7 @@ fn run_change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         call.client.reply.ok();
         return Ok(());
     }
-    if matches!(call.found.command.run, Run::Server(ServerCommand::ClusterSetslot))
+    if matches!(call.command.run, Run::Server(ServerCommand::ClusterSetslot))
         && replicate_set_slot(core, call, &words)?
     {
         return Ok(());
@@ -122,7 +122,7 @@ fn run_change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         Some(Ok(cluster::Reply::Simple(text))) => reply.simple(&text),
         Some(Ok(cluster::Reply::Integer(number))) => reply.integer(number),
         Some(Err(error)) => return Err(Error::text(error.to_string())),
-        None => return Err(error::wrong_arity(&call.found.full_name())),
+        None => return Err(error::wrong_arity(&call.command.full_name())),
     }
     Ok(())
 }
@@ -428,7 +428,7 @@ impl Core {
         }
         let client = self.client_of(session);
         let reads = client.is_some_and(|client| client.readonly)
-            && waiting.get(session).is_some_and(|blocked| !blocked.found.command.has(table::WRITE));
+            && waiting.get(session).is_some_and(|blocked| !blocked.command.has(table::WRITE));
         let imports = is_master && cluster.importing_from(slot).is_some();
         let stays = imports || reads && cluster.is_mine_or_my_masters(slot);
         let transport = client.map(|client| client.transport()).unwrap_or_default();

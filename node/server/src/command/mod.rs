@@ -9,7 +9,7 @@ const HELD_BACK: Error = Error::new("TRYAGAIN The key is being migrated, or writ
 /// A command that asks to run, and what may still be done with it.
 #[derive(Clone, Copy)]
 pub struct Demand {
-    pub found: CommandRef,
+    pub command: CommandRef,
     /// The flags of its row, or those that its script declares.
     pub flags: Flags,
     /// False once a refusal would leave a request half done.
@@ -21,18 +21,18 @@ pub struct Demand {
 impl Demand {
     /// A request of which nothing has run.
     #[inline(always)]
-    pub fn request(found: CommandRef, flags: Flags) -> Demand {
-        Demand { found, flags, may_refuse: true, may_wait: true }
+    pub fn request(command: CommandRef, flags: Flags) -> Demand {
+        Demand { command, flags, may_refuse: true, may_wait: true }
     }
 
     /// The rest of a request that was admitted earlier: a part of a split command, or a blocked command.
-    pub fn resumed(found: CommandRef) -> Demand {
-        Demand { may_refuse: false, ..Demand::request(found, found.command.flags) }
+    pub fn resumed(command: CommandRef) -> Demand {
+        Demand { may_refuse: false, ..Demand::request(command, command.flags) }
     }
 
     /// A step of an atomic request that has begun.
-    pub fn step(found: CommandRef) -> Demand {
-        Demand { may_wait: false, ..Demand::resumed(found) }
+    pub fn step(command: CommandRef) -> Demand {
+        Demand { may_wait: false, ..Demand::resumed(command) }
     }
 }
 

@@ -30,15 +30,15 @@ impl Core {
     /// Whether `client` may send this command: its login, its ACL rules, and the limits of a client that receives
     /// messages. A refusal is counted.
     #[inline(always)]
-    pub fn check_client(&mut self, client: &Client, found: CommandRef, args: &Args<'_>) -> CommandResult {
-        let is_restricted = found.command.flags & (table::PROTECTED | table::NO_MULTI) != 0;
+    pub fn check_client(&mut self, client: &Client, command: CommandRef, args: &Args<'_>) -> CommandResult {
+        let is_restricted = command.flags & (table::PROTECTED | table::NO_MULTI) != 0;
         if client.access != Access::Everything || is_restricted {
-            self.check_permissions(client, found, args)?;
+            self.check_permissions(client, command, args)?;
         }
         if (client.subscriber || client.monitor || client.role == Role::Replica)
-            && let Some(error) = subscriber_forbids(client, found)
+            && let Some(error) = subscriber_forbids(client, command)
         {
-            return self.reject_command(found, error);
+            return self.reject_command(command, error);
         }
         Ok(())
     }
@@ -46,8 +46,8 @@ impl Core {
     /// Whether this core can run a command on its own keys now. `is_migrating`: keys that it may use are being sent away.
     #[inline(always)]
     pub fn check_owner(&self, demand: Demand, is_migrating: bool) -> Result<(), Obstacle> {
-        let Demand { found, flags, may_refuse, may_wait } = demand;
-        let is_ping = matches!(found.command.run, Run::Server(ServerCommand::Ping));
+        let Demand { command, flags, may_refuse, may_wait } = demand;
+        let is_ping = matches!(command.run, Run::Server(ServerCommand::Ping));
         let error = match may_refuse {
             true => self.state_forbids(flags, flags & table::WRITE != 0 || is_ping),
             // Even this one stays away from keys that are not loaded, or that another script is changing.

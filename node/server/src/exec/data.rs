@@ -18,12 +18,12 @@ impl Core {
     pub fn run_data(
         &mut self,
         reply: &mut Reply,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
         slot: Option<Slot>,
         context: ExecContext,
     ) -> CommandResult {
-        self.run_data_then(reply, found, args, slot, context, |_| ())
+        self.run_data_then(reply, command, args, slot, context, |_| ())
     }
 
     /// Like [`Core::run_data`], but `amend` may change the effects before they are applied.
@@ -31,32 +31,30 @@ impl Core {
     pub fn run_data_then(
         &mut self,
         reply: &mut Reply,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
         slot: Option<Slot>,
         context: ExecContext,
         amend: impl FnOnce(&mut Core),
     ) -> CommandResult {
-        let Run::Data(handler) = found.command.run else {
+        let Run::Data(handler) = command.run else {
             return Err(commands::error::SYNTAX);
         };
-        if found.command.group == Group::Generic && self.cluster.has_open_slots() {
-            self.check_other_database(found, args, context)?;
+        if command.group == Group::Generic && self.cluster.has_open_slots() {
+            self.check_other_database(command, args, context)?;
         }
         let reads_every_key =
-            context.user.is_none_or(|user| self.may_read_every_key(user, context.db, found, args));
+            context.user.is_none_or(|user| self.may_read_every_key(user, context.db, command, args));
         let (start, before, mark) = (self.telemetry.command_timer.begin(), reply.len(), reply.mark());
         let selected = self.data.keys.select(context.db);
         if self.data.snapshots.is_active() {
-            self.preserve_old_values(found, args, slot);
+            self.preserve_old_values(command, args, slot);
         }
         self.begin_batch();
-        if found.command.group == Group::Generic {
-            self.prepare_other_database(found, args, context);
+        if command.group == Group::Generic {
+            self.prepare_other_database(command, args, context);
         }
-        if let Some(slot) =
-            slot.filter(|_| self.telemetry.slot_stats.is_on() && !found.command.keys.is_empty())
-        {
+        if let Some(slot) = slot.filter(|_| self.telemetry.slot_stats.is_on() && !command.keys.is_empty()) {
             self.telemetry.slot_stats.bill(slot);
         }
         self.data.effects.reset();
@@ -82,25 +80,25 @@ impl Core {
         };
         let outcome = handler(&mut ctx, args);
         let is_complete = match self.data.effects.long_reply.take() {
-            Some(rest) => self.complete_reply(&Begun { found, args, context, start, mark }, reply, rest),
+            Some(rest) => self.complete_reply(&Begun { command, args, context, start, mark }, reply, rest),
             None => outcome.is_err() || self.data.effects.block.is_none(),
         };
         // A command that blocks is counted when its wait ends.
         if is_complete {
             match context.counts {
-                true => self.count(found, args, start, outcome.is_err(), true),
-                false => drop(self.telemetry.stats.add_blocked_time(&found, start.elapsed_ns())),
+                true => self.count(command, args, start, outcome.is_err(), true),
+                false => drop(self.telemetry.stats.add_blocked_time(&command, start.elapsed_ns())),
             }
-            self.note_hot_keys(found, args, start, reply.len() - before);
+            self.note_hot_keys(command, args, start, reply.len() - before);
         }
-        self.log_large_reply(found, args, reply.len() - before);
+        self.log_large_reply(command, args, reply.len() - before);
         amend(self);
-        self.apply_effects(found, args, slot, context, reply.proto, start);
-        if context.tracks && found.command.has(table::READONLY) {
-            self.remember_read(found, args, context.session);
+        self.apply_effects(command, args, slot, context, reply.proto, start);
+        if context.tracks && command.has(table::READONLY) {
+            self.remember_read(command, args, context.session);
         }
         if self.data.effects.recording {
-            self.propagate_effects(found, args);
+            self.propagate_effects(command, args);
         }
         self.end_batch();
         self.data.keys.select(selected);
@@ -111,7 +109,7 @@ impl Core {
     #[inline(always)]
     fn apply_effects(
         &mut self,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
         slot: Option<Slot>,
         context: ExecContext,
@@ -124,7 +122,7 @@ impl Core {
         self.telemetry.stats.misses += effects.misses;
         self.telemetry.stats.expired_keys += effects.expired.len() as u64;
         if effects.listening && effects.dirty > 0 {
-            self.migration.exports.command_wrote(context.db, found.command, args);
+            self.migration.exports.command_wrote(context.db, &command, args);
         }
         self.notify_key_events(Some(context.session));
         let effects = &mut self.data.effects;
@@ -138,7 +136,7 @@ impl Core {
                 blocked.spent_ns += spent_ns;
             } else {
                 let args = (0..args.len()).map(|i| args.to_bytes(i)).collect();
-                let mut blocked = Blocked::new(found, args, slot, block, proto, context);
+                let mut blocked = Blocked::new(command, args, slot, block, proto, context);
                 (blocked.spent_ns, blocked.bytes) = (spent_ns, self.telemetry.slot_stats.request_bytes());
                 self.blocked.add(context.session, blocked);
                 self.update_event_recording();

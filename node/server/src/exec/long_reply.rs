@@ -14,7 +14,7 @@ use crate::keyspace::long_replies::OpenReply;
 
 /// A command whose reply has begun.
 pub struct Begun<'a> {
-    pub found: CommandRef,
+    pub command: CommandRef,
     pub args: &'a Args<'a>,
     pub context: ExecContext,
     pub start: TscInstant,
@@ -27,7 +27,7 @@ impl Core {
     /// counts the command at the end.
     #[cold]
     pub fn complete_reply(&mut self, begun: &Begun<'_>, reply: &mut Reply, mut rest: LongReply) -> bool {
-        let Begun { found, args, context, start, mark } = *begun;
+        let Begun { command, args, context, start, mark } = *begun;
         if !self.may_reply_later(context) {
             let entry = self.data.keys.get(key_slot(args[1]), args[1]).expect("the command has just read it");
             while !rest.write(entry, reply, usize::MAX) {}
@@ -50,7 +50,7 @@ impl Core {
                 if let Some(whole) = core.data.snapshots.replies.advance(id, &core.data.keys) {
                     let words: Vec<&[u8]> = words.iter().map(|word| &word[..]).collect();
                     let interrupted = core.telemetry.slot_stats.begin(request_bytes);
-                    core.send_long_reply(found, &Args::new(&words), context, &whole);
+                    core.send_long_reply(command, &Args::new(&words), context, &whole);
                     return core.telemetry.slot_stats.resume(interrupted);
                 }
             }
@@ -70,17 +70,17 @@ impl Core {
 
     fn send_long_reply(
         &mut self,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
         context: ExecContext,
         whole: &OpenReply,
     ) {
         let (start, noted) = (TscInstant::ago(whole.spent_ns), self.telemetry.commandlog.mark());
         self.telemetry.slot_stats.bill(key_slot(args[1]));
-        self.count(found, args, start, false, true);
+        self.count(command, args, start, false, true);
         self.telemetry.command_timer.stop();
-        self.note_hot_keys(found, args, start, whole.reply.len());
-        self.log_large_reply(found, args, whole.reply.len());
+        self.note_hot_keys(command, args, start, whole.reply.len());
+        self.log_large_reply(command, args, whole.reply.len());
         self.set_log_client(context.session, noted);
         self.telemetry.slot_stats.finish_request(whole.reply.len());
         self.reply_to_blocked(context, &whole.reply, true);

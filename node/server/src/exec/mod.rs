@@ -93,11 +93,11 @@ impl Core {
         }
         // ASKING covers the next command, or the whole next transaction.
         if asking && !client.in_multi() {
-            client.asking = read
-                .is_some_and(|(found, _)| matches!(found.command.run, Run::Server(ServerCommand::Asking)));
+            client.asking =
+                read.is_some_and(|(command, _)| matches!(command.run, Run::Server(ServerCommand::Asking)));
         }
         if client.tracks_reads {
-            self.end_caching(client, read.map(|(found, _)| found));
+            self.end_caching(client, read.map(|(command, _)| command));
         }
         if client.is_muted() {
             client.discard_reply(mark, had_places);
@@ -119,47 +119,47 @@ impl Core {
         read: ResolvedRequest,
         asking: bool,
     ) -> CommandResult {
-        let Some((found, keys)) = read else {
+        let Some((command, keys)) = read else {
             return self.reject_unknown(client, args);
         };
-        client.last_row = Some(found.id);
-        self.check_client(client, found, args)?;
+        client.last_row = Some(command.id);
+        self.check_client(client, command, args)?;
         if client.import.is_some() {
             // The keys would be logged with the script, and be lost with it after the source has deleted them.
             if self.scripting.is_busy() {
-                return self.turn_away(client, found, Obstacle::Later);
+                return self.turn_away(client, command, Obstacle::Later);
             }
-            if !matches!(found.command.run, Run::Server(ServerCommand::ClusterSyncslots)) {
-                self.run_import(client, found, keys, args);
+            if !matches!(command.run, Run::Server(ServerCommand::ClusterSyncslots)) {
+                self.run_import(client, command, keys, args);
                 return Ok(());
             }
         }
-        let place = match self.place(client, found, args, keys, asking) {
+        let place = match self.place(client, command, args, keys, asking) {
             Ok(place) => place,
-            Err(error) => return self.reject_command(found, error),
+            Err(error) => return self.reject_command(command, error),
         };
-        let mut demand = Demand::request(found, self.flags_of(found, args));
+        let mut demand = Demand::request(command, self.flags_of(command, args));
         if client.in_multi() {
-            if !passes_multi(found) {
+            if !passes_multi(command) {
                 return self.queue(client, demand, args, place);
             }
-            demand.flags |= if is_exec(found) { exec_flags(client) } else { 0 };
+            demand.flags |= if is_exec(command) { exec_flags(client) } else { 0 };
         }
         match self.check_place(client, demand, args, place) {
             Ok(()) => {}
             // A failover and a shutdown wait for what replicas acknowledge.
             Err(Obstacle::Later) if client.role == Role::Replica => {}
-            Err(obstacle) => return self.turn_away(client, found, obstacle),
+            Err(obstacle) => return self.turn_away(client, command, obstacle),
         }
-        match (place, found.command.run) {
-            (Place::Here(slot), Run::Data(_)) => self.call(client, found, args, slot),
+        match (place, command.run) {
+            (Place::Here(slot), Run::Data(_)) => self.call(client, command, args, slot),
             (Place::Sibling { core, slot, asking }, _) => {
-                self.forward(client, found, args, slot, core, asking)
+                self.forward(client, command, args, slot, core, asking)
             }
             _ if client.listener == ListenerKind::Ingress => {
-                self.run_for_ingress(client, found, args, place.slot())
+                self.run_for_ingress(client, command, args, place.slot())
             }
-            _ => self.run_here(client, found, args, place.slot()),
+            _ => self.run_here(client, command, args, place.slot()),
         }
     }
 
@@ -168,20 +168,20 @@ impl Core {
     fn place(
         &mut self,
         client: &Client,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
         keys: KeySlots,
         asking: bool,
     ) -> Result<Place, Error> {
         let is_ingress = client.listener == ListenerKind::Ingress;
         let slot = match keys {
-            _ if is_ingress && self.may_use_any_core(found, args, keys) => return Ok(Place::AnyCore),
+            _ if is_ingress && self.may_use_any_core(command, args, keys) => return Ok(Place::AnyCore),
             KeySlots::None => return Ok(Place::Here(None)),
             KeySlots::Across => return Err(CROSS_SLOT),
             KeySlots::In(slot) => slot,
         };
         // Subscriptions stay on the core that accepted the connection.
-        let stays = found.command.has(table::PUBSUB);
+        let stays = command.has(table::PUBSUB);
         // Fast path: a slot that is not served here nearly always belongs to a sibling core.
         if is_ingress
             && !self.cluster.serves(slot)
@@ -191,9 +191,9 @@ impl Core {
             return Ok(Place::Sibling { core, slot, asking: false });
         }
         // READONLY does not let a replica run a script that may write: it goes to the master.
-        let readonly = client.readonly && self.flags_of(found, args) & table::WRITE == 0;
+        let readonly = client.readonly && self.flags_of(command, args) & table::WRITE == 0;
         let route_flags = RouteFlags { asking, readonly, transport: client.transport() };
-        match self.route(found, args, client.db, slot, route_flags) {
+        match self.route(command, args, client.db, slot, route_flags) {
             Route::Here => {}
             elsewhere => match self.sibling_of(client, &elsewhere) {
                 Some(_) if stays => {}
@@ -223,7 +223,7 @@ impl Core {
         match place {
             Place::Here(slot) => self.check_owner(
                 demand,
-                slot.is_some_and(|slot| is_moving(slot) || self.migration_holds(slot, demand.found, args)),
+                slot.is_some_and(|slot| is_moving(slot) || self.migration_holds(slot, demand.command, args)),
             ),
             // The owners of the keys do their own checks. A pause of this core holds its clients, wherever their keys are.
             _ => match self.loading_forbids(demand.flags) {
@@ -239,19 +239,24 @@ impl Core {
     pub fn run_here(
         &mut self,
         client: &mut Client,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
         slot: Option<Slot>,
     ) -> CommandResult {
-        match is_exec(found) {
-            true => self.run_exec(client, found, args),
-            false => self.call(client, found, args, slot),
+        match is_exec(command) {
+            true => self.run_exec(client, command, args),
+            false => self.call(client, command, args, slot),
         }
     }
 
     /// Postpones or rejects a request. A rejected EXEC discards its transaction.
     #[cold]
-    pub fn turn_away(&mut self, client: &mut Client, found: CommandRef, obstacle: Obstacle) -> CommandResult {
+    pub fn turn_away(
+        &mut self,
+        client: &mut Client,
+        command: CommandRef,
+        obstacle: Obstacle,
+    ) -> CommandResult {
         let (error, is_redirection) = match obstacle {
             Obstacle::Later => {
                 client.paused = true;
@@ -260,20 +265,20 @@ impl Core {
             Obstacle::State(error) => (error, false),
             Obstacle::Route(error) => (error, true),
         };
-        if !is_exec(found) || !client.in_multi() {
-            return self.reject_command(found, error);
+        if !is_exec(command) || !client.in_multi() {
+            return self.reject_command(command, error);
         }
-        let aborted = server_commands::abort_exec(self, client, found, &error);
-        self.reject_command(found, if is_redirection { error } else { aborted })
+        let aborted = server_commands::abort_exec(self, client, command, &error);
+        self.reject_command(command, if is_redirection { error } else { aborted })
     }
 
     /// The flags of a command that runs now: those of its table row, or those that a script declares.
     #[inline]
-    pub fn flags_of(&self, found: CommandRef, args: &Args<'_>) -> Flags {
-        if found.command.has(table::NO_MANDATORY_KEYS) {
-            return self.script_flags(found, args);
+    pub fn flags_of(&self, command: CommandRef, args: &Args<'_>) -> Flags {
+        if command.has(table::NO_MANDATORY_KEYS) {
+            return self.script_flags(command, args);
         }
-        found.command.flags
+        command.flags
     }
 
     /// The sibling core to which a command of an ingress client is forwarded, if any.
@@ -290,8 +295,8 @@ impl Core {
     /// on POST and `Host:`, which are signs of cross-protocol scripting.
     fn reject_unknown(&mut self, client: &mut Client, args: &Args<'_>) -> CommandResult {
         client.last_row = None;
-        if let Some(found) = table::find(args[0]) {
-            self.telemetry.stats.command(&found).rejected += 1;
+        if let Some(command) = table::find(args[0]) {
+            self.telemetry.stats.command(&command).rejected += 1;
         }
         if args[0].eq_ignore_ascii_case(b"post") || args[0].eq_ignore_ascii_case(b"host:") {
             runtime::log::warning!(
@@ -318,18 +323,18 @@ impl Core {
     pub fn call(
         &mut self,
         client: &mut Client,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
         slot: Option<Slot>,
     ) -> CommandResult {
         let context = self.exec_context(client);
         let before = self.telemetry.stats.commands;
         let noted = self.telemetry.commandlog.mark();
-        self.log_large_request(found, args);
+        self.log_large_request(command, args);
         if self.telemetry.commandlog.mark() != noted {
             self.telemetry.commandlog.set_client(noted, &client.peer, &client.name);
         }
-        let outcome = self.call_once(client, found, args, slot, context);
+        let outcome = self.call_once(client, command, args, slot, context);
         // Includes the commands of a transaction or script. A command that blocks is counted when its wait ends.
         client.commands += self.telemetry.stats.commands.saturating_sub(before);
         client.blocked |= !self.blocked.is_empty() && self.blocked.get(context.session).is_some();
@@ -349,33 +354,33 @@ impl Core {
     pub fn call_once(
         &mut self,
         client: &mut Client,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
         slot: Option<Slot>,
         context: ExecContext,
     ) -> CommandResult {
         let noted = self.telemetry.commandlog.mark();
         self.clients.deferred_pushes.begin(client);
-        let outcome = match found.command.run {
+        let outcome = match command.run {
             Run::Data(_) if self.coordinator.is_open => {
-                self.run_data_in_unit(&mut client.reply, found, args, context)
+                self.run_data_in_unit(&mut client.reply, command, args, context)
             }
-            Run::Data(_) => self.run_data(&mut client.reply, found, args, slot, context),
-            Run::Server(command) => {
+            Run::Data(_) => self.run_data(&mut client.reply, command, args, slot, context),
+            Run::Server(kind) => {
                 // Commands that this one runs in turn are timed on their own.
                 self.telemetry.command_timer.stop();
                 let (start, before) = (TscInstant::now(), client.reply.len());
                 let stood = self.scripting.is_suspended();
-                let outcome = self.run_server_command(client, command, found, args, context);
+                let outcome = self.run_server_command(client, kind, command, args, context);
                 if stood || !self.scripting.is_suspended() {
                     let bytes_out = client.reply.len().saturating_sub(before);
-                    self.count_server_command(found, args, start, outcome.is_err(), bytes_out);
+                    self.count_server_command(command, args, start, outcome.is_err(), bytes_out);
                 }
                 outcome
             }
-            Run::Container => Err(commands::error::wrong_arity(found.command.name)),
+            Run::Container => Err(commands::error::wrong_arity(command.name)),
         };
-        self.notify_monitors(client, found, args, self.env.index());
+        self.notify_monitors(client, command, args, self.env.index());
         if self.telemetry.commandlog.mark() != noted {
             self.telemetry.commandlog.set_client(noted, &client.peer, &client.name);
         }

@@ -18,22 +18,24 @@ use crate::process::listeners::ListenerKind;
 
 impl Core {
     /// Queues a command between MULTI and EXEC, unless it would be refused now.
-    pub fn queue(
+    pub(super) fn queue(
         &mut self,
         client: &mut Client,
         demand: Demand,
         args: &Args<'_>,
         place: Place,
     ) -> CommandResult {
-        let Demand { found, flags, .. } = demand;
+        let Demand { command, flags, .. } = demand;
         let admitted = match place {
             Place::Here(_) => self.check_owner(demand, false),
             _ if self.process_refuses_commands() => self.ask_owners(client, demand, args),
             _ => Ok(()),
         };
         match admitted {
-            Err(Obstacle::State(error) | Obstacle::Route(error)) => return self.reject_command(found, error),
-            _ if self.eviction.out_of_memory => return self.reject_command(found, OUT_OF_MEMORY),
+            Err(Obstacle::State(error) | Obstacle::Route(error)) => {
+                return self.reject_command(command, error);
+            }
+            _ if self.eviction.out_of_memory => return self.reject_command(command, OUT_OF_MEMORY),
             // It is EXEC that waits.
             Ok(()) | Err(Obstacle::Later) => {}
         }
@@ -41,7 +43,7 @@ impl Core {
         if place.slot().is_some_and(|slot| *transaction.slot.get_or_insert(slot) != slot) {
             transaction.cross_slot = true;
         }
-        transaction.queue.push(Queued::new(found, flags, args));
+        transaction.queue.push(Queued::new(command, flags, args));
         client.reply.simple("QUEUED");
         Ok(())
     }
@@ -54,15 +56,15 @@ impl Core {
     }
 
     /// Runs an EXEC that is no unit: here, or on the sibling that serves its slot.
-    pub fn run_exec(&mut self, client: &mut Client, found: CommandRef, args: &Args<'_>) -> CommandResult {
-        match self.place_transaction(client, found) {
+    pub fn run_exec(&mut self, client: &mut Client, command: CommandRef, args: &Args<'_>) -> CommandResult {
+        match self.place_transaction(client, command) {
             Ok(Some((core, slot))) => {
-                self.forward_transaction(client, found, core, slot);
-                self.notify_monitors(client, found, args, core);
+                self.forward_transaction(client, command, core, slot);
+                self.notify_monitors(client, command, args, core);
                 Ok(())
             }
-            Ok(None) => self.call(client, found, args, None),
-            Err(obstacle) => self.turn_away(client, found, obstacle),
+            Ok(None) => self.call(client, command, args, None),
+            Err(obstacle) => self.turn_away(client, command, obstacle),
         }
     }
 
@@ -87,7 +89,7 @@ impl Core {
             is_migrating = transaction.may_write() && self.migration.migrate.migrating_keys.holds_slot(slot);
         }
         let check =
-            |queued: &Queued| self.check_owner(Demand::request(queued.found, queued.flags), is_migrating);
+            |queued: &Queued| self.check_owner(Demand::request(queued.command, queued.flags), is_migrating);
         transaction.queue.iter().try_for_each(check).map(|()| None)
     }
 
@@ -99,8 +101,8 @@ impl Core {
         exec: CommandRef,
         slot: Slot,
     ) -> Result<Option<u16>, Obstacle> {
-        let writes = transaction.queue.iter().find(|q| q.found.command.has(commands::table::WRITE));
-        let sample = writes.or(transaction.queue.first()).map_or(exec, |queued| queued.found);
+        let writes = transaction.queue.iter().find(|q| q.command.has(commands::table::WRITE));
+        let sample = writes.or(transaction.queue.first()).map_or(exec, |queued| queued.command);
         let route_flags =
             RouteFlags { asking: client.asking, readonly: client.readonly, transport: client.transport() };
         let presence = || self.present_keys(client.db, transaction, slot);
@@ -118,7 +120,7 @@ impl Core {
         for queued in &transaction.queue {
             let words = queued.words();
             // A command with malformed key arguments is refused when it runs.
-            let _ = queued.found.command.each_key(&Args::new(&words), &mut |i| {
+            let _ = queued.command.each_key(&Args::new(&words), &mut |i| {
                 presence.add(words[i], self.data.keys.get_in(db, slot, words[i]).is_some());
             });
         }
@@ -139,14 +141,14 @@ pub fn exec_flags(client: &Client) -> Flags {
     if writes { commands::table::MAY_REPLICATE } else { 0 }
 }
 
-pub fn is_exec(found: CommandRef) -> bool {
-    matches!(found.command.run, Run::Server(ServerCommand::Exec))
+pub fn is_exec(command: CommandRef) -> bool {
+    matches!(command.run, Run::Server(ServerCommand::Exec))
 }
 
 /// Whether a command runs at once even between MULTI and EXEC.
-pub fn passes_multi(found: CommandRef) -> bool {
+pub fn passes_multi(command: CommandRef) -> bool {
     matches!(
-        found.command.run,
+        command.run,
         Run::Server(
             ServerCommand::Exec
                 | ServerCommand::Discard

@@ -40,7 +40,7 @@ pub fn watch(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         return Err(WATCH_IN_MULTI);
     }
     if call.client.listener == ListenerKind::Ingress {
-        return core.watch_on_process(call.client, call.found, call.args);
+        return core.watch_on_process(call.client, call.command, call.args);
     }
     call.client.transaction.get_or_insert_default().watches = true;
     let session = core.session(call.client);
@@ -125,9 +125,9 @@ fn run_queue(core: &mut Core, call: &mut Call<'_>, transaction: Transaction) {
         let mark = call.client.reply.mark();
         let context = ExecContext { may_block: false, ..core.exec_context(call.client) };
         let slot = transaction.slot;
-        let permitted = core.permit_in_exec(call.client, queued.found, &args);
+        let permitted = core.permit_in_exec(call.client, queued.command, &args);
         let outcome =
-            permitted.and_then(|()| core.call_once(call.client, queued.found, &args, slot, context));
+            permitted.and_then(|()| core.call_once(call.client, queued.command, &args, slot, context));
         if let Err(error) = outcome {
             core.fail(&mut call.client.reply, mark, &error);
         }

@@ -30,17 +30,17 @@ impl<'a> PrefetchKey<'a> {
         PrefetchKey { slot, key, uses_value: true, element: None }
     }
 
-    /// For the request with the arguments `words`, the table row `found` and the slot `keys`. `None` if its keys are
+    /// For the request with the arguments `words`, the table row `command` and the slot `keys`. `None` if its keys are
     /// not in one slot.
     #[inline]
-    pub fn of(found: CommandRef, keys: KeySlots, words: &[&'a [u8]]) -> Option<PrefetchKey<'a>> {
+    pub fn of(command: CommandRef, keys: KeySlots, words: &[&'a [u8]]) -> Option<PrefetchKey<'a>> {
         let KeySlots::In(slot) = keys else { return None };
-        let key = table::first_key(found.command, words)?;
-        let element = match found.command.element {
+        let key = table::first_key(&command, words)?;
+        let element = match command.element {
             0 => None,
             index => words.get(index).copied(),
         };
-        Some(PrefetchKey { slot, key, uses_value: found.command.group != Group::Generic, element })
+        Some(PrefetchKey { slot, key, uses_value: command.group != Group::Generic, element })
     }
 }
 

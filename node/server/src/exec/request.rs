@@ -138,7 +138,7 @@ impl Core {
             let before = before.map(|before| (batch.args(before)[0], batch.requests[before].read));
             let words = &batch.words[start..];
             let read = resolve_request(&Args::new(words), before);
-            if let Some(wanted) = read.and_then(|(found, keys)| PrefetchKey::of(found, keys, words)) {
+            if let Some(wanted) = read.and_then(|(command, keys)| PrefetchKey::of(command, keys, words)) {
                 self.prefetch_slot_of(&mut prefetch, wanted);
             }
             batch.requests.push(ParsedRequest { words: batch.words.len(), bytes: at, read });
@@ -237,12 +237,12 @@ impl Core {
 #[inline(always)]
 fn resolve_request(args: &Args<'_>, before: Option<(&[u8], ResolvedRequest)>) -> ResolvedRequest {
     let same = before.and_then(|(name, read)| {
-        let (found, _) = read.filter(|_| name.iter().eq(args[0]))?;
-        (found.command.subcommands.is_empty() && found.container.is_none()).then_some(found)
+        let (command, _) = read.filter(|_| name.iter().eq(args[0]))?;
+        (command.subcommands.is_empty() && command.container.is_none()).then_some(command)
     });
-    let found = match same {
-        Some(found) => found.command.arity_fits(args.len()).then_some(found)?,
+    let command = match same {
+        Some(command) => command.arity_fits(args.len()).then_some(command)?,
         None => CommandRef::resolve(args).ok()?,
     };
-    Some((found, route::keys_of(found.command, args)))
+    Some((command, route::keys_of(&command, args)))
 }

@@ -24,9 +24,9 @@ use crate::telemetry::{commandlog, hotkeys, latency};
 use crate::{cluster_node, migration, pubsub, replication, scripts, storage, tracking};
 
 /// Drops the transaction of `client`, because EXEC is refused for `reason`. Returns the error that EXEC replies.
-pub fn abort_exec(core: &mut Core, client: &mut Client, found: CommandRef, reason: &Error) -> Error {
+pub fn abort_exec(core: &mut Core, client: &mut Client, command: CommandRef, reason: &Error) -> Error {
     let args = &Args::new(&[b"exec"]);
-    let call = &mut Call { client, command: ServerCommand::Exec, found, args, may_block: false, part: None };
+    let call = &mut Call { client, kind: ServerCommand::Exec, command, args, may_block: false, part: None };
     multi_commands::abort_exec(core, call, reason)
 }
 
@@ -35,28 +35,28 @@ pub fn abort_exec(core: &mut Core, client: &mut Client, found: CommandRef, reaso
 pub fn run_part(
     core: &mut Core,
     client: &mut Client,
-    command: ServerCommand,
-    found: CommandRef,
+    kind: ServerCommand,
+    command: CommandRef,
     args: &Args<'_>,
     place: (SessionId, u32),
 ) -> CommandResult {
-    run_call(core, &mut Call { client, command, found, args, may_block: false, part: Some(place) })
+    run_call(core, &mut Call { client, kind, command, args, may_block: false, part: Some(place) })
 }
 
 /// Runs `command` for `client`.
 pub fn run(
     core: &mut Core,
     client: &mut Client,
-    command: ServerCommand,
-    found: CommandRef,
+    kind: ServerCommand,
+    command: CommandRef,
     args: &Args<'_>,
     may_block: bool,
 ) -> CommandResult {
-    run_call(core, &mut Call { client, command, found, args, may_block, part: None })
+    run_call(core, &mut Call { client, kind, command, args, may_block, part: None })
 }
 
 fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    match call.command {
+    match call.kind {
         ServerCommand::AclCat => acl::cat(call),
         ServerCommand::AclDeluser => acl::deluser(core, call),
         ServerCommand::AclDryrun => acl::dryrun(core, call),

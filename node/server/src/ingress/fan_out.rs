@@ -87,41 +87,39 @@ pub fn merge_of(config: &Config, command: ServerCommand, args: &Args<'_>) -> Opt
 impl Core {
     /// Whether a server command sent to the ingress runs on all cores.
     #[inline]
-    pub fn spans_process(&self, found: CommandRef, args: &Args<'_>) -> bool {
-        let Run::Server(command) = found.command.run else { return false };
+    pub fn spans_process(&self, command: CommandRef, args: &Args<'_>) -> bool {
+        let Run::Server(kind) = command.run else { return false };
         self.mesh.cores() > 1
-            && (is_report(command, args)
-                || command == ServerCommand::ClusterMigrateslots
-                || merge_of(self.env.config(), command, args).is_some())
+            && (is_report(kind, args)
+                || kind == ServerCommand::ClusterMigrateslots
+                || merge_of(self.env.config(), kind, args).is_some())
     }
 
     /// Runs a command on all cores of the process.
     pub fn run_on_process(
         &mut self,
         client: &mut Client,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
     ) -> CommandResult {
         let (start, noted) = (TscInstant::now(), self.telemetry.commandlog.mark());
-        self.notify_monitors(client, found, args, self.env.index());
-        let outcome = match found.command.run {
-            Run::Server(command) if is_report(command, args) => {
-                self.collect_reports(client, command, found, args)
-            }
+        self.notify_monitors(client, command, args, self.env.index());
+        let outcome = match command.run {
+            Run::Server(kind) if is_report(kind, args) => self.collect_reports(client, kind, command, args),
             Run::Server(ServerCommand::ClusterMigrateslots) => {
-                self.run_at_slot_owner(args.get(3), client, found, args)
+                self.run_at_slot_owner(args.get(3), client, command, args)
             }
             _ => {
-                self.gather_parts(client, found, args);
+                self.gather_parts(client, command, args);
                 Ok(())
             }
         };
-        self.count(found, args, start, outcome.is_err(), false);
+        self.count(command, args, start, outcome.is_err(), false);
         if self.telemetry.commandlog.mark() != noted {
             self.telemetry.commandlog.set_client(noted, &client.peer, &client.name);
         }
         client.awaits_sibling |= matches!(
-            found.command.run,
+            command.run,
             Run::Server(
                 ServerCommand::Wait
                     | ServerCommand::Waitaof
@@ -135,17 +133,17 @@ impl Core {
     }
 
     /// Runs a command on all cores, and merges the replies.
-    fn gather_parts(&mut self, client: &mut Client, found: CommandRef, args: &Args<'_>) {
-        let Run::Server(command) = found.command.run else { return };
-        let Some(merge) = merge_of(self.env.config(), command, args) else { return };
+    fn gather_parts(&mut self, client: &mut Client, command: CommandRef, args: &Args<'_>) {
+        let Run::Server(kind) = command.run else { return };
+        let Some(merge) = merge_of(self.env.config(), kind, args) else { return };
         let gather = PartialReply::new(merge, self.mesh.cores());
         let reply_seq =
             client.reserve_reply(ReplyEntry::Gather(Box::new(gather)), &mut self.clients.spare_queues);
         for core in self.mesh.siblings() {
-            self.send_frame(client, Kind::Part, found, args, Slot::ZERO, core, reply_seq);
+            self.send_frame(client, Kind::Part, command, args, Slot::ZERO, core, reply_seq);
         }
-        self.run_part(client, found, args, None, reply_seq, true);
-        if matches!(found.command.run, Run::Server(ServerCommand::Publish)) {
+        self.run_part(client, command, args, None, reply_seq, true);
+        if matches!(command.run, Run::Server(ServerCommand::Publish)) {
             // Each core has delivered the message to its own subscribers. Other processes must receive it only once.
             self.publish_to_peers(pubsub::Kind::Channel, args[1], args[2]);
         }
@@ -155,7 +153,7 @@ impl Core {
     pub fn run_part(
         &mut self,
         client: &mut Client,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
         slot: Option<Slot>,
         reply_seq: u32,
@@ -164,15 +162,15 @@ impl Core {
         let mut part = Reply::new(client.proto());
         let mark = part.mark();
         let context = ExecContext { counts, ..self.exec_context(client) };
-        let outcome = match found.command.run {
-            Run::Server(command) => {
+        let outcome = match command.run {
+            Run::Server(kind) => {
                 std::mem::swap(&mut client.reply, &mut part);
                 let place = (self.session(client), reply_seq);
-                let outcome = server_commands::run_part(self, client, command, found, args, place);
+                let outcome = server_commands::run_part(self, client, kind, command, args, place);
                 std::mem::swap(&mut client.reply, &mut part);
                 outcome
             }
-            _ => self.run_data(&mut part, found, args, slot, context),
+            _ => self.run_data(&mut part, command, args, slot, context),
         };
         if let Err(error) = outcome {
             self.fail(&mut part, mark, &error);
@@ -188,7 +186,7 @@ impl Core {
         &mut self,
         number: Option<&&[u8]>,
         client: &mut Client,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
     ) -> CommandResult {
         let number =
@@ -197,8 +195,8 @@ impl Core {
         let core = slot.and_then(|slot| self.core_of_slot(client, slot).ok().flatten());
         let reply_seq = client.reserve_reply(ReplyEntry::Pending, &mut self.clients.spare_queues);
         match core {
-            Some(core) => self.send_frame(client, Kind::Part, found, args, Slot::ZERO, core, reply_seq),
-            None => self.run_part(client, found, args, None, reply_seq, true),
+            Some(core) => self.send_frame(client, Kind::Part, command, args, Slot::ZERO, core, reply_seq),
+            None => self.run_part(client, command, args, None, reply_seq, true),
         }
         Ok(())
     }
@@ -207,24 +205,24 @@ impl Core {
     fn collect_reports(
         &mut self,
         client: &mut Client,
-        command: ServerCommand,
-        found: CommandRef,
+        kind: ServerCommand,
+        command: CommandRef,
         args: &Args<'_>,
     ) -> CommandResult {
-        if command == ServerCommand::HotkeysStart {
+        if kind == ServerCommand::HotkeysStart {
             hotkeys::handlers::start_tracking(self, args, true)?;
         }
         let report = CoreReport::collect(
             self,
-            ReportRequest { command, args, db: client.db, client: Some(client), of_process: true },
+            ReportRequest { command: kind, args, db: client.db, client: Some(client), of_process: true },
         )?;
         let words = (0..args.len()).map(|i| args.to_bytes(i)).collect();
         let missing = self.mesh.cores() - 1;
-        let pending_report = PendingReport::new(Box::new(report), merge_reports, missing, command, words);
+        let pending_report = PendingReport::new(Box::new(report), merge_reports, missing, kind, words);
         let reply_seq = client
             .reserve_reply(ReplyEntry::Report(Box::new(pending_report)), &mut self.clients.spare_queues);
         for core in self.mesh.siblings() {
-            self.send_frame(client, Kind::Report, found, args, Slot::ZERO, core, reply_seq);
+            self.send_frame(client, Kind::Report, command, args, Slot::ZERO, core, reply_seq);
         }
         Ok(())
     }

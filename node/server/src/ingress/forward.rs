@@ -36,28 +36,28 @@ impl Core {
     pub fn forward(
         &mut self,
         client: &mut Client,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
         slot: Slot,
         core: u16,
         asking: bool,
     ) -> CommandResult {
-        if !matches!(found.command.run, Run::Data(_)) && !is_script(found) {
-            return self.reject_command(found, NOT_FORWARDED);
+        if !matches!(command.run, Run::Data(_)) && !is_script(command) {
+            return self.reject_command(command, NOT_FORWARDED);
         }
         let is_large = args.was_received_apart(LARGE_REQUEST);
-        let may_block = found.command.has(table::BLOCKING) || is_large && is_restore(found);
+        let may_block = command.has(table::BLOCKING) || is_large && is_restore(command);
         // A command that may block is counted when its wait ends.
         client.commands += u64::from(!may_block);
-        if is_script(found) {
-            self.notify_monitors_of_script(client, found, args, core);
+        if is_script(command) {
+            self.notify_monitors_of_script(client, command, args, core);
         }
-        self.notify_monitors(client, found, args, core);
+        self.notify_monitors(client, command, args, core);
         // A client whose command may block runs its next command only after the reply.
         client.awaits_sibling = may_block;
         let reply_seq = client.reserve_reply(ReplyEntry::Pending, &mut self.clients.spare_queues);
         let kind = if asking { Kind::Asking } else { Kind::Run };
-        let header = self.header(client, kind, found, slot, reply_seq);
+        let header = self.header(client, kind, command, slot, reply_seq);
         match is_large {
             true => {
                 self.ingress.large_request =
@@ -83,13 +83,13 @@ impl Core {
         &mut self,
         client: &Client,
         kind: Kind,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
         slot: Slot,
         core: u16,
         reply_seq: u32,
     ) {
-        let header = self.header(client, kind, found, slot, reply_seq);
+        let header = self.header(client, kind, command, slot, reply_seq);
         self.send(&header, args, core);
     }
 
@@ -111,7 +111,7 @@ impl Core {
         &self,
         client: &Client,
         kind: Kind,
-        found: CommandRef,
+        command: CommandRef,
         slot: Slot,
         reply_seq: u32,
     ) -> Header {
@@ -122,7 +122,7 @@ impl Core {
         Header {
             kind,
             proto,
-            command: found.id,
+            command: command.id,
             slot,
             db: client.db,
             session,
@@ -150,19 +150,19 @@ impl Core {
 
     /// Runs a command whose keys are in several slots, in one part per key, which do not wait for one another
     /// (`ingress-split-commands`). No part is refused, so the command is a unit while any core may refuse it.
-    pub fn scatter(&mut self, client: &mut Client, found: CommandRef, args: &Args<'_>) -> CommandResult {
+    pub fn scatter(&mut self, client: &mut Client, command: CommandRef, args: &Args<'_>) -> CommandResult {
         // The number of arguments per part: a key, for MSET with its value.
-        let width = part_width(found).ok_or(CROSS_SLOT)?;
-        let combine = match found.command.name {
+        let width = part_width(command).ok_or(CROSS_SLOT)?;
+        let combine = match command.name {
             "mget" => None,
             "mset" => Some(ReplyMerge::Ok),
             _ => Some(ReplyMerge::Sum),
         };
         let words = &args[1..];
         if !words.len().is_multiple_of(width) {
-            return Err(commands::error::wrong_arity(found.command.name));
+            return Err(commands::error::wrong_arity(command.name));
         }
-        let demand = Demand::request(found, found.command.flags);
+        let demand = Demand::request(command, command.flags);
         let place = |part| {
             let slot = key_slot(<[&[u8]]>::first(part)?);
             let core = self.cluster.serving_sibling(slot);
@@ -172,13 +172,13 @@ impl Core {
         };
         let parts: Option<Vec<_>> = words.chunks_exact(width).map(place).collect();
         let Some(parts) = parts.filter(|_| !self.process_refuses_commands()) else {
-            return self.run_unit(client, found, args);
+            return self.run_unit(client, command, args);
         };
         if parts.iter().any(|(slot, ..)| self.migration.barrier.holds(*slot)) {
             client.paused = true;
             return Ok(());
         }
-        self.notify_monitors(client, found, args, self.env.index());
+        self.notify_monitors(client, command, args, self.env.index());
         let noted = self.telemetry.commandlog.mark();
         let gathered = combine.map(|combine| {
             let gather = ReplyEntry::Gather(Box::new(PartialReply::new(combine, parts.len())));
@@ -194,17 +194,17 @@ impl Core {
             let args = &Args::new(&words);
             match core {
                 Some(core) => {
-                    let header = self.header(client, Kind::Run, found, slot, reply_seq);
+                    let header = self.header(client, Kind::Run, command, slot, reply_seq);
                     self.send(&Header { counts: false, is_admitted: true, ..header }, args, core);
                 }
-                None => self.run_part(client, found, args, Some(slot), reply_seq, false),
+                None => self.run_part(client, command, args, Some(slot), reply_seq, false),
             }
         }
         if self.telemetry.commandlog.mark() != noted {
             self.telemetry.commandlog.set_client(noted, &client.peer, &client.name);
         }
         // The statistics count all parts as one call.
-        self.telemetry.stats.count_call(&found, 0, false, self.env.config().insight.latency_tracking);
+        self.telemetry.stats.count_call(&command, 0, false, self.env.config().insight.latency_tracking);
         client.commands += 1;
         self.serve_blocked();
         Ok(())
@@ -212,11 +212,11 @@ impl Core {
 
     /// Makes `core` forget the watched keys and the blocked command of a session of this core.
     pub fn forget_remote(&mut self, client: &Client, core: u16) {
-        let found = table::find(b"unwatch").expect("the table has UNWATCH");
-        self.send_frame(client, Kind::Forget, found, &Args::new(&[]), Slot::ZERO, core, 0);
+        let command = table::find(b"unwatch").expect("the table has UNWATCH");
+        self.send_frame(client, Kind::Forget, command, &Args::new(&[]), Slot::ZERO, core, 0);
     }
 }
 
-pub fn is_script(found: CommandRef) -> bool {
-    matches!(found.command.run, Run::Server(command) if runs_script(command))
+pub fn is_script(command: CommandRef) -> bool {
+    matches!(command.run, Run::Server(kind) if runs_script(kind))
 }

@@ -167,7 +167,7 @@ impl Core {
             }
             // It does not wait, because the core that received the command has checked its own pause.
             Kind::Part => {
-                match self.check_owner(Demand::request(header.found(), header.found().command.flags), false) {
+                match self.check_owner(Demand::request(header.command(), header.command().flags), false) {
                     Err(Obstacle::Later) => Ok(None),
                     admitted => admitted.map(|()| None),
                 }
@@ -179,14 +179,16 @@ impl Core {
     /// Routes and checks one command.
     #[inline(always)]
     fn admit_frame(&self, header: &Header, args: &Args<'_>) -> Result<Option<Hop>, Obstacle> {
-        let found = header.found();
+        let command = header.command();
         let route_flags = RouteFlags { asking: header.kind == Kind::Asking, ..RouteFlags::default() };
-        let route = self.route(found, args, header.db, header.slot, route_flags);
+        let route = self.route(command, args, header.db, header.slot, route_flags);
         if route != Route::Here {
             return self.next_hop_of(header, route).map(Some);
         }
-        let demand =
-            Demand { may_refuse: !header.is_admitted, ..Demand::request(found, self.flags_of(found, args)) };
+        let demand = Demand {
+            may_refuse: !header.is_admitted,
+            ..Demand::request(command, self.flags_of(command, args))
+        };
         // Reads wait too: the new owner may already take writes.
         self.check_owner(demand, self.migration.migrate.migrating_keys.holds_slot(header.slot)).map(|()| None)
     }
@@ -222,7 +224,7 @@ impl Core {
             Obstacle::State(reason) if header.kind == Kind::Exec => exec_abort_for(&reason),
             obstacle => obstacle.into_error(),
         };
-        if header.counts { self.reject_command(header.found(), error) } else { Err(error) }
+        if header.counts { self.reject_command(header.command(), error) } else { Err(error) }
     }
 
     /// Runs a request that was admitted.
@@ -251,10 +253,10 @@ impl Core {
         if header.kind == Kind::Refused {
             return Err(Error::text(String::from_utf8_lossy(args[0]).into_owned()));
         }
-        let found = header.found();
+        let command = header.command();
         if may_block {
             // Only such a command has a request of its own; commands in a transaction do not.
-            self.log_large_request(found, args);
+            self.log_large_request(command, args);
         }
         let (session, reply_seq, user) = (header.session, Some(header.reply_seq), Some(header.user));
         let (tracks, counts) = (header.tracks, header.counts);
@@ -269,36 +271,36 @@ impl Core {
             tracks,
             counts,
         };
-        match found.command.run {
-            Run::Server(command) if runs_script(command) => {
+        match command.run {
+            Run::Server(kind) if runs_script(kind) => {
                 let (start, before) = (TscInstant::now(), reply.len());
                 let stood = self.scripting.is_suspended();
                 let outcome = self.run_script(
                     Caller { context, route_flags: RouteFlags::default() },
-                    found,
+                    command,
                     args,
                     reply,
                 );
                 if stood || !self.scripting.is_suspended() {
-                    self.count_server_command(found, args, start, outcome.is_err(), reply.len() - before);
+                    self.count_server_command(command, args, start, outcome.is_err(), reply.len() - before);
                 }
                 outcome
             }
-            Run::Server(command) => self.with_internal_client(reply, context, |core, client| {
-                server_commands::run_part(core, client, command, found, args, (session, header.reply_seq))
+            Run::Server(kind) => self.with_internal_client(reply, context, |core, client| {
+                server_commands::run_part(core, client, kind, command, args, (session, header.reply_seq))
             }),
-            _ => self.run_data(reply, found, args, Some(header.slot), context),
+            _ => self.run_data(reply, command, args, Some(header.slot), context),
         }
     }
 
     /// Collects this core's part of a report and sends it. An error is sent as the reply.
     fn report_to_sibling(&mut self, header: &Header, args: &Args<'_>, reply: &mut Reply) {
-        let found = header.found();
-        let Run::Server(command) = found.command.run else { return };
+        let command = header.command();
+        let Run::Server(kind) = command.run else { return };
         let seen = SizedMessage::try_new(|| {
             let report = CoreReport::collect(
                 self,
-                ReportRequest { command, args, db: header.db, client: None, of_process: true },
+                ReportRequest { command: kind, args, db: header.db, client: None, of_process: true },
             )?;
             Ok(Message::Report(header.session, header.reply_seq, Box::new(report)))
         });
@@ -325,7 +327,7 @@ impl Core {
             }
             self.end_batch();
         }
-        self.count(exec.found(), &Args::new(&[b"exec"]), start, false, false);
+        self.count(exec.command(), &Args::new(&[b"exec"]), start, false, false);
     }
 
     /// Watches a key for a sibling's client. If its slot has left, changes would go unseen, so it counts as changed.

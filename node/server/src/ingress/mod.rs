@@ -28,8 +28,8 @@ pub const NOT_FORWARDED: Error = Error::new(
 );
 
 /// For commands that can be split by key: the number of arguments per part, of which the first is a key.
-pub fn part_width(found: CommandRef) -> Option<usize> {
-    match found.command.name {
+pub fn part_width(command: CommandRef) -> Option<usize> {
+    match command.name {
         "mset" => Some(2),
         "mget" | "del" | "unlink" | "exists" | "touch" => Some(1),
         _ => None,

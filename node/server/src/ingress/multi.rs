@@ -16,7 +16,7 @@ impl Core {
     pub fn watch_on_process(
         &mut self,
         client: &mut Client,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
     ) -> CommandResult {
         let owners = args[1..].iter().map(|key| self.core_of_slot(client, key_slot(key)));
@@ -44,7 +44,7 @@ impl Core {
             self.send_frame(
                 client,
                 Kind::Watch,
-                found,
+                command,
                 &Args::new(&[args[0], key]),
                 key_slot(key),
                 core,
@@ -62,12 +62,12 @@ impl Core {
         let count = IntegerText::new(transaction.queue.len() as i64);
         self.send_frame(client, Kind::Exec, exec, &Args::new(&[count.as_bytes()]), slot, core, reply_seq);
         for queued in &transaction.queue {
-            let (found, words) = (queued.found, queued.words());
+            let (command, words) = (queued.command, queued.words());
             let args = &Args::new(&words);
-            self.notify_monitors(client, found, args, core);
-            let permitted = self.permit_in_exec(client, found, args);
+            self.notify_monitors(client, command, args, core);
+            let permitted = self.permit_in_exec(client, command, args);
             let kind = if permitted.is_ok() { Kind::Queued } else { Kind::Refused };
-            let header = self.header(client, kind, found, slot, reply_seq);
+            let header = self.header(client, kind, command, slot, reply_seq);
             match permitted {
                 Ok(()) => self.write_frame(&header, args, core),
                 Err(error) => self.write_frame(&header, &Args::new(&[error.as_str().as_bytes()]), core),

@@ -38,21 +38,21 @@ impl Core {
     /// other node.
     pub fn check_other_database(
         &self,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
         context: ExecContext,
     ) -> CommandResult {
         let is_split =
             |(db, key): (i64, &[u8])| db != i64::from(context.db) && is_moving(&self.cluster, key_slot(key));
-        match commands::other_database(found.command, args).is_some_and(is_split) && !self.is_replaying() {
+        match commands::other_database(&command, args).is_some_and(is_split) && !self.is_replaying() {
             true => Err(TRY_AGAIN),
             false => Ok(()),
         }
     }
 
     /// Prepares the key that MOVE or COPY may write in another database.
-    pub fn prepare_other_database(&mut self, found: CommandRef, args: &Args<'_>, context: ExecContext) {
-        let Some((number, key)) = commands::other_database(found.command, args) else { return };
+    pub fn prepare_other_database(&mut self, command: CommandRef, args: &Args<'_>, context: ExecContext) {
+        let Some((number, key)) = commands::other_database(&command, args) else { return };
         let Ok(db) = self.data.settings.database(context.origin, number) else { return };
         self.in_database(db, |core| {
             core.key_exists(key);

@@ -15,16 +15,16 @@ impl Core {
     #[inline(always)]
     pub fn route(
         &self,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
         db: DbIndex,
         slot: Slot,
         route_flags: RouteFlags,
     ) -> Route {
-        route::route(&self.cluster, found.command, slot, route_flags, || {
+        route::route(&self.cluster, &command, slot, route_flags, || {
             let mut presence = KeysPresent::default();
             // A command with a malformed number of keys names none here. Its handler refuses it.
-            let _ = found.command.each_key(args, &mut |i| {
+            let _ = command.each_key(args, &mut |i| {
                 let entry = self.data.keys.get_in(db, slot, args[i]);
                 presence.add(args[i], entry.is_some_and(|entry| !entry.is_expired(self.env.now_ms())));
             });

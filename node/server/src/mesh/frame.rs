@@ -81,7 +81,7 @@ pub struct Header {
 impl Header {
     /// The row of the command.
     #[inline]
-    pub fn found(&self) -> CommandRef {
+    pub fn command(&self) -> CommandRef {
         CommandRef::by_id(self.command).expect("a sibling has the same table")
     }
 }

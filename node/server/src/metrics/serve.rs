@@ -194,8 +194,8 @@ fn check_permission(core: &mut Core, stream: &Stream, request: &Request) -> Resu
     // only to users with a password.
     let unproven =
         request.path == HOT_KEYS && core.env.config().requires_certificate() && user.needs_no_password();
-    let may =
-        !unproven && CommandRef::resolve_trusted(&args).is_ok_and(|found| user.check(&found, &args).is_ok());
+    let may = !unproven
+        && CommandRef::resolve_trusted(&args).is_ok_and(|command| user.check(&command, &args).is_ok());
     if may { Ok(()) } else { Err(Response::refusal("403 Forbidden")) }
 }
 

@@ -349,21 +349,21 @@ fn process_cpu(_: &CoreSnapshot<'_>) -> Samples {
 fn by_command(snapshot: &CoreSnapshot<'_>, count: impl Fn(&CommandStats) -> u64) -> Samples {
     let counted = snapshot.core.telemetry.stats.by_command();
     counted
-        .map(|(found, stats)| Sample::labelled("command", found.full_name(), count(stats) as f64))
+        .map(|(command, stats)| Sample::labelled("command", command.full_name(), count(stats) as f64))
         .collect()
 }
 
 /// One histogram per command that ran. The count of each bucket includes the buckets before it.
 fn durations(snapshot: &CoreSnapshot<'_>) -> Samples {
     let mut samples = Vec::new();
-    for (found, stats) in snapshot.core.telemetry.stats.by_command() {
+    for (command, stats) in snapshot.core.telemetry.stats.by_command() {
         if stats.run_times.is_empty() {
             continue;
         }
         let histogram = stats.run_times.histogram();
-        let command = found.full_name().to_string();
+        let row = command.full_name().to_string();
         let mut part = |suffix, bound: Option<String>, value: f64| {
-            let labels = [("command", command.clone())].into_iter().chain(bound.map(|bound| ("le", bound)));
+            let labels = [("command", row.clone())].into_iter().chain(bound.map(|bound| ("le", bound)));
             samples.push(Sample { suffix, labels: labels.collect(), value });
         };
         let mut recorded = histogram.iter_recorded().peekable();

@@ -72,13 +72,13 @@ impl Core {
     }
 
     /// Propagates the data command `args` according to its effects.
-    pub fn propagate_effects(&mut self, found: CommandRef, args: &Args<'_>) {
+    pub fn propagate_effects(&mut self, command: CommandRef, args: &Args<'_>) {
         let lazy = self.env.config().keyspace.lazyfree_lazy_expire;
         let db = self.data.keys.selected();
         let (effects, batch, spread) =
             (&mut self.data.effects, &mut self.propagation.batch, self.propagation.propagate_to);
         // The expired keys that SCAN or RANDOMKEY found are unrelated, so they need no transaction.
-        batch.note_unrelated(!effects.expired.is_empty() && found.command.keys.is_empty());
+        batch.note_unrelated(!effects.expired.is_empty() && command.keys.is_empty());
         for key in &effects.expired {
             batch.add(
                 db,

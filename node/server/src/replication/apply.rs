@@ -30,7 +30,7 @@ use crate::replication::upstream_state::Link;
 const LIMITS: Limits = Limits { bulk_max: i64::MAX, authenticated: true };
 
 /// Whether a command failed for an option, a type or a database that this server lacks, and not for the state of a key.
-fn is_not_understood(found: CommandRef, error: &commands::Error) -> bool {
+fn is_not_understood(command: CommandRef, error: &commands::Error) -> bool {
     const SIGNS: [&str; 9] = [
         "ERR syntax error",
         "ERR wrong number",
@@ -42,7 +42,7 @@ fn is_not_understood(found: CommandRef, error: &commands::Error) -> bool {
         "ERR Bad data format",
         "ERR DB index",
     ];
-    matches!(found.command.run, Run::Server(ServerCommand::Select))
+    matches!(command.run, Run::Server(ServerCommand::Select))
         || SIGNS.iter().any(|sign| error.as_str().starts_with(sign))
 }
 
@@ -166,54 +166,58 @@ impl Core {
     }
 
     fn apply_command(&mut self, client: &mut Client, inbound: &mut Inbound, args: &Args<'_>) {
-        let found = match CommandRef::resolve_trusted(args) {
-            Ok(found) => found,
+        let command = match CommandRef::resolve_trusted(args) {
+            Ok(command) => command,
             Err(_) if is_empty_hdel(args) => return,
             Err(error) => {
                 self.log_apply_error(args, &error);
                 return self.stop_replication(args[0]);
             }
         };
-        match (found.command.run, &mut inbound.queue) {
+        match (command.run, &mut inbound.queue) {
             (Run::Server(ServerCommand::Multi), _) => inbound.queue = Some(Vec::new()),
             (Run::Server(ServerCommand::Exec), queue) => {
                 let queue = queue.take().unwrap_or_default();
                 self.begin_batch();
                 for queued in &queue {
-                    self.apply_one(client, queued.found, &Args::from_buffers(&queued.words(), &queued.args));
+                    self.apply_one(
+                        client,
+                        queued.command,
+                        &Args::from_buffers(&queued.words(), &queued.args),
+                    );
                 }
                 self.end_batch();
             }
             // A master tells its replicas how its imports go on. Their keys come, and go again, by other commands.
             (Run::Server(ServerCommand::ClusterSyncslots), _) => {}
-            (_, Some(queue)) => queue.push(Queued::new(found, found.command.flags, args)),
+            (_, Some(queue)) => queue.push(Queued::new(command, command.flags, args)),
             (Run::Server(ServerCommand::Replconf), None) => inbound.ack_asked |= args.is(1, "getack"),
             (Run::Server(ServerCommand::Ping), None) => {}
-            (_, None) => self.apply_one(client, found, args),
+            (_, None) => self.apply_one(client, command, args),
         }
     }
 
-    fn apply_one(&mut self, client: &mut Client, found: CommandRef, args: &Args<'_>) {
-        let slot = match route::keys_of(found.command, args) {
+    fn apply_one(&mut self, client: &mut Client, command: CommandRef, args: &Args<'_>) {
+        let slot = match route::keys_of(&command, args) {
             KeySlots::None | KeySlots::Across => None,
             KeySlots::In(slot) => Some(slot),
         };
-        if found.command.has(WRITE) {
+        if command.has(WRITE) {
             self.check_disk();
         }
-        client.last_row = Some(found.id);
+        client.last_row = Some(command.id);
         client.commands += 1;
         let mark = client.reply.mark();
         client.db = self.replication.master_db;
         let context = ExecContext { may_block: false, ..self.exec_context(client) };
         self.data.settings.expired_keys = ExpiredKeys::Keep;
-        let outcome = self.call_once(client, found, args, slot, context);
+        let outcome = self.call_once(client, command, args, slot, context);
         self.data.settings.expired_keys = ExpiredKeys::Hide;
         self.replication.master_db = client.db;
         client.reply.truncate(mark);
         if let Err(error) = outcome {
             self.log_apply_error(args, &error);
-            if is_not_understood(found, &error) {
+            if is_not_understood(command, &error) {
                 self.stop_replication(args[0]);
             }
         }

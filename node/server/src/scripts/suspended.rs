@@ -13,7 +13,7 @@ pub struct SuspendedScript {
     /// The answer with which the engine resumes it.
     pub answer: Answer,
     /// The command that started it.
-    pub found: CommandRef,
+    pub command: CommandRef,
     /// The arguments of that command.
     pub args: Vec<Bytes>,
     /// The protocol version of the reply.

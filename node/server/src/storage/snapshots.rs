@@ -99,10 +99,10 @@ impl Core {
     }
 
     /// Saves the old values of the keys that a data command is about to change. Call this before the command runs.
-    pub fn preserve_old_values(&mut self, found: CommandRef, args: &Args<'_>, slot: Option<Slot>) {
+    pub fn preserve_old_values(&mut self, command: CommandRef, args: &Args<'_>, slot: Option<Slot>) {
         let keys = &self.data.keys;
         self.data.snapshots.before_read(keys, slot, self.env.now_ms());
-        if !found.command.has(table::WRITE) {
+        if !command.has(table::WRITE) {
             return;
         }
         let mut save = |index: usize| {
@@ -112,7 +112,7 @@ impl Core {
         };
         // Keys that it only reads are saved too: a replica needs them to repeat it, even if they expire meanwhile.
         // If a count argument is malformed, no keys are found. The handler refuses the command.
-        let _ = found.command.each_key(args, &mut save);
+        let _ = command.each_key(args, &mut save);
     }
 
     /// Which usage data of a key the snapshot contains: those that the eviction policy needs.

@@ -15,23 +15,23 @@ impl Core {
     /// Counts a server command that has completed. One whose script was suspended is counted when the script ends.
     pub fn count_server_command(
         &mut self,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
         start: TscInstant,
         failed: bool,
         bytes_out: usize,
     ) {
         let failed = failed | std::mem::take(&mut self.telemetry.error_counted);
-        self.count(found, args, start, failed, false);
-        self.note_hot_keys(found, args, start, bytes_out);
-        self.log_large_reply(found, args, bytes_out);
+        self.count(command, args, start, failed, false);
+        self.note_hot_keys(command, args, start, bytes_out);
+        self.log_large_reply(command, args, bytes_out);
     }
 
     /// Counts a run in the statistics, the latency monitor and the slow log.
     #[inline(always)]
     pub fn count(
         &mut self,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
         start: TscInstant,
         failed: bool,
@@ -39,7 +39,7 @@ impl Core {
     ) {
         let elapsed_ns = self.telemetry.command_timer.end(start);
         let us = self.telemetry.stats.count_call(
-            &found,
+            &command,
             elapsed_ns,
             failed,
             self.env.config().insight.latency_tracking,
@@ -51,7 +51,7 @@ impl Core {
         }
         let latency_ms = self.env.config().insight.latency_monitor_threshold;
         if latency_ms > 0 {
-            let event = if found.command.has(table::FAST) { "fast-command" } else { "command" };
+            let event = if command.has(table::FAST) { "fast-command" } else { "command" };
             self.telemetry.latency.observe(
                 event,
                 Duration::from_nanos(elapsed_ns),
@@ -60,7 +60,7 @@ impl Core {
             );
         }
         if self.telemetry.commandlog.is_over_threshold(LogReason::Slow, elapsed_ns) {
-            self.log_command(LogReason::Slow, found, args, elapsed_ns / 1000);
+            self.log_command(LogReason::Slow, command, args, elapsed_ns / 1000);
         }
     }
 
@@ -75,8 +75,8 @@ impl Core {
 
 impl Core {
     /// Counts a command that is rejected before it runs, and returns the error.
-    pub fn reject_command(&mut self, found: CommandRef, error: Error) -> CommandResult {
-        self.telemetry.stats.command(&found).rejected += 1;
+    pub fn reject_command(&mut self, command: CommandRef, error: Error) -> CommandResult {
+        self.telemetry.stats.command(&command).rejected += 1;
         Err(error)
     }
 }

@@ -11,9 +11,9 @@ use config::is_secret;
 const REDACTED: &[u8] = b"(redacted)";
 
 /// The arguments of a command with passwords replaced.
-pub fn without_secrets<'a>(found: CommandRef, args: &Args<'a>) -> Vec<&'a [u8]> {
+pub fn without_secrets<'a>(command: CommandRef, args: &Args<'a>) -> Vec<&'a [u8]> {
     let mut words = args.to_vec();
-    for index in secrets(found, args) {
+    for index in secrets(command, args) {
         if let Some(word) = words.get_mut(index) {
             *word = REDACTED;
         }
@@ -22,9 +22,9 @@ pub fn without_secrets<'a>(found: CommandRef, args: &Args<'a>) -> Vec<&'a [u8]> 
 }
 
 /// Indices of the secret arguments. They may exceed the number of arguments.
-fn secrets(found: CommandRef, args: &Args<'_>) -> Vec<usize> {
-    let container = found.container.map_or("", |container| container.name);
-    match (container, found.command.name) {
+fn secrets(command: CommandRef, args: &Args<'_>) -> Vec<usize> {
+    let container = command.container.map_or("", |container| container.name);
+    match (container, command.name) {
         ("", "auth") => (1..args.len()).collect(),
         ("", "hello") => credentials(args, 2, &[("auth", 2), ("setname", 0)]),
         ("", "migrate") => credentials(args, 6, &[("auth", 1), ("auth2", 2)]),
@@ -96,8 +96,8 @@ mod tests {
     fn shown(line: &str) -> String {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         let args = Args::new(&words);
-        let found = CommandRef::resolve(&args).unwrap();
-        String::from_utf8(without_secrets(found, &args).join(&b' ')).unwrap()
+        let command = CommandRef::resolve(&args).unwrap();
+        String::from_utf8(without_secrets(command, &args).join(&b' ')).unwrap()
     }
 
     #[test]

@@ -155,35 +155,41 @@ impl Stats {
         self.peak_memory.get()
     }
 
-    /// The counters of `found`.
+    /// The counters of `command`.
     #[inline]
-    pub fn command(&mut self, found: &CommandRef) -> &mut CommandStats {
-        let id = usize::from(found.id);
+    pub fn command(&mut self, command: &CommandRef) -> &mut CommandStats {
+        let id = usize::from(command.id);
         if id >= self.commands_by_id.len() {
             self.commands_by_id.resize_with(id + 1, CommandStats::default);
         }
         &mut self.commands_by_id[id]
     }
 
-    /// Counts one call of `found` and returns its run time in microseconds, as it was counted.
+    /// Counts one call of `command` and returns its run time in microseconds, as it was counted.
     #[inline(always)]
-    pub fn count_call(&mut self, found: &CommandRef, nanoseconds: u64, failed: bool, tracking: bool) -> u64 {
+    pub fn count_call(
+        &mut self,
+        command: &CommandRef,
+        nanoseconds: u64,
+        failed: bool,
+        tracking: bool,
+    ) -> u64 {
         self.commands += 1;
         let microseconds = self.whole_us(nanoseconds);
-        let command = self.command(found);
-        command.calls += 1;
-        command.microseconds += microseconds;
-        command.failed += u64::from(failed);
+        let row = self.command(command);
+        row.calls += 1;
+        row.microseconds += microseconds;
+        row.failed += u64::from(failed);
         if tracking {
-            command.run_times.record(nanoseconds);
+            row.run_times.record(nanoseconds);
         }
         microseconds
     }
 
-    /// Adds the time that `found` ran before it blocked. Returns it like [`Stats::count_call`].
-    pub fn add_blocked_time(&mut self, found: &CommandRef, nanoseconds: u64) -> u64 {
+    /// Adds the time that `command` ran before it blocked. Returns it like [`Stats::count_call`].
+    pub fn add_blocked_time(&mut self, command: &CommandRef, nanoseconds: u64) -> u64 {
         let microseconds = self.whole_us(nanoseconds);
-        self.command(found).microseconds += microseconds;
+        self.command(command).microseconds += microseconds;
         microseconds
     }
 

@@ -54,19 +54,21 @@ impl Core {
 
     /// Ends the effect of CLIENT CACHING after a command. It lasts for one command or one transaction; other
     /// subcommands of CLIENT do not end it.
-    pub fn end_caching(&mut self, client: &Client, found: Option<CommandRef>) {
+    pub fn end_caching(&mut self, client: &Client, command: Option<CommandRef>) {
         let lasts = client.in_multi()
             || client.paused
-            || found.and_then(|found| found.container).is_some_and(|container| container.name == "client");
+            || command
+                .and_then(|command| command.container)
+                .is_some_and(|container| container.name == "client");
         if let Some(wishes) = self.tracking.of_mut(client.index).filter(|_| !lasts) {
             wishes.caching = false;
         }
     }
 
     /// Remembers that a client has read the keys of this command.
-    pub fn remember_read(&mut self, found: CommandRef, args: &Args<'_>, session: SessionId) {
+    pub fn remember_read(&mut self, command: CommandRef, args: &Args<'_>, session: SessionId) {
         let table = &mut self.tracking.table;
-        let _ = found.command.each_key(args, &mut |i| table.remember(args[i], session));
+        let _ = command.each_key(args, &mut |i| table.remember(args[i], session));
         self.data.effects.listening = true;
         self.limit_tracking();
     }

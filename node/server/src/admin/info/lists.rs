@@ -46,7 +46,7 @@ pub fn commands(snapshot: &CoreSnapshot<'_>) -> Lines {
     // Run time histograms are large and this section does not need them.
     let counts = |stats: &CommandStats| CommandStats { run_times: RunTimes::default(), ..*stats };
     let commands = snapshot.core.telemetry.stats.by_command();
-    Lines::Commands(commands.map(|(found, stats)| (found.id, counts(stats))).collect())
+    Lines::Commands(commands.map(|(command, stats)| (command.id, counts(stats))).collect())
 }
 
 /// Section Latencystats.
@@ -58,7 +58,7 @@ pub fn latencies(snapshot: &CoreSnapshot<'_>) -> Lines {
         .stats
         .by_command()
         .filter(|(_, stats)| is_tracked && !stats.run_times.is_empty());
-    Lines::Latencies(commands.map(|(found, stats)| (found.id, stats.clone())).collect())
+    Lines::Latencies(commands.map(|(command, stats)| (command.id, stats.clone())).collect())
 }
 
 /// Section Errorstats.
@@ -107,11 +107,11 @@ impl Lines {
     pub fn write(&self, percentiles: &[f64], text: &mut String) {
         match self {
             Lines::Commands(commands) => {
-                resolve_rows(commands).for_each(|(found, stats)| write_command(&found, stats, text));
+                resolve_rows(commands).for_each(|(command, stats)| write_command(&command, stats, text));
             }
             Lines::Latencies(commands) => {
                 resolve_rows(commands)
-                    .for_each(|(found, stats)| write_latency(&found, stats, percentiles, text));
+                    .for_each(|(command, stats)| write_latency(&command, stats, percentiles, text));
             }
             Lines::Errors(errors) => errors.iter().for_each(|(code, count)| {
                 // Scripts can return any error code, so replace characters that would break the line.
@@ -141,13 +141,13 @@ fn resolve_rows(commands: &ByCommand) -> impl Iterator<Item = (CommandRef, &Comm
     commands.iter().filter_map(|(id, stats)| Some((CommandRef::by_id(*id)?, stats)))
 }
 
-fn write_command(found: &CommandRef, stats: &CommandStats, text: &mut String) {
+fn write_command(command: &CommandRef, stats: &CommandStats, text: &mut String) {
     let us = stats.microseconds;
     let us_per_call = if stats.calls == 0 { 0.0 } else { us as f64 / stats.calls as f64 };
     let _ = write!(
         text,
         "cmdstat_{}:calls={},usec={us},usec_per_call={us_per_call:.2},rejected_calls={},failed_calls={}\r\n",
-        found.full_name(),
+        command.full_name(),
         stats.calls,
         stats.rejected,
         stats.failed
@@ -155,9 +155,9 @@ fn write_command(found: &CommandRef, stats: &CommandStats, text: &mut String) {
 }
 
 /// Writes the percentiles of a command's run time, in microseconds.
-fn write_latency(found: &CommandRef, stats: &CommandStats, percentiles: &[f64], text: &mut String) {
+fn write_latency(command: &CommandRef, stats: &CommandStats, percentiles: &[f64], text: &mut String) {
     let histogram = stats.run_times.histogram();
     let at = |percentile: &f64| format!("p{percentile}={}.000", histogram.value_at_percentile(*percentile));
     let percentiles: Vec<String> = percentiles.iter().map(at).collect();
-    let _ = write!(text, "latency_percentiles_usec_{}:{}\r\n", found.full_name(), percentiles.join(","));
+    let _ = write!(text, "latency_percentiles_usec_{}:{}\r\n", command.full_name(), percentiles.join(","));
 }

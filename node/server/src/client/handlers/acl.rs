@@ -154,7 +154,7 @@ pub fn whoami(call: &mut Call<'_>) -> CommandResult {
 
 /// ACL LOAD
 pub fn load(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let file = file(core, call)?;
+    let file = file(core)?;
     let content = Disk
         .read(&file)
         .map_err(|e| Error::text(format!("ERR Error loading ACLs, opening file '{file}': {}", reason(&e))))?;
@@ -168,7 +168,7 @@ pub fn load(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 
 /// ACL SAVE
 pub fn save(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let file = file(core, call)?;
+    let file = file(core)?;
     let process = core.env.process();
     let saved = process
         .config
@@ -181,7 +181,7 @@ pub fn save(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-fn file(core: &Core, call: &Call<'_>) -> Result<String, Error> {
+fn file(core: &Core) -> Result<String, Error> {
     let file = &core.env.config().security.aclfile;
     if file.is_empty() { Err(NO_FILE) } else { Ok(file.clone()) }
 }
@@ -202,10 +202,10 @@ pub fn cat(call: &mut Call<'_>) -> CommandResult {
         Error::text(format!("ERR Unknown category '{name}'"))
     })?;
     let rows = (0..table::row_count()).filter_map(|id| CommandRef::by_id(id as u16));
-    let found: Vec<CommandRef> =
-        rows.filter(|found| table::categories(found.command) & category != 0).collect();
-    reply.array(found.len());
-    found.iter().for_each(|found| reply.bulk(found.full_name().as_bytes()));
+    let commands: Vec<CommandRef> =
+        rows.filter(|command| table::categories(&command) & category != 0).collect();
+    reply.array(commands.len());
+    commands.iter().for_each(|command| reply.bulk(command.full_name().as_bytes()));
     Ok(())
 }
 
@@ -306,16 +306,16 @@ pub fn dryrun(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let user = core.access.users.get(name);
     let user = user.ok_or_else(|| Error::text(format!("ERR User '{}' not found", shown(name))))?;
     let unknown = || Error::text(format!("ERR Command '{}' not found", shown(args[0])));
-    let mut found = table::find(args[0]).ok_or_else(unknown)?;
-    if let (Some(sub), false) = (args.get(1), found.command.subcommands.is_empty()) {
-        found = found.sub(sub).ok_or_else(unknown)?;
+    let mut command = table::find(args[0]).ok_or_else(unknown)?;
+    if let (Some(sub), false) = (args.get(1), command.subcommands.is_empty()) {
+        command = command.sub(sub).ok_or_else(unknown)?;
     }
-    if !found.command.arity_fits(args.len()) {
-        return Err(error::wrong_arity(&found.full_name()));
+    if !command.arity_fits(args.len()) {
+        return Err(error::wrong_arity(&command.full_name()));
     }
-    match user.check(&found, &args) {
+    match user.check(&command, &args) {
         Ok(()) => call.client.reply.ok(),
-        Err(denial) => call.client.reply.bulk(denial.full_message(user, &found, &args).as_bytes()),
+        Err(denial) => call.client.reply.bulk(denial.full_message(user, &command, &args).as_bytes()),
     }
     Ok(())
 }

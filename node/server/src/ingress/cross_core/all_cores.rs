@@ -20,10 +20,10 @@ use crate::mesh::sized_message::Parcel;
 use crate::pubsub;
 
 /// Whether a command is about all keys of a database.
-pub fn is_on_all_keys(found: CommandRef) -> bool {
-    found.command.keys.is_empty()
+pub fn is_on_all_keys(command: CommandRef) -> bool {
+    command.keys.is_empty()
         && matches!(
-            found.command.name,
+            command.name,
             "dbsize" | "flushall" | "flushdb" | "keys" | "randomkey" | "scan" | "swapdb"
         )
 }
@@ -33,7 +33,7 @@ impl Core {
     pub fn run_on_all_keys(&mut self, request: Request<'_>) -> Result<Outcome, Error> {
         let cores = self.all_cores();
         self.collect_moving_slots(&cores);
-        let merge = match request.found.command.name {
+        let merge = match request.command.name {
             "scan" => return Ok(self.scan_cores(request)),
             "dbsize" => ReplyMerge::Sum,
             "keys" => ReplyMerge::Join(usize::MAX),
@@ -49,8 +49,11 @@ impl Core {
     pub fn run_on_each_core(&mut self, request: Request<'_>) -> Vec<Outcome> {
         let leader = self.env.index();
         let parts = self.on_cores(&self.all_cores(), |core| {
-            let request =
-                if core.env.index() == leader { request } else { request.step(request.found, request.words) };
+            let request = if core.env.index() == leader {
+                request
+            } else {
+                request.step(request.command, request.words)
+            };
             core.run_for_leader(request, &mut |_| ())
         });
         parts.into_iter().map(Parcel::open).collect()
@@ -58,9 +61,9 @@ impl Core {
 
     /// Whether a server command counts the keys of all cores while some may be on their way from one to another. It must then
     /// see all cores at one moment.
-    pub fn counts_moving_keys(&self, found: CommandRef) -> bool {
+    pub fn counts_moving_keys(&self, command: CommandRef) -> bool {
         use ServerCommand::{ClusterCountkeysinslot, ClusterGetkeysinslot, Info};
-        matches!(found.command.run, Run::Server(Info | ClusterCountkeysinslot | ClusterGetkeysinslot))
+        matches!(command.run, Run::Server(Info | ClusterCountkeysinslot | ClusterGetkeysinslot))
             && self.env.process().cores_holding_writes.load(Ordering::Relaxed) > 0
     }
 
@@ -68,32 +71,32 @@ impl Core {
     pub fn run_server_command(
         &mut self,
         client: &mut Client,
-        command: ServerCommand,
-        found: CommandRef,
+        kind: ServerCommand,
+        command: CommandRef,
         args: &Args<'_>,
         context: ExecContext,
     ) -> CommandResult {
         // These would wait for the event loops of the siblings, or reach them by a message of their own.
         let stays_here = matches!(
-            command,
+            kind,
             ServerCommand::Wait
                 | ServerCommand::Waitaof
                 | ServerCommand::ConfigSet
                 | ServerCommand::HotkeysStart
         );
         if self.coordinator.is_open && self.coordinator.leads && !stays_here {
-            if is_report(command, args) {
-                return self.report_of_all_cores(client, command, args);
+            if is_report(kind, args) {
+                return self.report_of_all_cores(client, kind, args);
             }
             // Of an order to move slots, only the part of their owner succeeds.
-            let merge = merge_of(self.env.config(), command, args).unwrap_or(ReplyMerge::FirstSuccess);
-            if self.spans_process(found, args) {
-                let request = Request { found, words: args, proto: client.proto(), context };
+            let merge = merge_of(self.env.config(), kind, args).unwrap_or(ReplyMerge::FirstSuccess);
+            if self.spans_process(command, args) {
+                let request = Request { command, words: args, proto: client.proto(), context };
                 self.run_parts(client, request, merge);
                 return Ok(());
             }
         }
-        server_commands::run(self, client, command, found, args, context.may_block)
+        server_commands::run(self, client, kind, command, args, context.may_block)
     }
 
     fn report_of_all_cores(
@@ -117,14 +120,14 @@ impl Core {
 
     /// Runs a part of a server command on each core, and merges the replies.
     fn run_parts(&mut self, client: &mut Client, request: Request<'_>, merge: ReplyMerge) {
-        let Request { found, words, proto, context } = request;
-        let Run::Server(command) = found.command.run else { return };
+        let Request { command, words, proto, context } = request;
+        let Run::Server(kind) = command.run else { return };
         let run = |core: &mut Core, client: &mut Client| {
-            server_commands::run_part(core, client, command, found, &Args::new(words), (context.session, 0))
+            server_commands::run_part(core, client, kind, command, &Args::new(words), (context.session, 0))
         };
         let mut cores = self.all_cores();
         let mut whole = PartialReply::new(merge, cores.len());
-        if matches!(command, ServerCommand::Save | ServerCommand::Bgsave) {
+        if matches!(kind, ServerCommand::Save | ServerCommand::Bgsave) {
             self.collect_moving_slots(&cores);
         } else {
             // This part may concern the client itself, as CLIENT KILL does.
@@ -145,7 +148,7 @@ impl Core {
         client
             .reply
             .append(&parts.into_iter().find_map(|part| whole.add(&part.open(), proto)).unwrap_or_default());
-        if command == ServerCommand::Publish {
+        if kind == ServerCommand::Publish {
             self.publish_to_peers(pubsub::Kind::Channel, words[1], words[2]);
         }
     }

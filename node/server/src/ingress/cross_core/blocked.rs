@@ -23,10 +23,10 @@ use crate::process::session::SessionId;
 impl Core {
     /// Blocks a command, or brings its wait up to date with the owners of its keys.
     pub fn spread_wait(&mut self, request: Request<'_>, block: &Block) -> CommandResult {
-        let Request { found, words, proto, context } = request;
+        let Request { command, words, proto, context } = request;
         let (session, keys): (_, Words<'_>) =
             (context.session, block.keys.iter().map(|key| &key[..]).collect());
-        let owners = self.locate(Demand::step(found), &keys, context).map_err(Obstacle::into_error)?;
+        let owners = self.locate(Demand::step(command), &keys, context).map_err(Obstacle::into_error)?;
         let (number, earlier) = self.on_core(session.core, |home| match home.blocked.get(session) {
             Some(Blocked { spread: Spread::Home(number, cores), .. }) => {
                 (*number, Parcel::new(|| cores.clone()))
@@ -43,7 +43,7 @@ impl Core {
                 on_timeout: block.on_timeout,
                 resume: block.resume.as_ref().map(copies),
             };
-            let mut wait = Blocked::new(found, copies(words), Slot::ZERO, block, proto, context);
+            let mut wait = Blocked::new(command, copies(words), Slot::ZERO, block, proto, context);
             wait.spread = if is_home { Spread::Home(number, cores.to_vec()) } else { Spread::Copy(number) };
             core.blocked.add_spread(session, wait);
             core.update_event_recording();
@@ -57,24 +57,24 @@ impl Core {
             let wait = home.blocked.get(session).filter(|wait| wait.spread != Spread::No);
             Parcel::new(|| wait.map(Blocked::copied))
         });
-        let Some(Blocked { found, args, proto, context, .. }) = wait.open() else { return };
+        let Some(Blocked { command, args, proto, context, .. }) = wait.open() else { return };
         let words: Words<'_> = args.iter().map(|word| &word[..]).collect();
         let (args, mut reply) = (&Args::new(&words), Reply::new(proto));
         // As with a wait in one slot, a lack of memory does not end it.
-        let flags = found.command.flags & !commands::table::DENYOOM;
-        let admitted = match self.admit(Demand::request(found, flags), args, context) {
+        let flags = command.flags & !commands::table::DENYOOM;
+        let admitted = match self.admit(Demand::request(command, flags), args, context) {
             Err(Obstacle::Later | Obstacle::State(_)) => return self.blocked.postpone(session),
             Err(Obstacle::Route(error)) => Err(error),
             Ok(()) => self
                 .on_core(session.core, |home| {
-                    let permitted = home.permit_session(context, found, &Args::new(&words));
+                    let permitted = home.permit_session(context, command, &Args::new(&words));
                     Parcel::new(|| permitted.clone())
                 })
                 .open(),
         };
         let (outcome, end) = match admitted {
-            Ok(()) => (self.run_data_in_unit(&mut reply, found, args, context), WaitResult::Ran),
-            Err(error) => (self.reject_command(found, error), WaitResult::Refused),
+            Ok(()) => (self.run_data_in_unit(&mut reply, command, args, context), WaitResult::Ran),
+            Err(error) => (self.reject_command(command, error), WaitResult::Refused),
         };
         if let Err(error) = outcome {
             self.fail(&mut reply, (0, 0), &error);

@@ -25,7 +25,7 @@ use crate::mesh::sized_message::Parcel;
 /// A data command, in a form that every core can read.
 #[derive(Clone, Copy)]
 pub struct Request<'a> {
-    pub found: CommandRef,
+    pub command: CommandRef,
     pub words: &'a [&'a [u8]],
     pub proto: Proto,
     pub context: ExecContext,
@@ -33,9 +33,9 @@ pub struct Request<'a> {
 
 impl Request<'_> {
     /// A further step of this command, which is no call of its own and does not block.
-    pub fn step<'a>(&self, found: CommandRef, words: &'a [&'a [u8]]) -> Request<'a> {
+    pub fn step<'a>(&self, command: CommandRef, words: &'a [&'a [u8]]) -> Request<'a> {
         Request {
-            found,
+            command,
             words,
             proto: self.proto,
             context: ExecContext { counts: false, may_block: false, ..self.context },
@@ -53,11 +53,10 @@ pub struct Outcome {
 }
 
 /// The keys that a command names. Shard channels are routed like keys, but they are none.
-pub fn keys_of<'a>(found: CommandRef, args: &'a Args<'_>) -> Words<'a> {
+pub fn keys_of<'a>(command: CommandRef, args: &'a Args<'_>) -> Words<'a> {
     let mut keys = Words::new();
     // A command with a malformed number of keys names none. Its handler refuses it.
-    if found.command.has(table::PUBSUB) || found.command.each_key(args, &mut |i| keys.push(args[i])).is_err()
-    {
+    if command.has(table::PUBSUB) || command.each_key(args, &mut |i| keys.push(args[i])).is_err() {
         keys.clear();
     }
     keys
@@ -83,26 +82,24 @@ impl Core {
     pub fn run_data_in_unit(
         &mut self,
         reply: &mut Reply,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
         context: ExecContext,
     ) -> CommandResult {
-        let request = Request { found, words: args, proto: reply.proto, context };
-        let keys = keys_of(found, args);
-        let owners = self.locate(Demand::step(found), &keys, context).map_err(Obstacle::into_error)?;
+        let request = Request { command, words: args, proto: reply.proto, context };
+        let keys = keys_of(command, args);
+        let owners = self.locate(Demand::step(command), &keys, context).map_err(Obstacle::into_error)?;
         let first = owners.first().copied().unwrap_or(self.env.index());
-        let on_one_core =
-            owners.iter().all(|core| *core == first) && !has_patterns(found, args) && !is_on_all_keys(found);
-        if on_one_core
-            && first == self.env.index()
-            && !(context.may_block && found.command.has(table::BLOCKING))
-        {
-            return self.run_data(reply, found, args, slot_of(found, args), context);
+        let on_one_core = owners.iter().all(|core| *core == first)
+            && !has_patterns(command, args)
+            && !is_on_all_keys(command);
+        if on_one_core && first == self.env.index() && !(context.may_block && command.has(table::BLOCKING)) {
+            return self.run_data(reply, command, args, slot_of(command, args), context);
         }
         self.begin_batch();
-        let outcome = match layout_of_pieces(found.command.name) {
+        let outcome = match layout_of_pieces(command.name) {
             _ if on_one_core => Ok(self.run_at(first, request)),
-            _ if is_on_all_keys(found) => self.run_on_all_keys(request),
+            _ if is_on_all_keys(command) => self.run_on_all_keys(request),
             Some(layout) => Ok(self.run_in_pieces(request, layout, &owners)),
             None => self.run_with_lent_keys(request, &keys, &owners),
         };
@@ -123,11 +120,11 @@ impl Core {
         request: Request<'_>,
         amend: &mut dyn FnMut(&mut Core),
     ) -> Parcel<Outcome> {
-        let Request { found, words, proto, context } = request;
+        let Request { command, words, proto, context } = request;
         let (args, mut reply, mut block) =
             (&Args::new(words), Reply::with_buffer(self.take_buffer(), proto), None);
         let (mark, noted) = (reply.mark(), self.telemetry.commandlog.mark());
-        let ran = self.run_data_then(&mut reply, found, args, slot_of(found, args), context, |core| {
+        let ran = self.run_data_then(&mut reply, command, args, slot_of(command, args), context, |core| {
             block = core.data.effects.block.take();
             amend(core);
         });
@@ -168,7 +165,7 @@ impl Core {
                 &mut |_| (),
             )
         };
-        let (name, cores) = (request.found.command.name, distinct(owners.iter().copied()));
+        let (name, cores) = (request.command.name, distinct(owners.iter().copied()));
         let has = |option: &[u8]| options.iter().any(|word| word.eq_ignore_ascii_case(option));
         if name == "msetnx" || has(b"nx") || has(b"xx") {
             // If the condition fails on one core, the reply of that core is the whole outcome.
@@ -204,9 +201,9 @@ impl From<Reply> for Outcome {
 }
 
 /// The slot of all keys that a command uses, if they share one.
-fn slot_of(found: CommandRef, args: &Args<'_>) -> Option<base::Slot> {
-    match route::keys_of(found.command, args) {
-        KeySlots::In(slot) if !has_patterns(found, args) => Some(slot),
+fn slot_of(command: CommandRef, args: &Args<'_>) -> Option<base::Slot> {
+    match route::keys_of(&command, args) {
+        KeySlots::In(slot) if !has_patterns(command, args) => Some(slot),
         _ => None,
     }
 }

@@ -56,9 +56,9 @@ impl Loans {
 
 /// Whether a command may read keys that it does not name: SORT with BY or GET.
 #[inline]
-pub fn has_patterns(found: CommandRef, args: &Args<'_>) -> bool {
-    found.command.keys.len() > 1
-        && found.command.reads_unnamed_keys()
+pub fn has_patterns(command: CommandRef, args: &Args<'_>) -> bool {
+    command.keys.len() > 1
+        && command.reads_unnamed_keys()
         && args[2..].iter().any(|word| word.contains(&b'*'))
 }
 
@@ -70,13 +70,13 @@ impl Core {
         named: &[&[u8]],
         owners: &[u16],
     ) -> Result<Outcome, Error> {
-        let Request { found, context, .. } = request;
+        let Request { command, context, .. } = request;
         let unnamed = self.keys_of_patterns(request, owners[0]);
         let keys: Vec<&[u8]> = named.iter().copied().chain(unnamed.iter().map(Vec::as_slice)).collect();
-        let owners = self.locate(Demand::step(found), &keys, context).map_err(Obstacle::into_error)?;
+        let owners = self.locate(Demand::step(command), &keys, context).map_err(Obstacle::into_error)?;
         let (loans, mut lenders) = (Loans::new(&keys, &owners)?, distinct(owners.iter().copied()));
         let existing = self.on_cores(&lenders, |core| core.prepare_keys(request, &keys, &owners));
-        let written = written_key(found, request.words)?;
+        let written = written_key(command, request.words)?;
         let place = match written {
             Some(key) => keys.iter().position(|one| *one == key),
             None => existing.into_iter().flatten().min(),
@@ -109,7 +109,7 @@ impl Core {
             .open();
         }
         let outcome = outcome.open();
-        if found.command.name == "xreadgroup" && !outcome.resp.starts_with(b"-") {
+        if command.name == "xreadgroup" && !outcome.resp.starts_with(b"-") {
             return Ok(self.read_each_stream(request, &owners).unwrap_or(outcome));
         }
         Ok(outcome)
@@ -117,7 +117,7 @@ impl Core {
 
     /// The keys that SORT reads by its patterns. `owner` has the key that it sorts.
     fn keys_of_patterns(&mut self, request: Request<'_>, owner: u16) -> Vec<Vec<u8>> {
-        if !has_patterns(request.found, &Args::new(request.words)) {
+        if !has_patterns(request.command, &Args::new(request.words)) {
             return Vec::new();
         }
         let keys = self.on_core(owner, |core| {
@@ -131,11 +131,11 @@ impl Core {
     /// Does for this core's keys what only their owner can: deletes the expired ones, and remembers who has read them.
     /// Returns the place of the first one that exists.
     fn prepare_keys(&mut self, request: Request<'_>, keys: &[&[u8]], owners: &[u16]) -> Option<usize> {
-        let (Request { found, context, .. }, index) = (request, self.env.index());
+        let (Request { command, context, .. }, index) = (request, self.env.index());
         let own = || (0..keys.len()).filter(|place| owners[*place] == index);
         let first =
             self.in_database(context.db, |core| own().filter(|place| core.key_exists(keys[*place])).min());
-        if context.tracks && found.command.has(table::READONLY) {
+        if context.tracks && command.has(table::READONLY) {
             own().for_each(|place| self.tracking.table.remember(keys[place], context.session));
             self.update_event_recording();
         }
@@ -175,8 +175,8 @@ impl Core {
             return;
         }
         effects.propagate_nothing();
-        let other = commands::other_database(request.found.command, &Args::new(request.words))
-            .map(|(db, _)| db as u16);
+        let other =
+            commands::other_database(&request.command, &Args::new(request.words)).map(|(db, _)| db as u16);
         self.in_database(other.unwrap_or(request.context.db), |core| {
             let Some(entry) = core.data.keys.get(key_slot(key), key) else {
                 return core.propagate(&[b"DEL", key]);
@@ -194,7 +194,7 @@ impl Core {
         let (mut count, mut items) = (0, Vec::new());
         for (place, owner) in owners.iter().enumerate() {
             let words = [options, &[streams[place], streams[owners.len() + place]]].concat();
-            let resp = self.run_at(*owner, request.step(request.found, &words)).resp;
+            let resp = self.run_at(*owner, request.step(request.command, &words)).resp;
             if let (1, start) = line_number(&resp) {
                 count += 1;
                 items.extend_from_slice(&resp[start..]);
@@ -212,13 +212,13 @@ impl Core {
 }
 
 /// The key that a command writes whatever its keys contain; of several, the destination.
-fn written_key<'a>(found: CommandRef, words: &[&'a [u8]]) -> Result<Option<&'a [u8]>, Error> {
-    let (command, mut written) = (found.command, Words::new());
-    if command.has(table::WRITE) && !POPS.contains(&command.name) {
-        let _ = command.each_written_key(&Args::new(words), &mut |i| written.push(words[i]));
+fn written_key<'a>(command: CommandRef, words: &[&'a [u8]]) -> Result<Option<&'a [u8]>, Error> {
+    let (row, mut written) = (&command, Words::new());
+    if row.has(table::WRITE) && !POPS.contains(&row.name) {
+        let _ = row.each_written_key(&Args::new(words), &mut |i| written.push(words[i]));
     }
     // A handler that does not know of lent keys would change them.
-    if written.len() > 1 && !KNOW_LENT_KEYS.contains(&command.name) {
+    if written.len() > 1 && !KNOW_LENT_KEYS.contains(&row.name) {
         return Err(CROSS_SLOT);
     }
     Ok(written.pop())

@@ -41,19 +41,19 @@ impl Core {
 
     /// Asks the cores that a command needs whether it may run.
     pub fn admit(&mut self, demand: Demand, args: &Args<'_>, context: ExecContext) -> Result<(), Obstacle> {
-        let (found, question) = (demand.found, Question { leader: self.env.index(), demand, context });
+        let (command, question) = (demand.command, Question { leader: self.env.index(), demand, context });
         // A message touches no data, and scripts send many.
-        let spans = self.spans_process(found, args) && !found.command.has(table::PUBSUB);
-        if spans || is_on_all_keys(found) || self.counts_moving_keys(found) {
+        let spans = self.spans_process(command, args) && !command.has(table::PUBSUB);
+        if spans || is_on_all_keys(command) || self.counts_moving_keys(command) {
             return self.ask_all_cores(question);
         }
-        if is_script(found)
+        if is_script(command)
             && (self.env.process().cores_holding_writes.load(Ordering::Relaxed) > 0
                 || self.env.process().shutdown.is_asked())
         {
             self.ask_all_cores(question)?;
         }
-        match &keys_of(found, args)[..] {
+        match &keys_of(command, args)[..] {
             [] => self.check_owner(demand, false),
             keys => self.locate(demand, keys, context).map(drop),
         }
@@ -61,7 +61,7 @@ impl Core {
 
     fn ask_all_cores(&mut self, question: Question) -> Result<(), Obstacle> {
         let answers = self.on_cores(&self.all_cores(), |core| {
-            let writes = question.demand.found.command.flags & MAY_WRITE != 0;
+            let writes = question.demand.command.flags & MAY_WRITE != 0;
             // Keys that are granted, or that MIGRATE is sending, would be seen on two cores.
             let cluster = &core.cluster;
             let is_migrating = (writes || cluster.has_open_slots())
@@ -69,7 +69,7 @@ impl Core {
                 || cluster.has_granted_to_sibling();
             let answer = match core.obstacle(question, is_migrating) {
                 // The script may never come to this core.
-                Err(Obstacle::State(_)) if is_script(question.demand.found) => Ok(()),
+                Err(Obstacle::State(_)) if is_script(question.demand.command) => Ok(()),
                 answer => answer,
             };
             Parcel::new(|| answer.clone())
@@ -145,7 +145,7 @@ impl Core {
         self.take_arrived_slots();
         self.mesh.send_early();
         let (slot, route_flags) = (key_slot(key), RouteFlags { asking, ..RouteFlags::default() });
-        let route = route::route(&self.cluster, question.demand.found.command, slot, route_flags, || {
+        let route = route::route(&self.cluster, &question.demand.command, slot, route_flags, || {
             let (mut presence, entry) =
                 (KeysPresent::default(), self.data.keys.get_in(question.context.db, slot, key));
             presence.add(key, entry.is_some_and(|entry| !entry.is_expired(self.env.now_ms())));

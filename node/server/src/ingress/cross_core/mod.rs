@@ -34,16 +34,16 @@ use crate::ingress::part_width;
 impl Core {
     /// Whether a command of the ingress is not simply routed by the slot of its keys.
     #[inline]
-    pub fn may_use_any_core(&self, found: CommandRef, args: &Args<'_>, keys: KeySlots) -> bool {
-        match (found.command.run, keys) {
-            (Run::Data(_), KeySlots::In(_)) => has_patterns(found, args),
-            (Run::Data(_), KeySlots::None) => is_on_all_keys(found),
+    pub fn may_use_any_core(&self, command: CommandRef, args: &Args<'_>, keys: KeySlots) -> bool {
+        match (command.run, keys) {
+            (Run::Data(_), KeySlots::In(_)) => has_patterns(command, args),
+            (Run::Data(_), KeySlots::None) => is_on_all_keys(command),
             (Run::Server(ServerCommand::Migrate), _) => false,
             (Run::Server(ServerCommand::Watch), _) | (_, KeySlots::Across) => true,
             (_, KeySlots::In(_)) => {
-                is_script(found) && !self.env.config().ringmaster.ingress_parallel_scripts
+                is_script(command) && !self.env.config().ringmaster.ingress_parallel_scripts
             }
-            (_, KeySlots::None) => is_script(found),
+            (_, KeySlots::None) => is_script(command),
         }
     }
 
@@ -51,31 +51,31 @@ impl Core {
     pub fn run_for_ingress(
         &mut self,
         client: &mut Client,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
         slot: Option<Slot>,
     ) -> CommandResult {
-        let splits = self.env.config().ringmaster.ingress_split_commands && part_width(found).is_some();
-        let is_unit = match found.command.run {
+        let splits = self.env.config().ringmaster.ingress_split_commands && part_width(command).is_some();
+        let is_unit = match command.run {
             Run::Server(ServerCommand::Exec) => {
                 client.transaction.as_deref().is_some_and(|t| self.is_unit(t))
             }
             Run::Server(_) => {
-                holds_all_cores(found, args)
-                    || self.counts_moving_keys(found)
-                    || is_script(found) && slot.is_none()
+                holds_all_cores(command, args)
+                    || self.counts_moving_keys(command)
+                    || is_script(command) && slot.is_none()
             }
             _ => !splits,
         };
         let outcome = match () {
-            () if is_unit => return self.run_unit(client, found, args),
-            () if splits => self.scatter(client, found, args),
+            () if is_unit => return self.run_unit(client, command, args),
+            () if splits => self.scatter(client, command, args),
             // It must not confirm writes that are still on their way to their cores.
-            () if is_wait(found) && client.awaits_commands() => {
-                self.turn_away(client, found, Obstacle::Later)
+            () if is_wait(command) && client.awaits_commands() => {
+                self.turn_away(client, command, Obstacle::Later)
             }
-            () if self.spans_process(found, args) => self.run_on_process(client, found, args),
-            () => return self.run_here(client, found, args, slot),
+            () if self.spans_process(command, args) => self.run_on_process(client, command, args),
+            () => return self.run_here(client, command, args, slot),
         };
         client.release_ready(&mut self.clients.spare_queues);
         outcome
@@ -92,46 +92,46 @@ impl Core {
             };
             watched_there
                 && transaction.queue.iter().all(|queued| {
-                    let (command, words) = (queued.found.command, queued.words());
-                    matches!(command.run, Run::Data(_))
-                        && route::keys_of(command, &Args::new(&words)) == KeySlots::In(slot)
-                        && !command.reads_unnamed_keys()
+                    let (row, words) = (&queued.command, queued.words());
+                    matches!(row.run, Run::Data(_))
+                        && route::keys_of(row, &Args::new(&words)) == KeySlots::In(slot)
+                        && !row.reads_unnamed_keys()
                 })
         };
         transaction.queueing && !transaction.has_errors && !transaction.slot.is_some_and(is_plain)
     }
 
     /// Whether a command of a unit may have to run on another core.
-    fn needs_siblings(&self, found: CommandRef, args: &Args<'_>) -> bool {
-        is_script(found)
-            || holds_all_cores(found, args)
-            || is_on_all_keys(found)
-            || has_patterns(found, args)
-            || self.spans_process(found, args)
-            || keys_of(found, args).iter().any(|key| !self.serves_settled(key_slot(key)))
+    fn needs_siblings(&self, command: CommandRef, args: &Args<'_>) -> bool {
+        is_script(command)
+            || holds_all_cores(command, args)
+            || is_on_all_keys(command)
+            || has_patterns(command, args)
+            || self.spans_process(command, args)
+            || keys_of(command, args).iter().any(|key| !self.serves_settled(key_slot(key)))
     }
 
     /// Runs a request as a unit.
-    pub fn run_unit(&mut self, client: &mut Client, found: CommandRef, args: &Args<'_>) -> CommandResult {
+    pub fn run_unit(&mut self, client: &mut Client, command: CommandRef, args: &Args<'_>) -> CommandResult {
         // Jobs would overtake the client's commands that are still on their way to siblings.
         if client.awaits_commands() {
-            return self.turn_away(client, found, Obstacle::Later);
+            return self.turn_away(client, command, Obstacle::Later);
         }
         let needs_siblings = match client.transaction.as_deref().filter(|transaction| transaction.queueing) {
-            None => self.needs_siblings(found, args),
+            None => self.needs_siblings(command, args),
             Some(Transaction { queue, watched_siblings, .. }) => {
                 !watched_siblings.is_empty()
                     || queue
                         .iter()
-                        .any(|queued| self.needs_siblings(queued.found, &Args::new(&queued.words())))
+                        .any(|queued| self.needs_siblings(queued.command, &Args::new(&queued.words())))
             }
         };
         if let Err(error) = self.begin_unit(needs_siblings) {
-            return self.turn_away(client, found, Obstacle::State(error));
+            return self.turn_away(client, command, Obstacle::State(error));
         }
-        if let Err(obstacle) = self.admit_request(client, found, args) {
+        if let Err(obstacle) = self.admit_request(client, command, args) {
             self.end_unit(true);
-            return self.turn_away(client, found, obstacle);
+            return self.turn_away(client, command, obstacle);
         }
         // The reply follows what the siblings have to write to their files, and the invalidations that they send.
         let siblings_follow =
@@ -140,7 +140,7 @@ impl Core {
         let commit =
             waits.then(|| client.reserve_reply(ReplyEntry::Commit(0), &mut self.clients.spare_queues));
         let mark = client.reply.mark();
-        if let Err(error) = self.call(client, found, args, None) {
+        if let Err(error) = self.call(client, command, args, None) {
             self.fail(&mut client.reply, mark, &error);
         }
         let (session, suspended) =
@@ -176,21 +176,22 @@ impl Core {
     fn admit_request(
         &mut self,
         client: &mut Client,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
     ) -> Result<(), Obstacle> {
         let context = self.exec_context(client);
         let Some(transaction) = client.transaction.as_deref_mut().filter(|transaction| transaction.queueing)
         else {
-            return self.admit(Demand::request(found, self.flags_of(found, args)), args, context);
+            return self.admit(Demand::request(command, self.flags_of(command, args)), args, context);
         };
         let mut slots = Vec::new();
         for queued in &transaction.queue {
-            slots.extend(keys_of(queued.found, &Args::new(&queued.words())).iter().map(|key| key_slot(key)));
+            slots
+                .extend(keys_of(queued.command, &Args::new(&queued.words())).iter().map(|key| key_slot(key)));
         }
         self.confirm_owners(&slots);
         for queued in &transaction.queue {
-            self.admit(Demand::request(queued.found, queued.flags), &Args::new(&queued.words()), context)?;
+            self.admit(Demand::request(queued.command, queued.flags), &Args::new(&queued.words()), context)?;
         }
         let watched = std::mem::take(&mut transaction.watched_siblings);
         transaction.changed_at_sibling =
@@ -200,8 +201,8 @@ impl Core {
 }
 
 /// Whether a server command of the ingress needs all cores at one moment.
-fn holds_all_cores(found: CommandRef, args: &Args<'_>) -> bool {
-    match found.command.run {
+fn holds_all_cores(command: CommandRef, args: &Args<'_>) -> bool {
+    match command.run {
         Run::Server(
             ServerCommand::Save | ServerCommand::Bgsave | ServerCommand::Replicaof | ServerCommand::Slaveof,
         ) => true,
@@ -218,6 +219,6 @@ fn holds_all_cores(found: CommandRef, args: &Args<'_>) -> bool {
     }
 }
 
-fn is_wait(found: CommandRef) -> bool {
-    matches!(found.command.run, Run::Server(ServerCommand::Wait | ServerCommand::Waitaof))
+fn is_wait(command: CommandRef) -> bool {
+    matches!(command.run, Run::Server(ServerCommand::Wait | ServerCommand::Waitaof))
 }

@@ -45,7 +45,7 @@ impl Core {
                 while progress(cursors[core]) == progress(least) {
                     let text = cursors[core].to_string();
                     let words = [&[request.words[0], text.as_bytes()], &request.words[2..]].concat();
-                    let page = self.run_at(core as u16, request.step(request.found, &words));
+                    let page = self.run_at(core as u16, request.step(request.command, &words));
                     cursors[core] = read_page(&page.resp).map_or(0, |(cursor, _)| cursor);
                     pages.push(page);
                 }

@@ -89,19 +89,19 @@ impl Core {
         outcome
     }
 
-    fn run_imported(&mut self, command: &Command, db: &mut DbIndex) -> Result<(), Error> {
-        let words: Words<'_> = command.iter().map(Vec::as_slice).collect();
+    fn run_imported(&mut self, row: &Command, db: &mut DbIndex) -> Result<(), Error> {
+        let words: Words<'_> = row.iter().map(Vec::as_slice).collect();
         let args = &Args::new(&words);
-        let found = CommandRef::resolve_trusted(args)?;
+        let command = CommandRef::resolve_trusted(args)?;
         if matches!(
-            found.command.run,
+            command.run,
             Run::Server(
                 ServerCommand::Multi | ServerCommand::Exec | ServerCommand::Ping | ServerCommand::Replconf
             )
         ) {
             return Ok(());
         }
-        if is_script(found) {
+        if is_script(command) {
             return Err(Error::new(
                 "ERR the source must pass on the effects of scripts: lua-replicate-commands yes",
             ));
@@ -111,7 +111,7 @@ impl Core {
             Reply::default(),
         );
         self.with_internal_client(&mut reply, context, |core, client| {
-            core.call_once(client, found, args, None, context).map(|()| *db = client.db)
+            core.call_once(client, command, args, None, context).map(|()| *db = client.db)
         })?;
         match to_bytes(&reply).strip_prefix(b"-") {
             Some(error) => Err(Error::text(String::from_utf8_lossy(error.trim_ascii_end()).into_owned())),

@@ -124,20 +124,20 @@ impl Core {
     }
 
     /// Runs a command of the source other than SYNCSLOTS.
-    pub fn run_import(&mut self, client: &mut Client, found: CommandRef, keys: KeySlots, args: &Args<'_>) {
+    pub fn run_import(&mut self, client: &mut Client, command: CommandRef, keys: KeySlots, args: &Args<'_>) {
         let Some(import) = self.migration.imports.of(self.session(client)) else { return client.shut() };
         // The keys of a sibling are in this process already.
-        let needs_memory = found.command.has(DENYOOM) && !self.mesh.node_ids.contains(&import.source);
+        let needs_memory = command.has(DENYOOM) && !self.mesh.node_ids.contains(&import.source);
         if needs_memory && self.eviction.out_of_memory {
             return self.fail_import(client, "Ran out of memory (OOM) during slot import");
         }
         let mark = client.reply.mark();
-        let outcome = match (keys, found.command.run) {
+        let outcome = match (keys, command.run) {
             // As on a replica, only the source decides that a key has expired: it may have extended its life.
             (KeySlots::In(slot), Run::Data(_)) if import.slots.contains(slot) => {
-                self.with_expired_keys(ExpiredKeys::Keep, |core| core.call(client, found, args, Some(slot)))
+                self.with_expired_keys(ExpiredKeys::Keep, |core| core.call(client, command, args, Some(slot)))
             }
-            (_, Run::Server(ServerCommand::Select)) => self.call(client, found, args, None),
+            (_, Run::Server(ServerCommand::Select)) => self.call(client, command, args, None),
             // Clients cannot see these slots yet, so transactions need not be atomic.
             (
                 KeySlots::None,
@@ -147,7 +147,7 @@ impl Core {
         };
         client.reply.truncate(mark);
         if let Err(error) = outcome {
-            warning!("Slot migration command {} failed: {error}", found.full_name());
+            warning!("Slot migration command {} failed: {error}", command.full_name());
             self.fail_import(client, COMMAND_FAILED);
         }
         if self.scheduler.started.elapsed_ns() >= BACKGROUND_SLICE.as_nanos() as u64 {

@@ -109,8 +109,8 @@ mod tests {
             (0..random.below(7)).for_each(|_| words.push(word(&mut random)));
             let args = Args::new(&words);
             let Ok(read) = MigrateArgs::read(&args) else { continue };
-            let (found, mut declared) = (CommandRef::resolve(&args).unwrap(), Vec::new());
-            found.command.each_key(&args, &mut |i| declared.push(args.to_bytes(i))).unwrap();
+            let (command, mut declared) = (CommandRef::resolve(&args).unwrap(), Vec::new());
+            command.each_key(&args, &mut |i| declared.push(args.to_bytes(i))).unwrap();
             assert_eq!(declared, read.keys, "{}", words.join(&b' ').escape_ascii());
             requests += 1;
         }

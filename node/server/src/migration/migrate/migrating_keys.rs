@@ -76,13 +76,13 @@ impl MigratingKeys {
     }
 
     /// Whether a command must wait. `slot` is the slot of its keys, for which [`MigratingKeys::holds_slot`] is true.
-    pub fn holds(&self, slot: Slot, found: CommandRef, flags: Flags, args: &Args<'_>) -> bool {
+    pub fn holds(&self, slot: Slot, command: CommandRef, flags: Flags, args: &Args<'_>) -> bool {
         if flags & MAY_WRITE == 0 {
             return false;
         }
         // A script may write keys that it does not declare.
-        let mut holds = found.command.has(table::NO_MANDATORY_KEYS) || self.blocked_slots.contains(&slot);
-        let _ = found.command.each_written_key(args, &mut |i| holds |= self.holds_key(args[i]));
+        let mut holds = command.has(table::NO_MANDATORY_KEYS) || self.blocked_slots.contains(&slot);
+        let _ = command.each_written_key(args, &mut |i| holds |= self.holds_key(args[i]));
         holds
     }
 }
@@ -94,8 +94,8 @@ mod tests {
     fn holds(migrating: &MigratingKeys, line: &str) -> bool {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         let args = Args::new(&words);
-        let found = CommandRef::resolve(&args).unwrap();
-        migrating.holds(Slot::ZERO, found, found.command.flags, &args)
+        let command = CommandRef::resolve(&args).unwrap();
+        migrating.holds(Slot::ZERO, command, command.flags, &args)
     }
 
     #[test]

@@ -94,11 +94,11 @@ impl Core {
 
     /// Whether a command on keys of `slot` must wait for a migration.
     #[inline(always)]
-    pub fn migration_holds(&self, slot: base::Slot, found: CommandRef, args: &Args<'_>) -> bool {
+    pub fn migration_holds(&self, slot: base::Slot, command: CommandRef, args: &Args<'_>) -> bool {
         let migrating = &self.migration.migrate.migrating_keys;
         migrating.holds_any()
             && migrating.holds_slot(slot)
-            && migrating.holds(slot, found, self.flags_of(found, args), args)
+            && migrating.holds(slot, command, self.flags_of(command, args), args)
     }
 
     /// Closes connections to other servers that were idle for too long.

@@ -22,9 +22,9 @@ use crate::pubsub::monitor::{line, sender};
 impl Core {
     /// Shows a client's command to the monitors. `core` is the one that runs it.
     #[inline]
-    pub fn notify_monitors(&mut self, client: &Client, found: CommandRef, args: &Args<'_>, core: u16) {
-        if self.monitors.are_fed() && is_shown(found) {
-            self.feed_monitors(client.db, &sender(client), found, args, core);
+    pub fn notify_monitors(&mut self, client: &Client, command: CommandRef, args: &Args<'_>, core: u16) {
+        if self.monitors.are_fed() && is_shown(command) {
+            self.feed_monitors(client.db, &sender(client), command, args, core);
         }
     }
 
@@ -33,25 +33,25 @@ impl Core {
     pub fn notify_monitors_of_script(
         &mut self,
         client: &Client,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
         core: u16,
     ) {
         if self.monitors.are_fed() {
-            self.feed_monitors(client.db, &sender(client), found, args, core);
+            self.feed_monitors(client.db, &sender(client), command, args, core);
         }
     }
 
     /// Shows a command that a script has called.
-    pub fn notify_monitors_of_call(&mut self, db: DbIndex, found: CommandRef, args: &Args<'_>) {
-        if self.monitors.are_fed() && is_shown(found) {
-            self.feed_monitors(db, "lua", found, args, self.env.index());
+    pub fn notify_monitors_of_call(&mut self, db: DbIndex, command: CommandRef, args: &Args<'_>) {
+        if self.monitors.are_fed() && is_shown(command) {
+            self.feed_monitors(db, "lua", command, args, self.env.index());
         }
     }
 
     /// Shows a command of `sender` to the monitors on all cores. `core` is the one that runs it.
-    fn feed_monitors(&mut self, db: DbIndex, sender: &str, found: CommandRef, args: &Args<'_>, core: u16) {
-        let line = Bytes::from(line(db, sender, found, args));
+    fn feed_monitors(&mut self, db: DbIndex, sender: &str, command: CommandRef, args: &Args<'_>, core: u16) {
+        let line = Bytes::from(line(db, sender, command, args));
         self.send_to_monitors(&line, core == self.env.index());
         for sibling in self.mesh.siblings() {
             let wants = self.interests.of_siblings[usize::from(sibling)];
@@ -85,6 +85,6 @@ impl Core {
     }
 }
 
-fn is_shown(found: CommandRef) -> bool {
-    found.command.flags & (table::ADMIN | table::SKIP_MONITOR) == 0
+fn is_shown(command: CommandRef) -> bool {
+    command.flags & (table::ADMIN | table::SKIP_MONITOR) == 0
 }

@@ -69,10 +69,10 @@ pub fn sender(client: &Client) -> Cow<'_, str> {
 }
 
 /// Formats a line: `+TIME [DB SENDER] "word" ...`
-pub fn line(db: DbIndex, sender: &str, found: CommandRef, args: &Args<'_>) -> String {
+pub fn line(db: DbIndex, sender: &str, command: CommandRef, args: &Args<'_>) -> String {
     let us = clock::unix_us();
     let mut line = format!("+{}.{:06} [{db} {sender}]", us / 1_000_000, us % 1_000_000);
-    for word in without_secrets(found, args) {
+    for word in without_secrets(command, args) {
         line.push(' ');
         quote(&mut line, word);
     }

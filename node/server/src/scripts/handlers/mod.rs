@@ -23,8 +23,8 @@ pub fn eval(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         transport: call.client.transport(),
     };
     let caller = Caller { context: core.exec_context(call.client), route_flags };
-    core.notify_monitors_of_script(call.client, call.found, call.args, core.env.index());
-    let outcome = core.run_script(caller, call.found, call.args, &mut call.client.reply);
+    core.notify_monitors_of_script(call.client, call.command, call.args, core.env.index());
+    let outcome = core.run_script(caller, call.command, call.args, &mut call.client.reply);
     if core.access.log.lacks_client() {
         let line = describe(call.client, core);
         core.access.log.set_client(&line);
@@ -37,7 +37,7 @@ pub fn eval(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 /// SCRIPT and FUNCTION subcommands.
 pub fn manage(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (args, reply) = (call.args, &mut call.client.reply);
-    match call.command {
+    match call.kind {
         ServerCommand::FunctionDelete => function::delete(core, args, reply),
         ServerCommand::FunctionDump => function::dump(core, reply),
         ServerCommand::FunctionFlush => function::flush(core, args, reply),

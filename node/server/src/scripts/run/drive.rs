@@ -39,7 +39,7 @@ impl TimeLimit {
 impl Core {
     /// Runs a script that was started by the command `args`. Writes its reply when it completes, or suspends it after
     /// `busy-reply-threshold`.
-    pub fn drive_script(&mut self, step: Step, found: CommandRef, args: &Args<'_>, reply: &mut Reply) {
+    pub fn drive_script(&mut self, step: Step, command: CommandRef, args: &Args<'_>, reply: &mut Reply) {
         let threshold_ms = u64::try_from(self.env.config().limits.busy_reply_threshold).unwrap_or(0);
         let limit_ns = match threshold_ms {
             0 => u64::MAX,
@@ -51,7 +51,7 @@ impl Core {
                 self.log_slow_script();
                 self.scripting.suspend(SuspendedScript {
                     answer,
-                    found,
+                    command,
                     args: (0..args.len()).map(|i| args.to_bytes(i)).collect(),
                     proto: reply.proto,
                     then: AfterScript::Reply,
@@ -97,8 +97,8 @@ impl Core {
 
     fn answer_permission(&mut self, call: &Call) -> Option<bool> {
         let words = call.words();
-        let found = CommandRef::resolve(&Args::new(&words)).ok()?;
-        Some(self.script_may_run(found, &Args::new(&words)))
+        let command = CommandRef::resolve(&Args::new(&words)).ok()?;
+        Some(self.script_may_run(command, &Args::new(&words)))
     }
 
     /// Counts the errors of a completed script, appends its reply, and ends its propagation batch.

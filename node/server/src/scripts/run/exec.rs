@@ -68,9 +68,9 @@ impl Core {
             let mark = client.reply.mark();
             let context = ExecContext { may_block: false, db: client.db, ..caller.context };
             let args = &Args::new(&words);
-            let permitted = self.permit_in_exec(client, queued.found, args);
+            let permitted = self.permit_in_exec(client, queued.command, args);
             let outcome =
-                permitted.and_then(|()| self.call_once(client, queued.found, args, rest.slot, context));
+                permitted.and_then(|()| self.call_once(client, queued.command, args, rest.slot, context));
             if let Err(error) = outcome {
                 self.fail(&mut client.reply, mark, &error);
             }

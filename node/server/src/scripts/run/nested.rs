@@ -50,106 +50,106 @@ impl Core {
 
     fn run_words(&mut self, words: &[&[u8]], spread: PropagateTo, reply: &mut resp::Reply) -> CommandResult {
         let args = Args::new(words);
-        let found = match CommandRef::resolve(&args) {
-            Ok(found) => found,
+        let command = match CommandRef::resolve(&args) {
+            Ok(command) => command,
             Err(error) if error.as_str().starts_with("ERR wrong number of arguments") => {
                 return self.refuse_nested(table::find_called(words[0]), WRONG_ARITY);
             }
             Err(_) => return self.refuse_nested(None, UNKNOWN),
         };
-        let slot = match self.check_nested(found, &args) {
+        let slot = match self.check_nested(command, &args) {
             Ok(slot) => slot,
-            Err(error) => return self.refuse_nested(Some(found), error),
+            Err(error) => return self.refuse_nested(Some(command), error),
         };
         let Some(running) = self.scripting.running() else { return Err(DENIED) };
         let caller = running.caller;
         let context = ExecContext { may_block: false, db: running.db, ..caller.context };
         let mark = reply.mark();
         let outer = std::mem::replace(&mut self.propagation.propagate_to, spread);
-        let outcome = match found.command.run {
-            Run::Data(_) if self.coordinator.is_open => self.run_data_in_unit(reply, found, &args, context),
-            Run::Data(_) => self.run_data(reply, found, &args, slot, context),
-            Run::Server(command) => self.run_with_internal_client(reply, command, found, &args, context),
+        let outcome = match command.run {
+            Run::Data(_) if self.coordinator.is_open => self.run_data_in_unit(reply, command, &args, context),
+            Run::Data(_) => self.run_data(reply, command, &args, slot, context),
+            Run::Server(kind) => self.run_with_internal_client(reply, kind, command, &args, context),
             Run::Container => return Err(UNKNOWN),
         };
         self.propagation.propagate_to = outer;
-        self.notify_monitors_of_call(context.db, found, &args);
+        self.notify_monitors_of_call(context.db, command, &args);
         if let Err(error) = outcome {
             self.fail(reply, mark, &error);
         }
         Ok(())
     }
 
-    fn refuse_nested(&mut self, found: Option<CommandRef>, error: Error) -> CommandResult {
-        if let Some(found) = found {
-            self.telemetry.stats.command(&found).rejected += 1;
+    fn refuse_nested(&mut self, command: Option<CommandRef>, error: Error) -> CommandResult {
+        if let Some(command) = command {
+            self.telemetry.stats.command(&command).rejected += 1;
         }
         Err(error)
     }
 
     /// Checks whether the script may run the command, and returns the slot of its keys.
-    fn check_nested(&mut self, found: CommandRef, args: &Args<'_>) -> Result<Option<Slot>, Error> {
-        let command = found.command;
-        if matches!(command.run, Run::Container) {
+    fn check_nested(&mut self, command: CommandRef, args: &Args<'_>) -> Result<Option<Slot>, Error> {
+        let row = &command;
+        if matches!(row.run, Run::Container) {
             return Err(UNKNOWN);
         }
-        if command.has(table::NO_MANDATORY_KEYS)
-            || command.has(table::NOSCRIPT) && !self.scripting.allows_denied_commands
+        if row.has(table::NO_MANDATORY_KEYS)
+            || row.has(table::NOSCRIPT) && !self.scripting.allows_denied_commands
         {
             return Err(DENIED);
         }
         if let Some((caller, db)) = self.scripting.running().map(|running| (running.caller, running.db))
             && let Some(user) = caller.context.user
         {
-            self.permit_in_script(caller.context.session, user, db, found, args)?;
+            self.permit_in_script(caller.context.session, user, db, command, args)?;
         }
         let Some(running) = self.scripting.running() else { return Err(DENIED) };
-        if running.is_read_only && command.flags & (table::WRITE | table::MAY_REPLICATE) != 0 {
+        if running.is_read_only && row.flags & (table::WRITE | table::MAY_REPLICATE) != 0 {
             return Err(READ_ONLY);
         }
         // A script that has written is not interrupted halfway, even if the server's state has changed since.
-        let flags = command.flags & !if running.allows_oom { table::DENYOOM } else { 0 };
-        let demand = Demand { flags, may_refuse: !running.is_dirty(), ..Demand::step(found) };
+        let flags = row.flags & !if running.allows_oom { table::DENYOOM } else { 0 };
+        let demand = Demand { flags, may_refuse: !running.is_dirty(), ..Demand::step(command) };
         let (context, in_unit) = (ExecContext { db: running.db, ..running.caller.context }, running.in_unit);
         let admitted =
             if in_unit { self.admit(demand, args, context) } else { self.check_owner(demand, false) };
         admitted.map_err(|obstacle| match obstacle {
-            Obstacle::Route(error) => route_error(found, &error),
+            Obstacle::Route(error) => route_error(command, &error),
             other => other.into_error(),
         })?;
-        if let Some(running) = self.scripting.running_mut().filter(|_| command.has(table::WRITE)) {
+        if let Some(running) = self.scripting.running_mut().filter(|_| row.has(table::WRITE)) {
             running.mark_dirty();
         }
-        if in_unit { Ok(None) } else { self.check_keys(found, args) }
+        if in_unit { Ok(None) } else { self.check_keys(command, args) }
     }
 
     /// Like [`Core::check_slot`], and also refuses writes to keys that are being migrated. A script that declares its
     /// keys is postponed as a whole before it starts; one that does not can only fail here.
-    fn check_keys(&mut self, found: CommandRef, args: &Args<'_>) -> Result<Option<Slot>, Error> {
-        let slot = self.check_slot(found, args)?;
+    fn check_keys(&mut self, command: CommandRef, args: &Args<'_>) -> Result<Option<Slot>, Error> {
+        let slot = self.check_slot(command, args)?;
         match slot {
-            Some(slot) if self.migration_holds(slot, found, args) => Err(LEAVING),
+            Some(slot) if self.migration_holds(slot, command, args) => Err(LEAVING),
             _ => Ok(slot),
         }
     }
 
     /// The slot of the command's keys, if this node serves it and the script may access it.
-    fn check_slot(&mut self, found: CommandRef, args: &Args<'_>) -> Result<Option<Slot>, Error> {
-        let slot = match route::keys_of(found.command, args) {
+    fn check_slot(&mut self, command: CommandRef, args: &Args<'_>) -> Result<Option<Slot>, Error> {
+        let slot = match route::keys_of(&command, args) {
             KeySlots::None => return Ok(None),
             KeySlots::In(slot) => slot,
             KeySlots::Across => {
                 return Err(Error::text(format!(
                     "ERR Command '{}' in script attempted to access keys that don't hash to the same slot",
-                    found.full_name()
+                    command.full_name()
                 )));
             }
         };
         let Some(running) = self.scripting.running() else { return Err(DENIED) };
-        match self.route(found, args, running.db, slot, running.caller.route_flags) {
+        match self.route(command, args, running.db, slot, running.caller.route_flags) {
             Route::Here => {}
             Route::Node(_) | Route::Ask(_) => return Err(NOT_LOCAL),
-            Route::Refuse(error) => return Err(route_error(found, &error)),
+            Route::Refuse(error) => return Err(route_error(command, &error)),
         }
         let Some(running) = self.scripting.running_mut() else { return Err(DENIED) };
         if !running.may_access(slot) {
@@ -159,9 +159,9 @@ impl Core {
     }
 
     /// Whether the script's user may run the command.
-    pub fn script_may_run(&self, found: CommandRef, args: &Args<'_>) -> bool {
+    pub fn script_may_run(&self, command: CommandRef, args: &Args<'_>) -> bool {
         let Some(running) = self.scripting.running() else { return false };
-        running.caller.context.user.is_none_or(|user| self.permits_user(user, running.db, found, args))
+        running.caller.context.user.is_none_or(|user| self.permits_user(user, running.db, command, args))
     }
 
     /// Runs a server command for a script. It uses the internal client, so that it cannot change the caller's
@@ -169,20 +169,20 @@ impl Core {
     fn run_with_internal_client(
         &mut self,
         reply: &mut resp::Reply,
-        command: ServerCommand,
-        found: CommandRef,
+        kind: ServerCommand,
+        command: CommandRef,
         args: &Args<'_>,
         context: ExecContext,
     ) -> CommandResult {
         let start = TscInstant::now();
         let outcome = self.with_internal_client(reply, context, |core, client| {
-            core.run_server_command(client, command, found, args, context)?;
+            core.run_server_command(client, kind, command, args, context)?;
             if let Some(running) = core.scripting.running_mut() {
                 running.db = client.db;
             }
             Ok(())
         });
-        self.count(found, args, start, outcome.is_err(), false);
+        self.count(command, args, start, outcome.is_err(), false);
         outcome
     }
 
@@ -231,13 +231,13 @@ impl Core {
 }
 
 /// Converts a routing error into the text that Redis reports to scripts.
-fn route_error(found: CommandRef, error: &Error) -> Error {
+fn route_error(command: CommandRef, error: &Error) -> Error {
     match error.code() {
         "MOVED" | "ASK" => NOT_LOCAL,
         "TRYAGAIN" => Error::text(format!(
             "ERR Unable to execute command '{}' in script because undeclared keys were accessed during rehashing of \
              the slot",
-            found.full_name()
+            command.full_name()
         )),
         _ if error.as_str().contains("read commands") => DOWN_READ_ONLY,
         _ if error.as_str().contains("not served") => NOT_SERVED,

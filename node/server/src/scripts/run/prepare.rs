@@ -57,10 +57,10 @@ impl Code {
 impl Core {
     /// The flags of a command that runs a script. The script's own declaration replaces the pessimistic flags of the
     /// command's row.
-    pub fn script_flags(&self, found: CommandRef, args: &Args<'_>) -> CommandFlags {
-        let row = found.command.flags;
+    pub fn script_flags(&self, command: CommandRef, args: &Args<'_>) -> CommandFlags {
+        let row = command.flags;
         let engine = &self.scripting.engine;
-        let declared = match found.command.run {
+        let declared = match command.run {
             Run::Server(ServerCommand::Eval | ServerCommand::EvalRo) => Flags::declared_by(args[1]),
             Run::Server(ServerCommand::Evalsha | ServerCommand::EvalshaRo) => {
                 engine.script_of_sha(args[1]).and_then(|s| s.flags)
@@ -86,11 +86,11 @@ impl Core {
     pub fn run_script(
         &mut self,
         caller: Caller,
-        found: CommandRef,
+        command: CommandRef,
         args: &Args<'_>,
         reply: &mut Reply,
     ) -> CommandResult {
-        let (origin, is_read_only) = match found.command.run {
+        let (origin, is_read_only) = match command.run {
             Run::Server(ServerCommand::Fcall) => (ScriptKind::Function, false),
             Run::Server(ServerCommand::FcallRo) => (ScriptKind::Function, true),
             Run::Server(ServerCommand::EvalRo | ServerCommand::EvalshaRo) => (ScriptKind::Script, true),
@@ -103,7 +103,7 @@ impl Core {
             ScriptKind::Script => {
                 // For scripts a malformed number of keys is reported before an unknown script, for functions after it.
                 let keys = count_keys(args, commands::error::NOT_INTEGER)?;
-                (Code::Script(self.find_script(found, args)?), keys)
+                (Code::Script(self.find_script(command, args)?), keys)
             }
             ScriptKind::Function => {
                 let function = self.scripting.engine.find_function(args[1]).ok_or(NO_FUNCTION)?;
@@ -120,7 +120,7 @@ impl Core {
         self.env.set_clock(running.started_us / 1000);
         self.scripting.start(running);
         let step = self.begin_script(&code, keys, rest, reply);
-        self.drive_script(step, found, args, reply);
+        self.drive_script(step, command, args, reply);
         Ok(())
     }
 
@@ -132,9 +132,9 @@ impl Core {
         }
     }
 
-    fn find_script(&mut self, found: CommandRef, args: &Args<'_>) -> Result<Rc<Script>, Error> {
+    fn find_script(&mut self, command: CommandRef, args: &Args<'_>) -> Result<Rc<Script>, Error> {
         let engine = &mut self.scripting.engine;
-        if matches!(found.command.run, Run::Server(ServerCommand::Evalsha | ServerCommand::EvalshaRo)) {
+        if matches!(command.run, Run::Server(ServerCommand::Evalsha | ServerCommand::EvalshaRo)) {
             return engine.script_of_sha(args[1]).or_else(|| self.fetch_script(args[1])).ok_or(NO_SCRIPT);
         }
         engine.load_script(args[1], false).map_err(|text| Error::text(format!("ERR {text}")))

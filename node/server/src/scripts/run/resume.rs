@@ -49,7 +49,7 @@ impl Core {
 
     fn run_slice(&mut self) {
         let Some(suspended) = self.scripting.take_suspended() else { return };
-        let SuspendedScript { answer, found, args, proto, then } = *suspended;
+        let SuspendedScript { answer, command, args, proto, then } = *suspended;
         let Some(running) = self.scripting.running() else { return };
         let (caller, started, in_unit) = (running.caller, running.started, running.in_unit);
         self.coordinator.is_open = in_unit;
@@ -58,7 +58,7 @@ impl Core {
         let step = self.scripting.engine.resume(answer);
         match self.run_steps(step, TimeLimit::new(SLICE.as_nanos() as u64)) {
             Err(answer) => {
-                self.scripting.suspend(SuspendedScript { answer, found, args, proto, then });
+                self.scripting.suspend(SuspendedScript { answer, command, args, proto, then });
             }
             Ok(finished) => {
                 let mut reply = Reply::new(proto);
@@ -71,8 +71,8 @@ impl Core {
                 let words: SmallVec<[&[u8]; 12]> = args.iter().map(|arg| &arg[..]).collect();
                 let failed = std::mem::take(&mut self.telemetry.error_counted);
                 let noted = self.telemetry.commandlog.mark();
-                self.count(found, &Args::new(&words), started, failed, false);
-                self.note_hot_keys(found, &Args::new(&words), started, reply.len());
+                self.count(command, &Args::new(&words), started, failed, false);
+                self.note_hot_keys(command, &Args::new(&words), started, reply.len());
                 self.set_log_client(caller.context.session, noted);
                 match then {
                     AfterScript::Reply => self.deliver_script_reply(caller, &reply),

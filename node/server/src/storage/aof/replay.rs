@@ -66,19 +66,19 @@ impl Replay {
         }
         let args = Args::new(words);
         let name = || String::from_utf8_lossy(words[0]).into_owned();
-        let found =
+        let command =
             CommandRef::resolve_trusted(&args).map_err(|error| match commands::table::find(words[0]) {
                 None => format!("Unknown command '{}'", name()),
                 Some(_) => format!("Malformed command '{}' ({})", name(), error.as_str()),
             })?;
-        let slot = match route::keys_of(found.command, &args) {
+        let slot = match route::keys_of(&command, &args) {
             KeySlots::None | KeySlots::Across => None,
             KeySlots::In(slot) => Some(slot),
         };
-        let outcome = match found.command.run {
+        let outcome = match command.run {
             Run::Data(_) => core.run_data(
                 &mut self.reply,
-                found,
+                command,
                 &args,
                 slot,
                 ExecContext::replay(core.env.index(), self.db),
@@ -89,7 +89,7 @@ impl Replay {
                 self.db = db.map_err(|_| format!("No such database '{}'", words[1].escape_ascii()))?;
                 Ok(())
             }
-            _ => run_server_command(core, found, &args, slot),
+            _ => run_server_command(core, command, &args, slot),
         };
         self.reply.clear();
         if let Err(error) = outcome {
@@ -97,10 +97,10 @@ impl Replay {
                 "== CRITICAL == This server is sending an error to its AOF-loading-client: '{}' after processing the \
                  command '{}'",
                 error.as_str(),
-                found.command.name
+                command.name
             );
             if core.env.config().replication.propagation_error_behavior == PropagationError::Panic {
-                return Err(format!("The command '{}' failed", found.command.name));
+                return Err(format!("The command '{}' failed", command.name));
             }
         }
         Ok(())
@@ -110,7 +110,7 @@ impl Replay {
 /// Runs a server command with a temporary client that has no connection.
 fn run_server_command(
     core: &mut Core,
-    found: CommandRef,
+    command: CommandRef,
     args: &Args<'_>,
     slot: Option<base::Slot>,
 ) -> Result<(), Error> {
@@ -121,5 +121,5 @@ fn run_server_command(
     client.access = Access::Everything;
     client.authenticated = true;
     let context = ExecContext::replay(core.env.index(), 0);
-    core.call_once(&mut client, found, args, slot, context)
+    core.call_once(&mut client, command, args, slot, context)
 }

@@ -82,7 +82,7 @@ fn log_of(command: ServerCommand, args: &Args<'_>) -> Result<LogReason, Error> {
 
 /// SLOWLOG RESET, COMMANDLOG RESET type
 pub fn reset(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let why = log_of(call.command, call.args)?;
+    let why = log_of(call.kind, call.args)?;
     core.telemetry.commandlog.clear(why);
     call.client.reply.ok();
     Ok(())

@@ -16,9 +16,9 @@ use crate::telemetry::secrets::without_secrets;
 impl Core {
     /// Logs a command. `value` is its duration in microseconds, or its size in bytes.
     #[cold]
-    pub fn log_command(&mut self, why: LogReason, found: CommandRef, args: &Args<'_>, value: u64) {
-        if !found.command.has(SKIP_SLOWLOG) {
-            let words = without_secrets(found, args);
+    pub fn log_command(&mut self, why: LogReason, command: CommandRef, args: &Args<'_>, value: u64) {
+        if !command.has(SKIP_SLOWLOG) {
+            let words = without_secrets(command, args);
             let id = self.env.process().next_log_id(why);
             self.telemetry.commandlog.add(why, id, clock::unix_ms() / 1000, value, &Args::new(&words));
         }
@@ -59,18 +59,18 @@ impl Core {
 
     /// Logs the current command if its request is large.
     #[inline]
-    pub fn log_large_request(&mut self, found: CommandRef, args: &Args<'_>) {
+    pub fn log_large_request(&mut self, command: CommandRef, args: &Args<'_>) {
         let bytes = self.telemetry.slot_stats.request_bytes() as u64;
         if self.telemetry.commandlog.is_over_threshold(LogReason::LargeRequest, bytes) {
-            self.log_command(LogReason::LargeRequest, found, args, bytes);
+            self.log_command(LogReason::LargeRequest, command, args, bytes);
         }
     }
 
     /// Logs a command if its reply is large.
     #[inline]
-    pub fn log_large_reply(&mut self, found: CommandRef, args: &Args<'_>, bytes: usize) {
+    pub fn log_large_reply(&mut self, command: CommandRef, args: &Args<'_>, bytes: usize) {
         if self.telemetry.commandlog.is_over_threshold(LogReason::LargeReply, bytes as u64) {
-            self.log_command(LogReason::LargeReply, found, args, bytes as u64);
+            self.log_command(LogReason::LargeReply, command, args, bytes as u64);
         }
     }
 }

@@ -129,12 +129,12 @@ impl Hotkeys {
     }
 
     /// Records a command. `random` decides whether it is sampled.
-    pub fn record(&mut self, found: CommandRef, args: &Args<'_>, cost: Cost, random: &mut Random) {
+    pub fn record(&mut self, command: CommandRef, args: &Args<'_>, cost: Cost, random: &mut Random) {
         let Some(session) = &mut self.session else { return };
         session.all += cost;
         let (mut keys, mut is_selected) = (0, true);
         // A command with a malformed number of keys names none.
-        let _ = found.command.each_key(args, &mut |i| {
+        let _ = command.each_key(args, &mut |i| {
             keys += 1;
             is_selected &=
                 session.plan.slots.as_ref().is_none_or(|slots| slots.contains(base::key_slot(args[i])));
@@ -147,7 +147,7 @@ impl Hotkeys {
             return;
         }
         session.sampled += cost;
-        let _ = found.command.each_key(args, &mut |i| {
+        let _ = command.each_key(args, &mut |i| {
             if session.plan.cpu {
                 session.by_cpu.add(args[i], cost.ns / keys);
             }

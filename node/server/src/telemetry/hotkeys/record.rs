@@ -29,15 +29,21 @@ impl Core {
     /// Records a command that started at `start` and replied with `bytes_out` bytes, if tracking is on. Commands called
     /// by a script are not recorded: the script is.
     #[inline]
-    pub fn note_hot_keys(&mut self, found: CommandRef, args: &Args<'_>, start: TscInstant, bytes_out: usize) {
+    pub fn note_hot_keys(
+        &mut self,
+        command: CommandRef,
+        args: &Args<'_>,
+        start: TscInstant,
+        bytes_out: usize,
+    ) {
         if self.telemetry.hotkeys.is_on() && !self.scripting.is_running() {
-            self.track_keys(found, args, start, bytes_out);
+            self.track_keys(command, args, start, bytes_out);
         }
     }
 
     #[cold]
-    fn track_keys(&mut self, found: CommandRef, args: &Args<'_>, start: TscInstant, bytes_out: usize) {
+    fn track_keys(&mut self, command: CommandRef, args: &Args<'_>, start: TscInstant, bytes_out: usize) {
         let cost = Cost { ns: start.elapsed_ns(), bytes: (args.request_len() + bytes_out) as u64 };
-        self.telemetry.hotkeys.record(found, args, cost, &mut self.random);
+        self.telemetry.hotkeys.record(command, args, cost, &mut self.random);
     }
 }

@@ -165,21 +165,21 @@ fn advice_for(event: &str) -> Option<&'static str> {
 /// The run times for LATENCY HISTOGRAM [command ...]. A container command includes its subcommands.
 pub fn run_times(core: &Core, args: &Args<'_>) -> ByCommand {
     let asked: Vec<CommandRef> = args[2..].iter().filter_map(|name| CommandRef::by_full_name(name)).collect();
-    let is_asked = |found: &CommandRef| {
-        let is_sub = |asked: &CommandRef| found.container.is_some_and(|c| std::ptr::eq(c, asked.command));
-        args.len() == 2 || asked.iter().any(|asked| found.id == asked.id || is_sub(asked))
+    let is_asked = |command: &CommandRef| {
+        let is_sub = |asked: &CommandRef| command.container.is_some_and(|c| std::ptr::eq(c, asked.command));
+        args.len() == 2 || asked.iter().any(|asked| command.id == asked.id || is_sub(asked))
     };
     let commands = core.telemetry.stats.by_command();
-    let timed = commands.filter(|(found, stats)| !stats.run_times.is_empty() && is_asked(found));
-    timed.map(|(found, stats)| (found.id, stats.clone())).collect()
+    let timed = commands.filter(|(command, stats)| !stats.run_times.is_empty() && is_asked(command));
+    timed.map(|(command, stats)| (command.id, stats.clone())).collect()
 }
 
 /// LATENCY HISTOGRAM
 pub fn histogram(commands: &ByCommand, reply: &mut Reply) {
     reply.map(commands.len());
     for (id, stats) in commands {
-        if let Some(found) = CommandRef::by_id(*id) {
-            reply.bulk(found.full_name().as_bytes());
+        if let Some(command) = CommandRef::by_id(*id) {
+            reply.bulk(command.full_name().as_bytes());
             write_histogram(reply, &stats.run_times.histogram());
         }
     }
