@@ -17,6 +17,9 @@
 //! `turn`; `core`; `event_loop` and `server_commands`; `dispatch` and `metrics`; `start`. Up to `turn` they hold state
 //! and do not use `core::Core`; the methods of `Core` are in `core` and above.
 
+#[macro_use]
+mod view;
+
 mod admin;
 mod blocking;
 mod client;

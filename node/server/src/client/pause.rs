@@ -102,6 +102,15 @@ impl Pause {
     }
 }
 
+/// What the core does when a pause, or anything else that holds requests back, begins or ends.
+pub trait Resume {
+    /// Retries all requests that were held back. Those that must still wait are held back again.
+    fn resume_paused(&mut self);
+
+    /// Decides again whether expired keys are deleted, which depends on pauses and on the role of the core.
+    fn update_expired_keys_mode(&mut self);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

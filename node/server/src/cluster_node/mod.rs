@@ -38,3 +38,15 @@ pub struct ClusterNode {
     /// The last reply to CLUSTER SLOTS.
     pub slots_reply: SlotsReply,
 }
+
+/// What the core does when the cluster state machine has decided something, or needs to know something.
+pub trait ClusterEvents {
+    /// Applies all effects that the state machine has queued, in order.
+    fn apply_cluster_effects(&mut self);
+
+    /// Applies the effects, then updates everything that depends on the owners of slots or on the node's ID.
+    fn cluster_changed(&mut self);
+
+    /// Tells the state machine how far replication has come.
+    fn update_cluster_facts(&mut self);
+}

@@ -55,7 +55,7 @@ pub fn run(
     run_call(core, &mut Call { client, kind, command, args, may_block, part: None })
 }
 
-fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     match call.kind {
         ServerCommand::AclCat => acl::cat(call),
         ServerCommand::AclDeluser => acl::deluser(core, call),

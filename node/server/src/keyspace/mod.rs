@@ -22,6 +22,7 @@ use commands::{Decoded, Effects, Settings};
 use config::Config;
 use store::{Databases, LazyFreeQueue};
 
+use crate::process::session::SessionId;
 use crate::process::settings::data_settings;
 
 use crate::keyspace::snapshots::Snapshots;
@@ -63,4 +64,14 @@ impl Data {
             active_expire: true,
         }
     }
+}
+
+/// Passes changes of keys on to whatever observes them: WATCH, blocked clients, keyspace notifications, client-side
+/// caching and slot migrations.
+pub trait KeyEvents {
+    /// Passes the recorded changes on. `actor` is the client that made them, if any.
+    fn notify_key_events(&mut self, actor: Option<SessionId>);
+
+    /// Decides again whether changes of single keys must be recorded, after an observer has come or gone.
+    fn update_event_recording(&mut self);
 }

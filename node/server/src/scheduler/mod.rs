@@ -7,6 +7,7 @@
 pub mod coalesce;
 pub mod idle_sleep;
 pub mod sleep;
+pub mod tasks;
 pub mod update_coalescing;
 
 use std::time::Duration;
