@@ -11,8 +11,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use base::Random;
-use store::types::{Hash, List, Set, Zset};
-use store::{EntryRef, Type};
+use store::Type;
 
 use crate::admin::info::lists::Lines;
 use crate::admin::info::snapshot::CoreSnapshot;
@@ -20,20 +19,11 @@ use crate::admin::info::snapshot::CoreSnapshot;
 /// Maximum number of keys to examine. This takes about a millisecond.
 const SAMPLE_KEYS: usize = 8192;
 
-/// The types that are counted, and their names in the section.
-const COUNTED_TYPES: [(Type, &str); 5] = [
-    (Type::String, "strings_sizes"),
-    (Type::List, "lists_items"),
-    (Type::Set, "sets_items"),
-    (Type::Zset, "zsets_items"),
-    (Type::Hash, "hashes_items"),
-];
-
 /// The histograms.
 #[derive(Debug, Default)]
 pub struct KeySizes {
     /// For each type the number of keys per bin. The map's key is the lower bound of the bin.
-    counts: [BTreeMap<usize, f64>; COUNTED_TYPES.len()],
+    counts: [BTreeMap<usize, f64>; Type::ALL.len()],
     /// Number of sampled keys; 0 if all keys were counted.
     sampled: usize,
 }
@@ -43,13 +33,13 @@ pub fn key_sizes(snapshot: &CoreSnapshot<'_>) -> Lines {
     let keys = &snapshot.core.data.keys;
     let mut sizes = KeySizes::default();
     if keys.len() <= SAMPLE_KEYS {
-        keys.iter().for_each(|(_, entry)| sizes.add(entry.value_type(), size_of(entry), 1.0));
+        keys.iter().for_each(|(_, entry)| sizes.add(entry.value_type(), entry.value().element_count(), 1.0));
     } else {
         let mut random = Random::new(snapshot.core.env.now_ms());
         let each = keys.len() as f64 / SAMPLE_KEYS as f64;
         for _ in 0..SAMPLE_KEYS {
             if let Some((_, entry)) = keys.random_key(&mut || random.next_u64()) {
-                sizes.add(entry.value_type(), size_of(entry), each);
+                sizes.add(entry.value_type(), entry.value().element_count(), each);
             }
         }
         sizes.sampled = SAMPLE_KEYS;
@@ -60,9 +50,8 @@ pub fn key_sizes(snapshot: &CoreSnapshot<'_>) -> Lines {
 impl KeySizes {
     /// Counts a key of this size. A sampled key counts `times` times.
     fn add(&mut self, kind: Type, size: usize, times: f64) {
-        let Some(kind) = COUNTED_TYPES.iter().position(|(known, _)| *known == kind) else { return };
         let from = size.checked_ilog2().map_or(0, |power| 1 << power);
-        *self.counts[kind].entry(from).or_default() += times;
+        *self.counts[kind as usize].entry(from).or_default() += times;
     }
 
     /// Adds the counts of another core.
@@ -74,8 +63,10 @@ impl KeySizes {
     }
 
     pub fn write(&self, text: &mut String) {
-        for ((_, name), counts) in COUNTED_TYPES.iter().zip(&self.counts) {
-            if !counts.is_empty() {
+        for (kind, counts) in Type::ALL.iter().zip(&self.counts) {
+            if let Some(name) = kind.keysizes_name()
+                && !counts.is_empty()
+            {
                 let bins: Vec<String> =
                     counts.iter().map(|(from, count)| format!("{}={count:.0}", label(*from))).collect();
                 let _ = write!(text, "db0_distrib_{name}:{}\r\n", bins.join(","));
@@ -84,18 +75,6 @@ impl KeySizes {
         if self.sampled > 0 {
             let _ = write!(text, "keysizes_sampled_keys:{}\r\n", self.sampled);
         }
-    }
-}
-
-/// The length of a string in bytes, or the number of elements of a collection.
-fn size_of(entry: EntryRef<'_>) -> usize {
-    match entry.value_type() {
-        Type::String => entry.string().map_or(0, |string| string.len()),
-        Type::List => entry.get().map_or(0, List::len),
-        Type::Set => entry.get().map_or(0, Set::len),
-        Type::Zset => entry.get().map_or(0, Zset::len),
-        Type::Hash => entry.get().map_or(0, |hash: &Hash| hash.len(0)),
-        Type::Stream => 0,
     }
 }
 
