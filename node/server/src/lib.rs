@@ -20,6 +20,8 @@
 #[macro_use]
 mod view;
 
+mod prefetch;
+
 mod admin;
 mod blocking;
 mod client;

@@ -65,3 +65,30 @@ macro_rules! view {
     };
     (@borrow ($($borrow:tt)+) $core:ident.$part:ident) => { $($borrow)+ $core.$part };
 }
+
+/// Declares the trait by which the core lends one part as it is, to read or to change.
+///
+/// ```text
+/// part!(pub trait HasScheduler { fn scheduler / scheduler_mut -> Scheduler });
+/// ```
+macro_rules! part {
+    ($vis:vis trait $lender:ident { fn $part:ident / $part_mut:ident -> $type:ty }) => {
+        #[allow(dead_code, reason = "some parts are only read, others only changed")]
+        $vis trait $lender {
+            fn $part(&self) -> &$type;
+            fn $part_mut(&mut self) -> &mut $type;
+        }
+
+        impl $lender for $crate::core::Core {
+            #[inline(always)]
+            fn $part(&self) -> &$type {
+                &self.$part
+            }
+
+            #[inline(always)]
+            fn $part_mut(&mut self) -> &mut $type {
+                &mut self.$part
+            }
+        }
+    };
+}

@@ -16,7 +16,7 @@ use crate::core::Core;
 use crate::eviction::evict::evict;
 use crate::keyspace::expiry::{expire, free};
 use crate::scheduler::INTERVAL;
-use crate::scheduler::sleep::idle_sleep;
+use crate::scheduler::idle_sleep::idle_sleep;
 use crate::telemetry::cpu::Cpu;
 
 const SHORT_INTERVAL: Duration = Duration::from_millis(10);

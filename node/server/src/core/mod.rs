@@ -16,11 +16,9 @@ pub mod lifecycle;
 pub mod messages;
 
 use std::cell::RefCell;
-use std::future::{Future, poll_fn};
-use std::pin::pin;
+use std::future::Future;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
-use std::task::Poll;
 
 use base::Random;
 use config::Config;
@@ -168,24 +166,5 @@ impl Core {
         if let Some(core) = self.own.upgrade() {
             executor::spawn_local(task(core));
         }
-    }
-
-    /// Starts a task that reads or changes keys as they are now. It stands still while a script is suspended, whose
-    /// changes are incomplete.
-    pub fn spawn_between_scripts<T>(&self, task: impl FnOnce(Rc<RefCell<Core>>) -> T + 'static)
-    where
-        T: Future<Output = ()> + 'static,
-    {
-        self.spawn(|core| async move {
-            let mut task = pin!(task(core.clone()));
-            poll_fn(|context| {
-                if core.borrow().scripting.is_busy() {
-                    core.borrow_mut().scripting.wake_after_script(context.waker());
-                    return Poll::Pending;
-                }
-                task.as_mut().poll(context)
-            })
-            .await;
-        });
     }
 }

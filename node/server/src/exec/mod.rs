@@ -17,8 +17,14 @@ pub mod data;
 pub mod long_reply;
 pub mod multi;
 pub mod multi_commands;
-pub mod prefetch;
-pub mod prefetch_batch;
+pub mod prefetch_batch {
+    #[deprecated = "lead: use crate::prefetch::REQUESTS"]
+    pub const REQUESTS: usize = crate::prefetch::REQUESTS;
+    #[deprecated = "lead: use crate::prefetch::PrefetchBatch"]
+    pub type PrefetchBatch<'a> = crate::prefetch::PrefetchBatch<'a>;
+    #[deprecated = "lead: use crate::prefetch::PrefetchKey"]
+    pub type PrefetchKey<'a> = crate::prefetch::PrefetchKey<'a>;
+}
 pub mod request;
 pub mod resume;
 pub mod server_commands;

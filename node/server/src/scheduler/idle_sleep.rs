@@ -3,7 +3,15 @@
 //! Each wake-up of an idle core costs CPU time because its caches are cold. So the task sleeps until the cluster state
 //! machine has something to do. Client activity and earlier deadlines of the state machine wake it up.
 
+use std::cell::RefCell;
+use std::future::poll_fn;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use runtime::executor;
+
+use crate::process::env::HasEnv;
+use crate::scheduler::HasScheduler;
 
 /// The sleeping background task.
 #[derive(Default)]
@@ -49,4 +57,14 @@ impl IdleSleep {
             sleeper.wake();
         }
     }
+}
+
+/// Sleeps for `time`, or until [`Scheduler::wake_cron`](super::Scheduler::wake_cron).
+pub async fn idle_sleep(host: &RefCell<impl HasEnv + HasScheduler>, time: Duration) {
+    let until_ms = host.borrow().env().bus_now() + time.as_millis() as u64;
+    host.borrow_mut().scheduler_mut().idle_sleep.set_end(until_ms);
+    let mut is_asleep = false;
+    let woken = poll_fn(|context| host.borrow_mut().scheduler_mut().idle_sleep.poll(&mut is_asleep, context));
+    executor::with_timeout(time, woken).await;
+    host.borrow_mut().scheduler_mut().idle_sleep.finish();
 }

@@ -1,7 +1,10 @@
 //! The scripting state of a core: the Lua engine and the script that runs. `scripts::run` runs scripts.
 
 pub mod handlers;
+mod internal_client;
+pub mod libraries;
 pub mod run;
+mod shims;
 pub mod suspended;
 
 use std::collections::VecDeque;
@@ -24,7 +27,15 @@ use crate::client::exec_context::ExecContext;
 use crate::client::transaction::Queued;
 use crate::cluster_node::route::RouteFlags;
 use crate::process::{REDIS_VERSION, random_u64};
+use crate::scheduler::tasks::Spawn;
+pub use crate::scripts::internal_client::{HasInternalClient, with_internal_client};
 use crate::scripts::suspended::{AfterScript, SuspendedScript};
+use commands::table;
+use scripting::Usage;
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::Poll;
 
 /// [`REDIS_VERSION`] as reported to scripts, one byte per part.
 const REDIS_VERSION_NUMBER: u32 = 0x0007_0400;
@@ -45,6 +56,7 @@ const UNKILLABLE: Error = Error::new(
 /// The scripting state of a core.
 pub struct Scripting {
     /// The Lua engine with all loaded scripts and functions.
+    #[deprecated = "lead: use library_codes(), usage(), reset_statistics(), set_memory_limit()"]
     pub engine: Engine,
     /// The current script, also while it is suspended.
     running: Option<RunningScript>,
@@ -63,10 +75,13 @@ pub struct Scripting {
     /// A client without a connection, for server commands called by scripts.
     pub internal_client: Option<Box<Client>>,
     /// Set by DEBUG SET-DISABLE-DENY-SCRIPTS: scripts may call commands that are otherwise denied.
+    #[deprecated = "lead: use allow_denied_commands(bool)"]
     pub allows_denied_commands: bool,
     /// The frozen clock of the script while it runs, in unix microseconds.
     frozen_us: Option<u64>,
 }
+
+part!(pub trait HasScripts { fn scripting / scripting_mut -> Scripting });
 
 impl Scripting {
     /// The initial state, without scripts.
@@ -87,6 +102,39 @@ impl Scripting {
             allows_denied_commands: false,
             frozen_us: None,
         }
+    }
+
+    /// Applies `lua-memory-limit`.
+    pub fn set_memory_limit(&mut self, bytes: usize) {
+        self.engine.set_memory_limit(bytes);
+    }
+
+    /// The numbers and the memory of scripts and functions.
+    pub fn usage(&self) -> Usage {
+        self.engine.usage()
+    }
+
+    /// CONFIG RESETSTAT.
+    pub fn reset_statistics(&mut self) {
+        self.engine.reset_statistics();
+    }
+
+    /// DEBUG SET-DISABLE-DENY-SCRIPTS.
+    pub fn allow_denied_commands(&mut self, allows: bool) {
+        self.allows_denied_commands = allows;
+    }
+
+    /// What started the current script, if there is one.
+    pub fn running_kind(&self) -> Option<ScriptKind> {
+        self.running.as_ref().map(|running| running.origin)
+    }
+
+    /// The BUSY error for a command with these flags, if a script is suspended and the command may not run meanwhile.
+    /// `is_job`: the core is held by a sibling. While a script of that sibling is suspended, all jobs are its own.
+    #[inline]
+    pub fn busy_forbids(&self, flags: table::Flags, is_job: bool) -> Option<Error> {
+        let forbids = self.is_busy() && flags & table::ALLOW_BUSY == 0 && (!is_job || self.is_suspended());
+        forbids.then(|| self.busy())
     }
 
     /// Whether a script is suspended because it exceeded its time limit.
@@ -114,6 +162,7 @@ impl Scripting {
 
     /// The current script.
     #[inline]
+    #[deprecated = "lead: use running_kind()"]
     pub fn running(&self) -> Option<&RunningScript> {
         self.running.as_ref()
     }
@@ -341,4 +390,25 @@ pub enum RestorePolicy {
     Replace,
     /// Deletes them all.
     Flush,
+}
+
+/// Starts a task that reads or changes keys as they are now. It stands still while a script is suspended, whose
+/// changes are incomplete.
+pub fn spawn_between_scripts<H: Spawn + HasScripts, T>(
+    host: &H,
+    task: impl FnOnce(Rc<RefCell<H>>) -> T + 'static,
+) where
+    T: Future<Output = ()> + 'static,
+{
+    host.spawn(|host| async move {
+        let mut task = pin!(task(host.clone()));
+        poll_fn(|context| {
+            if host.borrow().scripting().is_busy() {
+                host.borrow_mut().scripting_mut().wake_after_script(context.waker());
+                return Poll::Pending;
+            }
+            task.as_mut().poll(context)
+        })
+        .await;
+    });
 }

@@ -6,6 +6,7 @@ use resp::Reply;
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
 use crate::core::Core;
+use crate::scripts::HasInternalClient;
 use crate::scripts::run::resume::DEMOTED;
 use crate::scripts::{Caller, RemainingExec};
 
@@ -37,10 +38,10 @@ impl Core {
                 whole
             }
             // The client belongs to a sibling core or has disconnected. The transaction runs to its end in any case.
-            None => match self.take_internal_client(caller.context) {
+            None => match self.internal_client().take(caller.context) {
                 Ok(mut client) => {
                     let whole = self.run_remaining(&mut client, caller, rest);
-                    self.give_internal_client(client);
+                    self.internal_client().give(client);
                     whole
                 }
                 Err(_) => {

@@ -19,7 +19,6 @@
 
 pub mod drive;
 pub mod exec;
-pub mod load;
 pub mod nested;
 pub mod prepare;
 pub mod resume;

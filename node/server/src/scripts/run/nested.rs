@@ -4,18 +4,15 @@
 
 use base::Slot;
 use commands::table::{CommandRef, Run, ServerCommand};
-use commands::{Args, CommandResult, Error, Origin, table};
+use commands::{Args, CommandResult, Error, table};
 use runtime::clock::TscInstant;
 use scripting::{Call, PropagateTo};
 
-use crate::client::access::Access;
-use crate::client::connection::{Client, NO_INDEX};
 use crate::client::exec_context::ExecContext;
 use crate::cluster_node::route;
 use crate::cluster_node::route::{KeySlots, Route};
 use crate::command::{Demand, Obstacle};
 use crate::core::Core;
-use crate::process::listeners::ListenerKind;
 
 pub const DENIED: Error = Error::new("ERR This Redis command is not allowed from script");
 
@@ -184,49 +181,6 @@ impl Core {
         });
         self.count(command, args, start, outcome.is_err(), false);
         outcome
-    }
-
-    /// Calls `run` with the internal client, which has no connection. Its output goes to `reply`.
-    pub fn with_internal_client(
-        &mut self,
-        reply: &mut resp::Reply,
-        context: ExecContext,
-        run: impl FnOnce(&mut Core, &mut Client) -> CommandResult,
-    ) -> CommandResult {
-        let mut client = self.take_internal_client(context)?;
-        std::mem::swap(&mut client.reply, reply);
-        let outcome = run(self, &mut client);
-        std::mem::swap(&mut client.reply, reply);
-        client.transaction = None;
-        self.give_internal_client(client);
-        outcome
-    }
-
-    /// Takes the internal client, with the user of `context`. Creates it on first use.
-    pub fn take_internal_client(&mut self, context: ExecContext) -> Result<Box<Client>, Error> {
-        let user = context
-            .user
-            .and_then(|user| self.access.users.by_id(user))
-            .unwrap_or(self.access.users.default_user());
-        let (user, access) = (user.clone(), context.user.map_or(Access::Everything, |_| Access::Restricted));
-        let listener =
-            if context.origin == Origin::Ingress { ListenerKind::Ingress } else { ListenerKind::Node };
-        if let Some(mut client) = self.scripting.internal_client.take() {
-            (client.user, client.access, client.db, client.listener) = (user, access, context.db, listener);
-            return Ok(client);
-        }
-        let nowhere = std::fs::File::open("/dev/null")
-            .map_err(|e| Error::text(format!("ERR no descriptor for a script's client: {e}")))?;
-        let mut client =
-            Box::new(Client::new(nowhere.into(), listener, "".into(), "".into(), user, self.env.now_ms()));
-        (client.authenticated, client.access) = (true, access);
-        (client.index, client.db) = (NO_INDEX, context.db);
-        Ok(client)
-    }
-
-    /// Returns the internal client for reuse.
-    pub fn give_internal_client(&mut self, client: Box<Client>) {
-        self.scripting.internal_client = Some(client);
     }
 }
 

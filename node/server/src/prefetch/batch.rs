@@ -1,4 +1,4 @@
-//! The keys of the next requests, for prefetching (`exec::prefetch`).
+//! The keys of the next requests, for prefetching.
 //!
 //! Keys are spread over memory, and a series of cache misses costs more than most commands. The next requests are known
 //! early: those of a pipeline, and those of all clients received from in one event loop iteration. So their memory is

@@ -1,20 +1,33 @@
-//! Prefetching the memory that requests will access. See `exec::prefetch_batch` for the reasons.
+//! Prefetching the memory that requests will access. See `batch` for the reasons.
 //!
 //! A lookup takes several steps, each with a possible cache miss: the slot, the cells of its table, the entry, and then
 //! the rest of a string, a small collection, or the cells and the element of a large one. Each step is done for several
 //! requests at once, so that their misses overlap.
 
+mod batch;
+mod shims;
+
 use std::iter;
 
 use base::key_slot;
+use cluster::Cluster;
 use resp::Limits;
 use smallvec::SmallVec;
 use store::EntryRef;
 
-use crate::core::Core;
-use crate::exec::prefetch_batch::{PrefetchBatch, PrefetchKey, REQUESTS};
+use crate::keyspace::Data;
+pub use crate::prefetch::batch::{PrefetchBatch, PrefetchKey, REQUESTS};
 
-impl Core {
+view! {
+    /// Loads the memory of keys before their commands run.
+    pub struct Prefetcher<'a> {
+        cluster: &'a Cluster,
+        data: &'a Data,
+    }
+    pub trait HasPrefetcher { fn prefetcher(&self); }
+}
+
+impl Prefetcher<'_> {
     /// Prefetches for the first request in each of these receive buffers. This is a guess: an incomplete request, or
     /// one whose key is not its first argument, loads nothing useful but costs little.
     pub fn prefetch_received<'a>(&self, received: impl Iterator<Item = &'a [u8]>) {
@@ -42,7 +55,7 @@ impl Core {
     /// prefetched.
     #[inline(always)]
     pub fn prefetch_slot_of<'a>(&self, batch: &mut PrefetchBatch<'a>, wanted: PrefetchKey<'a>) {
-        if !self.cluster.serves(wanted.slot) && !self.replication.is_replica() {
+        if !self.cluster.serves(wanted.slot) && !self.cluster.myself().is_replica() {
             self.cluster.prefetch_owner(wanted.slot);
         } else if batch.has_room() {
             self.data.keys.prefetch_slot(wanted.slot);

@@ -3,25 +3,31 @@
 
 use scripting::{Answer, Engine, Library, Step};
 
-use crate::core::Core;
 use crate::scripts::RestorePolicy;
+use crate::scripts::Scripting;
 use crate::scripts::run::drive::{TimeLimit, log_line};
+use bytes::Bytes;
 
 /// Time limit for a library to register its functions.
 const LOAD_LIMIT_NS: u64 = 500_000_000;
 
-impl Core {
+impl Scripting {
+    /// The code of each loaded library.
+    pub fn library_codes(&self) -> impl Iterator<Item = &Bytes> {
+        self.engine.libraries().map(|library| &library.code)
+    }
+
     /// Loads a library and returns its name. With `replace`, it may replace a library of the same name.
     ///
     /// # Errors
     /// The reason as text, without an error code.
     pub fn load_function_library(&mut self, code: &[u8], replace: bool) -> Result<String, String> {
         let name = Engine::library_name(code)?;
-        if !replace && self.scripting.engine.library(name.as_bytes()).is_some() {
+        if !replace && self.engine.library(name.as_bytes()).is_some() {
             return Err(format!("Library '{name}' already exists"));
         }
         let library = self.run_library(code)?;
-        self.scripting.engine.add_libraries(vec![library], replace)?;
+        self.engine.add_libraries(vec![library], replace)?;
         Ok(name)
     }
 
@@ -43,22 +49,22 @@ impl Core {
             match loaded {
                 Ok(library) => libraries.push(library),
                 Err(why) => {
-                    self.scripting.engine.drop_libraries(libraries);
+                    self.engine.drop_libraries(libraries);
                     return Err(why);
                 }
             }
         }
         match policy {
-            RestorePolicy::Append => self.scripting.engine.add_libraries(libraries, false),
-            RestorePolicy::Replace => self.scripting.engine.add_libraries(libraries, true),
-            RestorePolicy::Flush => self.scripting.engine.replace_libraries(libraries),
+            RestorePolicy::Append => self.engine.add_libraries(libraries, false),
+            RestorePolicy::Replace => self.engine.add_libraries(libraries, true),
+            RestorePolicy::Flush => self.engine.replace_libraries(libraries),
         }
     }
 
     /// Runs the code of a library without adding it to the loaded ones.
     fn run_library(&mut self, code: &[u8]) -> Result<Library, String> {
         let limit = TimeLimit::new(LOAD_LIMIT_NS);
-        self.scripting.engine.load_library(code, &mut |step| match step {
+        self.engine.load_library(code, &mut |step| match step {
             Step::Log(level, text) => {
                 log_line(level, &text);
                 Answer::Continue
