@@ -152,6 +152,7 @@ async fn write(core: Rc<RefCell<Core>>, link: LinkId, outgoing: Rc<Outgoing>, mu
 impl Core {
     /// Connects `link` to the bus port `to`, encrypted with `tls`, and reports the outcome to the cluster state
     /// machine.
+    #[deprecated = "cluster: use cluster_node::connect_link(core, link, ip, port)"]
     pub fn connect_link(
         &mut self,
         link: LinkId,

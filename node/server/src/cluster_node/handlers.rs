@@ -12,11 +12,8 @@ use store::{Databases, Keyspace};
 
 use crate::client::call::Call;
 use crate::client::connection::Role;
-use crate::cluster_node::nodes_file_state::HeldMessage;
 use crate::cluster_node::route;
 use crate::core::Core;
-use crate::mesh::message::Message;
-use crate::mesh::sized_message::SizedMessage;
 use crate::migration::Migration;
 use crate::process::listeners::ListenerKind;
 use crate::process::session::SessionId;
@@ -380,26 +377,10 @@ impl Core {
         }
     }
 
-    /// Must be called after each change of the cluster state: applies its effects, ends waits that became hopeless, and
-    /// tells siblings if this node has a new ID.
-    pub fn cluster_changed(&mut self) {
-        self.apply_cluster_effects();
-        self.end_hopeless_waits();
-        self.blocked.retry_spread(|slot| !self.cluster.is_ok() || !self.cluster.serves(slot));
-        let id: NodeId = self.cluster.my_id();
-        let own = usize::from(self.env.index());
-        if self.mesh.node_ids[own] != id {
-            self.mesh.node_ids[own] = id;
-            for core in self.mesh.siblings() {
-                self.send_when_saved(HeldMessage::Message(core, SizedMessage::new(|| Message::Identity(id))));
-            }
-            self.announce_siblings();
-        }
-    }
-
     /// Ends blocked clients whose wait can never succeed, because the cluster is down or this core no longer serves the
     /// slot.
-    fn end_hopeless_waits(&mut self) {
+    #[deprecated = "cluster: moves to blocking/ (keys), with route::blocked_client_error"]
+    pub fn end_hopeless_waits(&mut self) {
         let cluster = &self.cluster;
         let doubtful = |slot| !cluster.is_ok() || cluster.owner(slot) != Owner::Me;
         for (session, slot) in self.blocked.in_slots(doubtful) {
@@ -408,6 +389,7 @@ impl Core {
     }
 
     /// The same for one wait, unless it can go on at a sibling.
+    #[deprecated = "cluster: moves to blocking/ (keys), with route::blocked_client_error"]
     pub fn end_wait_if_hopeless(&mut self, session: SessionId, slot: Slot) {
         let Some(error) = self.hopeless_wait_error(session, slot) else { return };
         match self.cluster.owner(slot) {

@@ -17,7 +17,10 @@ pub mod nodes_file;
 pub mod nodes_file_state;
 pub mod route;
 pub mod seeds;
+mod shims;
 pub mod slots_reply;
+
+pub use shims::*;
 
 use crate::cluster_node::links::Bus;
 use crate::cluster_node::nodes_file_state::NodesFile;
@@ -29,14 +32,38 @@ pub struct ClusterNode {
     /// Progress of writing `nodes.conf`.
     pub nodes_file: NodesFile,
     /// Links to other nodes.
+    #[deprecated = "cluster: use node.close_link(link); cluster_node/ itself may go on using the field"]
     pub bus: Bus,
     /// When this replica was promoted, in bus time (ms). Reset to `None` once all keys in slots that this node does not
     /// own are accounted for.
+    #[deprecated = "cluster: use node.promoted_at(), note_promotion(now), forget_promotion()"]
     pub replaced_at: Option<u64>,
     /// When `cluster-seeds` may be looked up next, in bus time (ms); 0 before the first lookup.
     pub seeds_due: u64,
     /// The last reply to CLUSTER SLOTS.
     pub slots_reply: SlotsReply,
+}
+
+impl ClusterNode {
+    /// Closes a link of the cluster bus, or cancels the attempt to connect it.
+    pub fn close_link(&mut self, link: cluster::LinkId) {
+        self.bus.close(link);
+    }
+
+    /// When this node was promoted, in bus time (ms), as long as it may have keys of imports that its master began.
+    pub fn promoted_at(&self) -> Option<u64> {
+        self.replaced_at
+    }
+
+    /// Notes that this node has replaced its master at bus time `now`.
+    pub fn note_promotion(&mut self, now: u64) {
+        self.replaced_at = Some(now);
+    }
+
+    /// Notes that all keys of the old master's imports are accounted for, or that this node is a replica again.
+    pub fn forget_promotion(&mut self) {
+        self.replaced_at = None;
+    }
 }
 
 /// What the core does when the cluster state machine has decided something, or needs to know something.

@@ -2,7 +2,6 @@
 //!
 //! Source: cluster specification, "Redirection and resharding".
 
-use crate::core::Core;
 use base::{Slot, key_slot};
 use cluster::{ClientTransport, Cluster, NodeIndex, Owner};
 use commands::table::{Begin, Command, Find, Run, ServerCommand};
@@ -21,6 +20,10 @@ const DOWN_READ_ONLY: Error = Error::new("CLUSTERDOWN The cluster is down and on
 
 /// Some keys of a slot have moved, and others have not.
 pub const TRY_AGAIN: Error = Error::new("TRYAGAIN Multiple keys request during rehashing of slot");
+
+/// A script writes a key that MIGRATE or a slot migration is sending away.
+pub const SCRIPT_KEY_MIGRATING: Error =
+    Error::new("TRYAGAIN Script attempted to write a key that is being migrated");
 
 /// The slot of a command's keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -201,7 +204,7 @@ fn reads(command: &Command) -> bool {
 /// The error reply for a command that does not run on this node.
 pub fn refusal(route: Route, cluster: &Cluster, slot: Slot, transport: ClientTransport) -> Error {
     match route {
-        Route::Node(node) => redirection("MOVED", cluster, slot, node, transport),
+        Route::Node(node) => moved(cluster, slot, node, transport),
         Route::Ask(node) => redirection("ASK", cluster, slot, node, transport),
         Route::Refuse(error) => error,
         Route::Here => NOT_SERVED,
@@ -209,6 +212,7 @@ pub fn refusal(route: Route, cluster: &Cluster, slot: Slot, transport: ClientTra
 }
 
 /// A redirection to `node`; `kind` is `MOVED` or `ASK`.
+#[deprecated = "cluster: use route::moved(cluster, slot, node, transport)"]
 pub fn redirection(
     kind: &str,
     cluster: &Cluster,
@@ -221,9 +225,40 @@ pub fn redirection(
     Error::text(format!("{kind} {slot} {host}:{port}"))
 }
 
-impl Core {
-    /// The core number of a cluster node, if it is in this process.
-    pub fn core_of_node(&self, index: NodeIndex) -> Option<u16> {
-        self.cluster.node(index)?.core
+/// The redirection to `node`, which owns `slot`.
+pub fn moved(cluster: &Cluster, slot: Slot, node: NodeIndex, transport: ClientTransport) -> Error {
+    redirection("MOVED", cluster, slot, node, transport)
+}
+
+/// The refusal of a command for a whole slot while that slot is being migrated.
+pub fn slot_migrating(slot: Slot) -> Error {
+    Error::text(format!("TRYAGAIN Slot {slot} is being migrated"))
+}
+
+/// The core number of a cluster node, if it is in this process.
+#[inline]
+pub fn core_of_node(cluster: &Cluster, node: NodeIndex) -> Option<u16> {
+    cluster.node(node)?.core
+}
+
+/// The error that ends the wait of a client that is blocked on keys of `slot`, if this node can no longer serve it.
+/// `only_reads`: the client sent READONLY, and its command does not write.
+pub fn blocked_client_error(
+    cluster: &Cluster,
+    slot: Slot,
+    only_reads: bool,
+    transport: ClientTransport,
+) -> Option<Error> {
+    if !cluster.is_ok() {
+        return Some(DOWN);
+    }
+    let imports = cluster.myself().is_master() && cluster.importing_from(slot).is_some();
+    if imports || only_reads && cluster.is_mine_or_my_masters(slot) {
+        return None;
+    }
+    match cluster.owner(slot) {
+        Owner::Me => None,
+        Owner::Node(node) => Some(moved(cluster, slot, node, transport)),
+        Owner::None => Some(NOT_SERVED),
     }
 }

@@ -16,6 +16,7 @@ const SLOW_RETRY_MS: u64 = 3000;
 
 impl Core {
     /// Starts a round of lookups if one is due.
+    #[deprecated = "cluster: use cluster_node::meet_seeds(core)"]
     pub fn meet_seeds(&mut self) {
         let (seeds, due) = (&self.env.config().ringmaster.cluster_seeds, self.node.seeds_due);
         let is_first = due == 0;

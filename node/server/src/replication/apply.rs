@@ -49,6 +49,7 @@ fn is_not_understood(command: CommandRef, error: &commands::Error) -> bool {
 impl Core {
     /// Applies the bytes that `client`, the master, sent. While a script is suspended they are only kept: neither its
     /// keys nor its code may change under it.
+    #[deprecated = "cluster: use crate::replication::receive_stream(core, client, data), from core/, exec/ or an up-call in your core/hosts file"]
     pub fn receive_stream(&mut self, client: &mut Client, data: &[u8]) {
         client.active_ms = self.env.now_ms();
         client.bytes_in += data.len() as u64;
@@ -81,6 +82,7 @@ impl Core {
     }
 
     /// Applies what the master sent while a script was suspended.
+    #[deprecated = "cluster: use crate::replication::apply_kept_stream(core, ), from core/, exec/ or an up-call in your core/hosts file"]
     pub fn apply_kept_stream(&mut self) {
         let link = self.replication.upstream.as_ref().map(|upstream| upstream.link);
         if let Some(Link::Streaming(index, generation)) = link
@@ -97,6 +99,7 @@ impl Core {
     }
 
     /// Applies the kept stream before the link ends, since the master may be gone for good. That kills the script.
+    #[deprecated = "cluster: use crate::replication::finish_kept_stream(core, ), from core/, exec/ or an up-call in your core/hosts file"]
     pub fn finish_kept_stream(&mut self) {
         while !self.replication.inbound.input.is_empty() && self.scripting.abort() {
             warning!(

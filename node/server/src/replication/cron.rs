@@ -10,6 +10,7 @@ use crate::replication::upstream_state::{Link, Upstream};
 
 impl Core {
     /// Sends PINGs and acknowledgements, closes dead connections, and begins full synchronizations that are due.
+    #[deprecated = "cluster: use crate::replication::cron(core, ), from core/, exec/ or an up-call in your core/hosts file"]
     pub fn replication_cron(&mut self) {
         self.check_master_link();
         self.ping_replicas();
@@ -54,6 +55,7 @@ impl Core {
     /// Aborts a full synchronization if the master has been silent for the node timeout, on this link and on the
     /// cluster bus. The cluster will now fail over that master. Until there is a new one, this node should serve its
     /// old data rather than wait for the rest of the snapshot.
+    #[deprecated = "cluster: use crate::replication::abort_lost_full_sync(core, ), from core/, exec/ or an up-call in your core/hosts file"]
     pub fn abort_lost_full_sync(&mut self) {
         let receives = |upstream: &&Upstream| matches!(upstream.link, Link::ReceivingSnapshot(..));
         let Some(upstream) = self.replication.upstream.as_ref().filter(receives) else { return };

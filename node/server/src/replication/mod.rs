@@ -19,6 +19,7 @@ pub mod inbound;
 pub mod load_snapshot;
 pub mod replicas;
 pub mod role;
+mod shims;
 pub mod upstream;
 pub mod upstream_state;
 pub mod wait;
@@ -30,12 +31,19 @@ use runtime::log::{notice, warning};
 use store::DbIndex;
 
 use crate::process::random_u64;
+use crate::process::session::SessionId;
 use crate::propagation::batch::{DatabaseSpan, MULTI, select};
 use crate::replication::full_sync_state::FullSyncs;
 use crate::replication::inbound::Inbound;
 use crate::replication::replicas::Replicas;
-use crate::replication::upstream_state::Upstream;
+use crate::replication::upstream_state::Link;
 use crate::replication::waits::Waits;
+use crate::storage::load_progress::Loading;
+
+pub use feed::{HasReplicaFeed, replica_output_limit};
+pub use replicas::Replica;
+pub use shims::*;
+pub use upstream_state::{READ_BYTES, Upstream};
 
 /// Asks replicas to acknowledge their offset.
 const GET_ACK: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
@@ -49,12 +57,15 @@ const DISK_WARNING_MS: u64 = 10_000;
 /// A core's replication state.
 pub struct Replication {
     /// The replication IDs of the stream.
+    #[deprecated = "cluster: use replication.history()"]
     pub history: History,
     /// The most recent part of the stream. `None` until replication begins, and after `repl-backlog-ttl`.
+    #[deprecated = "cluster: use replication.backlog(), or backlog_memory()"]
     pub backlog: Option<Backlog>,
     /// The offset while there is no backlog.
     offset: u64,
     /// The database that the master of the stream has selected at its end. It outlasts a link, as the offset does.
+    #[deprecated = "cluster: use replication.set_stream_db(db)"]
     pub master_db: DbIndex,
     /// The log has said that replicas need further databases.
     warned_of_databases: bool,
@@ -65,10 +76,12 @@ pub struct Replication {
     /// A client waits for acknowledgements, so the replicas must be asked for them.
     ack_requested: bool,
     /// The replicas that follow this node.
+    #[deprecated = "cluster: use replication.replicas(); for shutdown lagging_replicas() and log_lagging_replicas(now_ms)"]
     pub replicas: Replicas,
     /// Full synchronizations.
     pub full_sync: FullSyncs,
     /// The master this node follows; `None` on a master.
+    #[deprecated = "cluster: use replication.upstream(), incoming_snapshot() or has_been_in_sync()"]
     pub upstream: Option<Upstream>,
     /// The number of the last attempt to connect to a former master. Numbers are never used again, so that a task of an
     /// earlier link cannot take itself for the current one.
@@ -76,6 +89,7 @@ pub struct Replication {
     /// Bytes from the master that are not applied yet.
     pub inbound: Inbound,
     /// Clients blocked by WAIT, WAITAOF or a replicated SETSLOT.
+    #[deprecated = "cluster: use replication.waits(), or forget_wait(session)"]
     pub waits: Waits,
     /// Since when this node has had no replicas; Unix time in ms.
     without_replicas_since_ms: u64,
@@ -84,11 +98,25 @@ pub struct Replication {
     /// Number of runs of the replication cron, one per second.
     seconds: u64,
     /// Full synchronizations (`sync_full` in INFO).
+    #[deprecated = "cluster: use replication.sync_counts().full"]
     pub full_sync_count: u64,
     /// Accepted partial synchronizations (`sync_partial_ok`).
+    #[deprecated = "cluster: use replication.sync_counts().partial_ok"]
     pub partial_syncs: u64,
     /// Refused partial synchronizations (`sync_partial_err`).
+    #[deprecated = "cluster: use replication.sync_counts().partial_err"]
     pub refused_syncs: u64,
+}
+
+/// How many synchronizations replicas have asked for, as INFO reports them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct SyncCounts {
+    /// Full synchronizations.
+    pub full: u64,
+    /// Accepted partial resynchronizations.
+    pub partial_ok: u64,
+    /// Refused partial resynchronizations.
+    pub partial_err: u64,
 }
 
 /// A new random replication ID.
@@ -133,6 +161,88 @@ impl Replication {
     /// The offset including bytes received from the master and not applied yet.
     pub fn offset_read(&self) -> u64 {
         self.offset() + self.inbound.len() as u64
+    }
+
+    /// The replication IDs of the stream.
+    pub fn history(&self) -> &History {
+        &self.history
+    }
+
+    /// The most recent part of the stream, if this node keeps it.
+    pub fn backlog(&self) -> Option<&Backlog> {
+        self.backlog.as_ref()
+    }
+
+    /// The memory of the backlog in bytes.
+    pub fn backlog_memory(&self) -> u64 {
+        self.backlog.as_ref().map_or(0, |backlog| backlog.memory() as u64)
+    }
+
+    /// The replicas that follow this node.
+    pub fn replicas(&self) -> &Replicas {
+        &self.replicas
+    }
+
+    /// The link to the master; `None` on a master.
+    pub fn upstream(&self) -> Option<&Upstream> {
+        self.upstream.as_ref()
+    }
+
+    /// The clients that wait for replicas.
+    pub fn waits(&self) -> &Waits {
+        &self.waits
+    }
+
+    /// Drops the wait of a client that has disconnected.
+    pub fn forget_wait(&mut self, session: SessionId) {
+        self.waits.remove(session);
+    }
+
+    /// How many synchronizations replicas have asked for.
+    pub fn sync_counts(&self) -> SyncCounts {
+        SyncCounts {
+            full: self.full_sync_count,
+            partial_ok: self.partial_syncs,
+            partial_err: self.refused_syncs,
+        }
+    }
+
+    /// Sets the database that is selected at the end of the stream, as a loaded snapshot states it.
+    pub fn set_stream_db(&mut self, db: DbIndex) {
+        self.master_db = db;
+    }
+
+    /// The progress of the master's snapshot, if one is being received.
+    pub fn incoming_snapshot(&self) -> Option<Loading> {
+        match self.upstream.as_ref()?.link {
+            Link::ReceivingSnapshot(loading) => Some(loading),
+            _ => None,
+        }
+    }
+
+    /// Whether this replica follows its master's stream, or did until the link broke and still has that data.
+    pub fn has_been_in_sync(&self) -> bool {
+        self.upstream.as_ref().is_some_and(|up| up.is_up() || (up.down_since_ms != 0 && up.has_master_data()))
+    }
+
+    /// The number of replicas that have not acknowledged the whole stream.
+    pub fn lagging_replicas(&self) -> usize {
+        self.replicas.len() - self.replicas.acked(self.offset())
+    }
+
+    /// Logs how far each replica is behind, before a shutdown.
+    pub fn log_lagging_replicas(&self, now_ms: u64) {
+        let (all, offset) = (self.replicas.len(), self.offset());
+        for replica in self.replicas.iter().filter(|replica| !replica.has_acked(offset)) {
+            let (name, behind) = (replica.name(), offset.saturating_sub(replica.acked()));
+            let (lag, state) = (replica.lag_s(now_ms), replica.state());
+            warning!(
+                "Lagging replica {name} reported offset {behind} behind master, lag={lag}, state={state}."
+            );
+        }
+        if all > 0 {
+            notice!("{} of {all} replicas are in sync when shutting down.", all - self.lagging_replicas());
+        }
     }
 
     /// Whether this node follows a master.

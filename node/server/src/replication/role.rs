@@ -14,12 +14,14 @@
 use std::fmt;
 
 use commands::table::Flags;
-use commands::{Error, ExpiredKeys, table};
+use commands::{Error, table};
 use replication::{History, Id};
 
 use crate::core::Core;
-use crate::replication::random_id;
+use crate::process::env::Env;
 use crate::replication::upstream_state::Upstream;
+use crate::replication::{Replication, random_id};
+use cluster::Cluster;
 
 /// Too few replicas for `min-replicas-to-write`, or for a SETSLOT that replicas must apply first.
 pub const NO_REPLICAS: Error = Error::new("NOREPLICAS Not enough good replicas to write.");
@@ -35,39 +37,39 @@ impl Core {
         self.replication.ensure_backlog();
         self.update_recording();
     }
+}
 
+impl Replication {
     /// The fields of a snapshot that tell its position in the replication stream; none if there is no stream.
-    pub fn replication_aux_fields(&self) -> Vec<(&'static str, Vec<u8>)> {
+    pub fn aux_fields(&self, cluster: &Cluster) -> Vec<(&'static str, Vec<u8>)> {
         // Without them, a replica that has been away for `repl-backlog-ttl` would seem newer than the snapshot.
-        if self.replication.backlog.is_none() && !self.cluster.has_replicas() {
+        if self.backlog.is_none() && !cluster.has_replicas() {
             return Vec::new();
         }
         let text = |text: &dyn fmt::Display| text.to_string().into_bytes();
         vec![
-            ("repl-stream-db", text(&self.replication.master_db)),
-            ("repl-id", text(&self.replication.history.id)),
-            ("repl-offset", text(&self.replication.offset())),
+            ("repl-stream-db", text(&self.master_db)),
+            ("repl-id", text(&self.history.id)),
+            ("repl-offset", text(&self.offset())),
         ]
     }
 
     /// Continues the stream `id` at `offset`, after keys were loaded that belong to this position. A replica then asks
     /// its master for a partial resynchronization. A master starts a new replication ID, and its former replicas can
-    /// resume.
-    pub fn restore_replication_position(&mut self, id: Id, offset: u64) {
-        self.replication.restart_stream(History::new(id), offset);
-        if !self.cluster.myself().is_replica() {
-            self.replication.history.promote(random_id(), offset);
-            self.replication.count_idle_from(self.env.now_ms());
+    /// resume. The caller must then update the recording of commands.
+    pub fn restore_position(&mut self, id: Id, offset: u64, cluster: &Cluster, now_ms: u64) {
+        self.restart_stream(History::new(id), offset);
+        if !cluster.myself().is_replica() {
+            self.history.promote(random_id(), offset);
+            self.count_idle_from(now_ms);
         }
-        self.update_recording();
     }
 
     /// What the cluster state machine must know about this node's data.
-    pub fn replication_facts(&self) -> cluster::Replication {
-        let upstream = self.replication.upstream.as_ref();
+    pub fn facts(&self) -> cluster::Replication {
+        let upstream = self.upstream.as_ref();
         // Data of another history count as offset 0.
-        let offset =
-            if upstream.is_none_or(Upstream::has_master_data) { self.replication.offset() } else { 0 };
+        let offset = if upstream.is_none_or(Upstream::has_master_data) { self.offset() } else { 0 };
         cluster::Replication {
             offset: offset as i64,
             master_last_seen: upstream.map_or(0, Upstream::last_seen_ms),
@@ -76,36 +78,18 @@ impl Core {
         }
     }
 
-    /// Passes these facts to the cluster state machine.
-    pub fn update_cluster_facts(&mut self) {
-        let facts = self.replication_facts();
-        self.cluster.set_replication(facts);
-    }
-
-    /// Whether this node deletes expired keys. A replica leaves that to its master, and during a pause of writes
-    /// nothing may change.
-    pub fn deletes_expired_keys(&self) -> bool {
-        self.data.settings.expired_keys == ExpiredKeys::Delete
-    }
-
-    /// Updates how expired keys are treated, after a change of role or pause.
-    pub fn update_expired_keys_mode(&mut self) {
-        let keeps = self.data.is_imported
-            || self.replication.is_replica()
-            || self.pause.until_ms(self.env.now_ms()).is_some();
-        self.data.settings.expired_keys = if keeps { ExpiredKeys::Hide } else { ExpiredKeys::Delete };
-    }
-
-    /// Why a command with these flags cannot run now because of this node's role or its replicas.
-    pub fn role_forbids(&self, flags: Flags) -> Option<Error> {
-        let config = &self.env.config().replication;
+    /// Why a command with these flags cannot run now because of this node's role or its replicas. `follows_source`: the
+    /// process imports a standalone server, and the command is not from that server.
+    #[inline]
+    pub fn role_forbids(&self, env: &Env, flags: Flags, follows_source: bool) -> Option<Error> {
+        let config = &env.config().replication;
         let writes = flags & table::WRITE != 0;
-        let Some(upstream) = &self.replication.upstream else {
-            if self.data.is_imported && writes && !self.is_replaying() {
+        let Some(upstream) = &self.upstream else {
+            if follows_source && writes {
                 return Some(READ_ONLY);
             }
             let (wanted, lag_s) = (config.min_replicas_to_write, config.min_replicas_max_lag);
-            let lacks = wanted > 0 && lag_s > 0 && self.replication.replicas.good() < wanted;
+            let lacks = wanted > 0 && lag_s > 0 && self.replicas.good() < wanted;
             return (lacks && writes).then_some(NO_REPLICAS);
         };
         if writes && config.replica_read_only {

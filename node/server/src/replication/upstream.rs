@@ -15,9 +15,11 @@ use runtime::log::{notice, warning};
 use crate::client::access::Access;
 use crate::client::connection::{Client, Role};
 use crate::core::Core;
+use crate::process::env::Env;
 use crate::process::listen;
 use crate::process::listeners::ListenerKind;
 use crate::process::settings;
+use crate::replication::Replication;
 use crate::replication::load_snapshot::receive_snapshot;
 use crate::replication::random_id;
 use crate::replication::upstream_state::{Link, LinkError, READ_BYTES, Upstream};
@@ -32,9 +34,29 @@ const PONG_POLL: Duration = Duration::from_millis(5);
 /// The version this replica announces to its master: the newest one whose snapshots it can read.
 const SPEAKS_VERSION: &str = "9.0.0";
 
+impl Replication {
+    /// What this node tells a master about itself.
+    pub fn replica_info(&self, env: &Env) -> ReplicaInfo {
+        let config = &env.config().replication;
+        let resume = self.upstream.as_ref().is_some_and(|upstream| upstream.can_resume);
+        let announced = config.replica_announce_port.of_core(usize::from(env.index()));
+        let (plain, tls) = (env.port(), env.tls_port());
+        let own = if env.config().tls.replication && tls != 0 { tls } else { plain };
+        ReplicaInfo {
+            user: config.masteruser.clone(),
+            password: config.masterauth.clone(),
+            port: if announced != 0 { announced } else { own },
+            ip: config.replica_announce_ip.clone(),
+            version: SPEAKS_VERSION.to_owned(),
+            resume: resume.then(|| (self.history.id, self.offset())),
+        }
+    }
+}
+
 impl Core {
     /// Starts to follow the master at `host` and `port`. `foreign` means that this node's data belong to another
     /// history, so only a full synchronization is possible.
+    #[deprecated = "cluster: use crate::replication::follow(core, host, port, foreign), from core/, exec/ or an up-call in your core/hosts file"]
     pub fn follow(&mut self, host: String, port: u16, foreign: bool) {
         let old = self.replication.upstream.as_ref().map(|old| (old.attempt, old.can_resume));
         if old.is_none() {
@@ -70,6 +92,7 @@ impl Core {
     }
 
     /// Stops following a master. This node's stream continues under a new replication ID.
+    #[deprecated = "cluster: use crate::replication::unfollow(core, ), from core/, exec/ or an up-call in your core/hosts file"]
     pub fn unfollow(&mut self) {
         if !self.replication.is_replica() {
             return;
@@ -139,6 +162,7 @@ impl Core {
     }
 
     /// Closes the link and connects again at once. While data are loaded at startup, it only closes the link.
+    #[deprecated = "cluster: use crate::replication::reconnect(core, ), from core/, exec/ or an up-call in your core/hosts file"]
     pub fn reconnect(&mut self) {
         self.close_link();
         if self.loading.progress.is_some() {
@@ -155,23 +179,6 @@ impl Core {
     pub fn upstream_of(&mut self, attempt: u64) -> Result<&mut Upstream, LinkError> {
         let upstream = self.replication.upstream.as_mut();
         upstream.filter(|upstream| upstream.attempt == attempt).ok_or(LinkError::Replaced)
-    }
-
-    /// What this node tells a master about itself.
-    pub fn replica_info(&self) -> ReplicaInfo {
-        let config = &self.env.config().replication;
-        let resume = self.replication.upstream.as_ref().is_some_and(|upstream| upstream.can_resume);
-        let announced = config.replica_announce_port.of_core(usize::from(self.env.index()));
-        let (plain, tls) = (self.env.port(), self.env.tls_port());
-        let own = if self.env.config().tls.replication && tls != 0 { tls } else { plain };
-        ReplicaInfo {
-            user: config.masteruser.clone(),
-            password: config.masterauth.clone(),
-            port: if announced != 0 { announced } else { own },
-            ip: config.replica_announce_ip.clone(),
-            version: SPEAKS_VERSION.to_owned(),
-            resume: resume.then(|| (self.replication.history.id, self.replication.offset())),
-        }
     }
 
     /// Handles the start of a full synchronization from the stream `id`. If this node's data belong to another stream,
@@ -254,7 +261,8 @@ async fn try_link(core: &Rc<RefCell<Core>>, attempt: u64) -> Result<(), LinkErro
     let (host, port, limit, greeting) = {
         let mut core = core.borrow_mut();
         let now = core.env.bus_now();
-        let (greeting, limit) = (core.replica_info(), core.env.config().replication.repl_timeout);
+        let (greeting, limit) =
+            (core.replication.replica_info(&core.env), core.env.config().replication.repl_timeout);
         let upstream = core.upstream_of(attempt)?;
         upstream.link = Link::Connecting;
         upstream.heard_ms = now;

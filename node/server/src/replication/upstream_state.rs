@@ -26,10 +26,13 @@ pub enum Link {
 /// The master this node follows.
 pub struct Upstream {
     /// Its IP address.
+    #[deprecated = "cluster: private soon; replication/info.rs may go on using it, others use replication.incoming_snapshot() or has_been_in_sync()"]
     pub host: String,
     /// Its client port.
+    #[deprecated = "cluster: private soon; replication/info.rs may go on using it, others use replication.incoming_snapshot() or has_been_in_sync()"]
     pub port: u16,
     /// The state of the link.
+    #[deprecated = "cluster: private soon; replication/info.rs may go on using it, others use replication.incoming_snapshot() or has_been_in_sync()"]
     pub link: Link,
     /// The number of the current connection task. A task with an older number must not touch the link any more.
     pub attempt: u64,
@@ -39,13 +42,16 @@ pub struct Upstream {
     /// The master is known to have outlived the stream: it has answered on a later connection, or the stream was stopped.
     pub left_behind: bool,
     /// Why this node follows the stream no longer, until CLUSTER REPLICATE or a new master.
+    #[deprecated = "cluster: private soon; replication/info.rs may go on using it, others use replication.incoming_snapshot() or has_been_in_sync()"]
     pub stopped: Option<String>,
     /// The connection while a task uses it, kept here so that the task can be stopped.
     pub socket: Option<Stream>,
     /// When the master last sent something, on the clock of the cluster bus.
+    #[deprecated = "cluster: private soon; replication/info.rs may go on using it, others use replication.incoming_snapshot() or has_been_in_sync()"]
     pub heard_ms: u64,
     /// When the master last sent something before the link went down, on the same clock. 0 while the link is up and if
     /// there never was one.
+    #[deprecated = "cluster: private soon; replication/info.rs may go on using it, others use replication.incoming_snapshot() or has_been_in_sync()"]
     pub down_since_ms: u64,
 }
 

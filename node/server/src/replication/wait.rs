@@ -17,6 +17,7 @@ impl Core {
     }
 
     /// Ends the waits that are satisfied or timed out.
+    #[deprecated = "cluster: use crate::replication::answer_waits(core, ), from core/, exec/ or an up-call in your core/hosts file"]
     pub fn answer_waits(&mut self) {
         if self.replication.waits.is_empty() {
             return;
@@ -33,6 +34,7 @@ impl Core {
     }
 
     /// Ends the wait of `session` with its present result. Returns whether there was one.
+    #[deprecated = "cluster: use crate::replication::answer_wait(core, session), from core/, exec/ or an up-call in your core/hosts file"]
     pub fn answer_wait(&mut self, session: SessionId) -> bool {
         let Some(wait) = self.replication.waits.remove(session) else { return false };
         let reached = self.reached(&wait);
@@ -46,6 +48,7 @@ impl Core {
     }
 
     /// Ends the wait of `session` with an error. Returns whether there was one.
+    #[deprecated = "cluster: use crate::replication::refuse_wait(core, session, error), from core/, exec/ or an up-call in your core/hosts file"]
     pub fn refuse_wait(&mut self, session: SessionId, error: Error) -> bool {
         let wait = self.replication.waits.remove(session);
         wait.map(|wait| self.end_replica_wait(&wait, Err(error))).is_some()
@@ -82,6 +85,7 @@ impl Core {
     }
 
     /// Unblocks a waiting client of this core and writes its reply.
+    #[deprecated = "cluster: moves to the subject client (ask `client` for Clients::resume_waiter)"]
     pub fn resume_waiter(&mut self, session: SessionId, write: impl FnOnce(&mut resp::Reply)) {
         let client = self.clients.table.get(session.index).filter(|c| c.generation == session.generation);
         if let Some(client) = client {

@@ -13,6 +13,7 @@ use crate::process::session::SessionId;
 #[derive(Default)]
 pub struct Maintenance {
     /// The clients that get them.
+    #[deprecated = "cluster: use maintenance.unsubscribe(session)"]
     pub clients: HashSet<SessionId>,
     /// The slots of this node at the last look.
     pub slots: SlotSet,
@@ -22,4 +23,11 @@ pub struct Maintenance {
     pub migrating: bool,
     /// Whether FAILING_OVER was sent, and FAILED_OVER not yet.
     pub failing_over: bool,
+}
+
+impl Maintenance {
+    /// Sends no more notifications to `session`.
+    pub fn unsubscribe(&mut self, session: SessionId) {
+        self.clients.remove(&session);
+    }
 }

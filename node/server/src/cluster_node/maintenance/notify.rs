@@ -53,6 +53,7 @@ impl Core {
     }
 
     /// Tells that the pause of a manual failover begins or ends.
+    #[deprecated = "cluster: use cluster_node::notify_of_failover(core, begins)"]
     pub fn notify_of_failover(&mut self, begins: bool) {
         if std::mem::replace(&mut self.maintenance.failing_over, begins) == begins {
             return;
@@ -73,6 +74,7 @@ impl Core {
     }
 
     /// Tells of slots that have left for other shards since the last look, or are on their way.
+    #[deprecated = "cluster: use cluster_node::notify_of_slot_moves(core, now)"]
     pub fn notify_of_slot_moves(&mut self, now: u64) {
         let (maintenance, cluster) = (&mut self.maintenance, &self.cluster);
         if maintenance.clients.is_empty() || now < maintenance.next_look {

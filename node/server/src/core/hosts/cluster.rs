@@ -1,1 +1,41 @@
 //! What the core does for the subjects around `cluster`.
+
+use base::NodeId;
+use commands::ExpiredKeys;
+
+use crate::cluster_node::nodes_file_state::HeldMessage;
+use crate::core::Core;
+use crate::mesh::message::Message;
+use crate::mesh::sized_message::SizedMessage;
+
+impl Core {
+    /// Must be called after each change of the cluster state: applies its effects, ends waits that became hopeless, and
+    /// tells siblings if this node has a new ID.
+    pub fn cluster_changed(&mut self) {
+        self.apply_cluster_effects();
+        self.end_hopeless_waits();
+        self.blocked.retry_spread(|slot| !self.cluster.is_ok() || !self.cluster.serves(slot));
+        let id: NodeId = self.cluster.my_id();
+        let own = usize::from(self.env.index());
+        if self.mesh.node_ids[own] != id {
+            self.mesh.node_ids[own] = id;
+            for core in self.mesh.siblings() {
+                self.send_when_saved(HeldMessage::Message(core, SizedMessage::new(|| Message::Identity(id))));
+            }
+            self.announce_siblings();
+        }
+    }
+
+    /// Updates how expired keys are treated, after a change of role or pause.
+    pub fn update_expired_keys_mode(&mut self) {
+        let keeps = self.data.is_imported
+            || self.replication.is_replica()
+            || self.pause.until_ms(self.env.now_ms()).is_some();
+        self.data.settings.expired_keys = if keeps { ExpiredKeys::Hide } else { ExpiredKeys::Delete };
+    }
+
+    /// Tells the cluster state machine how far replication has come.
+    pub fn update_cluster_facts(&mut self) {
+        self.cluster.set_replication(self.replication.facts());
+    }
+}
