@@ -99,7 +99,7 @@ impl<T: Threads> CoordinatorLock<T> {
     }
 
     /// Runs the coordinator's jobs until this core is released, and for a moment those that follow, if it `may_linger`.
-    pub fn attend<S: Any>(&self, me: u16, state: &mut S, may_linger: impl Fn(&S) -> bool) {
+    pub fn attend<S: Any>(&self, me: u16, state: &mut S, may_linger: impl Fn(&mut S) -> bool) {
         let since = Instant::now();
         self.seat(me).attends.store(true, SeqCst);
         self.run_jobs(me, state);

@@ -1,14 +1,32 @@
-//! A core's share in *units*: commands, transactions and scripts that run atomically on the keys of any cores.
-//! `coordinator::jobs` begins and ends them, `ingress::cross_core` runs their commands.
+//! Cross-core transactions: commands, MULTI blocks and scripts that run atomically on the keys of any cores.
+//!
+//! A cross-core transaction runs on the core of its client, the *coordinator*. That core takes the coordinator lock of
+//! the process (`runtime::coordinator`), sends *jobs* to its siblings, and holds each sibling from its first job to the
+//! end. Keys change only on the core that owns them, so snapshots, WATCH, notifications and memory accounting work as
+//! for any command. Each core propagates its share as one batch.
+//!
+//! - This file: the state of a core, as a coordinator and as a participant.
+//! - `protocol`: [`Coordinate`], which begins and ends a transaction and runs its jobs.
+//!
+//! `ingress::cross_core` runs the commands of clients this way.
 
-pub mod jobs;
+mod protocol;
+mod shims;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use base::Slot;
 use smallvec::SmallVec;
 
+use crate::mesh::Mesh;
+use crate::mesh::message::Message;
+use crate::mesh::sized_message::SizedMessage;
+use crate::process::Process;
 use crate::process::session::SessionId;
+
+pub use protocol::Coordinate;
 
 /// Numbers of cores.
 pub type Cores = SmallVec<[u16; 8]>;
@@ -21,27 +39,103 @@ pub fn distinct(cores: impl IntoIterator<Item = u16>) -> Cores {
     cores
 }
 
-/// A core's state regarding units, its own and those of its siblings.
+#[deprecated = "ingress: use coordinator::Coordinator"]
+pub type Unit = Coordinator;
+
+/// The part of a core in cross-core transactions, its own and those of its siblings.
 #[derive(Default)]
-pub struct Unit {
-    /// The commands that run now belong to a unit of this core.
+pub struct Coordinator {
+    #[deprecated = "ingress: use is_open(); `is_open || is_held` is in_transaction(); to set it, Coordinate::resume_cross_core()"]
     pub is_open: bool,
-    /// This core has the lead. It keeps it while a script of its unit is suspended.
+    #[deprecated = "ingress: use has_lock()"]
     pub leads: bool,
-    /// The siblings that it holds.
-    pub held: Cores,
-    /// Slots that any command of the unit may use, with the cores that have confirmed this.
-    pub owners: BTreeMap<Slot, u16>,
-    /// The entry of a reply queue that waits for the files of the siblings, while the unit's script is suspended.
-    pub commit: Option<(SessionId, u32)>,
-    /// This core runs jobs of another one now.
+    /// The siblings that this core holds.
+    held: Cores,
+    /// Slots that any command of the transaction may use, with the cores that have confirmed this.
+    owners: BTreeMap<Slot, u16>,
+    /// The entry of a reply queue that waits for the files of the siblings, while the script is suspended.
+    commit: Option<(SessionId, u32)>,
+    #[deprecated = "ingress: use is_held(); `is_open || is_held` is in_transaction()"]
     pub is_held: bool,
-    /// It has a batch open for that core's unit.
-    pub has_batch: bool,
-    /// Cores whose units this one has held back. They are told when to try again.
-    pub postponed: BTreeSet<u16>,
-    /// Whether it is counted in `Process::cores_holding_writes`.
+    /// This core has a batch open for the transaction of a sibling.
+    has_batch: bool,
+    /// Cores whose transactions this one has held back. They are told when to try again.
+    postponed: BTreeSet<u16>,
+    #[deprecated = "ingress: use coordinator.publish_obstacles(process, holds_writes, refuses)"]
     pub holds_writes: bool,
-    /// Whether it is counted in `Process::cores_refusing`.
+    #[deprecated = "ingress: use coordinator.publish_obstacles(process, holds_writes, refuses)"]
     pub refuses: bool,
+}
+
+/// Lends the state for reading.
+pub trait HasCoordinator {
+    fn coordinator(&self) -> &Coordinator;
+}
+
+impl Coordinator {
+    /// Whether the commands that run now belong to a transaction that this core coordinates.
+    #[inline]
+    pub fn is_open(&self) -> bool {
+        self.is_open
+    }
+
+    /// Whether this core has the coordinator lock. It keeps it while a script of its transaction is suspended.
+    #[inline]
+    pub fn has_lock(&self) -> bool {
+        self.leads
+    }
+
+    /// Whether this core runs the jobs of a sibling now.
+    #[inline]
+    pub fn is_held(&self) -> bool {
+        self.is_held
+    }
+
+    /// Whether this core takes part in a transaction, its own or that of a sibling.
+    #[inline]
+    pub fn in_transaction(&self) -> bool {
+        self.is_open || self.is_held
+    }
+
+    /// The number of siblings that this core holds.
+    pub fn held_count(&self) -> usize {
+        self.held.len()
+    }
+
+    /// The core that has confirmed, in the open transaction, that any command may use `slot`.
+    pub fn confirmed_owner(&self, slot: Slot) -> Option<u16> {
+        self.owners.get(&slot).copied()
+    }
+
+    /// Notes owners of slots until the transaction ends or is suspended.
+    pub fn confirm_owners(&mut self, owners: impl IntoIterator<Item = (Slot, u16)>) {
+        self.owners.extend(owners);
+    }
+
+    /// Notes that the transaction of the core `coordinator` has to wait for this one.
+    pub fn postpone(&mut self, coordinator: u16) {
+        self.postponed.insert(coordinator);
+    }
+
+    /// Tells the cores whose transactions this one has held back to try again.
+    pub fn retry_postponed(&mut self, mesh: &mut Mesh) {
+        for core in mem::take(&mut self.postponed) {
+            mesh.send(core, SizedMessage::new(|| Message::RetryUnits));
+        }
+    }
+
+    /// Lets the process know whether this core holds back writes, and whether it refuses some commands.
+    #[inline]
+    pub fn publish_obstacles(&mut self, process: &Process, holds_writes: bool, refuses: bool) {
+        count_in(&process.cores_holding_writes, &mut self.holds_writes, holds_writes);
+        count_in(&process.cores_refusing, &mut self.refuses, refuses);
+    }
+}
+
+fn count_in(count: &AtomicUsize, is_counted: &mut bool, belongs: bool) {
+    match (mem::replace(is_counted, belongs), belongs) {
+        (false, true) => count.fetch_add(1, Ordering::Relaxed),
+        (true, false) => count.fetch_sub(1, Ordering::Relaxed),
+        _ => 0,
+    };
 }

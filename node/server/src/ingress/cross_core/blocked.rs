@@ -12,6 +12,7 @@ use crate::blocking::unblock::WaitResult;
 use crate::blocking::{Blocked, Spread};
 use crate::client::reply_queue::ReplyEntry;
 use crate::command::{Demand, Obstacle};
+use crate::coordinator::Coordinate;
 use crate::coordinator::distinct;
 use crate::core::Core;
 use crate::ingress::cross_core::keys::{Request, copies};
@@ -86,7 +87,8 @@ impl Core {
 
     /// Gives the client its reply, behind the append-only files of the cores that took part.
     fn finish_spread_wait(&mut self, session: SessionId, resp: &[u8], end: WaitResult) {
-        let commits = if self.env.config().persistence.appendonly { self.coordinator.held.len() } else { 0 };
+        let commits =
+            if self.env.config().persistence.appendonly { self.coordinator.held_count() } else { 0 };
         let commit = self.on_core(session.core, |home| {
             let client = home.clients.table.get(session.index).filter(|_| commits > 0);
             let commit = client.map(|client| {

@@ -88,8 +88,8 @@ impl Core {
         let slots: SmallVec<[Slot; 12]> = keys.iter().map(|key| key_slot(key)).collect();
         self.confirm_owners(&slots);
         let question = Question { leader: self.env.index(), demand, context };
-        let owner = |(key, slot): (&&[u8], Slot)| match self.coordinator.owners.get(&slot) {
-            Some(core) => Ok(*core),
+        let owner = |(key, slot): (&&[u8], Slot)| match self.coordinator.confirmed_owner(slot) {
+            Some(core) => Ok(core),
             None => self.follow_key(question, key),
         };
         keys.iter().zip(slots).map(owner).collect()
@@ -97,7 +97,7 @@ impl Core {
 
     /// The usual case, in one job for all: the cores that this one takes for the owners are, and admit any command.
     pub fn confirm_owners(&mut self, slots: &[Slot]) {
-        let new = slots.iter().filter(|slot| !self.coordinator.owners.contains_key(slot));
+        let new = slots.iter().filter(|slot| self.coordinator.confirmed_owner(**slot).is_none());
         let guesses: SmallVec<[(Slot, u16); 12]> = new
             .map(|slot| (*slot, self.cluster.serving_sibling(*slot).unwrap_or(self.env.index())))
             .collect();
@@ -111,7 +111,7 @@ impl Core {
         });
         let is_confirmed =
             |(_, core): &(Slot, u16)| cores.binary_search(core).is_ok_and(|place| confirmed[place]);
-        self.coordinator.owners.extend(guesses.into_iter().filter(is_confirmed));
+        self.coordinator.confirm_owners(guesses.into_iter().filter(is_confirmed));
     }
 
     /// Whether the cluster is up, and no pause or migration holds commands back.
@@ -167,7 +167,7 @@ impl Core {
     fn obstacle(&mut self, question: Question, is_migrating: bool) -> Result<(), Obstacle> {
         let admitted = self.check_owner(question.demand, is_migrating);
         if let Err(Obstacle::Later) = admitted {
-            self.coordinator.postponed.insert(question.leader);
+            self.coordinator.postpone(question.leader);
         }
         admitted
     }

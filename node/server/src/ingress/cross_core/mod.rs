@@ -24,6 +24,7 @@ use crate::client::transaction::Transaction;
 use crate::cluster_node::route;
 use crate::cluster_node::route::KeySlots;
 use crate::command::{Demand, Obstacle};
+use crate::coordinator::Coordinate;
 use crate::core::Core;
 use crate::ingress::cross_core::all_cores::is_on_all_keys;
 use crate::ingress::cross_core::keys::keys_of;
@@ -154,22 +155,13 @@ impl Core {
             client.release_ready(&mut self.clients.spare_queues);
         }
         if suspended.is_some() {
-            self.coordinator.commit = commit.map(|reply_seq| (session, reply_seq));
+            commit.into_iter().for_each(|reply_seq| self.request_commits_later(session, reply_seq));
             self.set_siblings_busy(suspended);
             self.release_siblings();
         } else {
             self.end_unit(!client.blocked);
         }
         Ok(())
-    }
-
-    /// Ends a unit whose script had been suspended.
-    pub fn end_suspended_unit(&mut self) {
-        self.set_siblings_busy(None);
-        if let Some((session, reply_seq)) = self.coordinator.commit.take() {
-            self.request_commits(session, reply_seq);
-        }
-        self.end_unit(true);
     }
 
     /// Asks the owners of all named keys whether the request may run. If a transaction may, its watches end.

@@ -1,0 +1,255 @@
+//! The beginning and the end of a cross-core transaction, and the jobs by which it works on other cores.
+//!
+//! While a script of the transaction is suspended, the siblings run their event loops and answer BUSY.
+
+use std::mem;
+use std::sync::{Mutex, PoisonError};
+
+use commands::{Error, ExpiredKeys};
+use resp::Reply;
+use smallvec::SmallVec;
+
+use crate::coordinator::{Coordinator, Cores, HasCoordinator, distinct};
+use crate::keyspace::Data;
+use crate::mesh::Mesh;
+use crate::process::env::{Env, HasEnv};
+use crate::process::session::SessionId;
+use crate::propagation::Propagation;
+
+const STOPPING: Error = Error::new("ERR The server is shutting down");
+
+view! {
+    /// What the protocol itself uses of a core. Only this module can reach the parts.
+    pub struct Participant<'a> {
+        env: &'a Env,
+        coordinator: &'a mut Coordinator,
+        mesh: &'a mut Mesh,
+        data: &'a mut Data,
+        propagation: &'a mut Propagation,
+    }
+    pub trait HasParticipant { fn participant(&mut self); }
+}
+
+impl Participant<'_> {
+    fn release_siblings(&mut self) {
+        self.coordinator.is_open = false;
+        self.coordinator.owners.clear();
+        self.coordinator.held.drain(..).for_each(|core| self.env.process().lead.release(core));
+    }
+
+    fn close(&mut self) {
+        self.release_siblings();
+        if mem::take(&mut self.coordinator.leads) {
+            self.env.process().lead.unlock(self.env.index());
+        }
+    }
+}
+
+/// Runs cross-core transactions. A job gets its core as `Self`, so it may touch there what its caller may touch here.
+pub trait Coordinate: HasEnv + HasCoordinator + HasParticipant + Sized + 'static {
+    /// The BUSY error, if a script keeps this core busy.
+    fn busy_script_error(&self) -> Option<Error>;
+
+    /// Brings this core up to date before a job of a sibling, if it `is_first` in its transaction. Returns whether the
+    /// transaction may write here.
+    fn prepare_for_job(&mut self, is_first: bool) -> bool;
+
+    /// Serves this core's blocked clients in their order. Returns true if it stopped at one that waits on several cores.
+    fn serve_local_waiters(&mut self) -> bool;
+
+    /// Serves the client at which [`Coordinate::serve_local_waiters`] stopped on `core`.
+    fn serve_cross_core_waiter(&mut self, core: u16);
+
+    #[doc(hidden)]
+    fn end_job_batch(&mut self);
+
+    /// The numbers of all cores of the process.
+    fn all_cores(&self) -> Cores {
+        (0..self.env().process().cores.len() as u16).collect()
+    }
+
+    /// The numbers of the other cores.
+    fn sibling_cores(&self) -> Cores {
+        self.all_cores().into_iter().filter(|core| *core != self.env().index()).collect()
+    }
+
+    /// This core and those that it holds.
+    fn cores_of_transaction(&self) -> Cores {
+        distinct(self.coordinator().held.iter().copied().chain([self.env().index()]))
+    }
+
+    /// Begins a transaction. One that `needs_siblings` waits for the lock, and this core's keys may change meanwhile.
+    ///
+    /// # Errors
+    /// A script keeps the process busy, or the process is stopping.
+    fn begin_cross_core(&mut self, needs_siblings: bool) -> Result<(), Error> {
+        self.busy_script_error().map_or(Ok(()), Err)?;
+        if needs_siblings && has_siblings(self) {
+            self.participant().mesh.send_early();
+            if !lock(self, |host| host.busy_script_error().is_some()) {
+                return Err(self.busy_script_error().expect("only a script ends the wait"));
+            }
+            if self.env().process().is_stopping() {
+                self.participant().close();
+                return Err(STOPPING);
+            }
+            self.env().update_clock();
+        }
+        self.participant().coordinator.is_open = true;
+        Ok(())
+    }
+
+    /// Ends a transaction. If it `serves_blocked`, the clients that wait for keys it wrote come before anything else.
+    fn end_cross_core(&mut self, serves_blocked: bool) {
+        if !self.coordinator().leads && has_siblings(self) {
+            self.participant().close();
+            if serves_blocked {
+                self.serve_waiters();
+            }
+            return;
+        }
+        loop {
+            let cores = self.cores_of_transaction();
+            let due = self.on_cores(&cores, |host| {
+                if mem::take(&mut host.participant().coordinator.has_batch) {
+                    host.end_job_batch();
+                }
+                serves_blocked && host.serve_local_waiters()
+            });
+            let Some(place) = due.iter().position(|is_due| *is_due) else {
+                return self.participant().close();
+            };
+            self.serve_cross_core_waiter(cores[place]);
+        }
+    }
+
+    /// Serves the clients that are blocked on written keys. Within a transaction this is left to its end.
+    fn serve_waiters(&mut self) {
+        if !self.coordinator().in_transaction()
+            && self.serve_local_waiters()
+            && self.begin_cross_core(true).is_ok()
+        {
+            self.end_cross_core(true);
+        }
+    }
+
+    /// Runs `job` on each of `cores`, which must be distinct, and returns the results in that order. A result with
+    /// memory of its own must be a `Parcel`.
+    fn on_cores<R: Send>(&mut self, cores: &[u16], job: impl Fn(&mut Self) -> R + Sync) -> SmallVec<[R; 4]> {
+        if cores.iter().all(|core| *core == self.env().index()) {
+            return cores.iter().map(|_| job(self)).collect();
+        }
+        let results: SmallVec<[Mutex<Option<R>>; 4]> = cores.iter().map(|_| Mutex::new(None)).collect();
+        send_job(self, cores, &|host| {
+            let place =
+                cores.iter().position(|one| *one == host.env().index()).expect("the job runs on these cores");
+            *results[place].lock().unwrap_or_else(PoisonError::into_inner) = Some(job(host));
+        });
+        results.into_iter().filter_map(|result| result.into_inner().ok().flatten()).collect()
+    }
+
+    /// Like [`Coordinate::on_cores`], for one core.
+    fn on_core<R: Send>(&mut self, core: u16, job: impl Fn(&mut Self) -> R + Sync) -> R {
+        self.on_cores(&[core], job).pop().expect("each core has a result")
+    }
+
+    /// Has the other cores of the transaction answer the entry `reply_seq` of a client when their append-only files have
+    /// what the transaction wrote. Returns the number of answers to come.
+    fn request_commits(&mut self, session: SessionId, reply_seq: u32) -> usize {
+        let mut cores = self.cores_of_transaction();
+        cores.retain(|core| *core != session.core);
+        self.on_cores(&cores, |host| host.participant().mesh.reply(session, reply_seq, &Reply::default()))
+            .len()
+    }
+
+    /// Requests the commits for the entry `reply_seq` of a client when the suspended script has ended.
+    fn request_commits_later(&mut self, session: SessionId, reply_seq: u32) {
+        self.participant().coordinator.commit = Some((session, reply_seq));
+    }
+
+    /// Lets the held cores run their event loops while a script is suspended. This core keeps the lock.
+    fn suspend_cross_core(&mut self) {
+        self.participant().release_siblings();
+    }
+
+    /// Continues the transaction of a suspended script.
+    fn resume_cross_core(&mut self) {
+        self.participant().coordinator.is_open = true;
+    }
+
+    /// Ends a transaction whose script had been suspended.
+    fn end_resumed_cross_core(&mut self) {
+        if let Some((session, reply_seq)) = self.participant().coordinator.commit.take() {
+            self.request_commits(session, reply_seq);
+        }
+        self.end_cross_core(true);
+    }
+
+    /// Runs the jobs of a sibling's transaction, if one waits for this core.
+    #[inline]
+    fn attend_to_coordinator(&mut self, handle_messages: impl FnOnce(&mut Self) -> bool) {
+        let index = self.env().index();
+        if self.env().process().lead.is_wanted(index) {
+            // A worker that takes a job from a queue must find what was sent before the job, in the same pipeline.
+            handle_messages(self);
+            self.participant().coordinator.is_held = true;
+            self.env()
+                .process()
+                .clone()
+                .lead
+                .attend(index, self, |host| !host.participant().mesh.has_incoming());
+            self.participant().coordinator.is_held = false;
+            self.env().update_clock();
+        }
+    }
+
+    /// Waits, when the process stops, until no transaction can need this core any more.
+    fn leave_transactions(&mut self) {
+        if self.coordinator().leads || lock(self, |_| false) {
+            self.participant().close();
+        }
+    }
+}
+
+fn has_siblings(host: &impl HasEnv) -> bool {
+    host.env().process().cores.len() > 1
+}
+
+/// Waits for the coordinator lock, and runs the jobs of earlier coordinators meanwhile.
+fn lock<H: Coordinate>(host: &mut H, gives_up: fn(&H) -> bool) -> bool {
+    host.participant().coordinator.is_held = true;
+    let has_lock = host.env().process().clone().lead.lock(host.env().index(), host, gives_up);
+    let state = host.participant().coordinator;
+    (state.leads, state.is_held) = (has_lock, false);
+    has_lock
+}
+
+/// Runs a job on siblings with the clock and the modes of this core.
+fn send_job<H: Coordinate>(host: &mut H, cores: &[u16], job: &(dyn Fn(&mut H) + Sync)) {
+    let Participant { env, coordinator, data, propagation, .. } = host.participant();
+    let (sender, now_ms, in_batch) = (env.index(), env.now_ms(), propagation.batch.is_open());
+    let (propagate_to, replays) = (propagation.propagate_to, data.settings.expired_keys == ExpiredKeys::Keep);
+    let before = coordinator.held.clone();
+    coordinator.held.extend(cores.iter().copied().filter(|core| *core != sender && !before.contains(core)));
+    env.process().clone().lead.run(sender, host, cores, &|state| {
+        let host: &mut H = state.downcast_mut().expect("all cores are of one type");
+        let index = host.env().index();
+        if index == sender {
+            return job(host);
+        }
+        host.env().set_clock(now_ms);
+        let joins_batch = host.prepare_for_job(!before.contains(&index)) && in_batch;
+        let Participant { coordinator, data, propagation, .. } = host.participant();
+        if joins_batch && !mem::replace(&mut coordinator.has_batch, true) {
+            propagation.batch.begin();
+        }
+        let own_targets = mem::replace(&mut propagation.propagate_to, propagate_to);
+        let own_mode = replays.then(|| mem::replace(&mut data.settings.expired_keys, ExpiredKeys::Keep));
+        job(host);
+        let Participant { data, propagation, .. } = host.participant();
+        if let Some(mode) = own_mode {
+            data.settings.expired_keys = mode;
+        }
+        propagation.propagate_to = own_targets;
+    });
+}
