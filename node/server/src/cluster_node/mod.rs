@@ -11,7 +11,6 @@
 
 pub mod bus;
 pub mod handlers;
-pub mod links;
 pub mod maintenance;
 pub mod nodes_file;
 pub mod nodes_file_state;
@@ -22,7 +21,7 @@ pub mod slots_reply;
 
 pub use shims::*;
 
-use crate::cluster_node::links::Bus;
+use crate::cluster_node::bus::Bus;
 use crate::cluster_node::nodes_file_state::NodesFile;
 use crate::cluster_node::slots_reply::SlotsReply;
 

@@ -23,11 +23,31 @@ use crate::cluster_node::route::KeySlots;
 use crate::core::Core;
 use crate::process::fatal;
 use crate::propagation::batch::is_empty_hdel;
-use crate::replication::inbound::Inbound;
-use crate::replication::upstream_state::Link;
+use crate::replication::upstream::Link;
+use resp::Reply;
 
 /// The master's own limits have already been applied, so this node sets none.
 const LIMITS: Limits = Limits { bulk_max: i64::MAX, authenticated: true };
+
+/// The part of the master's stream that is not applied yet.
+#[derive(Default)]
+pub struct Inbound {
+    /// What is not parsed yet.
+    pub input: Input,
+    /// The commands of a transaction whose EXEC has not arrived.
+    pub queue: Option<Vec<Queued>>,
+    /// That transaction as it was sent.
+    pub queued_bytes: Reply,
+    /// The master asked for an acknowledgement.
+    pub ack_asked: bool,
+}
+
+impl Inbound {
+    /// The number of bytes received and not applied.
+    pub fn len(&self) -> usize {
+        self.queued_bytes.len() + self.input.len()
+    }
+}
 
 /// Whether a command failed for an option, a type or a database that this server lacks, and not for the state of a key.
 fn is_not_understood(command: CommandRef, error: &commands::Error) -> bool {

@@ -6,7 +6,7 @@ use crate::client::connection::Closing;
 use crate::core::Core;
 use crate::replication::PING;
 use crate::replication::replicas::{Replica, ReplicaState};
-use crate::replication::upstream_state::{Link, Upstream};
+use crate::replication::upstream::{Link, Upstream};
 
 impl Core {
     /// Sends PINGs and acknowledgements, closes dead connections, and begins full synchronizations that are due.

@@ -13,8 +13,8 @@ use runtime::executor;
 use runtime::log::notice;
 
 use crate::core::Core;
-use crate::replication::upstream::read;
-use crate::replication::upstream_state::{Link, LinkError, READ_BYTES};
+use crate::replication::connect::read;
+use crate::replication::upstream::{Link, LinkError, READ_BYTES};
 use crate::storage::load_options::{ExistingKeys, ExpiredPolicy, Progress};
 use crate::storage::load_progress::Loading;
 use crate::storage::staged_load::StagedLoad;

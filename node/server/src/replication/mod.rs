@@ -10,19 +10,16 @@
 //! - `waits`: clients blocked by WAIT and WAITAOF.
 
 pub mod apply;
+pub mod connect;
 pub mod cron;
 pub mod feed;
 pub mod full_sync;
-pub mod full_sync_state;
 pub mod handlers;
-pub mod inbound;
 pub mod load_snapshot;
 pub mod replicas;
 pub mod role;
 mod shims;
 pub mod upstream;
-pub mod upstream_state;
-pub mod wait;
 pub mod waits;
 
 use replication::{Backlog, History, Id};
@@ -33,17 +30,18 @@ use store::DbIndex;
 use crate::process::random_u64;
 use crate::process::session::SessionId;
 use crate::propagation::batch::{DatabaseSpan, MULTI, select};
-use crate::replication::full_sync_state::FullSyncs;
-use crate::replication::inbound::Inbound;
+use crate::replication::apply::Inbound;
+use crate::replication::full_sync::FullSyncs;
 use crate::replication::replicas::Replicas;
-use crate::replication::upstream_state::Link;
+use crate::replication::upstream::Link;
 use crate::replication::waits::Waits;
 use crate::storage::load_progress::Loading;
 
 pub use feed::{HasReplicaFeed, replica_output_limit};
 pub use replicas::Replica;
 pub use shims::*;
-pub use upstream_state::{READ_BYTES, Upstream};
+pub use upstream as upstream_state;
+pub use upstream::{READ_BYTES, Upstream};
 
 /// Asks replicas to acknowledge their offset.
 const GET_ACK: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";

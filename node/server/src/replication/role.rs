@@ -19,7 +19,7 @@ use replication::{History, Id};
 
 use crate::core::Core;
 use crate::process::env::Env;
-use crate::replication::upstream_state::Upstream;
+use crate::replication::upstream::Upstream;
 use crate::replication::{Replication, random_id};
 use cluster::Cluster;
 
