@@ -4,19 +4,24 @@
 //! These types only record and summarize. `core` feeds them, and `server_commands` replies with their contents.
 
 pub mod commandlog;
+mod counters;
 pub mod cpu;
 pub mod hotkeys;
 pub mod latency;
 pub mod loop_stats;
-pub mod record;
+mod record;
 pub mod run_times;
 pub mod sample;
 pub mod secrets;
+mod shims;
 pub mod slot_stats;
 pub mod stats;
 pub mod value;
 
+use config::{Config, SlotBalance};
 use runtime::clock::CommandTimer;
+
+pub use crate::telemetry::record::CommandRun;
 
 use crate::telemetry::commandlog::CommandLog;
 use crate::telemetry::hotkeys::Hotkeys;
@@ -28,17 +33,33 @@ use crate::telemetry::stats::Stats;
 #[derive(Default)]
 pub struct Telemetry {
     /// Counters for INFO.
+    #[deprecated = "telemetry: use the methods of Telemetry in telemetry/counters.rs and record.rs (count_input, count_write, count_lookups, count_error(&error), count_rejected, count_call, add_run_time, commands_processed...)"]
     pub stats: Stats,
     /// Cost of each slot.
+    #[deprecated = "telemetry: use the methods of Telemetry in telemetry/slot_stats/record.rs (counts_slots, begin_request, resume_request, bill_slot, finish_request, slot_cost...), and telemetry.apply_config(&config)"]
     pub slot_stats: SlotStats,
     /// Slow commands, and those with large requests or replies.
+    #[deprecated = "telemetry: use telemetry.log_mark(), telemetry.set_log_client(mark, peer, name) (it compares the mark itself), set_log_client_of, apply_config(&config)"]
     pub commandlog: CommandLog,
     /// Hot keys tracked by HOTKEYS.
+    #[deprecated = "telemetry: use telemetry.record_hot_keys"]
     pub hotkeys: Hotkeys,
     /// Samples of the latency monitor.
+    #[deprecated = "telemetry: use telemetry.note_latency(env, event, elapsed)"]
     pub latency: Latency,
     /// Measures the run times of a pipeline's commands.
+    #[deprecated = "telemetry: use telemetry.timer()"]
     pub command_timer: CommandTimer,
     /// The last command wrote and counted its error reply itself, so it must be counted as failed.
+    #[deprecated = "telemetry: use telemetry.count_script_errors(&codes, failed), telemetry.take_script_failure()"]
     pub error_counted: bool,
+}
+
+impl Telemetry {
+    /// Applies the thresholds of the command log, and turns the slot statistics on or off.
+    pub fn apply_config(&mut self, config: &Config) {
+        self.commandlog.apply_config(&config.insight);
+        let balances = config.ringmaster.slot_balance != SlotBalance::Off;
+        self.slot_stats.switch(config.insight.cluster_slot_stats_enabled || balances);
+    }
 }

@@ -1,94 +1,124 @@
 //! Counts commands and their errors.
 
-use crate::core::Core;
-use crate::telemetry::commandlog::LogReason;
-use commands::Args;
-use commands::CommandResult;
-use commands::Error;
-use commands::table;
-use commands::table::CommandRef;
-use resp::Reply;
-use runtime::clock::TscInstant;
 use std::time::Duration;
 
-impl Core {
-    /// Counts a server command that has completed. One whose script was suspended is counted when the script ends.
-    pub fn count_server_command(
-        &mut self,
-        command: CommandRef,
-        args: &Args<'_>,
-        start: TscInstant,
-        failed: bool,
-        bytes_out: usize,
-    ) {
-        let failed = failed | std::mem::take(&mut self.telemetry.error_counted);
-        self.count(command, args, start, failed, false);
-        self.note_hot_keys(command, args, start, bytes_out);
-        self.log_large_reply(command, args, bytes_out);
+use commands::table::{self, CommandRef};
+use commands::{Args, CommandResult, Error};
+use resp::Reply;
+use runtime::clock::{CommandTimer, TscInstant};
+
+use crate::process::env::Env;
+use crate::telemetry::Telemetry;
+use crate::telemetry::commandlog::LogReason;
+
+/// A command that has run.
+#[derive(Clone, Copy)]
+pub struct CommandRun<'a> {
+    pub command: CommandRef,
+    pub args: &'a Args<'a>,
+    pub start: TscInstant,
+    /// Whether it ended with an error.
+    pub failed: bool,
+    /// Whether it ran within a transaction or a script, whose own run time already covers it.
+    pub is_nested: bool,
+}
+
+impl Telemetry {
+    /// The clock that measures the run times of a pipeline's commands.
+    #[inline(always)]
+    pub fn timer(&mut self) -> &mut CommandTimer {
+        &mut self.command_timer
+    }
+
+    /// The number of commands that have run since the statistics were last reset.
+    #[inline(always)]
+    pub fn commands_processed(&self) -> u64 {
+        self.stats.commands
     }
 
     /// Counts a run in the statistics, the latency monitor and the slow log.
     #[inline(always)]
-    pub fn count(
-        &mut self,
-        command: CommandRef,
-        args: &Args<'_>,
-        start: TscInstant,
-        failed: bool,
-        is_data: bool,
-    ) {
-        let elapsed_ns = self.telemetry.command_timer.end(start);
-        let us = self.telemetry.stats.count_call(
-            &command,
-            elapsed_ns,
-            failed,
-            self.env.config().insight.latency_tracking,
-        );
-        // Count only top-level commands: the time of a transaction or script already covers its commands. A data
-        // command opens a propagation batch of its own, hence a depth of 1.
-        if self.telemetry.slot_stats.is_on() && self.propagation.batch.depth() <= u32::from(is_data) {
-            self.telemetry.slot_stats.add_run_time(us);
+    pub fn count_command(&mut self, env: &Env, run: CommandRun<'_>) {
+        let CommandRun { command, args, start, failed, is_nested } = run;
+        let elapsed_ns = self.command_timer.end(start);
+        let us = self.count_call(env, command, elapsed_ns, failed);
+        if self.slot_stats.is_on() && !is_nested {
+            self.slot_stats.add_run_time(us);
         }
-        let latency_ms = self.env.config().insight.latency_monitor_threshold;
-        if latency_ms > 0 {
+        if env.config().insight.latency_monitor_threshold > 0 {
             let event = if command.has(table::FAST) { "fast-command" } else { "command" };
-            self.telemetry.latency.observe(
-                event,
-                Duration::from_nanos(elapsed_ns),
-                latency_ms,
-                self.env.now_ms(),
-            );
+            self.note_latency(env, event, Duration::from_nanos(elapsed_ns));
         }
-        if self.telemetry.commandlog.is_over_threshold(LogReason::Slow, elapsed_ns) {
-            self.log_command(LogReason::Slow, command, args, elapsed_ns / 1000);
+        if self.commandlog.is_over_threshold(LogReason::Slow, elapsed_ns) {
+            self.log_command(env, LogReason::Slow, command, args, elapsed_ns / 1000);
         }
+    }
+
+    /// Counts a server command that has replied with `bytes_out` bytes. One whose script was suspended is counted when
+    /// the script ends. `in_script`: a script called it.
+    pub fn count_server_command(
+        &mut self,
+        env: &Env,
+        run: CommandRun<'_>,
+        bytes_out: usize,
+        in_script: bool,
+    ) {
+        let failed = run.failed | self.take_script_failure();
+        self.count_command(env, CommandRun { failed, ..run });
+        self.record_hot_keys(run.command, run.args, run.start, bytes_out, in_script);
+        self.log_large_reply(env, run.command, run.args, bytes_out);
+    }
+
+    /// Counts a call in the statistics only, and returns its run time in microseconds, as it was counted.
+    #[inline(always)]
+    pub fn count_call(&mut self, env: &Env, command: CommandRef, nanoseconds: u64, failed: bool) -> u64 {
+        self.stats.count_call(&command, nanoseconds, failed, env.config().insight.latency_tracking)
+    }
+
+    /// Adds run time to a command whose call is counted separately, because it blocked or was split. Returns the time
+    /// like [`Telemetry::count_call`].
+    pub fn add_run_time(&mut self, command: CommandRef, nanoseconds: u64) -> u64 {
+        self.stats.add_run_time(&command, nanoseconds)
+    }
+
+    /// Counts a command that is rejected before it runs.
+    pub fn count_rejected(&mut self, command: CommandRef) {
+        self.stats.command(&command).rejected += 1;
+    }
+
+    /// Counts a command that is rejected before it runs, and returns the error.
+    pub fn reject_command(&mut self, command: CommandRef, error: Error) -> CommandResult {
+        self.count_rejected(command);
+        Err(error)
+    }
+
+    /// Counts an error reply.
+    pub fn count_error(&mut self, error: &Error) {
+        self.stats.error(error.code());
+    }
+
+    /// Counts an error and replies with it.
+    pub fn reply_error(&mut self, reply: &mut Reply, error: &Error) {
+        self.count_error(error);
+        reply.error(error.as_str());
     }
 
     /// Counts an error and replies with it. What the failed command has written to `reply` since `mark` is dropped: a
     /// handler may find an error after it began its reply.
     pub fn fail(&mut self, reply: &mut Reply, mark: (usize, usize), error: &Error) {
         reply.truncate(mark);
-        self.telemetry.stats.error(error.code());
-        reply.error(error.as_str());
+        self.reply_error(reply, error);
     }
-}
 
-impl Core {
-    /// Counts a command that is rejected before it runs, and returns the error.
-    pub fn reject_command(&mut self, command: CommandRef, error: Error) -> CommandResult {
-        self.telemetry.stats.command(&command).rejected += 1;
-        Err(error)
+    /// Counts the errors of a completed script, by their codes. If it `failed`, its reply is one of these errors, and
+    /// its command will be counted as failed although the handler returns no error.
+    pub fn count_script_errors(&mut self, codes: &[impl AsRef<str>], failed: bool) {
+        codes.iter().for_each(|code| self.stats.script_error(code.as_ref()));
+        self.error_counted = failed;
     }
-}
 
-impl Core {
-    /// Reports an event to the latency monitor.
-    pub fn note_event(&mut self, event: &'static str, elapsed: Duration) {
-        self.telemetry.latency.observe(
-            event,
-            elapsed,
-            self.env.config().insight.latency_monitor_threshold,
-            self.env.now_ms(),
-        );
+    /// Whether a script has failed whose command is not counted yet. It says so only once.
+    pub fn take_script_failure(&mut self) -> bool {
+        std::mem::take(&mut self.error_counted)
     }
 }

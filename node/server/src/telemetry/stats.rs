@@ -203,6 +203,11 @@ impl Stats {
         all / 1000
     }
 
+    /// Adds run time to `command` without counting a call. Returns it like [`Stats::count_call`].
+    pub fn add_run_time(&mut self, command: &CommandRef, nanoseconds: u64) -> u64 {
+        self.add_blocked_time(command, nanoseconds)
+    }
+
     /// Takes a sample for all rates, `ms` milliseconds after the last one. `cpu_us` is the total CPU time of the core's
     /// thread.
     pub fn sample_rates(&mut self, ms: u64, cpu_us: u64) {

@@ -92,7 +92,7 @@ fn serves(core: &Core, slot: Slot, of_process: bool) -> bool {
 pub fn stop(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     match core.telemetry.hotkeys.is_on() {
         true => {
-            core.stop_hotkeys();
+            core.telemetry.stop_hot_keys(&core.env);
             call.client.reply.ok();
         }
         false => call.client.reply.null(),

@@ -16,6 +16,7 @@ use commands::Args;
 use commands::table::CommandRef;
 use runtime::clock;
 
+use crate::process::random_u64;
 use crate::telemetry::cpu::Cpu;
 use crate::telemetry::hotkeys::heavy_hitters::HeavyHitters;
 
@@ -81,6 +82,8 @@ struct Session {
     selected: Cost,
     /// Cost of those that were sampled.
     sampled: Cost,
+    /// Decides which commands are sampled.
+    random: Random,
 }
 
 /// The current HOTKEYS session of a core, or the results of the last one.
@@ -108,6 +111,7 @@ impl Hotkeys {
             all: Cost::default(),
             selected: Cost::default(),
             sampled: Cost::default(),
+            random: Random::new(random_u64()),
         };
         *self = Hotkeys { session: Some(Box::new(session)), is_on: true };
     }
@@ -128,8 +132,8 @@ impl Hotkeys {
         })
     }
 
-    /// Records a command. `random` decides whether it is sampled.
-    pub fn record(&mut self, command: CommandRef, args: &Args<'_>, cost: Cost, random: &mut Random) {
+    /// Records a command.
+    pub fn record(&mut self, command: CommandRef, args: &Args<'_>, cost: Cost) {
         let Some(session) = &mut self.session else { return };
         session.all += cost;
         let (mut keys, mut is_selected) = (0, true);
@@ -143,7 +147,7 @@ impl Hotkeys {
             return;
         }
         session.selected += cost;
-        if session.plan.ratio > 1 && random.below(session.plan.ratio) != 0 {
+        if session.plan.ratio > 1 && session.random.below(session.plan.ratio) != 0 {
             return;
         }
         session.sampled += cost;

@@ -1,42 +1,44 @@
-//! Tracking hot keys for HOTKEYS. See `telemetry::hotkeys`.
+//! Starts, feeds and stops the tracking of hot keys.
 
 use commands::Args;
 use commands::table::CommandRef;
 use runtime::clock::TscInstant;
 
-use crate::core::Core;
+use crate::process::env::Env;
+use crate::telemetry::Telemetry;
 use crate::telemetry::hotkeys::{Cost, TrackingOptions};
 
-impl Core {
+impl Telemetry {
     /// Starts tracking. The caller has claimed the core for it (`Process::claim_tracking`).
-    pub fn start_hotkeys(&mut self, plan: TrackingOptions) {
-        self.telemetry.hotkeys.start(plan, self.telemetry.stats.net_bytes());
+    pub fn start_hot_keys(&mut self, options: TrackingOptions) {
+        self.hotkeys.start(options, self.stats.net_bytes());
     }
 
     /// Stops tracking and keeps the results.
-    pub fn stop_hotkeys(&mut self) {
-        self.telemetry.hotkeys.stop(self.telemetry.stats.net_bytes());
-        self.env.location().release_tracking();
+    pub(super) fn stop_hot_keys(&mut self, env: &Env) {
+        self.hotkeys.stop(self.stats.net_bytes());
+        env.location().release_tracking();
     }
 
     /// Stops tracking when its duration has passed.
-    pub fn end_hotkeys(&mut self) {
-        if self.telemetry.hotkeys.is_overdue(self.env.now_ms()) {
-            self.stop_hotkeys();
+    pub fn stop_hot_keys_if_due(&mut self, env: &Env) {
+        if self.hotkeys.is_overdue(env.now_ms()) {
+            self.stop_hot_keys(env);
         }
     }
 
     /// Records a command that started at `start` and replied with `bytes_out` bytes, if tracking is on. Commands called
-    /// by a script are not recorded: the script is.
+    /// by a script (`in_script`) are not recorded: the script is.
     #[inline]
-    pub fn note_hot_keys(
+    pub fn record_hot_keys(
         &mut self,
         command: CommandRef,
         args: &Args<'_>,
         start: TscInstant,
         bytes_out: usize,
+        in_script: bool,
     ) {
-        if self.telemetry.hotkeys.is_on() && !self.scripting.is_running() {
+        if self.hotkeys.is_on() && !in_script {
             self.track_keys(command, args, start, bytes_out);
         }
     }
@@ -44,6 +46,6 @@ impl Core {
     #[cold]
     fn track_keys(&mut self, command: CommandRef, args: &Args<'_>, start: TscInstant, bytes_out: usize) {
         let cost = Cost { ns: start.elapsed_ns(), bytes: (args.request_len() + bytes_out) as u64 };
-        self.telemetry.hotkeys.record(command, args, cost, &mut self.random);
+        self.hotkeys.record(command, args, cost);
     }
 }

@@ -14,6 +14,7 @@
 //! branch.
 
 pub mod handlers;
+mod record;
 
 use base::{SLOT_COUNT, Slot};
 
