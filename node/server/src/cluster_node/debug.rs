@@ -1,0 +1,1 @@
+//! The DEBUG subcommands of this subject.

@@ -1,0 +1,1 @@
+//! The INFO fields of this subject.
