@@ -65,7 +65,7 @@ mod tests {
         line(&mut text, row, Some(0), &Sample::plain(1e16));
         assert_eq!(
             text,
-            "# HELP ringmaster_errors_total Errors answered, by `code`\n# TYPE ringmaster_errors_total counter\n\
+            "# HELP ringmaster_errors_total Error replies, by `code`\n# TYPE ringmaster_errors_total counter\n\
              ringmaster_errors_total{core=\"2\",code=\"A\\\"\\\\\\n\"} 3\nringmaster_errors_total 0.25\n\
              ringmaster_errors_total{core=\"0\"} 10000000000000000\n"
         );

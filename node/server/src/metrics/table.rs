@@ -215,7 +215,7 @@ pub const METRICS: &[Metric] = &[
         "Execution time by `command`, if `latency-tracking` is enabled",
         Read::Many(durations),
     ),
-    counter("errors_total", "Errors answered, by `code`", Read::Many(errors)),
+    counter("errors_total", "Error replies, by `code`", Read::Many(errors)),
     gauge(
         "slowlog_entries",
         "Entries in the slow log",
