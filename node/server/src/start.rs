@@ -31,21 +31,18 @@ use crate::mesh::Mesh;
 use crate::metrics::probes;
 use crate::metrics::serve;
 use crate::process::descriptors;
-use crate::process::first_start;
-use crate::process::folders;
-use crate::process::folders::DataFiles;
+use crate::process::folders::cluster_file;
 use crate::process::host_warnings;
-use crate::process::import;
 use crate::process::listen;
 use crate::process::listeners::Listeners;
 use crate::process::own_address;
-use crate::process::resize;
 use crate::process::settings;
-use crate::process::shutdown::{Outcome, ShutdownRequest};
 use crate::process::supervisor;
 use crate::process::users;
 use crate::process::{CoreLocation, Process, WAKE_MAIN_SIGNAL, configure_log, fatal, random_u64};
+use crate::shutdown::state::{Outcome, ShutdownRequest};
 use crate::storage::aof::load::load_aof;
+use crate::storage::folders::{self, DataFiles, first_start, resize};
 use crate::storage::rdb::load::load_rdb_file;
 use crate::storage::rdb::moved_slots::gather_slots;
 use crate::tls;
@@ -273,7 +270,7 @@ fn prepare_cores(
 fn load_clusters(config: &Config, places: &[CoreLocation]) -> Result<Vec<Cluster>, String> {
     let now = clock::unix_ms();
     let configs = places.iter().enumerate().map(|(i, place)| settings::cluster_config(config, i, place));
-    let files: Vec<PathBuf> = places.iter().map(|place| folders::cluster_file(config, place)).collect();
+    let files: Vec<PathBuf> = places.iter().map(|place| cluster_file(config, place)).collect();
     let fresh = |file: &PathBuf| has_no_state(file);
     if config.ringmaster.bootstrap && files.iter().all(fresh) {
         let ip = own_address::configured(config).unwrap_or("127.0.0.1").to_owned();
@@ -307,7 +304,7 @@ fn has_no_state(file: &Path) -> bool {
 
 /// Saves the cluster state of all cores at once, if there are new ones that the others know.
 fn save_new_cores(config: &Config, places: &[CoreLocation], cores: &[CoreSetup]) -> Result<(), String> {
-    let files = places.iter().map(|place| folders::cluster_file(config, place)).zip(cores);
+    let files = places.iter().map(|place| cluster_file(config, place)).zip(cores);
     if !files.clone().any(|(file, core)| has_no_state(&file) && core.cluster.nodes().count() > 1) {
         return Ok(());
     }
@@ -421,7 +418,7 @@ async fn read_data(core: Rc<RefCell<Core>>) {
         let mut core = core.borrow_mut();
         core.check_loaded_databases().unwrap_or_else(|sentence| fatal(&sentence));
         core.update_recording();
-        let imports = import::unfinished_mark(core.env.config(), &core.env.process().cores).exists();
+        let imports = folders::unfinished_import_mark(core.env.config(), &core.env.process().cores).exists();
         if imports || core.awaits_functions(had_files) {
             core.begin_loading(0)
         } else {

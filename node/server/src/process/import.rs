@@ -6,16 +6,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use config::Config;
 
 use crate::process::CoreLocation;
-use crate::process::folders;
-
-/// While a file of this name is in the folder of the first core, a start imports the files in `dir`. So an import that
-/// was interrupted begins again.
-pub const UNFINISHED: &str = "import-unfinished";
-
-/// The path of that file.
-pub fn unfinished_mark(config: &Config, cores: &[CoreLocation]) -> PathBuf {
-    folders::folder(config, &cores[0]).join(UNFINISHED)
-}
 
 /// The state of the link to a source.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -62,4 +52,9 @@ impl Import {
     pub fn with<R>(&self, id: u64, work: impl FnOnce(&mut Source) -> R) -> Option<R> {
         self.source().as_mut().filter(|source| source.id == id).map(work)
     }
+}
+
+#[deprecated = "storage: use storage::folders::unfinished_import_mark(config, cores)"]
+pub fn unfinished_mark(config: &Config, cores: &[CoreLocation]) -> PathBuf {
+    crate::storage::folders::unfinished_import_mark(config, cores)
 }

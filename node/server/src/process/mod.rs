@@ -17,9 +17,11 @@
 //! - `session`: how cores refer to one another's clients.
 
 pub mod descriptors;
-pub mod dumps;
+#[deprecated = "storage: use storage::rdb::dumps"]
+pub mod dumps {
+    pub use crate::storage::rdb::dumps::{Holding, moved_name, sync_folder_of};
+}
 pub mod env;
-pub mod first_start;
 pub mod folders;
 pub mod host_warnings;
 pub mod import;
@@ -27,10 +29,16 @@ pub mod listen;
 pub mod listeners;
 pub mod own_address;
 pub mod reload;
-pub mod resize;
 pub mod session;
 pub mod settings;
-pub mod shutdown;
+pub mod shutdown {
+    #[deprecated = "storage: use shutdown::CoreShutdown"]
+    pub type CoreShutdown = crate::shutdown::state::CoreShutdown;
+    #[deprecated = "storage: use core.shutdown.is_ready()"]
+    pub type Step = crate::shutdown::state::Step;
+    #[deprecated = "storage: use shutdown::abort(env.process())?"]
+    pub const NONE_ASKED: commands::Error = crate::shutdown::state::NONE_ASKED;
+}
 pub mod supervisor;
 pub mod users;
 
@@ -47,12 +55,12 @@ use runtime::lead::{CoreThreads, Lead};
 use runtime::log::{self, Level, warning};
 use runtime::{clock, executor};
 
-use crate::process::dumps::Dumps;
 use crate::process::import::Import;
 use crate::process::listeners::Listeners;
 use crate::process::reload::Reload;
-use crate::process::shutdown::Shutdown;
 use crate::process::users::SharedUsers;
+use crate::shutdown::state::Shutdown;
+use crate::storage::rdb::dumps::Dumps;
 use crate::telemetry::commandlog::LogReason;
 
 /// The signal with which a core wakes up the main thread.

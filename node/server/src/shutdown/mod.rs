@@ -18,6 +18,8 @@
 //!      +--------------------- cancelled: ABORT, or a core failed <--------------------+
 //! ```
 
+pub mod state;
+
 use base::NodeId;
 use commands::Error;
 use config::shutdown as flag;
@@ -27,7 +29,7 @@ use crate::client::pause::{PauseReason, PauseScope};
 use crate::core::Core;
 use crate::migration::log::{Direction, Migration};
 use crate::process::session::SessionId;
-use crate::process::shutdown::{ShutdownRequest, Step};
+use crate::shutdown::state::{ShutdownRequest, Step};
 use crate::storage::aof::State as LogState;
 
 /// The reply to clients that requested a shutdown that failed or was cancelled.

@@ -10,6 +10,7 @@
 
 pub mod aof;
 pub mod debug;
+pub mod folders;
 pub mod handlers;
 pub mod load_options;
 pub mod load_progress;

@@ -17,8 +17,8 @@ use runtime::log::warning;
 
 use crate::core::Core;
 use crate::keyspace::snapshots::{Pull, SnapshotId};
-use crate::process::dumps;
 use crate::storage::load_options::debug_delay;
+use crate::storage::rdb::dumps;
 
 /// Bytes per write, large enough that the time spent waiting for writes does not matter.
 const WRITE_BYTES: usize = 1024 * 1024;

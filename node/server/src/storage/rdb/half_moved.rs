@@ -9,7 +9,7 @@ use cluster::SlotSet;
 use store::Databases;
 
 use crate::core::Core;
-use crate::process::dumps::{Dumps, Migrated};
+use crate::storage::rdb::dumps::{Dumps, Migrated};
 
 impl Core {
     /// Notes that MIGRATE deletes keys of `slot` here.

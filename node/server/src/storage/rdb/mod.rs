@@ -1,5 +1,6 @@
 //! RDB files: saving and loading them.
 
+pub mod dumps;
 pub mod files;
 pub mod half_moved;
 pub mod load;

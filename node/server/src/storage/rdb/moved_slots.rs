@@ -1,6 +1,6 @@
 //! Keeps the keys of slots that change cores in the files, and brings them to their owners at a start.
 //!
-//! `process::dumps` describes how RDB files do that. Append-only files need less: the new owner logs a copy of the keys
+//! `storage::rdb::dumps` describes how RDB files do that. Append-only files need less: the new owner logs a copy of the keys
 //! before it claims their slots, and the old one deletes them afterwards. So a log is right about the slots of its core.
 //!
 //! At a start all cores load their own files and tell what these hold. Then each reads from the others' files the slots
@@ -20,8 +20,8 @@ use runtime::log::{notice, warning};
 
 use crate::core::Core;
 use crate::keyspace::snapshots::{OnFlush, SnapshotOptions};
-use crate::process::dumps::{Dump, Holding, Migrated, saved_arrivals};
 use crate::storage::aof::State;
+use crate::storage::rdb::dumps::{Dump, Holding, Migrated, saved_arrivals};
 use crate::storage::rdb::files::write_snapshot_blocking;
 use crate::storage::rdb::half_moved::remove_imported;
 use crate::storage::rdb::load::read_slots;

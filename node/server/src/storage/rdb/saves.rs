@@ -14,9 +14,10 @@ use runtime::log::{notice, warning};
 
 use crate::core::Core;
 use crate::keyspace::snapshots::{OnFlush, SnapshotId, SnapshotOptions};
-use crate::process::dumps::{self, Holding};
 use crate::process::folders;
 use crate::storage::aof::State;
+use crate::storage::folders::unread;
+use crate::storage::rdb::dumps::{self, Holding};
 use crate::storage::rdb::files;
 use crate::storage::rdb::files::WriteError;
 use crate::storage::rdb::save_state::{IN_PROGRESS, NOTHING_TO_CANCEL};
@@ -101,7 +102,7 @@ impl Core {
         self.data.dirty = self.data.dirty.saturating_sub(dirty);
         self.saves.note_success(runtime::clock::unix_ms() / 1000);
         if self.aof.state() == State::On {
-            folders::unread::note_replaceable(&self.rdb_file());
+            unread::note_replaceable(&self.rdb_file());
         }
     }
 

@@ -7,31 +7,27 @@
 //! - `unread`: the files that a start does not load.
 
 mod files;
+pub mod first_start;
+pub mod resize;
 pub mod unread;
 
 use std::fs;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
-use config::{Config, reason};
+use config::Config;
 
 use crate::process::CoreLocation;
-use crate::process::import;
+use crate::process::folders::{OWN_FOLDER_CONFIG, folder};
 pub use files::{DataFiles, rename};
 
-/// Name of the cluster state file of a core that has its own folder.
-pub const OWN_FOLDER_CONFIG: &str = "nodes.conf";
+/// While a file of this name is in the folder of the first core, a start imports the files in `dir`. So an import that
+/// was interrupted begins again.
+const UNFINISHED_IMPORT: &str = "import-unfinished";
 
-/// The folder of the core at `place`.
-pub fn folder(config: &Config, place: &CoreLocation) -> PathBuf {
-    let dir = PathBuf::from(&config.general.dir);
-    place.folder.as_ref().map_or(dir.clone(), |name| dir.join(name))
-}
-
-/// The cluster state file of the core at `place`.
-pub fn cluster_file(config: &Config, place: &CoreLocation) -> PathBuf {
-    let name = if place.folder.is_none() { config.cluster.config_file.as_str() } else { OWN_FOLDER_CONFIG };
-    folder(config, place).join(name)
+/// The path of the file that marks an unfinished import.
+pub fn unfinished_import_mark(config: &Config, cores: &[CoreLocation]) -> PathBuf {
+    folder(config, &cores[0]).join(UNFINISHED_IMPORT)
 }
 
 /// Creates and locks the folders of `count` cores and returns their names. Each folder is named after the core's port at this
@@ -80,19 +76,6 @@ pub fn lock(state: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// Opens the folder `dir` and locks it until it is closed: several processes may share it, and start together.
-///
-/// # Errors
-/// A message: it cannot be opened.
-pub fn lock_briefly(dir: &Path) -> Result<fs::File, String> {
-    let folder =
-        fs::File::open(dir).map_err(|e| format!("{} cannot be opened: {}", dir.display(), reason(&e)))?;
-    // SAFETY: the descriptor is open, and the call takes no pointers. A file system that cannot lock folders is no
-    // reason not to start.
-    unsafe { libc::flock(folder.as_raw_fd(), libc::LOCK_EX) };
-    Ok(folder)
-}
-
 /// Removes what a process left that ended while it replaced the state file.
 fn remove_unfinished(state: &Path, name: &str) {
     let is_unfinished = |file: &str| {
@@ -139,7 +122,7 @@ fn plan_import(config: &Config, root: &Path, homes: &[PathBuf]) -> Result<(), St
     let is_first = !root.join(&config.cluster.config_file).is_file()
         && !homes.iter().any(|home| has_state(home) || has_data(home));
     let imports = is_first && has_data(root) && config.ingress_port() != 0 && config.ringmaster.bootstrap;
-    let mark = homes[0].join(import::UNFINISHED);
+    let mark = homes[0].join(UNFINISHED_IMPORT);
     match (imports, mark.exists()) {
         (true, _) => fs::write(&mark, ""),
         // Left by a start that was refused before its cores came to be.

@@ -13,19 +13,19 @@ use runtime::clock;
 use runtime::log::warning;
 
 use crate::process::CoreLocation;
-use crate::process::folders::{self, DataFiles};
-use crate::process::import;
+use crate::process::folders::{OWN_FOLDER_CONFIG, folder};
+use crate::storage::folders::{self, DataFiles};
 
 /// Names and keeps all that `cores` will not load. Call it before they start.
 ///
 /// # Errors
 /// A message: a file cannot be kept.
 pub fn review(config: &Config, cores: &[CoreLocation]) -> Result<(), String> {
-    let homes: Vec<PathBuf> = cores.iter().map(|core| folders::folder(config, core)).collect();
+    let homes: Vec<PathBuf> = cores.iter().map(|core| folder(config, core)).collect();
     homes.iter().try_for_each(|home| review_own(config, home))?;
     let root = Path::new(&config.general.dir);
     let is_in_use = folders::is_locked(&root.join(&config.cluster.config_file));
-    if cores.len() > 1 && !is_in_use && !import::unfinished_mark(config, cores).exists() {
+    if cores.len() > 1 && !is_in_use && !folders::unfinished_import_mark(config, cores).exists() {
         for file in DataFiles::of(config, root).present() {
             warning!(
                 "{} is not read: with several cores, each reads its own folder. Delete it if the cores have its data. \
@@ -47,7 +47,7 @@ pub fn review(config: &Config, cores: &[CoreLocation]) -> Result<(), String> {
 /// Whether `folder` is named by a port, also that of a removed core, and no process uses it.
 fn is_of_idle_core(folder: &Path) -> bool {
     let name = folder.file_stem().unwrap_or_default().to_string_lossy();
-    name.parse::<u16>().is_ok() && !folders::is_locked(&folder.join(folders::OWN_FOLDER_CONFIG))
+    name.parse::<u16>().is_ok() && !folders::is_locked(&folder.join(OWN_FOLDER_CONFIG))
 }
 
 fn review_own(config: &Config, home: &Path) -> Result<(), String> {

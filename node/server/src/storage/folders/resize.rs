@@ -12,8 +12,9 @@ use config::{Config, read_text};
 use runtime::clock;
 use runtime::log::{notice, warning};
 
-use crate::process::dumps::carry_over;
-use crate::process::folders::{self, DataFiles, OWN_FOLDER_CONFIG, rename};
+use crate::process::folders::OWN_FOLDER_CONFIG;
+use crate::storage::folders::{self, DataFiles, rename};
+use crate::storage::rdb::dumps::carry_over;
 
 /// Fits the folders to `count` cores. Returns the IDs of the cores that are gone, for [`forget`].
 ///

@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use config::Config;
 use runtime::log::notice;
 
-use crate::process::dumps::carry_over;
-use crate::process::folders::unread;
-use crate::process::folders::{OWN_FOLDER_CONFIG, is_locked, lock};
+use crate::process::folders::OWN_FOLDER_CONFIG;
+use crate::storage::folders::{is_locked, lock, unread};
+use crate::storage::rdb::dumps::carry_over;
 
 /// Where a core or a single server has its data.
 pub struct DataFiles {
