@@ -114,6 +114,12 @@ impl Listeners {
         Ok(Listeners { open: Mutex::new(open), version: AtomicU64::new(0) })
     }
 
+    /// No listeners for `cores` cores.
+    #[cfg(test)]
+    pub(super) fn none(cores: usize) -> Listeners {
+        Listeners { open: Mutex::new(vec![Vec::new(); cores]), version: AtomicU64::new(0) }
+    }
+
     fn lock(&self) -> MutexGuard<'_, Vec<Vec<Listener>>> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -36,7 +36,7 @@ pub mod shutdown {
     pub type CoreShutdown = crate::shutdown::state::CoreShutdown;
     #[deprecated = "storage: use core.shutdown.is_ready()"]
     pub type Step = crate::shutdown::state::Step;
-    #[deprecated = "storage: use shutdown::abort(env.process())?"]
+    #[deprecated = "storage: use shutdown::abort(env.process())?, which also logs and wakes the cores"]
     pub const NONE_ASKED: commands::Error = crate::shutdown::state::NONE_ASKED;
 }
 pub mod supervisor;
@@ -44,7 +44,7 @@ pub mod users;
 
 use std::ops::Range;
 use std::os::fd::{AsRawFd, OwnedFd};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 
 use acl::Users;
@@ -69,40 +69,56 @@ pub const WAKE_MAIN_SIGNAL: libc::c_int = libc::SIGUSR2;
 /// What all cores share.
 pub struct Process {
     /// Random ID of this run, 40 hex digits (`run_id` in INFO).
+    #[deprecated = "storage: use process.run_id()"]
     pub run_id: String,
     /// Path of the binary.
+    #[deprecated = "storage: use process.executable()"]
     pub executable: String,
     /// The configuration file, as an absolute path.
+    #[deprecated = "storage: use process.config_file()"]
     pub config_file: Option<PathBuf>,
     /// Measures the time since the start.
+    #[deprecated = "storage: use process.clock()"]
     pub clock: SteadyClock,
     /// The ingress port; 0 when there is none.
+    #[deprecated = "storage: use process.ingress_port() (or has_ingress())"]
     pub ingress_port: u16,
     /// The ports for clients.
+    #[deprecated = "storage: use process.listeners()"]
     pub listeners: Listeners,
     /// The configuration.
+    #[deprecated = "storage: use process.shared_config()"]
     pub config: SharedConfig,
     /// The users and their permissions.
+    #[deprecated = "storage: use process.users()"]
     pub users: SharedUsers,
     /// The next entry IDs of the command logs (slow and large commands), by log. IDs are unique in the process.
     log_ids: [AtomicU64; LogReason::NAMED.len()],
     /// The next entry ID of ACL LOG, also unique in the process.
     acl_log_ids: AtomicU64,
     /// Ports, folder and CPU of each core.
+    #[deprecated = "storage: use process.cores() (or core_count())"]
     pub cores: Vec<CoreLocation>,
     /// The state of a requested shutdown.
+    #[deprecated = "storage: use process.shutdown(); below the subject shutdown, is_shutdown_requested()"]
     pub shutdown: Shutdown,
     /// What the cores share about their RDB files.
+    #[deprecated = "storage: use process.dumps()"]
     pub dumps: Dumps,
     /// The state of a requested reload.
+    #[deprecated = "storage: use process.reload()"]
     pub reload: Reload,
     /// The standalone server that the process follows.
+    #[deprecated = "storage: use process.import()"]
     pub import: Import,
     /// Which core may hold others, for a unit over several cores.
+    #[deprecated = "storage: use process.coordinator_lock()"]
     pub lead: Lead,
     /// The number of cores that hold back writes or may do so soon; see `Core::publish_obstacles`.
+    #[deprecated = "storage: use process.any_core_holds_writes(), or process.count_holding_core(holds) when it changes"]
     pub cores_holding_writes: AtomicUsize,
     /// The number of cores with slots whose state forbids some commands.
+    #[deprecated = "storage: use process.any_core_refuses(), or process.count_refusing_core(refuses) when it changes"]
     pub cores_refusing: AtomicUsize,
     /// The sum of what the cores last reported of their memory.
     held_bytes: AtomicI64,
@@ -114,12 +130,16 @@ pub struct Process {
 /// Where a core runs, and what other threads may read or change of it.
 pub struct CoreLocation {
     /// Its bus port.
+    #[deprecated = "storage: use location.bus_port()"]
     pub bus_port: u16,
     /// Name of its folder in `dir`; `None` if the core uses `dir` itself.
+    #[deprecated = "storage: use location.folder_name()"]
     pub folder: Option<String>,
     /// The CPU it is pinned to, if any.
+    #[deprecated = "storage: use location.cpu()"]
     pub cpu: Option<usize>,
     /// Wakes the core up when written to.
+    #[deprecated = "storage: use location.event_fd()"]
     pub event_fd: OwnedFd,
     /// Bytes that it holds and that count towards `maxmemory`, as it last reported.
     held_bytes: AtomicI64,
@@ -132,6 +152,26 @@ impl CoreLocation {
     pub fn new(bus_port: u16, folder: Option<String>, cpu: Option<usize>, event_fd: OwnedFd) -> CoreLocation {
         let (held_bytes, tracks_keys) = Default::default();
         CoreLocation { bus_port, folder, cpu, event_fd, held_bytes, tracks_keys }
+    }
+
+    /// Its bus port.
+    pub fn bus_port(&self) -> u16 {
+        self.bus_port
+    }
+
+    /// The name of its folder in `dir`; `None` if the core uses `dir` itself.
+    pub fn folder_name(&self) -> Option<&String> {
+        self.folder.as_ref()
+    }
+
+    /// The CPU that it is pinned to, if any.
+    pub fn cpu(&self) -> Option<usize> {
+        self.cpu
+    }
+
+    /// The descriptor that wakes the core up when it is written to.
+    pub fn event_fd(&self) -> &OwnedFd {
+        &self.event_fd
     }
 
     /// Ends the claim of [`Process::claim_tracking`].
@@ -182,6 +222,143 @@ impl Process {
             stopping,
             loading,
         }
+    }
+
+    /// A process of `cores` cores that listens nowhere and has the default users.
+    #[cfg(test)]
+    pub fn for_test(config: Config, cores: usize) -> Process {
+        let location = |core: usize| {
+            let nowhere = std::fs::File::options().write(true).open("/dev/null").expect("/dev/null exists");
+            let folder = (cores > 1).then(|| settings::nth_port(config.main_port(), core).to_string());
+            CoreLocation::new(16379 + core as u16, folder, None, nowhere.into())
+        };
+        let locations = (0..cores).map(location).collect();
+        let (ingress_port, listeners) = (config.ingress_port(), Listeners::none(cores));
+        Process::new("0".repeat(40), None, ingress_port, listeners, config, Users::default(), locations)
+    }
+
+    /// The random ID of this run, 40 hex digits (`run_id` in INFO).
+    #[inline]
+    pub fn run_id(&self) -> &str {
+        &self.run_id
+    }
+
+    /// The path of the binary.
+    #[inline]
+    pub fn executable(&self) -> &str {
+        &self.executable
+    }
+
+    /// The configuration file, as an absolute path.
+    #[inline]
+    pub fn config_file(&self) -> Option<&Path> {
+        self.config_file.as_deref()
+    }
+
+    /// The clock that measures the time since the start.
+    #[inline]
+    pub fn clock(&self) -> &SteadyClock {
+        &self.clock
+    }
+
+    /// The ingress port; 0 if there is none.
+    #[inline]
+    pub fn ingress_port(&self) -> u16 {
+        self.ingress_port
+    }
+
+    /// The listeners for clients.
+    #[inline]
+    pub fn listeners(&self) -> &Listeners {
+        &self.listeners
+    }
+
+    /// The newest configuration. Each core works with its own copy.
+    #[inline]
+    pub fn shared_config(&self) -> &SharedConfig {
+        &self.config
+    }
+
+    /// The users and their permissions.
+    #[inline]
+    pub fn users(&self) -> &SharedUsers {
+        &self.users
+    }
+
+    /// The ports, folder and CPU of each core.
+    #[inline]
+    pub fn cores(&self) -> &[CoreLocation] {
+        &self.cores
+    }
+
+    /// The state of a requested shutdown.
+    #[inline]
+    pub fn shutdown(&self) -> &Shutdown {
+        &self.shutdown
+    }
+
+    /// What the cores share about their RDB files.
+    #[inline]
+    pub fn dumps(&self) -> &Dumps {
+        &self.dumps
+    }
+
+    /// The state of a requested reload.
+    #[inline]
+    pub fn reload(&self) -> &Reload {
+        &self.reload
+    }
+
+    /// The standalone server that the process follows.
+    #[inline]
+    pub fn import(&self) -> &Import {
+        &self.import
+    }
+
+    /// The lock that a core holds while it coordinates a cross-core transaction.
+    #[inline]
+    pub fn coordinator_lock(&self) -> &Lead {
+        &self.lead
+    }
+
+    /// The number of cores.
+    #[inline]
+    pub fn core_count(&self) -> usize {
+        self.cores.len()
+    }
+
+    /// Whether the process has an ingress port.
+    #[inline]
+    pub fn has_ingress(&self) -> bool {
+        self.ingress_port != 0
+    }
+
+    /// Whether a shutdown was requested and not cancelled.
+    #[inline]
+    pub fn is_shutdown_requested(&self) -> bool {
+        self.shutdown.is_asked()
+    }
+
+    /// Whether any core holds back writes or may do so soon.
+    #[inline]
+    pub fn any_core_holds_writes(&self) -> bool {
+        self.cores_holding_writes.load(Ordering::Relaxed) > 0
+    }
+
+    /// Counts a core that has begun to hold back writes, or no longer does.
+    pub fn count_holding_core(&self, holds: bool) {
+        count(&self.cores_holding_writes, holds)
+    }
+
+    /// Whether the state of any core with slots forbids some commands.
+    #[inline]
+    pub fn any_core_refuses(&self) -> bool {
+        self.cores_refusing.load(Ordering::Relaxed) > 0
+    }
+
+    /// Counts a core that has begun to refuse commands, or no longer does.
+    pub fn count_refusing_core(&self, refuses: bool) {
+        count(&self.cores_refusing, refuses)
     }
 
     /// The ID by which other processes recognise that the cores belong to one process.
@@ -243,6 +420,14 @@ impl Process {
         // SAFETY: takes no pointers; the main thread waits for this signal, and all others block it.
         unsafe { libc::kill(libc::getpid(), WAKE_MAIN_SIGNAL) };
     }
+}
+
+fn count(counter: &AtomicUsize, is_added: bool) {
+    if is_added {
+        counter.fetch_add(1, Ordering::Relaxed)
+    } else {
+        counter.fetch_sub(1, Ordering::Relaxed)
+    };
 }
 
 /// Logs `text` and ends the process at once, for errors after which the server cannot continue.

@@ -28,7 +28,6 @@ use runtime::log::{notice, warning};
 use crate::client::pause::{PauseReason, PauseScope};
 use crate::core::Core;
 use crate::migration::log::{Direction, Migration};
-use crate::process::session::SessionId;
 use crate::shutdown::state::{ShutdownRequest, Step};
 use crate::storage::aof::State as LogState;
 
@@ -38,32 +37,18 @@ const FAILED: Error = Error::new("ERR Errors trying to SHUTDOWN. Check logs.");
 /// How long a replaced master goes on answering with MOVED, ms. Busy clients then need no broken connection to learn.
 const REDIRECT_MS: u64 = 200;
 
+pub use state::{CoreShutdown, abort};
+
+/// Takes the next step of a shutdown, or cancels it. Called in every event loop iteration.
+#[inline]
+pub fn advance(core: &mut Core) {
+    core.advance_shutdown()
+}
+
 impl Core {
-    /// Requests a shutdown for the client of `session`. It gets a reply only if the shutdown does not happen.
-    pub fn ask_shutdown(&mut self, session: SessionId, flags: u32) {
-        self.shutdown.add_waiter(session);
-        self.env.process().shutdown.request(ShutdownRequest::Command(flags));
-        self.env.process().wake_cores();
-    }
-
-    /// The number of clients that wait for the shutdown.
-    pub fn shutdown_waiters(&self) -> usize {
-        self.shutdown.waiters()
-    }
-
-    /// How long the core will still wait for its replicas at most, in milliseconds; `None` if it does not wait.
-    pub fn shutdown_ms(&self) -> Option<u64> {
-        self.shutdown.remaining_ms(self.env.now_ms())
-    }
-
-    /// Whether a shutdown is in progress.
-    #[inline]
-    pub fn is_shutting_down(&self) -> bool {
-        self.env.process().shutdown.is_asked() || self.shutdown.step() != Step::None
-    }
-
     /// Takes the next step of a shutdown, or cancels it. Called in every event loop iteration.
     #[inline]
+    #[deprecated = "storage: use shutdown::advance(core)"]
     pub fn advance_shutdown(&mut self) {
         if self.is_shutting_down() {
             self.advance_shutdown_now();

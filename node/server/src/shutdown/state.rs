@@ -5,7 +5,10 @@ use std::sync::{Mutex, MutexGuard};
 
 use commands::Error;
 use config::Config;
+use runtime::log::notice;
 
+use crate::process::Process;
+use crate::process::env::Env;
 use crate::process::session::SessionId;
 
 /// The reply to SHUTDOWN ABORT if no shutdown is in progress.
@@ -142,7 +145,33 @@ pub struct CoreShutdown {
     waiting: Vec<SessionId>,
 }
 
+/// SHUTDOWN ABORT: cancels the shutdown.
+///
+/// # Errors
+/// There is none, or the process is stopping already.
+pub fn abort(process: &Process) -> Result<(), Error> {
+    if !process.shutdown().abort() {
+        return Err(NONE_ASKED);
+    }
+    notice!("Shutdown manually aborted.");
+    process.wake_cores();
+    Ok(())
+}
+
 impl CoreShutdown {
+    /// Requests a shutdown for the client of `session`. It gets a reply only if the shutdown does not happen.
+    pub fn request(&mut self, env: &Env, session: SessionId, flags: u32) {
+        self.waiting.push(session);
+        env.process().shutdown().request(ShutdownRequest::Command(flags));
+        env.process().wake_cores();
+    }
+
+    /// Whether a shutdown was requested, or this core has yet to undo the steps of a cancelled one.
+    #[inline]
+    pub fn is_in_progress(&self, env: &Env) -> bool {
+        env.process().is_shutdown_requested() || self.step != Step::None
+    }
+
     /// The last step that this core has taken.
     #[inline]
     pub fn step(&self) -> Step {
@@ -169,11 +198,6 @@ impl CoreShutdown {
             | Step::AllPaused { until_ms, .. } => Some(until_ms.saturating_sub(now_ms)),
             Step::None | Step::Ready { .. } => None,
         }
-    }
-
-    /// Adds a client that sent SHUTDOWN.
-    pub fn add_waiter(&mut self, session: SessionId) {
-        self.waiting.push(session);
     }
 
     /// The number of clients that wait.

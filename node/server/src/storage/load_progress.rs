@@ -2,8 +2,14 @@
 
 use std::time::Instant;
 
+use commands::table::Flags;
+use commands::{Error, table};
+use config::{Config, DisklessLoad};
+
 use crate::storage::load_options::KeyCounts;
 use crate::telemetry::value::Value;
+
+const LOADING: Error = Error::new("LOADING Redis is loading the dataset in memory");
 
 /// The progress of loading.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,7 +76,56 @@ impl Loading {
 #[derive(Default)]
 pub struct LoadState {
     /// The progress of loading the core's files; `None` once that is done.
+    #[deprecated = "storage: use loading.is_loading() or loading.progress()"]
     pub progress: Option<Loading>,
     /// Key counts of the snapshot that was loaded last.
+    #[deprecated = "storage: use loading.last_load(); StagedLoad::install sets it by itself"]
     pub last_load: KeyCounts,
+}
+
+impl LoadState {
+    /// Whether the core is loading its files.
+    #[inline]
+    pub fn is_loading(&self) -> bool {
+        self.progress.is_some()
+    }
+
+    /// The progress of loading the core's files; `None` once that is done.
+    pub fn progress(&self) -> Option<Loading> {
+        self.progress
+    }
+
+    /// The key counts of the snapshot that was loaded last.
+    pub fn last_load(&self) -> KeyCounts {
+        self.last_load
+    }
+
+    /// Begins loading `total_bytes` of data.
+    pub fn begin(&mut self, now_ms: u64, total_bytes: u64) {
+        self.progress = Some(Loading::new(now_ms, total_bytes));
+    }
+
+    /// Adds to the number of bytes loaded.
+    pub(super) fn advance(&mut self, bytes: u64) {
+        if let Some(loading) = &mut self.progress {
+            loading.advance(bytes);
+        }
+    }
+
+    /// Ends loading: commands may use the data.
+    pub fn end(&mut self) {
+        self.progress = None;
+    }
+
+    /// The error for a command with these flags if it cannot run during loading. Replayed commands always can.
+    #[inline]
+    pub fn forbids(&self, flags: Flags, is_replaying: bool) -> Option<Error> {
+        (self.is_loading() && flags & table::LOADING == 0 && !is_replaying).then_some(LOADING)
+    }
+}
+
+/// Whether INFO reports a master's snapshot as `async_loading` instead of `loading`. Reads are served in both
+/// cases. But clients that check for `loading` stay away, and only `swapdb` asks for old data to be served.
+pub fn shows_old_data(config: &Config) -> bool {
+    config.replication.repl_diskless_load == DisklessLoad::SwapDb
 }

@@ -14,7 +14,21 @@ pub mod folders;
 pub mod handlers;
 pub mod load_options;
 pub mod load_progress;
-pub mod loading;
 pub mod rdb;
+mod shims;
 pub mod snapshots;
 pub mod staged_load;
+
+pub use self::aof::{Aof, State as AofState};
+pub use self::rdb::files::{pause_after_key, rdb_file, temporary_path, write_temporary};
+pub use self::rdb::half_moved::note_migrated;
+pub use self::rdb::moved_slots::{HasSlotFiles, SlotFiles, is_in_process, slots_where};
+pub use self::rdb::save_state::Saves;
+pub use load_options::{ExistingKeys, ExpiredPolicy, OPEN_SLOTS, Progress};
+pub use load_progress::{LoadState, Loading, shows_old_data};
+pub use shims::{
+    InstallHost, RewriteHost, SaveHost, begin_due_aof_rewrite, restart_aof, save_despite_running,
+    save_if_due, set_aof_enabled,
+};
+pub use snapshots::{HasSnapshotter, Snapshotter, preserve_old_values};
+pub use staged_load::StagedLoad;

@@ -17,8 +17,11 @@ use runtime::log::notice;
 use store::{Databases, DbIndex};
 
 use crate::core::Core;
+use crate::keyspace::Data;
+use crate::process::env::Env;
 use crate::process::settings::rdb_family;
 use crate::scripts::RestorePolicy;
+use crate::storage::InstallHost;
 use crate::storage::load_options::{
     ExistingKeys, ExpiredPolicy, FAMILY, KeyCounts, OPEN_SLOTS, Progress, debug_delay,
 };
@@ -49,12 +52,20 @@ pub struct StagedLoad {
 
 impl StagedLoad {
     /// Begins to load a snapshot.
+    #[deprecated = "storage: use StagedLoad::begin(env, data, expired)"]
     pub fn new(core: &Core, expired: ExpiredPolicy) -> StagedLoad {
+        StagedLoad::begin(&core.env, &core.data, expired)
+    }
+
+    #[deprecated = "storage: use staged.load_slice(env, data, limit); staged.install(host, ..) takes an impl storage::InstallHost"]
+    pub fn run(&mut self, core: &Core, limit: Duration) -> Result<Progress, String> {
+        self.load_slice(&core.env, &core.data, limit)
+    }
+
+    /// Begins to load a snapshot.
+    pub fn begin(env: &Env, data: &Data, expired: ExpiredPolicy) -> StagedLoad {
         StagedLoad {
-            loader: Loader::new(
-                core.env.config().persistence.rdbchecksum,
-                core.data.settings.restore_checks.versions,
-            ),
+            loader: Loader::new(env.config().persistence.rdbchecksum, data.settings.restore_checks.versions),
             keys: Databases::new(),
             functions: Vec::new(),
             expired,
@@ -107,19 +118,19 @@ impl StagedLoad {
     ///
     /// # Errors
     /// Why the snapshot cannot be used, as part of a sentence.
-    pub fn run(&mut self, core: &Core, limit: Duration) -> Result<Progress, String> {
+    pub fn load_slice(&mut self, env: &Env, data: &Data, limit: Duration) -> Result<Progress, String> {
         let start = Instant::now();
         while !self.complete && start.elapsed() < limit {
-            let event = self.loader.next(&core.data.settings.limits).map_err(|e: LoadError| e.to_string())?;
+            let event = self.loader.next(&data.settings.limits).map_err(|e: LoadError| e.to_string())?;
             match event {
                 None => return Ok(Progress::NeedsInput),
-                Some(event) => self.handle_event(core, event)?,
+                Some(event) => self.handle_event(env, data, event)?,
             }
         }
         Ok(if self.complete { Progress::Complete } else { Progress::More })
     }
 
-    fn handle_event(&mut self, core: &Core, event: Event) -> Result<(), String> {
+    fn handle_event(&mut self, env: &Env, data: &Data, event: Event) -> Result<(), String> {
         match event {
             Event::End => self.complete = true,
             Event::Sizes(..) => {}
@@ -133,8 +144,8 @@ impl StagedLoad {
             Event::Function(code) => self.functions.push(code),
             Event::ModuleData(module) => notice!("Skipping the auxiliary data of the module '{module}'"),
             Event::Key(key) => {
-                self.add_key(core, key)?;
-                debug_delay(core.env.config().persistence.key_load_delay, self.counts.loaded);
+                self.add_key(env, data, key)?;
+                debug_delay(env.config().persistence.key_load_delay, self.counts.loaded);
             }
         }
         Ok(())
@@ -163,7 +174,7 @@ impl StagedLoad {
         }
     }
 
-    fn add_key(&mut self, core: &Core, key: Key) -> Result<(), String> {
+    fn add_key(&mut self, env: &Env, data: &Data, key: Key) -> Result<(), String> {
         let Key { key, value, expire_ms, idle_s, frequency } = key;
         let Some(value) = value else {
             self.counts.empty += 1;
@@ -172,7 +183,7 @@ impl StagedLoad {
             }
             return Ok(());
         };
-        if self.expired == ExpiredPolicy::Drop && expire_ms.is_some_and(|at_ms| at_ms < core.env.now_ms()) {
+        if self.expired == ExpiredPolicy::Drop && expire_ms.is_some_and(|at_ms| at_ms < env.now_ms()) {
             self.counts.expired += 1;
             return Ok(());
         }
@@ -190,7 +201,7 @@ impl StagedLoad {
             .or(idle_s.map(AccessInfo::IdleSeconds))
             .unwrap_or(AccessInfo::IdleSeconds(0));
         if let (Some(clock), Some(entry)) =
-            (used.clock(core.env.now_ms(), core.data.settings.lfu), self.keys.get(slot, &key))
+            (used.clock(env.now_ms(), data.settings.lfu), self.keys.get(slot, &key))
         {
             entry.set_clock(clock);
         }
@@ -201,7 +212,12 @@ impl StagedLoad {
     ///
     /// # Errors
     /// Why it cannot be installed, as part of a sentence. Nothing was changed then.
-    pub fn install(mut self, core: &mut Core, present: ExistingKeys) -> Result<KeyCounts, String> {
+    pub fn install(
+        mut self,
+        host: &mut impl InstallHost,
+        present: ExistingKeys,
+    ) -> Result<KeyCounts, String> {
+        let core = host.whole();
         for (db, keys) in self.keys.each().filter(|_| present == ExistingKeys::Kept) {
             let clash =
                 keys.iter().find(|(slot, entry)| core.data.keys.get_in(db, *slot, entry.key()).is_some());
@@ -224,6 +240,7 @@ impl StagedLoad {
         self.move_keys(core, true);
         // Watched keys that did not exist before have changed, too.
         core.break_watches(|_| true);
+        core.loading.last_load = self.counts;
         Ok(self.counts)
     }
 

@@ -25,6 +25,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use ::aof::{Manifest, write_timestamp};
+use commands::Error;
 use config::{Config, reason};
 use resp::Segment;
 use runtime::log::notice;
@@ -50,6 +51,7 @@ pub enum State {
 pub struct Aof {
     state: State,
     /// The folder of its files.
+    #[deprecated = "storage: use a method of Aof"]
     pub folder: Folder,
     manifest: Manifest,
     /// The file that commands are appended to; `None` while commands are not recorded.
@@ -57,6 +59,7 @@ pub struct Aof {
     /// The writer of an AOF that was turned off, kept until its last fsync completes.
     closing_writer: Option<Writer>,
     /// AOF rewrites.
+    #[deprecated = "storage: use aof.rewrites()"]
     pub rewrites: Rewrites,
     /// Bytes of the files in the manifest other than the one being written.
     other_bytes: u64,
@@ -98,6 +101,19 @@ impl Aof {
     /// Whether the AOF is on.
     pub fn state(&self) -> State {
         self.state
+    }
+
+    /// The state of its rewrites.
+    pub fn rewrites(&self) -> &Rewrites {
+        &self.rewrites
+    }
+
+    /// The error for write commands while the AOF cannot be written.
+    #[inline]
+    pub fn error(&self) -> Option<Error> {
+        let errno = self.writer()?.error()?;
+        let reason = reason(&io::Error::from_raw_os_error(errno));
+        Some(Error::text(format!("MISCONF Errors writing to the AOF file: {reason}")))
     }
 
     /// Notes that the AOF is turned on and needs a base file.

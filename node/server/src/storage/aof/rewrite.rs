@@ -16,6 +16,7 @@ use runtime::log::{notice, warning};
 
 use crate::core::Core;
 use crate::keyspace::snapshots::{OnFlush, SnapshotId, SnapshotOptions};
+use crate::storage::HasSnapshotter;
 use crate::storage::aof::State;
 use crate::storage::aof::base::CommandFormat;
 use crate::storage::rdb::files::{WriteError, write_snapshot_blocking, write_temporary};
@@ -95,7 +96,7 @@ impl Core {
             Format::Commands => {
                 let noted_s =
                     self.env.config().persistence.aof_timestamp_enabled.then_some(self.env.now_ms() / 1000);
-                self.begin_snapshot_as(CommandFormat { functions, timestamp_s: noted_s }, None, on_flush)
+                self.snapshotter().begin_as(CommandFormat { functions, timestamp_s: noted_s }, None, on_flush)
             }
         }
     }
@@ -141,6 +142,7 @@ impl Core {
     }
 
     /// Begins a rewrite if one is scheduled, an fsync has failed, or the AOF has grown enough.
+    #[deprecated = "storage: use storage::begin_due_aof_rewrite(host) (storage::RewriteHost)"]
     pub fn begin_due_aof_rewrite(&mut self) {
         let rewrites = &self.aof.rewrites;
         if !rewrites.may_begin() || self.saves.running().is_some() {
@@ -168,6 +170,7 @@ impl Core {
     ///
     /// # Errors
     /// Why the AOF cannot be turned on, for CONFIG SET.
+    #[deprecated = "storage: use storage::set_aof_enabled(host, on) (storage::RewriteHost)"]
     pub fn set_aof_enabled(&mut self, on: bool) -> Result<(), &'static str> {
         match (on, self.aof.state()) {
             // At startup the files decide.
@@ -187,6 +190,7 @@ impl Core {
     }
 
     /// Starts the AOF from scratch, because the old files hold other data or are in another folder.
+    #[deprecated = "storage: use storage::restart_aof(host) (storage::RewriteHost)"]
     pub fn restart_aof(&mut self) {
         if self.aof.state() != State::Off {
             self.stop_aof();

@@ -7,8 +7,6 @@
 
 use std::io;
 
-use commands::Error;
-use config::reason;
 use runtime::log::notice;
 
 use crate::core::Core;
@@ -29,23 +27,5 @@ impl Core {
             notice!("Creating AOF base file {base} on server start");
         }
         self.aof.open(manifest)
-    }
-
-    /// At shutdown: writes and fsyncs the AOF.
-    pub fn finish_aof(&mut self) {
-        self.aof.finish();
-    }
-
-    /// The replication offset up to which everything is fsynced in this node's AOF; `None` without an AOF.
-    pub fn aof_synced_offset(&self) -> Option<u64> {
-        self.aof.synced_offset(self.replication.offset())
-    }
-
-    /// The error for write commands while the AOF cannot be written.
-    #[inline]
-    pub fn aof_error(&self) -> Option<Error> {
-        let errno = self.aof.writer()?.error()?;
-        let reason = reason(&io::Error::from_raw_os_error(errno));
-        Some(Error::text(format!("MISCONF Errors writing to the AOF file: {reason}")))
     }
 }

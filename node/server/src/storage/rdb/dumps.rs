@@ -254,8 +254,17 @@ impl Dumps {
     }
 
     /// Locks the slots that were claimed after a copy, and have not begun to move again.
+    #[deprecated = "storage: use dumps.release_claim(slots)"]
     pub fn claimed(&self) -> MutexGuard<'_, SlotSet> {
         self.claimed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes that `slots` begin to move again, so that their keys count as their source's.
+    pub fn release_claim(&self, slots: impl IntoIterator<Item = Slot>) {
+        let mut claimed = self.claimed();
+        slots.into_iter().for_each(|slot| {
+            claimed.remove(slot);
+        });
     }
 
     /// Locks the stamps of the last MIGRATEs between cores.

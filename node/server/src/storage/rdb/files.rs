@@ -17,8 +17,11 @@ use runtime::log::warning;
 
 use crate::core::Core;
 use crate::keyspace::snapshots::{Pull, SnapshotId};
+use crate::process::env::Env;
 use crate::storage::load_options::debug_delay;
 use crate::storage::rdb::dumps;
+use crate::storage::snapshots::HasSnapshotter;
+use cluster::Cluster;
 
 /// Bytes per write, large enough that the time spent waiting for writes does not matter.
 const WRITE_BYTES: usize = 1024 * 1024;
@@ -44,13 +47,22 @@ impl From<io::Error> for WriteError {
     }
 }
 
-impl Core {
-    /// The path of the file of snapshot `id` while it is written. It has the node ID in it, because containers that share
-    /// a folder have the same process ID.
-    pub fn temporary_path(&self, prefix: &str, id: SnapshotId, extension: &str) -> PathBuf {
-        let (process, node) = (std::process::id(), self.cluster.my_id());
-        self.env.folder().join(format!("{prefix}-{process}-{}-{node}.{extension}", id.number()))
-    }
+/// The path of this core's RDB file.
+pub fn rdb_file(env: &Env) -> PathBuf {
+    env.folder().join(&env.config().persistence.dbfilename)
+}
+
+/// The path of the file of snapshot `id` while it is written. It has the node ID in it, because containers that share
+/// a folder have the same process ID.
+pub fn temporary_path(
+    env: &Env,
+    cluster: &Cluster,
+    prefix: &str,
+    id: SnapshotId,
+    extension: &str,
+) -> PathBuf {
+    let (process, node) = (std::process::id(), cluster.my_id());
+    env.folder().join(format!("{prefix}-{process}-{}-{node}.{extension}", id.number()))
 }
 
 /// Writes the snapshot `id` to `temporary` and renames that to `to`. The next part is produced while one is being
@@ -97,7 +109,7 @@ fn replace_if_wanted(
 
 /// Like [`write_snapshot`], but leaves the file under its temporary name.
 pub async fn write_temporary(
-    core: &Rc<RefCell<Core>>,
+    core: &RefCell<impl HasSnapshotter>,
     id: SnapshotId,
     temporary: &Path,
     incremental_sync: bool,
@@ -114,7 +126,7 @@ pub async fn write_temporary(
 }
 
 async fn pull_to_file(
-    core: &Rc<RefCell<Core>>,
+    core: &RefCell<impl HasSnapshotter>,
     id: SnapshotId,
     path: &Path,
     incremental_sync: bool,
@@ -147,10 +159,10 @@ async fn pull_to_file(
 }
 
 /// Produces the next part of a snapshot in time slices; clients are served between them.
-async fn pull_portion(core: &Rc<RefCell<Core>>, id: SnapshotId) -> (Vec<u8>, Pull) {
+async fn pull_portion(core: &RefCell<impl HasSnapshotter>, id: SnapshotId) -> (Vec<u8>, Pull) {
     let mut bytes = Vec::with_capacity(WRITE_BYTES);
     loop {
-        let state = core.borrow_mut().pull_snapshot(id, &mut bytes);
+        let state = core.borrow_mut().snapshotter().pull(id, &mut bytes);
         if state != Pull::More || bytes.len() >= WRITE_BYTES {
             return (bytes, state);
         }
@@ -159,11 +171,11 @@ async fn pull_portion(core: &Rc<RefCell<Core>>, id: SnapshotId) -> (Vec<u8>, Pul
 }
 
 /// Lets other tasks run before the snapshot continues. Sleeps longer if a test asked for that (`rdb-key-save-delay`).
-pub async fn pause_after_key(core: &Rc<RefCell<Core>>, id: SnapshotId) {
-    let delay_us = core.borrow().env.config().persistence.rdb_key_save_delay;
+pub async fn pause_after_key(core: &RefCell<impl HasSnapshotter>, id: SnapshotId) {
+    let delay_us = core.borrow_mut().snapshotter().key_delay_us();
     executor::yield_now().await;
     let until = Instant::now() + Duration::from_micros(u64::try_from(delay_us).unwrap_or(0));
-    while Instant::now() < until && core.borrow().data.snapshots.is_wanted(id) {
+    while Instant::now() < until && core.borrow_mut().snapshotter().is_wanted(id) {
         executor::sleep(PAUSE_STEP.min(until - Instant::now())).await;
     }
 }

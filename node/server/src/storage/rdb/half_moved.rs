@@ -5,32 +5,19 @@
 //! on both cores comes from COPY or from a MIGRATE that failed, and the source's is the right one.
 
 use base::Slot;
-use cluster::SlotSet;
+use cluster::{Cluster, SlotSet};
 use store::Databases;
 
 use crate::core::Core;
+use crate::process::env::Env;
 use crate::storage::rdb::dumps::{Dumps, Migrated};
 
 impl Core {
-    /// Notes that MIGRATE deletes keys of `slot` here.
-    pub fn note_migrated(&self, slot: Slot) {
-        if self.gives_to_sibling(slot) {
-            let stamp = self.env.process().dumps.next_stamp();
-            self.env.process().dumps.migrated().insert(slot, stamp);
-        }
-    }
-
     /// The last MIGRATE of each slot that is spread over this core and a sibling.
     pub fn half_moves(&self) -> Migrated {
         let mut migrated = self.env.process().dumps.migrated().clone();
-        migrated.retain(|slot, _| self.gives_to_sibling(*slot) || self.takes_from_sibling(*slot));
+        migrated.retain(|slot, _| gives_to_sibling(&self.cluster, *slot) || self.takes_from_sibling(*slot));
         migrated
-    }
-
-    fn gives_to_sibling(&self, slot: Slot) -> bool {
-        let cluster = &self.cluster;
-        let target = cluster.migrating_to(slot).and_then(|node| cluster.node(node));
-        target.is_some_and(|node| node.sibling) && cluster.myself().slots.contains(slot)
     }
 
     fn takes_from_sibling(&self, slot: Slot) -> bool {
@@ -71,7 +58,7 @@ impl Core {
     /// The slots of which a sibling has saved keys that left this core after `stamp`.
     pub fn slots_left_since(&self, stamp: u64, arrived: &Migrated) -> SlotSet {
         let later = arrived.iter().filter(|(_, last)| **last > stamp).map(|(slot, _)| *slot);
-        later.filter(|slot| self.gives_to_sibling(*slot)).collect()
+        later.filter(|slot| gives_to_sibling(&self.cluster, *slot)).collect()
     }
 }
 
@@ -86,4 +73,18 @@ pub fn remove_imported(keys: &mut Databases, slots: &SlotSet, dumps: &Dumps) -> 
     }
     keys.select(selected);
     removed
+}
+
+fn gives_to_sibling(cluster: &Cluster, slot: Slot) -> bool {
+    let target = cluster.migrating_to(slot).and_then(|node| cluster.node(node));
+    target.is_some_and(|node| node.sibling) && cluster.myself().slots.contains(slot)
+}
+
+/// Notes that MIGRATE deletes keys of `slot` here.
+pub fn note_migrated(env: &Env, cluster: &Cluster, slot: Slot) {
+    if gives_to_sibling(cluster, slot) {
+        let dumps = env.process().dumps();
+        let stamp = dumps.next_stamp();
+        dumps.migrated().insert(slot, stamp);
+    }
 }

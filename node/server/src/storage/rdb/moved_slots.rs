@@ -13,18 +13,21 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base::Slot;
-use cluster::{Owner, SlotSet};
+use cluster::{Cluster, Owner, SlotSet};
 use config::{AppendFsync, reason};
 use runtime::executor;
 use runtime::log::{notice, warning};
 
 use crate::core::Core;
+use crate::keyspace::Data;
 use crate::keyspace::snapshots::{OnFlush, SnapshotOptions};
+use crate::process::env::Env;
 use crate::storage::aof::State;
 use crate::storage::rdb::dumps::{Dump, Holding, Migrated, saved_arrivals};
 use crate::storage::rdb::files::write_snapshot_blocking;
 use crate::storage::rdb::half_moved::remove_imported;
 use crate::storage::rdb::load::read_slots;
+use crate::storage::{Aof, Saves};
 
 /// Time between two looks at what a starting core waits for.
 const LOOK: Duration = Duration::from_millis(1);
@@ -137,37 +140,6 @@ impl Core {
         )
     }
 
-    /// Whether this core or a sibling owns `slot`.
-    pub fn is_in_process(&self, slot: Slot) -> bool {
-        let cluster = &self.cluster;
-        match cluster.owner(slot) {
-            Owner::Me => true,
-            Owner::Node(owner) => cluster.node(owner).is_some_and(|owner| owner.sibling),
-            Owner::None => false,
-        }
-    }
-
-    /// Call this before claiming `slots`, whose keys were copied here: their source deletes its keys then.
-    pub fn store_imported_slots(&mut self, slots: &SlotSet) {
-        if self.env.config().persistence.appendfsync == AppendFsync::EverySec {
-            self.finish_aof();
-        }
-        let mut claimed = self.env.process().dumps.claimed();
-        *claimed = claimed.iter().chain(slots.iter()).collect();
-        drop(claimed);
-        self.data.dirty += 1;
-        if self.aof.state() != State::On {
-            self.schedule_save_of_slots();
-        }
-    }
-
-    /// With save points, slots that have arrived are saved soon, so that the file of their old owner can go.
-    pub fn schedule_save_of_slots(&mut self) {
-        if !self.env.config().persistence.save.is_empty() {
-            self.saves.schedule();
-        }
-    }
-
     /// Tells the siblings of this core's files. Returns what the loaded one holds, and the slots that are safe in files
     /// when their keys are left out here.
     fn offer_files(&mut self) -> (Holding, SlotSet) {
@@ -257,4 +229,40 @@ pub fn slots_where(is_chosen: impl Fn(Slot) -> bool) -> store::SlotSet {
     let mut slots = store::SlotSet::new();
     Slot::all().for_each(|slot| slots.set(slot, is_chosen(slot)));
     slots
+}
+
+/// Whether this core or a sibling owns `slot`.
+pub fn is_in_process(cluster: &Cluster, slot: Slot) -> bool {
+    match cluster.owner(slot) {
+        Owner::Me => true,
+        Owner::Node(owner) => cluster.node(owner).is_some_and(|owner| owner.sibling),
+        Owner::None => false,
+    }
+}
+
+view! {
+    /// Keeps the keys of slots that change cores in the files.
+    pub struct SlotFiles<'a> {
+        env: &'a Env,
+        data: &'a mut Data,
+        saves: &'a mut Saves,
+        aof: &'a mut Aof,
+    }
+    pub trait HasSlotFiles { fn slot_files(&mut self); }
+}
+
+impl SlotFiles<'_> {
+    /// Call this before claiming `slots`, whose keys were copied here: their source deletes its keys then.
+    pub fn store_imported_slots(&mut self, slots: &SlotSet) {
+        if self.env.config().persistence.appendfsync == AppendFsync::EverySec {
+            self.aof.finish();
+        }
+        let mut claimed = self.env.process().dumps.claimed();
+        *claimed = claimed.iter().chain(slots.iter()).collect();
+        drop(claimed);
+        self.data.dirty += 1;
+        if self.aof.state() != State::On {
+            self.saves.schedule_for_new_slots(self.env.config());
+        }
+    }
 }

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use cluster::SlotSet;
 use commands::Error;
-use config::SavePoint;
+use config::{Config, SavePoint};
 use runtime::log::notice;
 
 use crate::keyspace::snapshots::SnapshotId;
@@ -85,6 +85,25 @@ impl Saves {
     /// Schedules a background save, which begins as soon as possible.
     pub fn schedule(&mut self) {
         self.scheduled = true;
+    }
+
+    /// With save points, slots that have arrived are saved soon, so that the file of their old owner can go.
+    pub fn schedule_for_new_slots(&mut self, config: &Config) {
+        if !config.persistence.save.is_empty() {
+            self.schedule();
+        }
+    }
+
+    /// Whether a background save is in progress.
+    pub fn is_running(&self) -> bool {
+        self.running.is_some()
+    }
+
+    /// Whether writes are refused because saving fails.
+    #[inline]
+    pub fn blocks_writes(&self, config: &Config) -> bool {
+        let config = &config.persistence;
+        !self.results.last_ok && config.stop_writes_on_bgsave_error && !config.save.is_empty()
     }
 
     /// Cancels a scheduled save. Returns whether there was one.

@@ -23,11 +23,6 @@ use crate::storage::rdb::files::WriteError;
 use crate::storage::rdb::save_state::{IN_PROGRESS, NOTHING_TO_CANCEL};
 
 impl Core {
-    /// The path of this core's RDB file.
-    pub fn rdb_file(&self) -> PathBuf {
-        self.env.folder().join(&self.env.config().persistence.dbfilename)
-    }
-
     /// BGSAVE: begins a background save. It replaces a running one that was only scheduled, for example by
     /// FLUSHALL.
     ///
@@ -119,6 +114,7 @@ impl Core {
     ///
     /// # Errors
     /// The same as for [`Core::save_now`].
+    #[deprecated = "storage: use storage::save_despite_running(host) (storage::SaveHost)"]
     pub fn save_despite_running(&mut self) -> Result<(), Error> {
         let id = self.begin_save();
         let to = self.rdb_file();
@@ -158,6 +154,7 @@ impl Core {
 
     /// Begins a background save if a save point is reached or a save is scheduled. With an ingress the cores begin
     /// together, so that their files have all of a transaction or nothing.
+    #[deprecated = "storage: use storage::save_if_due(host)"]
     pub fn save_if_due(&mut self) {
         let is_due = |core: &Core| core.saves.is_due(core.data.dirty, &core.env.config().persistence.save);
         let together = self.env.process().ingress_port != 0;
@@ -176,13 +173,6 @@ impl Core {
             }
         });
         self.end_unit(false);
-    }
-
-    /// Whether writes are refused because saving fails.
-    pub fn save_error_blocks_writes(&self) -> bool {
-        !self.saves.results().last_ok
-            && self.env.config().persistence.stop_writes_on_bgsave_error
-            && !self.env.config().persistence.save.is_empty()
     }
 }
 
