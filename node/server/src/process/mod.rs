@@ -25,6 +25,7 @@ pub mod env;
 pub mod folders;
 pub mod host_warnings;
 pub mod import;
+pub mod info;
 pub mod listen;
 pub mod listeners;
 pub mod own_address;

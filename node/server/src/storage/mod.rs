@@ -12,6 +12,7 @@ pub mod aof;
 pub mod debug;
 pub mod folders;
 pub mod handlers;
+pub mod info;
 pub mod load_options;
 pub mod load_progress;
 pub mod rdb;
