@@ -7,6 +7,7 @@
 //! A command of the ingress with keys in several slots is *spread*. The core of its client has the wait, and each other
 //! core with one of its keys has a copy. Each lists its own keys only. `ingress::cross_core::blocked` has the steps.
 
+pub mod info;
 pub mod moving;
 pub mod restore_offload;
 pub mod unblock;

@@ -12,7 +12,6 @@
 use std::time::{Duration, Instant};
 
 use base::Slot;
-use commands::free_entry;
 use config::MaxmemoryPolicy;
 use store::{DbIndex, EntryRef, Keyspace};
 
@@ -97,7 +96,7 @@ impl Core {
                 let Some((db, slot, key)) = self.next_victim(policy) else {
                     return EvictionResult::NothingToEvict;
                 };
-                self.in_database(db, |core| core.evict_key(slot, &key));
+                crate::keyspace::in_database(self, db, |core| crate::keyspace::evict_key(core, slot, &key));
                 evicted += 1;
             }
             if evicted % BATCH == 0 && start.elapsed() >= limit {
@@ -170,13 +169,6 @@ impl Core {
             keys.random_key(&mut bits)
         };
         picked.map(|(slot, entry)| (db, slot, entry))
-    }
-
-    fn evict_key(&mut self, slot: Slot, key: &[u8]) {
-        let Some(entry) = self.data.keys.remove(slot, key) else { return };
-        self.data.snapshots.removed(&self.data.keys, slot, entry.view());
-        free_entry(&mut self.data.garbage, entry);
-        self.key_evicted(key);
     }
 }
 

@@ -2,6 +2,7 @@
 //! `eviction::evict` explains the algorithm and picks the key to evict (`next_victim`).
 
 pub mod evict;
+pub mod info;
 pub mod memory;
 
 use std::time::{Duration, Instant};

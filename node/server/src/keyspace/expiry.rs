@@ -1,57 +1,165 @@
 //! Active expiry and lazy freeing, in time slices.
 
-use crate::core::Core;
-use crate::scheduler::{INTERVAL, SLICE};
-use runtime::executor;
 use std::cell::RefCell;
 use std::rc::Rc;
-use std::time::Duration;
-use std::time::Instant;
-use store::Keyspace;
+use std::time::{Duration, Instant};
+
+use base::Slot;
+use commands::Class;
+use runtime::{clock, executor};
+use store::types::Hash;
+use store::{DbIndex, Expired, Keyspace};
+
+use crate::keyspace::deletion::key_expired;
+use crate::keyspace::{ChangeKeys, Data, HasData, KeyReader, KeyWriter, in_database};
+use crate::scheduler::{INTERVAL, SLICE};
 
 /// Share of the interval that active expiry may take at `active-expire-effort` 1. Each further level adds 2%.
 const EXPIRE_SHARE_PERCENT: u32 = 25;
 
-/// Deletes expired keys, as long as there are many and the time share allows.
-pub async fn expire(core: &Rc<RefCell<Core>>, round: Instant) {
+/// Cache lines of the key table to sweep between two looks at the clock.
+const EXPIRE_LINES: usize = 64;
+
+/// Another time slice of expiry is worthwhile if more than one key in this many had expired.
+const EXPIRE_WORTH: usize = 10;
+
+/// Maximum fields of one hash to delete at once.
+const FIELDS: usize = 256;
+
+/// Keys, or parts of large collections, to free between two looks at the clock (`LazyFreeQueue::free_some`).
+const FREE_STEP: usize = 8;
+
+/// What active expiry asks of higher subjects.
+pub trait ExpiryHost: ChangeKeys {
+    /// Whether no key may change now, because data is being loaded or a script is suspended.
+    fn is_keyspace_frozen(&self) -> bool;
+
+    /// Whether MIGRATE is encoding `key`, so that its value must not change.
+    fn is_key_in_transit(&self, key: &[u8]) -> bool;
+}
+
+/// Deletes expired keys, as long as there are many and the time share allows. The cron began at `cron_start`.
+pub async fn expire(host: &Rc<RefCell<impl ExpiryHost>>, cron_start: Instant) {
     let mut spent = Duration::ZERO;
     loop {
-        let budget = core.borrow_mut().expire_some(&mut spent);
+        let budget = expire_some(&mut *host.borrow_mut(), &mut spent);
         let Some(budget) = budget else { break };
-        if round.elapsed() > budget {
-            core.borrow_mut().telemetry.stats.expire_cycles_cut += 1;
+        if cron_start.elapsed() > budget {
+            host.borrow_mut().key_writer().telemetry.stats.expire_cycles_cut += 1;
             break;
         }
         executor::yield_now().await;
     }
-    core.borrow_mut().note_event("expire-cycle", spent);
+    let mut host = host.borrow_mut();
+    let KeyWriter { env, telemetry, .. } = host.key_writer();
+    telemetry.note_latency(env, "expire-cycle", spent);
 }
 
-pub async fn free(core: &Rc<RefCell<Core>>) {
-    while !core.borrow_mut().free_slice(SLICE) {
+/// Frees all removed entries.
+pub async fn free(host: &Rc<RefCell<impl HasData>>) {
+    while !host.borrow_mut().data_mut().free_slice(SLICE) {
         executor::yield_now().await;
     }
 }
 
-impl Core {
-    /// Runs one slice of expiry and adds its duration to `spent`. Returns the time limit of all slices if another slice
-    /// is worthwhile.
-    pub fn expire_some(&mut self, spent: &mut Duration) -> Option<Duration> {
-        // A replica leaves deleting expired keys to its master.
-        if self.loading.progress.is_some()
-            || self.scripting.is_busy()
-            || !self.data.active_expire
-            || !self.deletes_expired_keys()
-            || !self.data.keys.any(Keyspace::may_expire)
-            || self.cluster.myself().is_replica()
-        {
-            return None;
+/// Runs one slice of expiry and adds its duration to `spent`. Returns the time limit of all slices if another slice is
+/// worthwhile.
+fn expire_some(host: &mut impl ExpiryHost, spent: &mut Duration) -> Option<Duration> {
+    let KeyReader { env, cluster, data } = host.key_reader();
+    // A replica leaves deleting expired keys to its master.
+    if host.is_keyspace_frozen()
+        || !data.active_expire
+        || !data.deletes_expired_keys()
+        || !data.keys.any(Keyspace::may_expire)
+        || cluster.myself().is_replica()
+    {
+        return None;
+    }
+    let share = EXPIRE_SHARE_PERCENT + 2 * env.config().keyspace.active_expire_effort.saturating_sub(1);
+    let start = Instant::now();
+    let expiring: Vec<DbIndex> =
+        data.keys.each().filter(|(_, keys)| keys.may_expire()).map(|(db, _)| db).collect();
+    let limit = SLICE / expiring.len().max(1) as u32;
+    let mut is_worthwhile = false;
+    for db in expiring {
+        is_worthwhile |= in_database(host, db, |host| expire_selected(host, limit));
+    }
+    *spent += start.elapsed();
+    is_worthwhile.then_some(INTERVAL * share / 100)
+}
+
+/// Runs active expiry in the selected database for about `limit`. Returns whether another time slice is worthwhile.
+fn expire_selected(host: &mut impl ExpiryHost, limit: Duration) -> bool {
+    let start = Instant::now();
+    let now_ms = clock::unix_ms();
+    let is_lazy = host.key_reader().env.config().keyspace.lazyfree_lazy_expire;
+    let (mut checked, mut expired) = (0, 0);
+    loop {
+        let mut found = Vec::new();
+        let slice = host
+            .data_mut()
+            .keys
+            .expire_slice(now_ms, EXPIRE_LINES, &mut |slot, what| found.push((slot, what)));
+        checked += slice.checked;
+        expired += slice.expired;
+        for (slot, overdue) in found {
+            match overdue {
+                Expired::Key(entry) => {
+                    let Data { keys, snapshots, .. } = host.data_mut();
+                    snapshots.removed(keys, slot, entry.view());
+                    key_expired(host, entry.key());
+                    // Freed later in time slices, or at the end of this block with `lazyfree-lazy-expire no`.
+                    if is_lazy {
+                        host.data_mut().garbage.push(entry);
+                    }
+                }
+                Expired::Fields(key) => expire_fields(host, slot, &key, now_ms),
+            }
         }
-        let effort = self.env.config().keyspace.active_expire_effort;
-        let share = EXPIRE_SHARE_PERCENT + 2 * effort.saturating_sub(1);
+        if slice.lines < EXPIRE_LINES || start.elapsed() >= limit {
+            break;
+        }
+    }
+    expired * EXPIRE_WORTH > checked
+}
+
+/// Deletes the expired fields of the hash at `key`, and the hash if it is empty then.
+fn expire_fields(host: &mut impl ExpiryHost, slot: Slot, key: &[u8], now_ms: u64) {
+    if host.is_key_in_transit(key) {
+        return;
+    }
+    let KeyWriter { telemetry, data, .. } = host.key_writer();
+    data.snapshots.before_read(&data.keys, Some(slot), now_ms);
+    let mut entry = data.keys.get_mut(slot, key);
+    let Some(hash) = entry.as_mut().and_then(|entry| entry.get_mut::<Hash>()) else { return };
+    let mut fields = Vec::new();
+    hash.expire_fields(now_ms, FIELDS, |field| fields.push(field.to_vec()));
+    if fields.is_empty() {
+        // A time slice may find the same hash several times.
+        return;
+    }
+    let empty = hash.is_empty();
+    if let Some(entry) = entry.filter(|_| empty) {
+        entry.remove();
+    }
+    telemetry.stats.expired_fields += fields.len() as u64;
+    data.effects.reset();
+    data.effects.wrote(key, Class::Hash, "hexpired");
+    if empty {
+        data.effects.notify(key, Class::Generic, "del");
+    }
+    host.notify_key_events(None);
+    let words: Vec<&[u8]> = [b"HDEL", key].into_iter().chain(fields.iter().map(|field| &field[..])).collect();
+    host.propagate_deletion(&words);
+}
+
+impl Data {
+    /// Frees removed entries for about `limit`. Returns whether nothing is left.
+    fn free_slice(&mut self, limit: Duration) -> bool {
         let start = Instant::now();
-        let worth = self.expire_slice(SLICE);
-        *spent += start.elapsed();
-        worth.then_some(INTERVAL * share / 100)
+        while !self.garbage.is_empty() && start.elapsed() < limit {
+            self.garbage.free_some(FREE_STEP);
+        }
+        self.garbage.is_empty()
     }
 }

@@ -1,77 +1,96 @@
-//! The data of a core: its keys, and the state of loading, saving, evicting and freeing them.
+//! The keys of a core, and every change to them that no data command makes.
 //!
-//! The functions that need the whole core are in `core`, mostly in `storage`.
+//! - `data`: [`Data`], which holds the keys and the effects of the running command.
+//! - `databases`: FLUSHALL, FLUSHDB and SWAPDB, and work in a database other than number 0.
+//! - `deletion`: deletes evicted keys, migrated keys and whole slots.
+//! - `expiry`: active expiry and lazy freeing, in time slices.
+//! - `route`: routes a command by the keys that this core has.
+//! - `snapshots`, `long_replies`: readers that must see the keys as they were at one moment.
+//! - `watch`: the keys under WATCH.
 //!
-//! - `loading`: the progress of loading data.
-//! - `staged_load`: a snapshot being loaded.
-//! - `snapshots`: snapshots being written.
-//! - `long_replies`: replies being written in parts.
-//! - `saves`: SAVE and BGSAVE.
-//! - `eviction`: candidates for eviction.
+//! Reading goes through [`KeyReader`] and writing through [`KeyWriter`]. The subjects that observe keys are higher
+//! ones, so they learn of a change through [`KeyEvents`] and [`ChangeKeys`].
 
-pub mod databases;
-pub mod deletion;
+mod data;
+mod databases;
+pub mod debug;
+mod deletion;
 pub mod expiry;
+pub mod info;
 pub mod long_replies;
-pub mod route;
+mod route;
+mod shims;
 pub mod snapshots;
 pub mod watch;
-pub mod watching;
 
-use commands::{Decoded, Effects, Settings};
-use config::Config;
-use store::{Databases, LazyFreeQueue};
+use cluster::{Cluster, SlotSet};
 
+use crate::process::env::Env;
 use crate::process::session::SessionId;
-use crate::process::settings::data_settings;
+use crate::telemetry::Telemetry;
 
-use crate::keyspace::snapshots::Snapshots;
+pub use data::Data;
+pub use databases::{change_databases, flush_all, in_database, prepare_other_database, with_expired_keys};
+pub use deletion::{delete_migrated, delete_slots, delete_unowned_keys, evict_key, key_exists, remove_slots};
+use watch::Watch;
+pub use watch::{end_watches, watch_key};
 
-/// The keys of a core, and everything about storing them.
-pub struct Data {
-    /// The keys. Database 0 is selected, except within `Core::in_database`.
-    pub keys: Databases,
-    /// Removed entries that are not freed yet.
-    pub garbage: LazyFreeQueue,
-    /// Snapshots of the keys that are being written.
-    pub snapshots: Snapshots,
-    /// The effects of the running command.
-    pub effects: Effects,
-    /// The part of the configuration that data commands need.
-    pub settings: Settings,
-    /// The value for the running RESTORE, if a helper thread has decoded it.
-    pub decoded: Option<Decoded>,
-    /// Number of changes to keys since the last save.
-    pub dirty: u64,
-    /// The process follows a standalone server, which alone changes and expires keys.
-    pub is_imported: bool,
-    /// Whether active expiry is on (DEBUG SET-ACTIVE-EXPIRE).
-    pub active_expire: bool,
-}
-
-impl Data {
-    /// No keys yet.
-    pub fn new(config: &Config) -> Data {
-        Data {
-            keys: Databases::new(),
-            garbage: LazyFreeQueue::new(),
-            snapshots: Snapshots::default(),
-            effects: Effects::default(),
-            settings: data_settings(config),
-            decoded: None,
-            dirty: 0,
-            is_imported: false,
-            active_expire: true,
-        }
+view! {
+    /// Answers questions about the keys.
+    pub struct KeyReader<'a> {
+        env: &'a Env,
+        cluster: &'a Cluster,
+        data: &'a Data,
     }
+    pub trait HasKeyReader { fn key_reader(&self); }
 }
+
+view! {
+    /// Changes keys and counts the changes.
+    pub struct KeyWriter<'a> {
+        env: &'a Env,
+        telemetry: &'a mut Telemetry,
+        data: &'a mut Data,
+        watch: &'a mut Watch,
+    }
+    pub trait HasKeyWriter { fn key_writer(&mut self); }
+}
+
+part!(pub trait HasData { fn data / data_mut -> Data });
+part!(pub trait HasWatch { fn watch / watch_mut -> Watch });
 
 /// Passes changes of keys on to whatever observes them: WATCH, blocked clients, keyspace notifications, client-side
 /// caching and slot migrations.
-pub trait KeyEvents {
+///
+/// Commands, expiry and eviction all record their changes in `commands::Effects`. They record single keys only while
+/// something observes them. Otherwise all this costs one branch.
+pub trait KeyEvents: HasData + HasKeyReader + HasKeyWriter {
     /// Passes the recorded changes on. `actor` is the client that made them, if any.
     fn notify_key_events(&mut self, actor: Option<SessionId>);
 
     /// Decides again whether changes of single keys must be recorded, after an observer has come or gone.
     fn update_event_recording(&mut self);
+}
+
+/// A change of many keys at once, for which no events of single keys are recorded.
+pub enum BulkChange<'a> {
+    /// Databases are flushed or swapped.
+    Databases,
+    /// These slots leave the core.
+    Slots(&'a SlotSet),
+}
+
+/// What it takes to change keys outside a data command.
+pub trait ChangeKeys: KeyEvents {
+    /// Tells the observers of keys about a change before it is made.
+    fn before_bulk_change(&mut self, change: BulkChange<'_>);
+
+    /// Sends the command that repeats a deletion to the replicas and the append-only file.
+    fn propagate_deletion(&mut self, words: &[&[u8]]);
+}
+
+/// The command that propagates the deletion of a key, depending on one of the `lazyfree-lazy-*` directives.
+#[inline]
+pub fn delete_command(is_lazy: bool) -> &'static [u8] {
+    if is_lazy { b"UNLINK" } else { b"DEL" }
 }

@@ -4,13 +4,13 @@ use crate::cluster_node::route;
 use crate::cluster_node::route::KeysPresent;
 use crate::cluster_node::route::Route;
 use crate::cluster_node::route::RouteFlags;
-use crate::core::Core;
+use crate::keyspace::KeyReader;
 use base::Slot;
 use commands::Args;
 use commands::table::CommandRef;
 use store::DbIndex;
 
-impl Core {
+impl KeyReader<'_> {
     /// Decides where a command on keys of `slot` runs.
     #[inline(always)]
     pub fn route(
@@ -21,7 +21,7 @@ impl Core {
         slot: Slot,
         route_flags: RouteFlags,
     ) -> Route {
-        route::route(&self.cluster, &command, slot, route_flags, || {
+        route::route(self.cluster, &command, slot, route_flags, || {
             let mut presence = KeysPresent::default();
             // A command with a malformed number of keys names none here. Its handler refuses it.
             let _ = command.each_key(args, &mut |i| {

@@ -9,6 +9,7 @@ use base::Slot;
 use bytes::Bytes;
 use store::{Databases, DbIndex, EntryRef};
 
+use crate::keyspace::{KeyEvents, KeyWriter};
 use crate::process::session::SessionId;
 
 /// The watched keys, and the clients that watch them.
@@ -138,4 +139,29 @@ impl Watch {
             }
         }
     }
+}
+
+/// Adds `key` to the keys that `session` watches.
+pub fn watch_key(host: &mut impl KeyEvents, session: SessionId, db: DbIndex, slot: Slot, key: &[u8]) {
+    let KeyWriter { env, data, watch, .. } = host.key_writer();
+    let was_expired = is_over(data.keys.get_in(db, slot, key), env.now_ms());
+    watch.add(session, WatchedKey { key: Bytes::copy_from_slice(key), db, slot, was_expired });
+    host.update_event_recording();
+}
+
+/// Ends the watches of `session` on this core. Returns whether one of the keys has changed. A key that has expired
+/// since it was watched has changed, even if it is not deleted yet.
+pub fn end_watches(host: &mut impl KeyEvents, session: SessionId) -> bool {
+    let KeyWriter { env, data, watch, .. } = host.key_writer();
+    let has_expired =
+        |watched: &WatchedKey| !watched.was_expired && is_over(watched.entry_in(&data.keys), env.now_ms());
+    let changed = watch.is_dirty(session) || watch.keys_of(session).any(has_expired);
+    watch.forget(session);
+    host.update_event_recording();
+    changed
+}
+
+/// Whether there is an entry, and its expiry time has come.
+fn is_over(entry: Option<EntryRef<'_>>, now_ms: u64) -> bool {
+    entry.and_then(|entry| entry.expire_at()).is_some_and(|at_ms| at_ms <= now_ms)
 }

@@ -1,7 +1,7 @@
 //! The batch of commands to propagate: what a transaction, a script or a single command did, as RESP.
 //!
 //! Replicas and the append-only file must apply a batch as a whole, so a batch of several commands is enclosed in MULTI
-//! and EXEC. `propagation::deliver` says when a batch begins and ends.
+//! and EXEC. `Propagate` says when a batch begins and ends.
 //!
 //! A script can exclude its commands from the replicas, the append-only file or both (`redis.set_repl`). The batch
 //! notes which byte ranges that concerns, and leaves them out for that target.

@@ -8,6 +8,7 @@
 pub mod cross_core;
 pub mod deliver;
 pub mod handlers;
+pub mod info;
 pub mod interests;
 pub mod monitor;
 pub mod notify;

@@ -12,6 +12,7 @@
 
 pub mod broadcast;
 pub mod handlers;
+pub mod info;
 pub mod invalidate;
 pub mod prefixes;
 pub mod remote;
