@@ -146,7 +146,7 @@ fn accept_client(core: &mut Core, ring: &mut ClientRing, listener: &Listener, so
         client.secure = Some(Box::new(secure));
         client.tls = true;
     }
-    core.set_default_user(&mut client);
+    core.access.set_default_user(&mut client);
     let index = core.clients.table.insert(Box::new(client));
     if let Some(client) = core.clients.table.get(index) {
         client.receiving = true;

@@ -1,7 +1,7 @@
 //! Reply buffers that are kept for reuse.
 
+use crate::client::Clients;
 use crate::client::connection::Client;
-use crate::core::Core;
 
 /// Maximum number of spare reply buffers.
 const SPARE_BUFFERS: usize = 64;
@@ -12,10 +12,10 @@ const SPARE_BUFFER_MAX: usize = 64 * 1024;
 /// Initial capacity of a reply buffer, in bytes.
 const NEW_BUFFER: usize = 1024;
 
-impl Core {
+impl Clients {
     /// Takes a spare reply buffer, or allocates one.
     pub fn take_buffer(&mut self) -> Vec<u8> {
-        self.clients.spare_buffers.pop().unwrap_or_else(|| Vec::with_capacity(NEW_BUFFER))
+        self.spare_buffers.pop().unwrap_or_else(|| Vec::with_capacity(NEW_BUFFER))
     }
 
     /// Gives a client a reply buffer if it has none.
@@ -29,17 +29,15 @@ impl Core {
 
     /// Memory of the spare reply buffers, in bytes.
     pub fn spare_memory(&self) -> u64 {
-        self.clients.spare_buffers.iter().map(|buffer| buffer.capacity() as u64).sum()
+        self.spare_buffers.iter().map(|buffer| buffer.capacity() as u64).sum()
     }
 
     /// Keeps a reply buffer for reuse, unless it is too large or there are enough.
     pub fn give_buffer(&mut self, buffer: Vec<u8>) {
-        if self.clients.spare_buffers.len() < SPARE_BUFFERS
-            && (1..=SPARE_BUFFER_MAX).contains(&buffer.capacity())
-        {
+        if self.spare_buffers.len() < SPARE_BUFFERS && (1..=SPARE_BUFFER_MAX).contains(&buffer.capacity()) {
             let mut buffer = buffer;
             buffer.clear();
-            self.clients.spare_buffers.push(buffer);
+            self.spare_buffers.push(buffer);
         }
     }
 }

@@ -3,6 +3,7 @@
 //! Most requests arrive complete and are parsed in the ring's receive buffer, without a copy. If a receive ends inside
 //! a request, or if the client must wait, the rest is copied here.
 
+use crate::client::connection::Client;
 use bytes::Bytes;
 use resp::{Limits, Parsed, Parser, ProtocolError, Segment};
 use runtime::mapped;
@@ -183,6 +184,38 @@ impl Input {
         } else {
             self.big = Some(Box::new(BigBulk { payload, len }));
         }
+    }
+}
+
+impl Client {
+    /// Whether it has received bytes that have not run yet.
+    #[inline]
+    pub fn has_input(&self) -> bool {
+        self.input.is_some()
+    }
+
+    /// The number of those bytes.
+    #[inline]
+    pub fn input_len(&self) -> usize {
+        self.input.as_ref().map_or(0, |input| input.len())
+    }
+
+    /// Keeps received bytes for later.
+    #[inline]
+    pub fn append_input(&mut self, data: &[u8]) {
+        self.input.get_or_insert_default().append(data);
+    }
+
+    /// Takes its input out, to run the requests in it.
+    #[inline]
+    pub fn take_input(&mut self) -> Option<Box<Input>> {
+        self.input.take()
+    }
+
+    /// Keeps input that cannot run yet. The client must have no other.
+    #[inline]
+    pub fn keep_input(&mut self, input: Box<Input>) {
+        self.input = Some(input);
     }
 }
 

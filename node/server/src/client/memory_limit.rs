@@ -8,10 +8,54 @@ use std::cmp::Reverse;
 
 use runtime::log::notice;
 
+use crate::client::Clients;
 use crate::client::connection::Client;
-use crate::core::Core;
+use crate::client::details::ClientDetails;
+use crate::process::env::{Env, HasEnv};
+use crate::telemetry::Telemetry;
 
-impl Core {
+view! {
+    /// Enforces the limits on the memory and the idle time of connections.
+    pub struct Limiter<'a> {
+        env: &'a Env,
+        telemetry: &'a mut Telemetry,
+        clients: &'a mut Clients,
+    }
+    pub trait HasLimiter { fn limiter(&mut self); }
+}
+
+/// What measuring the memory of connections needs.
+pub trait MeasureClients: HasEnv + HasLimiter + ClientDetails {}
+
+impl<H: HasEnv + HasLimiter + ClientDetails> MeasureClients for H {}
+
+/// Measures a connection's memory after it was served, and updates the total.
+#[inline]
+pub fn count_client(host: &mut impl MeasureClients, client: &mut Client) {
+    if host.env().config().limits.maxmemory_clients != 0 {
+        measure(host, client);
+    }
+}
+
+/// Measures all connections, after the limit has changed. Without a limit, nothing was counted. The client whose
+/// command runs is not among them, and is measured when its command ends.
+pub fn count_clients(host: &mut impl MeasureClients) {
+    let indexes: Vec<u32> = host.limiter().clients.iter().map(Client::index).collect();
+    for index in indexes {
+        let Some(mut client) = host.limiter().clients.take_at(index) else { continue };
+        measure(host, &mut client);
+        host.limiter().clients.put(client);
+    }
+}
+
+fn measure(host: &mut impl MeasureClients, client: &mut Client) {
+    let bytes = if client.is_evictable() { host.client_memory(client) } else { 0 };
+    let total = &mut host.limiter().clients.client_bytes;
+    *total += bytes as u64;
+    *total -= std::mem::replace(&mut client.counted_bytes, bytes) as u64;
+}
+
+impl Limiter<'_> {
     /// The limit for this core's connections in bytes, if there is one: an equal share of the limit for the process.
     fn client_limit(&self) -> Option<u64> {
         let limits = &self.env.config().limits;
@@ -23,44 +67,6 @@ impl Core {
             percent => limits.maxmemory / 100 * percent.unsigned_abs(),
         };
         Some(limit / self.env.process().cores.len() as u64)
-    }
-
-    /// The approximate memory of a connection in bytes, with its watched keys, its subscriptions and its prefixes for
-    /// tracking.
-    pub fn client_memory(&self, client: &Client) -> usize {
-        client.memory()
-            + self.watch.bytes_of(self.session(client))
-            + self.pubsub.bytes_of(client.index)
-            + self.tracking.bytes_of(client.index)
-    }
-
-    fn evictable_memory(&self, client: &Client) -> usize {
-        if client.is_evictable() { self.client_memory(client) } else { 0 }
-    }
-
-    /// Measures a connection's memory after it was served, and updates the total.
-    #[inline]
-    pub fn count_client(&mut self, client: &mut Client) {
-        if self.env.config().limits.maxmemory_clients != 0 {
-            let bytes = self.evictable_memory(client);
-            self.clients.client_bytes += bytes as u64;
-            self.clients.client_bytes -= client.counted_bytes as u64;
-            client.counted_bytes = bytes;
-        }
-    }
-
-    /// Measures all connections, after the limit has changed. Without a limit, nothing was counted. The client whose
-    /// command runs is not among them, and is measured when its command ends.
-    pub fn count_clients(&mut self) {
-        let counted: Vec<(u32, usize)> =
-            self.clients.table.iter().map(|client| (client.index, self.evictable_memory(client))).collect();
-        for (index, bytes) in counted {
-            if let Some(client) = self.clients.table.get(index) {
-                let before = std::mem::replace(&mut client.counted_bytes, bytes);
-                self.clients.client_bytes += bytes as u64;
-                self.clients.client_bytes -= before as u64;
-            }
-        }
     }
 
     /// Closes the largest connections until the rest is within the limit.
@@ -82,7 +88,7 @@ impl Core {
             client.shut();
             self.clients.client_bytes -= bytes as u64;
             self.telemetry.stats.evicted_clients += 1;
-            self.queue_flush(index);
+            self.clients.queue_flush(index);
         }
     }
 }

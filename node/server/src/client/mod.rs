@@ -13,7 +13,7 @@ pub mod access;
 pub mod buffers;
 pub mod call;
 pub mod connection;
-pub mod describe;
+pub mod details;
 pub mod exec_context;
 pub mod gather;
 pub mod handlers;
@@ -31,35 +31,54 @@ pub mod pushes;
 pub mod replies;
 pub mod reply_queue;
 pub mod scheduling;
+pub mod shims;
 pub mod slot_import;
 pub mod subscriber_rules;
 pub mod table;
 pub mod transaction;
 
+use crate::client::access::Access;
+use crate::client::connection::{Client, Role};
 use crate::client::pushes::{DeferredPushes, ResumedPushes};
 use crate::client::reply_queue::SpareQueues;
 use crate::client::table::ClientTable;
+use crate::process::listen::addresses;
+use crate::process::listeners::ListenerKind;
+use crate::process::session::SessionId;
+use crate::tls::session::TlsSession;
+use acl::User;
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
 
 /// The connections of a core, and what they share.
 pub struct Clients {
     /// All connections.
+    #[deprecated = "client: use clients.get(index), get_mut(index), of(session), of_mut(session), take(session), take_at(index), put(client), remove(client), iter(), count(), is_current(session), close(index), add_master(..), resume_postponed()"]
     pub table: ClientTable,
     /// Empty reply buffers for reuse.
+    #[deprecated = "client: use take_buffer(), give_buffer(buffer)"]
     pub spare_buffers: Vec<Vec<u8>>,
     /// Empty reply queues for reuse.
+    #[deprecated = "client: use clients.reserve_reply(client, entry), reserve_reply_of(session, entry), release_ready(client), release_replies(client)"]
     pub spare_queues: SpareQueues,
     /// ClientTable, by index, for which the event loop must start to receive: the core made the connection itself,
     /// receiving was paused, or others came first because this client had used up the receive buffers.
+    #[deprecated = "client: use start_receiving(index), resume_receiving(client), resume_receiving_at(index), has_work()"]
     pub recv_rearm: Vec<u32>,
     /// ClientTable, by index, that have replies to send or are closing.
+    #[deprecated = "client: use queue_flush(index), visit_queued(at), has_work()"]
     pub flush_queue: Vec<u32>,
     /// ClientTable, by index, whose further requests run in the next event loop iteration.
+    #[deprecated = "client: private"]
     pub yielded: Vec<u32>,
     /// Push messages for the client whose command is running.
+    #[deprecated = "client: use begin_command(client), has_deferred_pushes()"]
     pub deferred_pushes: DeferredPushes,
     /// Push messages for a blocked client whose command runs again.
+    #[deprecated = "client: private"]
     pub resumed_pushes: ResumedPushes,
     /// Memory of all connections in bytes; counted only if `maxmemory-clients` limits it.
+    #[deprecated = "client: clients.remove(client) subtracts it, and keeps the reply buffer too"]
     pub client_bytes: u64,
 }
 
@@ -67,7 +86,7 @@ impl Clients {
     /// No connections yet, on core `index` of `cores`.
     pub fn new(index: u16, cores: usize) -> Clients {
         Clients {
-            table: ClientTable::numbered(u64::from(index), cores as u64),
+            table: ClientTable::new(index, cores),
             spare_buffers: Vec::new(),
             spare_queues: SpareQueues::default(),
             recv_rearm: Vec::new(),
@@ -77,5 +96,110 @@ impl Clients {
             resumed_pushes: ResumedPushes::default(),
             client_bytes: 0,
         }
+    }
+
+    /// The number of connections.
+    pub fn count(&self) -> usize {
+        self.table.len()
+    }
+
+    /// The client at `index`, unless it is taken out.
+    #[inline]
+    pub fn get(&self, index: u32) -> Option<&Client> {
+        self.table.at(index)
+    }
+
+    /// See [`Clients::get`].
+    #[inline]
+    pub fn get_mut(&mut self, index: u32) -> Option<&mut Client> {
+        self.table.get(index).map(|client| &mut **client)
+    }
+
+    /// The client of a session, unless it is gone, taken out or on another core.
+    #[inline]
+    pub fn of(&self, session: SessionId) -> Option<&Client> {
+        self.get(session.index).filter(|client| client.session() == session)
+    }
+
+    /// See [`Clients::of`].
+    #[inline]
+    pub fn of_mut(&mut self, session: SessionId) -> Option<&mut Client> {
+        self.table.of_mut(session)
+    }
+
+    /// The session of the client at `index`.
+    #[inline]
+    pub fn session_at(&self, index: u32) -> SessionId {
+        self.table.session_at(index)
+    }
+
+    /// Whether the client of a session of this core is still connected. It may be taken out.
+    #[inline]
+    pub fn is_current(&self, session: SessionId) -> bool {
+        self.table.generation(session.index) == session.generation
+    }
+
+    /// All connections, except one that is taken out.
+    pub fn iter(&self) -> impl Iterator<Item = &Client> {
+        self.table.iter()
+    }
+
+    /// Takes the client of a session of this core out while its requests run. [`Clients::put`] puts it back.
+    #[inline]
+    pub fn take(&mut self, session: SessionId) -> Option<Box<Client>> {
+        self.table.take(session.index, session.generation)
+    }
+
+    /// Like [`Clients::take`], for whichever client is at `index`.
+    #[inline]
+    pub fn take_at(&mut self, index: u32) -> Option<Box<Client>> {
+        self.take(self.session_at(index))
+    }
+
+    /// Puts a client back that was taken out.
+    #[inline]
+    pub fn put(&mut self, client: Box<Client>) {
+        self.table.put(client);
+    }
+
+    /// Adds the connection to the master of this node. Nothing is received until [`Clients::start_receiving`].
+    pub fn add_master(
+        &mut self,
+        socket: OwnedFd,
+        tls: Option<Box<TlsSession>>,
+        user: Arc<User>,
+        now_ms: u64,
+    ) -> SessionId {
+        let (peer, local, _) = addresses(&socket, ListenerKind::Node);
+        let mut client = Client::new(socket, ListenerKind::Node, peer.into(), local.into(), user, now_ms);
+        client.role = Role::Master;
+        client.secure = tls;
+        client.authenticated = true;
+        client.access = Access::Everything;
+        let index = self.table.insert(Box::new(client));
+        self.session_at(index)
+    }
+
+    /// Closes the client at `index` at once.
+    pub fn close(&mut self, index: u32) {
+        if let Some(client) = self.get_mut(index) {
+            client.shut();
+        }
+        // The ring may never report on it again.
+        self.queue_flush(index);
+    }
+
+    /// Frees a closed client that was taken out.
+    pub fn remove(&mut self, mut client: Box<Client>) {
+        self.client_bytes = self.client_bytes.saturating_sub(client.counted_bytes as u64);
+        self.give_buffer(std::mem::take(&mut client.reply).into_buffer());
+        self.table.remove(client);
+    }
+}
+
+pub mod describe {
+    #[deprecated = "client: use host.describe_client(client) (client::details::ClientDetails)"]
+    pub fn describe(client: &super::Client, host: &impl super::details::ClientDetails) -> String {
+        host.describe_client(client)
     }
 }

@@ -11,7 +11,7 @@ use crate::process::session::SessionId;
 
 /// Something that was held back.
 #[derive(Debug, PartialEq)]
-pub enum Held {
+pub enum Postponed {
     /// Commands that other cores have forwarded, in the format of [`crate::mesh::frame`].
     Frames(Vec<u8>),
     /// A blocked client whose key was written.
@@ -22,25 +22,25 @@ pub enum Held {
 
 /// Everything that is held back, oldest first.
 #[derive(Default)]
-pub struct HeldQueue {
-    items: Vec<Held>,
+pub struct PostponedWork {
+    items: Vec<Postponed>,
     /// The clients whose commands are in it.
     sessions: HashSet<SessionId>,
     is_due: bool,
 }
 
-impl HeldQueue {
+impl PostponedWork {
     /// Keeps a forwarded command.
     pub fn push_frames(&mut self, session: SessionId, frames: &[u8]) {
         self.sessions.insert(session);
         match self.items.last_mut() {
-            Some(Held::Frames(earlier)) => earlier.extend_from_slice(frames),
-            _ => self.items.push(Held::Frames(frames.to_vec())),
+            Some(Postponed::Frames(earlier)) => earlier.extend_from_slice(frames),
+            _ => self.items.push(Postponed::Frames(frames.to_vec())),
         }
     }
 
     /// Keeps a blocked client or a barrier.
-    pub fn push(&mut self, item: Held) {
+    pub fn push(&mut self, item: Postponed) {
         self.items.push(item);
     }
 
@@ -67,10 +67,16 @@ impl HeldQueue {
     }
 
     /// Takes everything, to try it again.
-    pub fn take(&mut self) -> Vec<Held> {
+    pub fn take(&mut self) -> Vec<Postponed> {
         mem::take(self).items
     }
 }
+
+#[deprecated = "client: use PostponedWork"]
+pub type HeldQueue = PostponedWork;
+
+#[deprecated = "client: use Postponed"]
+pub type Held = Postponed;
 
 #[cfg(test)]
 mod tests {
@@ -79,7 +85,8 @@ mod tests {
     #[test]
     fn keeps_the_order_of_all_kinds() {
         let [one, other] = [1, 2].map(|index| SessionId { core: 0, index, generation: 0 });
-        let (mut queue, barrier) = (HeldQueue::default(), || Held::Barrier { origin: 0, id: 1, to: 1 });
+        let (mut queue, barrier) =
+            (PostponedWork::default(), || Postponed::Barrier { origin: 0, id: 1, to: 1 });
         queue.retry();
         assert!(!queue.is_due(), "there is nothing to try");
         queue.push_frames(one, b"a");
@@ -88,7 +95,10 @@ mod tests {
         queue.push_frames(one, b"c");
         queue.retry();
         assert!(queue.is_due() && queue.has_commands_of(one) && !queue.has_commands_of(other));
-        assert_eq!(queue.take(), [Held::Frames(b"ab".into()), barrier(), Held::Frames(b"c".into())]);
+        assert_eq!(
+            queue.take(),
+            [Postponed::Frames(b"ab".into()), barrier(), Postponed::Frames(b"c".into())]
+        );
         assert!(!queue.is_due() && !queue.has_commands_of(one));
     }
 }

@@ -6,12 +6,47 @@
 
 use resp::Reply;
 
+use crate::client::Clients;
 use crate::client::connection::Client;
 use crate::client::pushes::close_slow_reader;
-use crate::core::Core;
+use crate::process::env::Env;
 use crate::process::session::SessionId;
+use crate::telemetry::Telemetry;
 
-impl Core {
+view! {
+    /// Sends push messages to the clients of this core.
+    pub struct Pusher<'a> {
+        env: &'a Env,
+        telemetry: &'a mut Telemetry,
+        clients: &'a mut Clients,
+    }
+    pub trait HasPusher { fn pusher(&mut self); }
+}
+
+impl Clients {
+    /// A command of `client` is about to run: messages for it are deferred until its reply is complete.
+    #[inline]
+    pub fn begin_command(&mut self, client: &Client) {
+        self.deferred_pushes.begin(client);
+    }
+
+    /// Whether there are messages for the client whose command is running.
+    #[inline]
+    pub fn has_deferred_pushes(&self) -> bool {
+        !self.deferred_pushes.is_empty()
+    }
+
+    /// The command of a blocked client is about to run again, until [`Pusher::end_resumed`].
+    pub fn begin_resumed(&mut self, session: SessionId) {
+        if session.core == self.session_at(session.index).core
+            && let Some(client) = self.table.at(session.index)
+        {
+            self.resumed_pushes.begin(client);
+        }
+    }
+}
+
+impl Pusher<'_> {
     /// Sends the message that `write` writes to a client of this core. Does nothing if the client is gone.
     pub fn push_to_client(&mut self, session: SessionId, write: impl FnOnce(&mut Reply)) {
         debug_assert_eq!(session.core, self.env.index());
@@ -35,40 +70,26 @@ impl Core {
             close_slow_reader(client);
             self.telemetry.stats.output_buffer_disconnections += 1;
         }
-        self.queue_flush(session.index);
+        self.clients.queue_flush(session.index);
     }
 
-    /// The session of the connected client with this index.
-    pub fn session_at(&self, index: u32) -> SessionId {
-        SessionId { core: self.env.index(), index, generation: self.clients.table.generation(index) }
-    }
-
-    /// Writes the messages that arrived during a client's command, after the reply of the command.
-    pub fn write_deferred_pushes(&mut self, client: &mut Client) {
+    /// Writes the messages that arrived during a client's command, after the reply of the command. One of them may have
+    /// ended its last subscription to a shard channel, so the caller tells whether it `has_subscriptions` now.
+    pub fn write_deferred_pushes(&mut self, client: &mut Client, has_subscriptions: bool) {
         let pushes = std::mem::take(&mut self.clients.deferred_pushes);
         client.push(|reply| pushes.append_to(reply));
         if pushes.exceed_limit() {
             close_slow_reader(client);
             self.telemetry.stats.output_buffer_disconnections += 1;
         }
-        self.give_buffer(pushes.into_buffer());
+        self.clients.give_buffer(pushes.into_buffer());
         self.clients.deferred_pushes.begin(client);
-        // One of the messages may have ended its last subscription to a shard channel.
-        client.subscriber = self.pubsub.of(client.index).is_some();
-    }
-
-    /// The command of a blocked client is about to run again.
-    pub fn begin_resumed(&mut self, session: SessionId) {
-        if session.core == self.env.index()
-            && let Some(client) = self.clients.table.get(session.index)
-        {
-            self.clients.resumed_pushes.begin(client);
-        }
+        client.subscriber = has_subscriptions;
     }
 
     /// Writes the messages that arrived for that client meanwhile, after its reply if it got one.
     pub fn end_resumed(&mut self) {
         let Some((index, pushes)) = self.clients.resumed_pushes.end() else { return };
-        self.push_to_client(self.session_at(index), |reply| pushes.append_to(reply));
+        self.push_to_client(self.clients.session_at(index), |reply| pushes.append_to(reply));
     }
 }

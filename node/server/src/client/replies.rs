@@ -6,12 +6,91 @@
 
 use resp::{Mark, Reply};
 
+use crate::client::Clients;
 use crate::client::connection::Client;
+use crate::client::pending_report::{PendingReport, ReportPart};
+use crate::client::reply_queue::to_bytes;
 use crate::client::reply_queue::{ReplyEntry, SpareQueues};
+use crate::process::session::SessionId;
 
-impl Client {
+impl Clients {
     /// Reserves an entry for the reply of a command that other cores run. Returns its sequence number, which the reply
     /// brings back.
+    #[inline]
+    pub fn reserve_reply(&mut self, client: &mut Client, entry: ReplyEntry) -> u32 {
+        client.reserve_reply(entry, &mut self.spare_queues)
+    }
+
+    /// Like [`Clients::reserve_reply`], for a client in the table. `None` if it is gone.
+    pub fn reserve_reply_of(&mut self, session: SessionId, entry: ReplyEntry) -> Option<u32> {
+        Some(self.table.of_mut(session)?.reserve_reply(entry, &mut self.spare_queues))
+    }
+
+    /// Releases the replies that no longer wait for earlier ones.
+    #[inline]
+    pub fn release_ready(&mut self, client: &mut Client) {
+        client.release_ready(&mut self.spare_queues);
+    }
+
+    /// Releases replies that siblings have sent. If none is missing any more, the client may run its next command.
+    #[inline]
+    pub fn release_replies(&mut self, client: &mut Client) {
+        self.release_ready(client);
+        client.ready_mut().split_long_output();
+        if client.reply_queue.is_none() {
+            client.commands += u64::from(std::mem::take(&mut client.awaits_sibling));
+            client.unblocked_with_error = None;
+            client.paused = false;
+        }
+    }
+}
+
+impl Client {
+    /// Whether some of its replies have yet to come from other cores.
+    #[inline]
+    pub fn has_reply_queue(&self) -> bool {
+        self.reply_queue.is_some()
+    }
+
+    /// Stores a reply, or a part of one, that a sibling has sent.
+    #[inline]
+    pub fn store_reply(&mut self, reply_seq: u32, resp: &[u8]) {
+        if let Some(queue) = &mut self.reply_queue
+            && !queue.release_next(reply_seq, resp, &self.reply)
+        {
+            queue.fill(reply_seq, resp, self.reply.proto);
+        }
+    }
+
+    /// Like [`Client::store_reply`], for a large reply.
+    pub fn store_long_reply(&mut self, reply_seq: u32, long: Reply) {
+        if let Some(queue) = &mut self.reply_queue {
+            queue.fill_long(reply_seq, long, self.reply.proto);
+        }
+    }
+
+    /// Stores this core's own part of a reply. An empty part is ignored: its command has blocked.
+    pub fn store_part(&mut self, reply_seq: u32, part: &Reply) {
+        if let Some(queue) = self.reply_queue.as_mut().filter(|_| !part.is_empty()) {
+            queue.fill(reply_seq, &to_bytes(part), part.proto);
+        }
+    }
+
+    /// Sets the number of cores that a [`ReplyEntry::Commit`] waits for.
+    pub fn expect_commits(&mut self, reply_seq: u32, missing: usize) {
+        if let Some(queue) = &mut self.reply_queue {
+            queue.expect_commits(reply_seq, missing);
+        }
+    }
+
+    /// Adds a core's part of a report. After the last part, returns the report, and the entry waits for the reply.
+    pub fn add_report_part(&mut self, reply_seq: u32, part: ReportPart) -> Option<PendingReport> {
+        self.reply_queue.as_mut()?.add_report_part(reply_seq, part)
+    }
+
+    /// Reserves an entry for the reply of a command that other cores run. Returns its sequence number, which the reply
+    /// brings back.
+    #[deprecated = "client: use clients.reserve_reply(client, entry), or clients.reserve_reply_of(session, entry) for one in the table"]
     pub fn reserve_reply(&mut self, place: ReplyEntry, spare: &mut SpareQueues) -> u32 {
         let is_muted = self.is_muted();
         let pending = self.reply_queue.get_or_insert_with(|| {
@@ -40,6 +119,7 @@ impl Client {
 
     /// Releases the replies that no longer wait for earlier ones.
     #[inline]
+    #[deprecated = "client: use clients.release_ready(client)"]
     pub fn release_ready(&mut self, spare: &mut SpareQueues) {
         let Some(pending) = self.reply_queue.as_mut().filter(|pending| pending.has_ready_places()) else {
             return;

@@ -199,7 +199,7 @@ impl ReplyQueue {
     pub fn fill_long(&mut self, reply_seq: u32, long: Reply, proto: Proto) {
         match self.entries.get_mut(reply_seq.wrapping_sub(self.first_seq) as usize) {
             Some(place @ ReplyEntry::Pending) => *place = ReplyEntry::Long(Box::new(long)),
-            _ => self.fill(reply_seq, &crate::ingress::to_bytes(&long), proto),
+            _ => self.fill(reply_seq, &to_bytes(&long), proto),
         }
     }
 
@@ -346,10 +346,16 @@ impl SpareQueues {
     }
 }
 
+/// A copy of a reply in one piece.
+pub fn to_bytes(reply: &Reply) -> Vec<u8> {
+    let mut out = Vec::with_capacity(reply.len());
+    reply.copy_to(&mut out);
+    out
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ingress::to_bytes;
 
     /// A client's queue and its buffer.
     #[derive(Default)]

@@ -9,19 +9,19 @@
 //! the same. So it must not wait for something that it would take and lose: a command that is blocked on a key or on
 //! replicas replies as if it had timed out.
 
+use crate::client::Clients;
 use crate::client::connection::{Client, Closing, Role};
-use crate::core::Core;
-use crate::process::session::SessionId;
+use runtime::clock::TscInstant;
 
 /// The age of an event loop iteration, in nanoseconds, at which a client with more requests must yield.
 const LONG_ITERATION_NS: u64 = 2_000_000;
 
-impl Core {
+impl Clients {
     /// Leaves the further requests of `client` for the next iteration if this one has lasted long. It has run some
     /// already.
     #[inline]
-    pub fn yield_if_long(&mut self, client: &mut Client) {
-        if self.scheduler.started.elapsed_ns() >= LONG_ITERATION_NS {
+    pub fn yield_if_long(&mut self, client: &mut Client, iteration_start: TscInstant) {
+        if iteration_start.elapsed_ns() >= LONG_ITERATION_NS {
             self.yield_client(client);
         }
     }
@@ -30,48 +30,90 @@ impl Core {
     pub fn yield_client(&mut self, client: &mut Client) {
         if !client.yielded {
             client.yielded = true;
-            self.clients.yielded.push(client.index);
+            self.yielded.push(client.index);
         }
     }
 
     /// Resumes the clients that have yielded.
     pub fn resume_yielded(&mut self) {
-        let mut rested = std::mem::take(&mut self.clients.yielded);
+        let mut rested = std::mem::take(&mut self.yielded);
         // The first client gets most of the iteration's time, so another one is first each time.
         if !rested.is_empty() {
             rested.rotate_left(1);
         }
         for index in rested {
-            let Some(client) = self.clients.table.get(index) else { continue };
+            let Some(client) = self.table.get(index) else { continue };
             client.yielded = false;
             self.queue_flush(index);
         }
     }
 
-    /// The peer of `client` has closed its side of the connection.
-    pub fn peer_closed(&mut self, client: &mut Client) {
-        match client.role {
-            Role::Client if client.import.is_none() => {
-                client.closing = client.closing.max(Closing::AfterRequests);
-            }
-            _ => client.shut(),
-        }
-    }
-}
-
-impl Core {
-    /// The session ID of a client of this core.
-    pub fn session(&self, client: &Client) -> SessionId {
-        SessionId { core: self.env.index(), index: client.index, generation: client.generation }
-    }
-}
-
-impl Core {
     /// Tells the event loop to look at this client: it has replies to send or requests to run.
     pub fn queue_flush(&mut self, index: u32) {
-        if let Some(client) = self.clients.table.get(index).filter(|client| !client.queued) {
+        if let Some(client) = self.table.get(index).filter(|client| !client.queued) {
             client.queued = true;
-            self.clients.flush_queue.push(index);
+            self.flush_queue.push(index);
         }
+    }
+
+    /// The index of the client at position `at` among those that the event loop must look at. If something happens to it
+    /// from now on, it is queued again.
+    #[inline]
+    pub fn visit_queued(&mut self, at: usize) -> Option<u32> {
+        let index = *self.flush_queue.get(at)?;
+        if let Some(client) = self.get_mut(index) {
+            client.queued = false;
+        }
+        Some(index)
+    }
+
+    /// Whether the event loop has clients to look at, so that it must not sleep.
+    #[inline]
+    pub fn has_work(&self) -> bool {
+        !self.flush_queue.is_empty() || !self.recv_rearm.is_empty()
+    }
+
+    /// Lets all postponed clients try their next request again.
+    pub fn resume_postponed(&mut self) {
+        let mut postponed = Vec::new();
+        for client in self.table.iter_mut().filter(|client| client.is_postponed()) {
+            client.paused = false;
+            postponed.push(client.index);
+        }
+        postponed.into_iter().for_each(|index| self.queue_flush(index));
+    }
+
+    /// Has the event loop start to receive from the client at `index`.
+    pub fn start_receiving(&mut self, index: u32) {
+        self.recv_rearm.push(index);
+    }
+
+    /// Receives from a client again, if that was paused.
+    pub fn resume_receiving(&mut self, client: &mut Client) {
+        if client.end_receive_pause() {
+            self.start_receiving(client.index);
+        }
+    }
+
+    /// Like [`Clients::resume_receiving`], for a client in the table.
+    pub fn resume_receiving_at(&mut self, index: u32) {
+        if self.get_mut(index).is_some_and(Client::end_receive_pause) {
+            self.start_receiving(index);
+        }
+    }
+}
+
+impl Client {
+    /// The peer has closed its side of the connection.
+    pub fn peer_closed(&mut self) {
+        match self.role {
+            Role::Client if self.import.is_none() => self.close(Closing::AfterRequests),
+            _ => self.shut(),
+        }
+    }
+
+    /// Returns whether a new receive must be started.
+    fn end_receive_pause(&mut self) -> bool {
+        std::mem::take(&mut self.recv_paused) && !self.receiving
     }
 }

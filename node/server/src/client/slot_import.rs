@@ -1,5 +1,7 @@
 //! The state of a connection on which another node sends slots. `migration::atomic::import` has the steps.
 
+use crate::client::connection::Client;
+
 /// The progress of an import.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum ImportStage {
@@ -46,5 +48,28 @@ impl SlotImport {
     /// How long the present stage has lasted, in ms.
     pub fn waited_ms(&self, now_ms: u64) -> u64 {
         now_ms.saturating_sub(self.since_ms)
+    }
+}
+
+impl Client {
+    /// Whether the peer is a node that sends slots.
+    #[inline]
+    pub fn is_importing(&self) -> bool {
+        self.import.is_some()
+    }
+
+    /// How far that node has got.
+    pub fn import_mut(&mut self) -> Option<&mut SlotImport> {
+        self.import.as_deref_mut()
+    }
+
+    /// The peer begins to send slots.
+    pub fn begin_import(&mut self) {
+        self.import = Some(Box::default());
+    }
+
+    /// The import has succeeded or failed.
+    pub fn end_import(&mut self) {
+        self.import = None;
     }
 }

@@ -2,10 +2,12 @@
 
 use crate::client::connection::Client;
 use crate::process::descriptors;
+use crate::process::session::SessionId;
 
 /// All connections, by index. The index of a closed connection is reused, with another generation.
 #[derive(Default)]
 pub struct ClientTable {
+    core: u16,
     slots: Vec<Slot>,
     free: Vec<u32>,
     next_id: u64,
@@ -25,9 +27,31 @@ struct Slot {
 const GENERATION_MASK: u32 = (1 << 24) - 1;
 
 impl ClientTable {
-    /// An empty table. The first client gets the ID `first` + 1, each further one an ID greater by `step`.
-    pub fn numbered(first: u64, step: u64) -> ClientTable {
-        ClientTable { next_id: first + 1, id_step: step, ..ClientTable::default() }
+    /// The empty table of core `core` of `cores`.
+    pub fn new(core: u16, cores: usize) -> ClientTable {
+        ClientTable { core, next_id: u64::from(core) + 1, id_step: cores as u64, ..ClientTable::default() }
+    }
+
+    /// The present session of `index`.
+    #[inline]
+    pub fn session_at(&self, index: u32) -> SessionId {
+        SessionId { core: self.core, index, generation: self.generation(index) }
+    }
+
+    /// The client of a session, unless it is gone, taken out or on another core.
+    #[inline]
+    pub fn of_mut(&mut self, session: SessionId) -> Option<&mut Client> {
+        self.slots
+            .get_mut(session.index as usize)?
+            .client
+            .as_deref_mut()
+            .filter(|client| client.session() == session)
+    }
+
+    /// The client at `index`, unless it is taken out.
+    #[inline]
+    pub fn at(&self, index: u32) -> Option<&Client> {
+        self.slots.get(index as usize)?.client.as_deref()
     }
 
     /// Number of connections.
@@ -44,6 +68,7 @@ impl ClientTable {
         let slot = &mut self.slots[index as usize];
         client.id = self.next_id;
         self.next_id += self.id_step;
+        client.core = self.core;
         client.index = index;
         client.generation = slot.generation;
         slot.client = Some(client);

@@ -2,6 +2,8 @@
 //!
 //! A core runs one command at a time, so a transaction needs no lock: EXEC runs the queued commands without a break.
 
+use crate::client::connection::Client;
+use crate::client::pause::MAY_WRITE;
 use base::Slot;
 use bytes::Bytes;
 use commands::table::{CommandRef, Flags};
@@ -22,20 +24,28 @@ pub struct Queued {
 #[derive(Default)]
 pub struct Transaction {
     /// MULTI was sent: commands are queued.
+    #[deprecated = "client: use is_queueing(); client.begin_multi()"]
     pub queueing: bool,
     /// The queued commands.
+    #[deprecated = "client: use queue(), into_queue(), push(queued, slot), has_writes()"]
     pub queue: Vec<Queued>,
     /// A command could not be queued: EXEC will fail.
+    #[deprecated = "client: use has_errors(); client.break_transaction()"]
     pub has_errors: bool,
     /// The slot of its keys; `None` until a command names a key.
+    #[deprecated = "client: use slot(), push(queued, slot)"]
     pub slot: Option<Slot>,
     /// A later key is in another slot: EXEC will fail, except on the ingress.
+    #[deprecated = "client: use is_cross_slot(), push(queued, slot)"]
     pub cross_slot: bool,
     /// The client watches keys of this core.
+    #[deprecated = "client: use watches_here(), watch_here(), unwatch_here()"]
     pub watches: bool,
     /// For ingress clients: the other cores whose keys it watches.
+    #[deprecated = "client: use watched_siblings(), watch_at(core), unwatch_siblings()"]
     pub watched_siblings: Vec<u16>,
     /// One of these keys has changed.
+    #[deprecated = "client: use has_changed_at_sibling(), set_changed_at_sibling(bool)"]
     pub changed_at_sibling: bool,
 }
 
@@ -65,8 +75,127 @@ impl Queued {
 }
 
 impl Transaction {
+    /// Whether MULTI was sent, so that commands are queued.
+    pub fn is_queueing(&self) -> bool {
+        self.queueing
+    }
+
+    /// Queues a command. `slot` is that of its keys, if it has any.
+    pub fn push(&mut self, queued: Queued, slot: Option<Slot>) {
+        self.cross_slot |= slot.is_some_and(|slot| *self.slot.get_or_insert(slot) != slot);
+        self.queue.push(queued);
+    }
+
+    /// The queued commands.
+    pub fn queue(&self) -> &[Queued] {
+        &self.queue
+    }
+
+    /// The queued commands, to run them.
+    pub fn into_queue(self) -> Vec<Queued> {
+        self.queue
+    }
+
+    /// Whether a queued command may write.
+    pub fn has_writes(&self) -> bool {
+        self.queue.iter().any(|queued| queued.flags & MAY_WRITE != 0)
+    }
+
+    /// Whether a command could not be queued, so that EXEC fails.
+    pub fn has_errors(&self) -> bool {
+        self.has_errors
+    }
+
+    /// The slot of its first key; `None` until a command names a key.
+    pub fn slot(&self) -> Option<Slot> {
+        self.slot
+    }
+
+    /// Whether a later key is in another slot.
+    pub fn is_cross_slot(&self) -> bool {
+        self.cross_slot
+    }
+
+    /// Whether the client watches keys of this core.
+    pub fn watches_here(&self) -> bool {
+        self.watches
+    }
+
+    /// The client watches a key of this core.
+    pub fn watch_here(&mut self) {
+        self.watches = true;
+    }
+
+    /// Returns whether the client has watched keys of this core, which the caller must now forget.
+    pub fn unwatch_here(&mut self) -> bool {
+        std::mem::take(&mut self.watches)
+    }
+
+    /// The other cores whose keys the client watches.
+    pub fn watched_siblings(&self) -> &[u16] {
+        &self.watched_siblings
+    }
+
+    /// The client watches a key of another core.
+    pub fn watch_at(&mut self, core: u16) {
+        if !self.watched_siblings.contains(&core) {
+            self.watched_siblings.push(core);
+        }
+    }
+
+    /// Returns the other cores on which the caller must now end the watches.
+    pub fn unwatch_siblings(&mut self) -> Vec<u16> {
+        std::mem::take(&mut self.watched_siblings)
+    }
+
+    /// Whether a watched key of another core has changed.
+    pub fn has_changed_at_sibling(&self) -> bool {
+        self.changed_at_sibling
+    }
+
+    /// Records what the other cores have said about the watched keys.
+    pub fn set_changed_at_sibling(&mut self, has_changed: bool) {
+        self.changed_at_sibling = has_changed;
+    }
+
     /// Its memory, in bytes.
     pub fn memory(&self) -> usize {
         size_of::<Transaction>() + self.queue.iter().map(Queued::memory).sum::<usize>()
+    }
+}
+
+impl Client {
+    /// Its state of WATCH and MULTI, if it has sent either.
+    #[inline]
+    pub fn transaction(&self) -> Option<&Transaction> {
+        self.transaction.as_deref()
+    }
+
+    /// See [`Client::transaction`].
+    #[inline]
+    pub fn transaction_mut(&mut self) -> Option<&mut Transaction> {
+        self.transaction.as_deref_mut()
+    }
+
+    /// Like [`Client::transaction_mut`], but creates that state if there is none.
+    pub fn open_transaction(&mut self) -> &mut Transaction {
+        self.transaction.get_or_insert_default()
+    }
+
+    /// Its further commands are queued.
+    pub fn begin_multi(&mut self) {
+        self.open_transaction().queueing = true;
+    }
+
+    /// Makes the next EXEC fail, if it is between MULTI and EXEC.
+    pub fn break_transaction(&mut self) {
+        if let Some(transaction) = &mut self.transaction {
+            transaction.has_errors |= transaction.queueing;
+        }
+    }
+
+    /// Removes its transaction, to run or to discard it.
+    pub fn take_transaction(&mut self) -> Option<Box<Transaction>> {
+        self.transaction.take()
     }
 }

@@ -13,17 +13,36 @@
 
 use std::io;
 
-use cluster::{Save, Write};
+use cluster::{Cluster, LinkId, Save, Write};
 use config::{Replacement, reason, write_atomically, write_without_sync};
 use runtime::log::warning;
 use runtime::ring::{ClientRing, Op, Token};
 
+use crate::client::Clients;
 use crate::client::connection::Role;
+use crate::cluster_node::ClusterNode;
 use crate::cluster_node::nodes_file_state::HeldMessage;
-use crate::core::Core;
+use crate::mesh::Mesh;
+use crate::mesh::sized_message::SizedMessage;
+use crate::process::env::Env;
 use crate::process::folders;
+use crate::scheduler::Scheduler;
+use bytes::Bytes;
 
-impl Core {
+view! {
+    /// Saves `nodes.conf`, and sends what has waited for it.
+    pub struct NodesWriter<'a> {
+        env: &'a Env,
+        scheduler: &'a mut Scheduler,
+        mesh: &'a mut Mesh,
+        clients: &'a mut Clients,
+        cluster: &'a mut Cluster,
+        node: &'a mut ClusterNode,
+    }
+    pub trait HasNodesWriter { fn nodes_writer(&mut self); }
+}
+
+impl NodesWriter<'_> {
     /// Saves the state of the cluster state machine as durably as `save` says.
     pub fn save_nodes_conf(&mut self, save: Save) {
         let write = self.node.nodes_file.barrier.save(save);
@@ -74,7 +93,7 @@ impl Core {
                 closed.push(client.index);
             }
         }
-        closed.into_iter().for_each(|index| self.queue_flush(index));
+        closed.into_iter().for_each(|index| self.clients.queue_flush(index));
     }
 
     fn wrote_nodes_conf(&mut self) {
@@ -83,8 +102,17 @@ impl Core {
         }
     }
 
-    /// Sends a message as soon as the changes that it announces are on disk.
-    pub fn send_when_saved(&mut self, held: HeldMessage) {
+    /// Sends a message to a sibling as soon as the changes that it announces are on disk.
+    pub fn send_when_saved(&mut self, core: u16, message: impl Into<SizedMessage>) {
+        self.send_or_hold(HeldMessage::Message(core, message.into()));
+    }
+
+    /// Like [`NodesWriter::send_when_saved`], for a packet to another node.
+    pub fn send_packet_when_saved(&mut self, link: LinkId, bytes: Bytes) {
+        self.send_or_hold(HeldMessage::Packet(link, bytes));
+    }
+
+    pub fn send_or_hold(&mut self, held: HeldMessage) {
         if let Some(held) = self.node.nodes_file.pass_or_hold(held) {
             self.send_held(held);
         }
@@ -125,7 +153,6 @@ impl Core {
         while let Some(held) = self.node.nodes_file.barrier.take() {
             self.send_held(held);
         }
-        self.release_waiting();
         self.write_nodes_conf(write);
     }
 

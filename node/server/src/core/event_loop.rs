@@ -25,6 +25,8 @@ use runtime::ring::{ClientRing, Completion, Op, Token, Wait};
 use crate::client::accept::Acceptor;
 use crate::client::connection::{Client, Closing, Role};
 use crate::client::held_replies::ReplyGate;
+use crate::client::memory_limit::HasLimiter;
+use crate::cluster_node::nodes_file::HasNodesWriter;
 use crate::core::Core;
 use crate::exec::prefetch_batch;
 use crate::scheduler::BACKGROUND_SLICE;
@@ -87,7 +89,7 @@ impl EventLoop {
         }
         self.core.borrow_mut().leave_units();
         self.listeners.shut();
-        self.core.borrow_mut().finish_nodes_conf();
+        self.core.borrow_mut().nodes_writer().finish_nodes_conf();
         self.core.borrow_mut().finish_aof();
         self.end_tls_sessions();
     }
@@ -109,7 +111,7 @@ impl EventLoop {
         core.env.update_clock();
         core.scheduler.started = start;
         core.update_coalescing();
-        core.resume_yielded();
+        core.clients.resume_yielded();
         core.update_users();
         if core.cluster.has_effects() {
             // No command may run between a decision of the cluster state machine and its consequences.
@@ -144,7 +146,7 @@ impl EventLoop {
         }
         self.start_receiving(&mut core);
         core.push_stream();
-        core.fsync_nodes_conf(&mut self.ring);
+        core.nodes_writer().fsync_nodes_conf(&mut self.ring);
         let gate = core.commit(&mut self.ring);
         let gate = core.node.nodes_file.restrict_replies(gate);
         // Before the replies: a client that knows of a change must find it on every core.
@@ -175,7 +177,10 @@ impl EventLoop {
             Op::Send => {} // Handled in `end_sends`.
             Op::Accept => self.listeners.accepted(core, &mut self.ring, completion),
             Op::Sync => core.finish_aof_sync(completion.token.index, completion.result, &mut self.ring),
-            Op::SyncNodes => core.synced_nodes_conf(completion.result),
+            Op::SyncNodes => {
+                core.nodes_writer().synced_nodes_conf(completion.result);
+                core.release_waiting();
+            }
             Op::Wake | Op::WakeSent | Op::Cancel | Op::Operation => {}
         }
     }
@@ -358,7 +363,7 @@ impl EventLoop {
                 }
             }
         }
-        core.evict_clients();
+        core.limiter().evict_clients();
         // Eviction may have queued other clients meanwhile.
         outbox.append(&mut core.clients.flush_queue);
         core.clients.flush_queue = outbox;

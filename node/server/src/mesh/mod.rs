@@ -94,6 +94,7 @@ struct PeerQueue {
 /// One core's ends of all queues.
 pub struct Mesh {
     /// The node IDs of all cores, by core number.
+    #[deprecated = "client: use node_ids(), node_id(core), core_of(id), set_node_id(core, id), set_node_ids(ids)"]
     pub node_ids: Vec<NodeId>,
     /// This core.
     own: CoreBits,
@@ -227,6 +228,31 @@ impl Mesh {
         self.peers.len()
     }
 
+    /// The node IDs of all cores, by core number.
+    pub fn node_ids(&self) -> &[NodeId] {
+        &self.node_ids
+    }
+
+    /// The node ID of a core.
+    pub fn node_id(&self, core: u16) -> NodeId {
+        self.node_ids[usize::from(core)]
+    }
+
+    /// The core that has this node ID, if it is one of this process.
+    pub fn core_of(&self, id: NodeId) -> Option<u16> {
+        self.node_ids.iter().position(|known| *known == id).map(|core| core as u16)
+    }
+
+    /// Sets the node IDs of all cores, at startup.
+    pub fn set_node_ids(&mut self, ids: Vec<NodeId>) {
+        self.node_ids = ids;
+    }
+
+    /// A core has a new node ID.
+    pub fn set_node_id(&mut self, core: u16, id: NodeId) {
+        self.node_ids[usize::from(core)] = id;
+    }
+
     /// The core numbers of all siblings.
     pub fn siblings(&self) -> impl Iterator<Item = u16> + use<> {
         let present: Vec<u16> =
@@ -252,15 +278,28 @@ impl Mesh {
         reply.copy_to(&mut peer.replies);
     }
 
-    /// Sends a message. It may overtake commands written during this event loop iteration.
-    pub fn send(&mut self, core: u16, message: SizedMessage) {
+    /// Sends a message to every sibling.
+    pub fn send_to_all(&mut self, message: impl Fn() -> Message) {
+        self.siblings().for_each(|core| self.send(core, &message));
+    }
+
+    /// Sends a message to every sibling, after all commands written so far.
+    pub fn send_to_all_in_order(&mut self, message: impl Fn() -> Message) {
+        self.siblings().for_each(|core| self.send_in_order(core, &message));
+    }
+
+    /// Sends a message, usually given as `|| Message::...`; see [`sized_message`]. It may overtake commands written
+    /// during this event loop iteration.
+    pub fn send(&mut self, core: u16, message: impl Into<SizedMessage>) {
+        let message = message.into();
         if let Some(peer) = self.address(core) {
             peer.backlog.push_back(message);
         }
     }
 
     /// Sends a message after all commands written so far.
-    pub fn send_in_order(&mut self, core: u16, message: SizedMessage) {
+    pub fn send_in_order(&mut self, core: u16, message: impl Into<SizedMessage>) {
+        let message = message.into();
         if let Some(peer) = self.address(core) {
             if !peer.requests.is_empty() {
                 let frames = std::mem::take(&mut peer.requests);
@@ -388,9 +427,7 @@ mod tests {
         let (mut meshes, count) = (connect_cores(130), 3 * queue_len(130) as u64);
         let (receiver, senders) = meshes.split_last_mut().unwrap();
         for sender in &mut *senders {
-            (0..count).for_each(|number| {
-                sender.send(129, SizedMessage::new(|| Message::MoveBarrierReturned(number)))
-            });
+            (0..count).for_each(|number| sender.send(129, || Message::MoveBarrierReturned(number)));
         }
         let (mut ring, mut next) = (ClientRing::new().unwrap(), [0; 129]);
         while senders.iter().any(Mesh::has_outgoing) {

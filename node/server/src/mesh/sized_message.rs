@@ -21,14 +21,21 @@ pub struct SizedMessage {
     bytes: isize,
 }
 
-impl SizedMessage {
+impl<F: Fn() -> Message> From<F> for SizedMessage {
     /// Creates a message with `make` and measures it.
-    pub fn new(make: impl Fn() -> Message) -> SizedMessage {
+    fn from(make: F) -> SizedMessage {
         let (message, bytes) = allocator::measure_allocation(make);
         SizedMessage { message, bytes }
     }
+}
 
-    /// Like [`SizedMessage::new`], for a message that may fail.
+impl SizedMessage {
+    #[deprecated = "client: pass the closure itself: mesh.send(core, || Message::X), send_in_order, send_to_all(|| ..), send_to_all_in_order(|| ..)"]
+    pub fn new(make: impl Fn() -> Message) -> SizedMessage {
+        make.into()
+    }
+
+    /// Creates a message that may fail, and measures it.
     ///
     /// # Errors
     /// The error of `make`.

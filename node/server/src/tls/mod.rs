@@ -38,18 +38,25 @@ const TICKETS: usize = 2;
 #[derive(Default, Clone)]
 pub struct Settings {
     /// For connections from clients and replicas; set if a port uses TLS.
+    #[deprecated = "client: private"]
     pub clients: Option<Arc<ServerConfig>>,
     /// For bus links that other nodes open; set if `tls-cluster` is on.
+    #[deprecated = "client: use for_links()"]
     pub links: Option<Arc<ServerConfig>>,
     /// For bus links that this node opens; set if `tls-cluster` is on.
+    #[deprecated = "client: use to_nodes()"]
     pub to_nodes: Option<Arc<ClientConfig>>,
     /// For the connection to a master; set if `tls-replication` is on.
+    #[deprecated = "client: use to_master()"]
     pub to_master: Option<Arc<ClientConfig>>,
     /// The certificate for connections that others open.
+    #[deprecated = "client: use server_certificate()"]
     pub server_certificate: Option<Certificate>,
     /// The certificate for connections that this node opens.
+    #[deprecated = "client: use client_certificate()"]
     pub client_certificate: Option<Certificate>,
     /// Of the authorities and the intermediate certificates, the one that expires first.
+    #[deprecated = "client: use ca_certificate()"]
     pub ca_certificate: Option<Certificate>,
     /// What is wrong with the files, although they can be used.
     pub warnings: BTreeSet<String>,
@@ -57,6 +64,43 @@ pub struct Settings {
     pub fingerprint: Option<u64>,
     /// When the fingerprint was last compared, in milliseconds since the start.
     pub compared_ms: u64,
+}
+
+impl Settings {
+    /// For connections from clients and replicas; set if a port uses TLS.
+    pub fn for_clients(&self) -> Option<Arc<ServerConfig>> {
+        self.clients.clone()
+    }
+
+    /// For bus links that other nodes open; set if `tls-cluster` is on.
+    pub fn for_links(&self) -> Option<Arc<ServerConfig>> {
+        self.links.clone()
+    }
+
+    /// For connections that this node opens to other nodes; set if `tls-cluster` is on.
+    pub fn to_nodes(&self) -> Option<Arc<ClientConfig>> {
+        self.to_nodes.clone()
+    }
+
+    /// For the connection to a master; set if `tls-replication` is on.
+    pub fn to_master(&self) -> Option<Arc<ClientConfig>> {
+        self.to_master.clone()
+    }
+
+    /// The certificate for connections that others open.
+    pub fn server_certificate(&self) -> Option<&Certificate> {
+        self.server_certificate.as_ref()
+    }
+
+    /// The certificate for connections that this node opens.
+    pub fn client_certificate(&self) -> Option<&Certificate> {
+        self.client_certificate.as_ref()
+    }
+
+    /// Of the authorities and the intermediate certificates, the one that expires first.
+    pub fn ca_certificate(&self) -> Option<&Certificate> {
+        self.ca_certificate.as_ref()
+    }
 }
 
 /// Creates the settings that `config` needs.

@@ -8,66 +8,80 @@ use std::rc::Rc;
 use runtime::executor;
 use runtime::log::{notice, warning};
 
-use crate::core::Core;
+use crate::process::env::Env;
+use crate::scheduler::tasks::Spawn;
 use crate::tls;
 
-impl Core {
+view! {
+    /// Replaces the TLS settings of this core.
+    pub struct TlsReloader<'a> {
+        env: &'a Env,
+        tls: &'a mut tls::Settings,
+    }
+    pub trait HasTlsReloader { fn tls_reloader(&mut self); }
+}
+
+impl TlsReloader<'_> {
     /// Uses `settings` for new connections. Files that do not fit, such as a new certificate beside the old key, change
     /// nothing.
-    pub fn adopt_tls(&mut self, settings: Result<tls::Settings, String>) {
+    pub fn adopt(&mut self, settings: Result<tls::Settings, String>) {
         match settings {
             Ok(settings) => {
                 if self.env.index() == 0 {
                     let new = settings.warnings.difference(&self.tls.warnings);
                     new.for_each(|text| warning!("{text}"));
                 }
-                self.tls = settings;
+                *self.tls = settings;
             }
             Err(e) if self.env.index() == 0 => warning!("TLS stays as it is: {e}"),
             Err(_) => {}
         }
     }
+}
 
-    /// Looks for changed files, if it is time.
-    pub fn reload_tls_if_due(&mut self) {
-        // Not while loading: the end of a reload tells systemd that the server is ready.
-        if self.loading.progress.is_none() && self.env.process().reload.begin(self.env.index()) {
-            self.spawn(reload_on_request);
-        }
-        let (tls, now_ms) = (&mut self.tls, self.env.process().clock.uptime_ms());
-        let interval_ms = u64::from(self.env.config().tls.auto_reload_interval) * 1000;
-        if interval_ms != 0 && tls.fingerprint.is_some() && now_ms >= tls.compared_ms + interval_ms {
-            tls.compared_ms = now_ms;
-            self.spawn(reload);
-        }
+/// Looks for changed files, if it is time.
+pub fn reload_if_due(host: &mut (impl HasTlsReloader + Spawn), is_loading: bool) {
+    let env = host.tls_reloader().env;
+    // Not while loading: the end of a reload tells systemd that the server is ready.
+    if !is_loading && env.process().reload.begin(env.index()) {
+        host.spawn(reload_on_request);
+    }
+    let TlsReloader { env, tls } = host.tls_reloader();
+    let now_ms = env.process().clock.uptime_ms();
+    let interval_ms = u64::from(env.config().tls.auto_reload_interval) * 1000;
+    if interval_ms != 0 && tls.fingerprint.is_some() && now_ms >= tls.compared_ms + interval_ms {
+        tls.compared_ms = now_ms;
+        host.spawn(reload);
     }
 }
 
-async fn reload_on_request(core: Rc<RefCell<Core>>) {
-    if core.borrow().tls.fingerprint.is_some() {
-        reload(core.clone()).await;
+async fn reload_on_request(host: Rc<RefCell<impl HasTlsReloader>>) {
+    if host.borrow_mut().tls_reloader().tls.fingerprint.is_some() {
+        reload(host.clone()).await;
     }
-    core.borrow().env.process().reload.end();
+    host.borrow_mut().tls_reloader().env.process().reload.end();
 }
 
-async fn reload(core: Rc<RefCell<Core>>) {
+async fn reload(host: Rc<RefCell<impl HasTlsReloader>>) {
     let (config, version, known) = {
-        let core = core.borrow();
-        (core.env.config().clone(), core.env.config_version(), core.tls.fingerprint)
+        let mut host = host.borrow_mut();
+        let TlsReloader { env, tls } = host.tls_reloader();
+        (env.config().clone(), env.config_version(), tls.fingerprint)
     };
     let changed = executor::run_on_helper(move || {
         let found = Some(tls::files::fingerprint(&config.tls));
         (found != known).then(|| (found, tls::settings(&config)))
     });
     let Some((found, settings)) = changed.await else { return };
-    let mut core = core.borrow_mut();
-    if core.env.config_version() != version {
+    let mut host = host.borrow_mut();
+    let mut reloader = host.tls_reloader();
+    if reloader.env.config_version() != version {
         return; // CONFIG SET has read the files meanwhile, perhaps other ones.
     }
-    if core.env.index() == 0 && settings.is_ok() {
+    if reloader.env.index() == 0 && settings.is_ok() {
         notice!("TLS materials reloaded successfully");
     }
     // Files that do not fit are reported once, and tried again when they change.
-    core.tls.fingerprint = found;
-    core.adopt_tls(settings);
+    reloader.tls.fingerprint = found;
+    reloader.adopt(settings);
 }

@@ -11,7 +11,9 @@ use resp::{Reply, parse_integer};
 use runtime::log::warning;
 
 use crate::client::call::Call;
-use crate::core::Core;
+use crate::client::handlers::describe::HasInspector;
+use crate::client::permissions::{Authorize, HasAuthorizer, adopt_users};
+use crate::process::env::{Env, HasEnv};
 use crate::process::random_u64;
 
 const BAD_USER_NAME: Error = Error::new("ERR Usernames can't contain spaces or null characters");
@@ -41,12 +43,12 @@ const PASSWORD_BITS_MAX: i64 = 4096;
 const LOG_COUNT: i64 = 10;
 
 /// ACL SETUSER name [rule ...]
-pub fn setuser(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn setuser(host: &mut impl Authorize, call: &mut Call<'_>) -> CommandResult {
     let (name, rules) = (call.args[2], &call.args[3..]);
     if !acl::check_name(name) {
         return Err(BAD_USER_NAME);
     }
-    change(core, call, |users, defaults| {
+    change(host, call, |users, defaults| {
         users.set(name, rules, defaults).map_err(|e| Error::text(format!("ERR {e}")))
     })?;
     call.client.reply.ok();
@@ -56,44 +58,44 @@ pub fn setuser(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 /// Changes the users of the process. Once the client has its reply, every core applies the change to all later
 /// requests.
 fn change<T>(
-    core: &mut Core,
+    host: &mut impl Authorize,
     call: &mut Call<'_>,
     change: impl FnOnce(&mut Users, Defaults) -> Result<T, Error>,
 ) -> Result<T, Error> {
     let defaults = Defaults {
-        all_channels: core.env.config().security.acl_pubsub_default == AclPubsubDefault::AllChannels,
+        all_channels: host.env().config().security.acl_pubsub_default == AclPubsubDefault::AllChannels,
     };
-    let done = core.env.process().users.change(|users| change(users, defaults))?;
-    core.adopt_users(Some(call.client));
+    let done = host.env().process().users.change(|users| change(users, defaults))?;
+    adopt_users(host, Some(call.client));
     // Wake up sleeping cores: they may have clients to disconnect.
-    core.env.process().wake_cores();
+    host.env().process().wake_cores();
     Ok(done)
 }
 
 /// For CONFIG SET requirepass: makes its value the only password of the default user.
-pub fn set_default_password(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let password = core.env.config().security.requirepass.clone();
-    change(core, call, |users, _| {
+pub fn set_default_password(host: &mut impl Authorize, call: &mut Call<'_>) -> CommandResult {
+    let password = host.env().config().security.requirepass.clone();
+    change(host, call, |users, _| {
         users.set_default_password(password.as_bytes());
         Ok(())
     })
 }
 
 /// ACL DELUSER name [name ...]
-pub fn deluser(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn deluser(host: &mut impl Authorize, call: &mut Call<'_>) -> CommandResult {
     let names = &call.args[2..];
     if names.contains(&acl::DEFAULT) {
         return Err(DEFAULT_STAYS);
     }
-    let removed = change(core, call, |users, _| Ok(names.iter().filter(|name| users.remove(name)).count()))?;
+    let removed = change(host, call, |users, _| Ok(names.iter().filter(|name| users.remove(name)).count()))?;
     call.client.reply.integer(removed as i64);
     Ok(())
 }
 
 /// ACL GETUSER name
-pub fn getuser(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn getuser(host: &mut impl HasAuthorizer, call: &mut Call<'_>) -> CommandResult {
     let reply = &mut call.client.reply;
-    let Some(user) = core.access.users.get(call.args[2]) else {
+    let Some(user) = host.authorizer().access().users.get(call.args[2]) else {
         reply.null();
         return Ok(());
     };
@@ -130,17 +132,21 @@ fn write_selector(reply: &mut Reply, selector: &Selector) {
 }
 
 /// ACL LIST
-pub fn list(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    write_users(core, call, User::describe)
+pub fn list(host: &mut impl HasAuthorizer, call: &mut Call<'_>) -> CommandResult {
+    write_users(host, call, User::describe)
 }
 
 /// ACL USERS
-pub fn users(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    write_users(core, call, |user| user.name().to_vec())
+pub fn users(host: &mut impl HasAuthorizer, call: &mut Call<'_>) -> CommandResult {
+    write_users(host, call, |user| user.name().to_vec())
 }
 
-fn write_users(core: &mut Core, call: &mut Call<'_>, text: impl Fn(&User) -> Vec<u8>) -> CommandResult {
-    let (reply, users) = (&mut call.client.reply, core.access.users.iter());
+fn write_users(
+    host: &mut impl HasAuthorizer,
+    call: &mut Call<'_>,
+    text: impl Fn(&User) -> Vec<u8>,
+) -> CommandResult {
+    let (reply, users) = (&mut call.client.reply, host.authorizer().access().users.iter());
     reply.array(users.len());
     users.for_each(|user| reply.bulk(&text(user)));
     Ok(())
@@ -153,12 +159,12 @@ pub fn whoami(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// ACL LOAD
-pub fn load(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let file = file(core)?;
+pub fn load(host: &mut impl Authorize, call: &mut Call<'_>) -> CommandResult {
+    let file = file(host.env())?;
     let content = Disk
         .read(&file)
         .map_err(|e| Error::text(format!("ERR Error loading ACLs, opening file '{file}': {}", reason(&e))))?;
-    change(core, call, |users, defaults| {
+    change(host, call, |users, defaults| {
         *users = users.load(&content, &file, defaults).map_err(|e| Error::text(format!("ERR {e}")))?;
         Ok(())
     })?;
@@ -167,9 +173,9 @@ pub fn load(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 }
 
 /// ACL SAVE
-pub fn save(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let file = file(core)?;
-    let process = core.env.process();
+pub fn save(host: &mut impl HasEnv, call: &mut Call<'_>) -> CommandResult {
+    let file = file(host.env())?;
+    let process = host.env().process();
     let saved = process
         .config
         .save_in_turn(|_| write_atomically(file.as_ref(), &process.users.read(|users| users.save())));
@@ -181,8 +187,8 @@ pub fn save(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-fn file(core: &Core) -> Result<String, Error> {
-    let file = &core.env.config().security.aclfile;
+fn file(env: &Env) -> Result<String, Error> {
+    let file = &env.config().security.aclfile;
     if file.is_empty() { Err(NO_FILE) } else { Ok(file.clone()) }
 }
 
@@ -240,16 +246,16 @@ pub fn is_log_reset(args: &Args<'_>) -> bool {
 }
 
 /// ACL LOG RESET
-pub fn reset_log(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    core.access.log.clear();
+pub fn reset_log(host: &mut impl HasAuthorizer, call: &mut Call<'_>) -> CommandResult {
+    host.authorizer().access().log.clear();
     call.client.reply.ok();
     Ok(())
 }
 
 /// All entries of this core's log, for ACL LOG [count].
-pub fn log_entries(core: &Core, args: &Args<'_>) -> Result<Vec<Entry>, Error> {
+pub fn log_entries(host: &impl HasInspector, args: &Args<'_>) -> Result<Vec<Entry>, Error> {
     log_count(args)?;
-    Ok(core.access.log.entries().cloned().collect())
+    Ok(host.inspector().access().log.entries().cloned().collect())
 }
 
 fn log_count(args: &Args<'_>) -> Result<usize, Error> {
@@ -262,11 +268,11 @@ fn log_count(args: &Args<'_>) -> Result<usize, Error> {
 }
 
 /// Writes the newest entries, as many as ACL LOG asks for. `entries` may come from several cores.
-pub fn write_log(entries: &[Entry], core: &Core, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
+pub fn write_log(entries: &[Entry], host: &impl HasEnv, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
     let mut entries = merge(entries);
-    entries.truncate(log_count(args)?.min(core.env.config().security.acllog_max_len as usize));
+    entries.truncate(log_count(args)?.min(host.env().config().security.acllog_max_len as usize));
     reply.array(entries.len());
-    entries.iter().for_each(|entry| write_entry(reply, entry, core.env.now_ms()));
+    entries.iter().for_each(|entry| write_entry(reply, entry, host.env().now_ms()));
     Ok(())
 }
 
@@ -300,10 +306,10 @@ fn write_entry(reply: &mut Reply, entry: &Entry, now_ms: u64) {
 }
 
 /// ACL DRYRUN user command [argument ...]. A missing permission is reported as a bulk string, not as an error.
-pub fn dryrun(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn dryrun(host: &mut impl HasAuthorizer, call: &mut Call<'_>) -> CommandResult {
     let (name, args) = (call.args[2], Args::new(&call.args[3..]));
     let shown = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let user = core.access.users.get(name);
+    let user = host.authorizer().access().users.get(name);
     let user = user.ok_or_else(|| Error::text(format!("ERR User '{}' not found", shown(name))))?;
     let unknown = || Error::text(format!("ERR Command '{}' not found", shown(args[0])));
     let mut command = table::find(args[0]).ok_or_else(unknown)?;

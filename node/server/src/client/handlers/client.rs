@@ -7,8 +7,8 @@ use resp::{Reply, parse_integer};
 
 use crate::client::call::Call;
 use crate::client::connection::{Client, Closing, ReplyMode};
-use crate::client::describe::describe;
 use crate::client::handlers::connection;
+use crate::client::handlers::describe::HasInspector;
 use crate::client::handlers::filter::Filter;
 use crate::client::pause::{PauseReason, PauseScope};
 use crate::core::Core;
@@ -28,19 +28,24 @@ pub fn id(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// CLIENT INFO
-pub fn info(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let line = describe(call.client, core) + "\n";
+pub fn info(host: &mut impl HasInspector, call: &mut Call<'_>) -> CommandResult {
+    let line = host.inspector().describe(call.client) + "\n";
     call.client.reply.verbatim("txt", &line);
     Ok(())
 }
 
 /// The lines of CLIENT LIST [filter value ...] for this core, with client IDs. `running` is the calling client,
 /// which is not in the core's list while its command runs.
-pub fn lines(core: &Core, running: Option<&Client>, args: &Args<'_>) -> Result<Vec<(u64, String)>, Error> {
-    let filter = Filter::parse(core, args)?;
+pub fn lines(
+    host: &impl HasInspector,
+    running: Option<&Client>,
+    args: &Args<'_>,
+) -> Result<Vec<(u64, String)>, Error> {
+    let inspector = host.inspector();
+    let filter = Filter::parse(&inspector, args)?;
     let running = running.filter(|_| filter.skips_caller != Some(true));
-    let clients = core.clients.table.iter().chain(running).filter(|client| filter.matches(client));
-    Ok(clients.map(|client| (client.id, describe(client, core))).collect())
+    let clients = inspector.clients().iter().chain(running).filter(|client| filter.matches(client));
+    Ok(clients.map(|client| (client.id, inspector.describe(client))).collect())
 }
 
 /// Writes the reply of CLIENT LIST, the oldest connection first.
@@ -56,7 +61,8 @@ pub fn kill(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     let old_form = args.len() == 3;
     let by_address = [args[0], args[1], b"addr", args[2], b"skipme", b"no"];
-    let filter = Filter::parse(core, &Args::new(if old_form { &by_address } else { args }))?;
+    let inspector = core.inspector();
+    let filter = Filter::parse(&inspector, &Args::new(if old_form { &by_address } else { args }))?;
     let others = core.clients.table.iter().filter(|client| filter.matches(client));
     let others: Vec<u32> = others.map(|client| client.index).collect();
     let kills_caller =

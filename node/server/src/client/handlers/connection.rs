@@ -44,7 +44,7 @@ pub fn auth(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 }
 
 fn log_in(core: &mut Core, call: &mut Call<'_>, user: &[u8], password: &[u8]) -> CommandResult {
-    let right = core.log_in(call.client, call.args, user, password);
+    let right = crate::client::permissions::log_in(core, call.client, call.args, user, password);
     if right { Ok(()) } else { Err(WRONG_PASSWORD) }
 }
 
@@ -169,7 +169,7 @@ pub fn reset(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     (client.readonly, client.asking, client.no_evict, client.no_touch) = (false, false, false, false);
     client.db = 0;
     client.reply_mode = ReplyMode::On;
-    core.set_default_user(client);
+    core.access.set_default_user(client);
     client.reply.simple("RESET");
     Ok(())
 }

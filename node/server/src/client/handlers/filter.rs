@@ -4,8 +4,7 @@ use commands::{Args, Error, error};
 use resp::parse_integer;
 
 use crate::client::connection::{Client, Closing, Role};
-use crate::client::describe::flags;
-use crate::core::Core;
+use crate::client::handlers::describe::Inspector;
 
 /// The letters of the field `flags` in Valkey.
 const FLAGS: &[u8] = b"OSMPxbtRBdcuAUreTIiEN";
@@ -21,7 +20,7 @@ pub struct Filter<'a> {
 
 impl<'a> Filter<'a> {
     /// Parses the arguments after the subcommand. Most filters have an opposite that begins with `NOT-`.
-    pub fn parse(core: &'a Core, args: &Args<'a>) -> Result<Filter<'a>, Error> {
+    pub fn parse(inspector: &'a Inspector<'a>, args: &Args<'a>) -> Result<Filter<'a>, Error> {
         let (mut filter, mut at) = (Filter { tests: Vec::new(), skips_caller: None }, 2);
         while at < args.len() {
             let word = String::from_utf8_lossy(args[at]).to_ascii_lowercase();
@@ -46,7 +45,7 @@ impl<'a> Filter<'a> {
                     Box::new(move |client| ids.contains(&(client.id as i64)))
                 }
                 "maxage" | "idle" if !wanted => return Err(error::SYNTAX),
-                _ => test(core, name, value)?,
+                _ => test(inspector, name, value)?,
             };
             filter.tests.push(Box::new(move |client| test(client) == wanted));
         }
@@ -61,7 +60,7 @@ impl<'a> Filter<'a> {
 }
 
 /// The filter `name`, which has one value.
-fn test<'a>(core: &'a Core, name: &str, value: &'a [u8]) -> Result<Test<'a>, Error> {
+fn test<'a>(inspector: &'a Inspector<'a>, name: &str, value: &'a [u8]) -> Result<Test<'a>, Error> {
     let shown = String::from_utf8_lossy(value);
     let number = |name: &str| {
         parse_integer(value)
@@ -80,11 +79,13 @@ fn test<'a>(core: &'a Core, name: &str, value: &'a [u8]) -> Result<Test<'a>, Err
         "name" => Box::new(move |client| client.name == value),
         "lib-name" => Box::new(move |client| client.lib_name == value),
         "lib-ver" => Box::new(move |client| client.lib_version == value),
-        "user" if core.access.users.get(value).is_some() => {
+        "user" if inspector.access().users.get(value).is_some() => {
             Box::new(move |client| client.user.name() == value)
         }
         "user" => return Err(Error::text(format!("ERR No such user '{shown}'"))),
-        "flags" if consists_of(FLAGS) => Box::new(move |client| consists_of(flags(client, core).as_bytes())),
+        "flags" if consists_of(FLAGS) => {
+            Box::new(move |client| consists_of(inspector.flags(client).as_bytes()))
+        }
         "capa" if consists_of(b"r") => Box::new(move |client| client.redirects || value.is_empty()),
         "flags" | "capa" => {
             return Err(Error::text(format!("ERR Unknown {name} found in the provided filter: {shown}")));
@@ -98,7 +99,7 @@ fn test<'a>(core: &'a Core, name: &str, value: &'a [u8]) -> Result<Test<'a>, Err
             let seconds =
                 seconds.ok_or_else(|| Error::text(format!("ERR {name} should be greater than 0")))?;
             let (until_ms, is_idle) =
-                (core.env.now_ms().saturating_sub(seconds.saturating_mul(1000)), name == "idle");
+                (inspector.now_ms().saturating_sub(seconds.saturating_mul(1000)), name == "idle");
             Box::new(move |client| until_ms >= if is_idle { client.active_ms } else { client.created_ms })
         }
         "type" => match &value.to_ascii_lowercase()[..] {

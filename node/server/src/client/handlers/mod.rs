@@ -3,4 +3,5 @@
 pub mod acl;
 pub mod client;
 pub mod connection;
+pub mod describe;
 pub mod filter;

@@ -1,0 +1,165 @@
+//! Describes a connection in one line, as in CLIENT LIST and CLIENT INFO.
+
+use commands::table::CommandRef;
+use config::REPLY_BUFFER;
+use resp::{IntegerText, Proto, append_short};
+
+use crate::blocking::BlockedClients;
+use crate::client::Clients;
+use crate::client::connection::{Client, Closing, Role};
+use crate::client::permissions::AccessControl;
+use crate::keyspace::watch::Watch;
+use crate::process::env::Env;
+use crate::process::listeners::ListenerKind;
+use crate::pubsub::Kind;
+use crate::pubsub::PubSub;
+use crate::tracking::Mode;
+use crate::tracking::Tracking;
+use acl::User;
+
+view! {
+    /// Reads everything that this core keeps for its clients.
+    pub struct Inspector<'a> {
+        env: &'a Env,
+        clients: &'a Clients,
+        access: &'a AccessControl,
+        watch: &'a Watch,
+        pubsub: &'a PubSub,
+        tracking: &'a Tracking,
+        blocked: &'a BlockedClients,
+    }
+    pub trait HasInspector { fn inspector(&self); }
+}
+
+impl<'a> Inspector<'a> {
+    /// The connections of this core.
+    pub fn clients(&self) -> &'a Clients {
+        self.clients
+    }
+
+    /// The users and the ACL log.
+    pub(super) fn access(&self) -> &'a AccessControl {
+        self.access
+    }
+
+    /// Unix time in ms.
+    pub(super) fn now_ms(&self) -> u64 {
+        self.env.now_ms()
+    }
+
+    /// The approximate memory of a connection in bytes, with its watched keys, its subscriptions and its prefixes for
+    /// tracking.
+    pub fn memory(&self, client: &Client) -> usize {
+        client.memory()
+            + self.watch.bytes_of(client.session())
+            + self.pubsub.bytes_of(client.index)
+            + self.tracking.bytes_of(client.index)
+    }
+
+    /// Whether `user` may read all channels to which the client has subscribed.
+    pub fn allows_subscriptions(&self, client: &Client, user: &User) -> bool {
+        let Some(subscriptions) = self.pubsub.of(client.index) else { return true };
+        [Kind::Channel, Kind::Pattern, Kind::Shard].into_iter().all(|kind| {
+            subscriptions.names(kind).iter().all(|name| user.allows_channel(name, kind == Kind::Pattern))
+        })
+    }
+
+    /// The line for `client`: all fields of the command page of CLIENT LIST, without a line end.
+    pub fn describe(&self, client: &Client) -> String {
+        let session = client.session();
+        let seconds_since = |ms: u64| self.env.now_ms().saturating_sub(ms) / 1000;
+        let queue = client.transaction.as_ref().filter(|transaction| transaction.queueing).map(|t| &t.queue);
+        let queue_bytes: usize =
+            queue.map_or(0, |queue| queue.iter().flat_map(|q| &q.args).map(|arg| arg.len()).sum());
+        let kept: usize =
+            self.blocked.get(session).map_or(0, |blocked| blocked.args.iter().map(|arg| arg.len()).sum());
+        let (input, input_memory) =
+            client.input.as_ref().map_or((0, 0), |input| (input.len(), input.memory()));
+        let sending = client.sending.as_ref().map_or(0, |sending| sending.len());
+        let beyond = client.unsent().saturating_sub(REPLY_BUFFER);
+        let subscriptions = |kind| self.pubsub.number(client.index, kind);
+        let last = client.last_row.and_then(CommandRef::by_id);
+        let mut line = Line(Vec::with_capacity(400));
+        line.number("id", client.id);
+        line.text("addr", &*client.peer);
+        line.text("laddr", &*client.local);
+        line.number("fd", client.fd());
+        line.text("name", &client.name);
+        line.number("age", seconds_since(client.created_ms));
+        line.number("idle", seconds_since(client.active_ms));
+        line.text("flags", self.flags(client));
+        line.number("db", client.db);
+        line.number("sub", subscriptions(Kind::Channel));
+        line.number("psub", subscriptions(Kind::Pattern));
+        line.number("ssub", subscriptions(Kind::Shard));
+        line.number("multi", queue.map_or(-1, |queue| queue.len() as i64));
+        line.number("watch", self.watch.count_of(session));
+        line.number("qbuf", input);
+        line.number("qbuf-free", input_memory.saturating_sub(input));
+        line.number("argv-mem", kept);
+        line.number("multi-mem", queue_bytes);
+        // A reply buffer is used for one batch of replies only, so its peak is its present content.
+        line.number("rbs", client.ready().capacity());
+        line.number("rbp", client.ready().len());
+        line.number("obl", client.unsent() - beyond);
+        line.number("oll", beyond.div_ceil(REPLY_BUFFER));
+        line.number("omem", beyond);
+        line.number("tot-mem", self.memory(client));
+        line.text("events", if sending > 0 { "rw" } else { "r" });
+        line.text("cmd", last.map_or_else(|| "NULL".to_owned(), |command| command.full_name()));
+        line.text("user", client.user.name());
+        line.number("redir", self.tracking.redirection(client.index));
+        line.number("resp", if client.proto() == Proto::Resp3 { 3 } else { 2 });
+        line.text("lib-name", &client.lib_name);
+        line.text("lib-ver", &client.lib_version);
+        line.number("tot-net-in", client.bytes_in);
+        line.number("tot-net-out", client.bytes_out);
+        line.number("tot-cmds", client.commands);
+        String::from_utf8(line.0)
+            .unwrap_or_else(|other| String::from_utf8_lossy(other.as_bytes()).into_owned())
+    }
+
+    /// The flags of a connection, one letter each; `N` for none.
+    pub fn flags(&self, client: &Client) -> String {
+        let watch_broken = self.watch.is_dirty(client.session());
+        let wishes = self.tracking.of(client.index);
+        let letters = [
+            (client.role == Role::Replica, 'S'),
+            (client.role == Role::Master, 'M'),
+            (client.monitor, 'O'),
+            (client.subscriber, 'P'),
+            (client.in_multi(), 'x'),
+            (client.blocked || client.awaits_sibling || client.paused, 'b'),
+            (wishes.is_some(), 't'),
+            (wishes.is_some_and(|wishes| wishes.broken), 'R'),
+            (wishes.is_some_and(|wishes| wishes.mode == Mode::Broadcast), 'B'),
+            (watch_broken, 'd'),
+            (client.closing == Closing::AfterReply, 'c'),
+            (client.closing == Closing::Now, 'A'),
+            (client.listener == ListenerKind::Unix, 'U'),
+            (client.readonly, 'r'),
+            (client.no_evict, 'e'),
+            (client.no_touch, 'T'),
+        ];
+        let set: String = letters.iter().filter(|(holds, _)| *holds).map(|(_, letter)| *letter).collect();
+        if set.is_empty() { "N".to_owned() } else { set }
+    }
+}
+
+/// Fields as `name=value`. `format!` would take most of the time of a CLIENT LIST, for which all clients wait.
+struct Line(Vec<u8>);
+
+impl Line {
+    fn text(&mut self, name: &str, value: impl AsRef<[u8]>) {
+        if !self.0.is_empty() {
+            self.0.push(b' ');
+        }
+        append_short(&mut self.0, name.as_bytes());
+        self.0.push(b'=');
+        append_short(&mut self.0, value.as_ref());
+    }
+
+    fn number(&mut self, name: &str, value: impl TryInto<i64>) {
+        self.text(name, IntegerText::new(value.try_into().unwrap_or(i64::MAX)).as_bytes());
+    }
+}
