@@ -11,7 +11,6 @@ pub mod cluster_effects;
 pub mod cron;
 pub mod event_loop;
 pub mod hosts;
-pub mod key_events;
 pub mod lifecycle;
 pub mod messages;
 

@@ -1,6 +1,7 @@
 //! The scripting state of a core: the Lua engine and the script that runs. `scripts::run` runs scripts.
 
 pub mod handlers;
+pub mod info;
 mod internal_client;
 pub mod libraries;
 pub mod run;

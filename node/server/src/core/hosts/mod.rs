@@ -3,6 +3,7 @@
 pub mod client;
 pub mod cluster;
 pub mod ingress;
+pub mod key_events;
 pub mod keys;
 pub mod migration;
 pub mod storage;
@@ -23,9 +24,7 @@ use crate::client::pause::Resume;
 use crate::cluster_node::ClusterEvents;
 use crate::command::{Admit, Demand, Execute, Obstacle};
 use crate::core::Core;
-use crate::keyspace::KeyEvents;
 use crate::process::env::{Env, HasEnv};
-use crate::process::session::SessionId;
 use crate::scheduler::tasks::Spawn;
 
 impl HasEnv for Core {
@@ -99,13 +98,5 @@ impl ClusterEvents for Core {
     }
     fn update_cluster_facts(&mut self) {
         Core::update_cluster_facts(self)
-    }
-}
-impl KeyEvents for Core {
-    fn notify_key_events(&mut self, actor: Option<SessionId>) {
-        Core::notify_key_events(self, actor)
-    }
-    fn update_event_recording(&mut self) {
-        Core::update_event_recording(self)
     }
 }

@@ -5,6 +5,7 @@
 //! something needs them. Otherwise all this costs one branch.
 
 use crate::core::Core;
+use crate::keyspace::KeyEvents;
 use crate::process::session::SessionId;
 
 impl Core {
@@ -48,5 +49,14 @@ impl Core {
             || !self.migration.exports.is_empty()
             || self.wants_events()
             || self.tracking.is_active();
+    }
+}
+
+impl KeyEvents for Core {
+    fn notify_key_events(&mut self, actor: Option<SessionId>) {
+        Core::notify_key_events(self, actor)
+    }
+    fn update_event_recording(&mut self) {
+        Core::update_event_recording(self)
     }
 }
