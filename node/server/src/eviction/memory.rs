@@ -11,60 +11,87 @@
 
 use runtime::allocator;
 
-use crate::core::Core;
+use crate::eviction::EvictionHost;
+use crate::process::env::Env;
 
 /// The excess over `maxmemory` that a core below its share tolerates before it evicts: the limit divided by this.
 const TOLERANCE_DIVISOR: i64 = 64;
 
-impl Core {
-    /// Memory used by this core, in bytes.
-    pub fn used_memory(&self) -> u64 {
-        // Memory shared by all cores is counted by core 0.
-        let shared = if self.env.index() == 0 { allocator::shared_bytes() } else { 0 };
-        (allocator::held_bytes() + shared).max(0) as u64
-    }
+/// Memory used by this core, in bytes.
+pub fn used_memory(env: &Env) -> u64 {
+    // Memory shared by all cores is counted by core 0.
+    let shared = if env.index() == 0 { allocator::shared_bytes() } else { 0 };
+    (allocator::held_bytes() + shared).max(0) as u64
+}
 
-    /// Publishes this core's memory use to the other cores.
-    pub fn publish_memory(&self) {
-        self.env.process().publish_memory(self.env.index(), self.limited_memory());
-    }
+/// Publishes this core's memory use to the other cores.
+pub fn publish_memory(host: &impl EvictionHost) {
+    host.env().process().publish_memory(host.env().index(), counted_memory(host));
+}
 
-    /// Whether the process uses more than `maxmemory`.
-    pub fn is_over_limit(&self) -> bool {
-        self.excess_memory() > 0
-    }
+/// The memory of this core that counts toward `maxmemory`.
+fn counted_memory(host: &impl EvictionHost) -> i64 {
+    used_memory(host.env()) as i64 - host.not_counted_for_eviction() as i64
+}
 
-    /// Whether this core must evict keys.
-    pub fn must_evict(&self) -> bool {
-        let (limit, excess) = (self.memory_limit(), self.excess_memory());
-        let share = limit / self.env.process().cores.len() as i64;
-        excess > 0 && (self.limited_memory() >= share || excess > limit / TOLERANCE_DIVISOR)
-    }
+/// The memory of the process in relation to `maxmemory`, in bytes.
+pub(super) struct Usage {
+    own: i64,
+    /// The figures of the other cores date from the last runs of their crons.
+    siblings: i64,
+    /// The maximum of the type if there is no limit.
+    limit: i64,
+    cores: i64,
+}
 
-    /// `maxmemory` in bytes; the maximum of the type if there is no limit.
-    fn memory_limit(&self) -> i64 {
-        match self.env.config().limits.maxmemory {
-            0 => i64::MAX,
-            limit => i64::try_from(limit).unwrap_or(i64::MAX),
+impl Usage {
+    pub(super) fn now(host: &impl EvictionHost) -> Usage {
+        let env = host.env();
+        Usage {
+            own: counted_memory(host),
+            siblings: env.process().memory_of_siblings(env.index()),
+            limit: match env.config().limits.maxmemory {
+                0 => i64::MAX,
+                limit => i64::try_from(limit).unwrap_or(i64::MAX),
+            },
+            cores: env.process().cores.len() as i64,
         }
     }
 
-    /// Bytes by which the process exceeds the limit. The figures of the other cores date from the last runs of
-    /// their crons.
-    fn excess_memory(&self) -> i64 {
-        self.limited_memory() + self.env.process().memory_of_siblings(self.env.index()) - self.memory_limit()
+    /// Whether the process uses more than `maxmemory`.
+    pub(super) fn is_over_limit(&self) -> bool {
+        self.excess() > 0
     }
 
-    /// This core's memory without the buffers for replicas and the append-only file. Evicting keys would not free
-    /// these: each deletion is written to both. Nor must keys be evicted because others are on their way to a sibling.
-    fn limited_memory(&self) -> i64 {
-        self.used_memory() as i64 - self.not_counted_for_eviction() as i64
+    /// Whether this core must evict keys.
+    pub(super) fn must_evict(&self) -> bool {
+        self.is_over_limit()
+            && (self.own >= self.limit / self.cores || self.excess() > self.limit / TOLERANCE_DIVISOR)
     }
 
-    /// Bytes of this core that eviction does not count (`mem_not_counted_for_evict`).
-    pub fn not_counted_for_eviction(&self) -> u64 {
-        self.replication.excess_backlog(self.env.config().replication.repl_backlog_size)
-            + self.aof.buffered()
-            + self.migration.exports.doubled_bytes
+    fn excess(&self) -> i64 {
+        self.own + self.siblings - self.limit
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn usage(own: i64, siblings: i64) -> Usage {
+        Usage { own, siblings, limit: 6400, cores: 4 }
+    }
+
+    #[test]
+    fn one_core_may_use_all_memory() {
+        assert!(!usage(6300, 100).must_evict());
+        assert!(usage(6301, 100).must_evict());
+    }
+
+    #[test]
+    fn a_core_below_its_share_evicts_only_beyond_the_tolerance() {
+        assert!(usage(1599, 4901).is_over_limit() && !usage(1599, 4901).must_evict());
+        assert!(usage(1599, 4902).must_evict());
+        assert!(usage(1600, 4801).must_evict());
     }
 }

@@ -1,135 +1,99 @@
-//! The candidates for eviction, for when memory is over `maxmemory`. [`score`] rates a key by the policy.
-//! `eviction::evict` explains the algorithm and picks the key to evict (`next_victim`).
+//! Eviction: deletes keys while memory is over `maxmemory`.
+//!
+//! To find the best key for a policy, all keys would have to be kept in order of use, which costs memory and time on
+//! every access. So this uses Redis's approximation: it samples a few random keys each time, and keeps the best
+//! candidates in a small pool. After a few
+//! samples the evicted keys are nearly those that a full order would give. Source: "Key eviction",
+//! redis.io/docs/latest/develop/reference/eviction/.
+//!
+//! Eviction runs before every command while memory is over the limit, for a time limited by
+//! `maxmemory-eviction-tenacity`. The cron continues it in time slices.
+//!
+//! - `memory`: the memory of a core and its process, and which core must evict.
+//! - `evict`: when eviction runs, and how it picks a key.
+//! - `pool`: the best candidates so far.
 
 pub mod evict;
 pub mod info;
-pub mod memory;
+mod memory;
+mod pool;
+mod shims;
 
 use std::time::{Duration, Instant};
 
-use base::Slot;
-use commands::{Lfu, idle_seconds, lfu_counter};
-use config::MaxmemoryPolicy;
-use store::{DbIndex, EntryRef};
+use base::Random;
+use cluster::Cluster;
 
-/// Maximum number of candidates.
-const POOL: usize = 16;
+use crate::client::pause::Pause;
+use crate::keyspace::{ChangeKeys, Data};
+use crate::process::env::{Env, HasEnv};
+use crate::scripts::HasScripts;
+use crate::telemetry::Telemetry;
 
-/// The result of an attempt to free memory.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum EvictionResult {
-    /// Memory is below the limit, or this node leaves eviction to others.
-    BelowLimit,
-    /// Memory is still over the limit, but more keys can be evicted.
-    MoreToEvict,
-    /// Memory is over the limit and there is nothing to evict.
-    NothingToEvict,
-}
-
-/// A key that may be evicted.
-struct Candidate {
-    db: DbIndex,
-    slot: Slot,
-    key: Vec<u8>,
-    /// The candidate with the highest score is evicted first.
-    score: u64,
-}
+pub use evict::make_room;
+pub use memory::{publish_memory, used_memory};
+use pool::Pool;
 
 /// The state of eviction.
 #[derive(Default)]
 pub struct Eviction {
-    /// The best candidates seen so far, in ascending order of their scores.
-    pool: Vec<Candidate>,
-    /// The policy that the candidates were chosen by.
-    policy: Option<MaxmemoryPolicy>,
+    pool: Pool,
     /// Since when memory has been over the limit.
     over_since: Option<Instant>,
-    /// Memory was over the limit and nothing could be evicted when the running command began.
+    #[deprecated = "keys: eviction.is_out_of_memory(); eviction::HasEviction lends the part"]
     pub out_of_memory: bool,
-    /// Memory used after startup, before any keys were loaded, in bytes.
+    #[deprecated = "keys: eviction.startup_memory(), eviction.note_startup_memory(env, data)"]
     pub startup_memory: u64,
 }
 
 impl Eviction {
-    /// Forgets the candidates if they were chosen by another policy.
-    pub fn choose_by(&mut self, policy: MaxmemoryPolicy) {
-        if self.policy.replace(policy) != Some(policy) {
-            self.pool.clear();
-        }
+    /// Whether memory was over the limit and nothing could be evicted when the running command began.
+    #[inline(always)]
+    pub fn is_out_of_memory(&self) -> bool {
+        self.out_of_memory
     }
 
-    /// Adds a candidate, unless the pool is full of better ones.
-    pub fn add_candidate(&mut self, db: DbIndex, slot: Slot, key: &[u8], score: u64) {
-        if self
-            .pool
-            .iter()
-            .any(|candidate| (candidate.db, candidate.slot) == (db, slot) && candidate.key == key)
-        {
-            return;
-        }
-        if self.pool.len() == POOL {
-            if self.pool[0].score >= score {
-                return;
-            }
-            self.pool.remove(0);
-        }
-        let place = self.pool.partition_point(|candidate| candidate.score < score);
-        self.pool.insert(place, Candidate { db, slot, key: key.to_vec(), score });
+    /// Memory used after startup, before any keys were loaded, in bytes.
+    pub fn startup_memory(&self) -> u64 {
+        self.startup_memory
     }
 
-    /// Removes the best candidate and returns its database, slot and key.
-    pub fn take_best(&mut self) -> Option<(DbIndex, Slot, Vec<u8>)> {
-        self.pool.pop().map(|candidate| (candidate.db, candidate.slot, candidate.key))
-    }
-
-    /// Notes that memory is over the limit at `now`.
-    pub fn note_over_limit(&mut self, now: Instant) {
-        self.over_since.get_or_insert(now);
-    }
-
-    /// Notes that memory is below the limit. Returns for how long it was over the limit, if it was.
-    pub fn note_below_limit(&mut self) -> Option<Duration> {
-        self.over_since.take().map(|since| since.elapsed())
+    /// Takes the memory that is used now, without the empty key tables, as that of the startup.
+    pub fn note_startup_memory(&mut self, env: &Env, data: &Data) {
+        self.startup_memory = used_memory(env).saturating_sub(data.keys().table_bytes() as u64);
     }
 
     /// How long memory has been over the limit.
     pub fn over_for(&self) -> Duration {
         self.over_since.map_or(Duration::ZERO, |since| since.elapsed())
     }
-}
 
-/// The score of a key: the higher it is, the sooner the key is evicted.
-pub fn score(policy: MaxmemoryPolicy, entry: EntryRef<'_>, now_ms: u64, lfu: Option<Lfu>) -> u64 {
-    match policy {
-        MaxmemoryPolicy::VolatileTtl => u64::MAX - entry.expire_at().unwrap_or(u64::MAX),
-        MaxmemoryPolicy::VolatileLfu | MaxmemoryPolicy::AllkeysLfu => {
-            255 - lfu.map_or(0, |lfu| u64::from(lfu_counter(entry.clock(), now_ms, lfu)))
-        }
-        _ => idle_seconds(entry.clock(), now_ms),
+    /// Total time that memory was over the limit, in ms (`total_eviction_exceeded_time`).
+    pub fn total_exceeded_ms(&self, telemetry: &Telemetry) -> u64 {
+        (telemetry.eviction_exceeded_us() + self.over_for().as_micros() as u64) / 1000
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+part!(pub trait HasEviction { fn eviction / eviction_mut -> Eviction });
 
-    #[test]
-    fn the_pool_keeps_the_best() {
-        let mut eviction = Eviction::default();
-        for score in (0..100u64).map(|i| i * 37 % 101) {
-            eviction.add_candidate(0, Slot::ZERO, score.to_string().as_bytes(), score);
-        }
-        let scores: Vec<u64> = eviction.pool.iter().map(|candidate| candidate.score).collect();
-        let mut best: Vec<u64> = (0..100u64).map(|i| i * 37 % 101).collect();
-        best.sort_unstable();
-        assert_eq!(scores, best[best.len() - POOL..]);
+view! {
+    /// Picks the keys to evict.
+    pub struct Evictor<'a> {
+        env: &'a Env,
+        random: &'a mut Random,
+        telemetry: &'a mut Telemetry,
+        pause: &'a Pause,
+        cluster: &'a Cluster,
+        data: &'a Data,
+        eviction: &'a mut Eviction,
     }
+    pub trait HasEvictor { fn evictor(&mut self); }
+}
 
-    #[test]
-    fn a_key_stands_in_the_pool_once() {
-        let mut eviction = Eviction::default();
-        eviction.add_candidate(0, Slot::ZERO, b"a", 1);
-        eviction.add_candidate(0, Slot::ZERO, b"a", 1);
-        assert_eq!(eviction.pool.len(), 1);
-    }
+/// What it takes to keep memory below `maxmemory`.
+pub trait EvictionHost: HasEnv + HasEviction + HasEvictor + HasScripts + ChangeKeys {
+    /// Bytes of this core that eviction does not count (`mem_not_counted_for_evict`). These are the buffers for
+    /// replicas and the append-only file, which evicting keys would not free, because each deletion is written to both.
+    /// Nor must keys be evicted because others are on their way to a sibling.
+    fn not_counted_for_eviction(&self) -> u64;
 }

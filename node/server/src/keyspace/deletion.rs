@@ -39,7 +39,7 @@ pub fn key_exists(host: &mut impl ChangeKeys, key: &[u8]) -> bool {
 pub(super) fn key_expired(host: &mut impl ChangeKeys, key: &[u8]) {
     let KeyWriter { env, telemetry, data, .. } = host.key_writer();
     let name = delete_command(env.config().keyspace.lazyfree_lazy_expire);
-    telemetry.stats.expired_keys += 1;
+    telemetry.count_expired_keys(1);
     data.effects.reset();
     data.effects.expire(key);
     host.notify_key_events(None);
@@ -53,7 +53,7 @@ pub fn evict_key(host: &mut impl ChangeKeys, slot: Slot, key: &[u8]) {
         return;
     }
     let name = delete_command(env.config().keyspace.lazyfree_lazy_eviction);
-    telemetry.stats.evicted_keys += 1;
+    telemetry.count_evicted_key();
     data.effects.reset();
     data.effects.modified(key);
     data.effects.notify(key, Class::Evicted, "evicted");

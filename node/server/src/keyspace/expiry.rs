@@ -45,7 +45,7 @@ pub async fn expire(host: &Rc<RefCell<impl ExpiryHost>>, cron_start: Instant) {
         let budget = expire_some(&mut *host.borrow_mut(), &mut spent);
         let Some(budget) = budget else { break };
         if cron_start.elapsed() > budget {
-            host.borrow_mut().key_writer().telemetry.stats.expire_cycles_cut += 1;
+            host.borrow_mut().key_writer().telemetry.count_expire_time_cap();
             break;
         }
         executor::yield_now().await;
@@ -142,7 +142,7 @@ fn expire_fields(host: &mut impl ExpiryHost, slot: Slot, key: &[u8], now_ms: u64
     if let Some(entry) = entry.filter(|_| empty) {
         entry.remove();
     }
-    telemetry.stats.expired_fields += fields.len() as u64;
+    telemetry.count_expired_fields(fields.len());
     data.effects.reset();
     data.effects.wrote(key, Class::Hash, "hexpired");
     if empty {

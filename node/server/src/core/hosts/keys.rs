@@ -1,6 +1,7 @@
 //! What the core does for the keyspace, and for the subjects that observe keys or propagate their changes.
 
 use crate::core::Core;
+use crate::eviction::EvictionHost;
 use crate::keyspace::expiry::ExpiryHost;
 use crate::keyspace::{BulkChange, ChangeKeys};
 use crate::propagation::Propagate;
@@ -39,7 +40,7 @@ impl Propagate for Core {
         if !parts.is_empty() {
             self.replication.feed(&parts, batch.span());
             let bytes: usize = parts.iter().map(|part| part.bytes().len()).sum();
-            self.telemetry.slot_stats.add_replicated_bytes(bytes * self.replication.replicas.len());
+            self.telemetry.bill_replicated_bytes(bytes * self.replication.replicas().len());
         }
         if self.aof.is_recording() {
             let mut own = None;
@@ -54,5 +55,13 @@ impl Propagate for Core {
 
     fn update_recording(&mut self) {
         self.data.set_recording(self.replication.takes_commands() || self.aof.is_recording());
+    }
+}
+
+impl EvictionHost for Core {
+    fn not_counted_for_eviction(&self) -> u64 {
+        self.replication.excess_backlog(self.env.config().replication.repl_backlog_size)
+            + self.aof.buffered()
+            + self.migration.exports.doubled_bytes
     }
 }
