@@ -18,8 +18,10 @@ pub mod exec_context;
 pub mod gather;
 pub mod handlers;
 pub mod held_replies;
+pub mod info;
 pub mod input;
 pub mod limits;
+pub mod log_clients;
 pub mod memory_limit;
 pub mod output;
 pub mod pause;
@@ -81,6 +83,8 @@ pub struct Clients {
     #[deprecated = "client: clients.remove(client) subtracts it, and keeps the reply buffer too"]
     pub client_bytes: u64,
 }
+
+part!(pub trait HasClients { fn clients / clients_mut -> Clients });
 
 impl Clients {
     /// No connections yet, on core `index` of `cores`.

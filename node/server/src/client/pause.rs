@@ -48,6 +48,8 @@ pub struct Pause {
     until_ms: u64,
 }
 
+part!(pub trait HasPause { fn pause / pause_mut -> Pause });
+
 impl Pause {
     /// Pauses until `until_ms`. A pause in force for the same reason can only become longer and stricter.
     pub fn start(&mut self, reason: PauseReason, until_ms: u64, scope: PauseScope, now_ms: u64) {

@@ -45,6 +45,8 @@ pub struct AccessControl {
     pub log: acl::Log,
 }
 
+part!(pub trait HasAccess { fn access / access_mut -> AccessControl });
+
 impl AccessControl {
     /// Starts with the newest users of the process.
     pub fn new(users: &SharedUsers) -> AccessControl {

@@ -29,6 +29,8 @@ pub struct PostponedWork {
     is_due: bool,
 }
 
+part!(pub trait HasPostponed { fn postponed / postponed_mut -> PostponedWork });
+
 impl PostponedWork {
     /// Keeps a forwarded command.
     pub fn push_frames(&mut self, session: SessionId, frames: &[u8]) {

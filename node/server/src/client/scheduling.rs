@@ -11,7 +11,10 @@
 
 use crate::client::Clients;
 use crate::client::connection::{Client, Closing, Role};
-use runtime::clock::TscInstant;
+use resp::Reply;
+
+use crate::process::session::SessionId;
+use crate::scheduler::Scheduler;
 
 /// The age of an event loop iteration, in nanoseconds, at which a client with more requests must yield.
 const LONG_ITERATION_NS: u64 = 2_000_000;
@@ -20,8 +23,8 @@ impl Clients {
     /// Leaves the further requests of `client` for the next iteration if this one has lasted long. It has run some
     /// already.
     #[inline]
-    pub fn yield_if_long(&mut self, client: &mut Client, iteration_start: TscInstant) {
-        if iteration_start.elapsed_ns() >= LONG_ITERATION_NS {
+    pub fn yield_if_long(&mut self, client: &mut Client, scheduler: &Scheduler) {
+        if scheduler.iteration_ns() >= LONG_ITERATION_NS {
             self.yield_client(client);
         }
     }
@@ -71,6 +74,15 @@ impl Clients {
     #[inline]
     pub fn has_work(&self) -> bool {
         !self.flush_queue.is_empty() || !self.recv_rearm.is_empty()
+    }
+
+    /// Unblocks a client of this core and writes the reply of the command that has waited.
+    pub fn resume_waiter(&mut self, session: SessionId, write: impl FnOnce(&mut Reply)) {
+        let Some(client) = self.of_mut(session) else { return };
+        if client.end_wait() {
+            write(&mut client.reply);
+        }
+        self.queue_flush(session.index);
     }
 
     /// Lets all postponed clients try their next request again.

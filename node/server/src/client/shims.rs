@@ -175,10 +175,10 @@ impl Core {
         self.pusher().end_resumed()
     }
 
-    #[deprecated = "client: use clients.yield_if_long(client, scheduler.started)"]
+    #[deprecated = "client: use clients.yield_if_long(client, scheduler)"]
     #[inline]
     pub fn yield_if_long(&mut self, client: &mut Client) {
-        self.clients.yield_if_long(client, self.scheduler.started)
+        self.clients.yield_if_long(client, &self.scheduler)
     }
 
     #[deprecated = "client: use clients.yield_client(client)"]

@@ -16,6 +16,7 @@ use config::{Config, Replacement, reason};
 use runtime::log::warning;
 
 use crate::client::held_replies::ReplyGate;
+use crate::cluster_node::ClusterNode;
 use crate::mesh::sized_message::SizedMessage;
 use crate::process::CoreLocation;
 use crate::process::folders;
@@ -49,6 +50,13 @@ enum FsyncStep {
     Content(Replacement),
     /// The folder, which makes the replacement durable.
     Folder(File),
+}
+
+impl ClusterNode {
+    /// Holds all client replies until the saves of `nodes.conf` that were requested so far are on disk.
+    pub fn hold_replies_until_saved(&mut self) {
+        self.nodes_file.replies_after = self.nodes_file.barrier.asked();
+    }
 }
 
 impl NodesFile {
@@ -134,6 +142,7 @@ impl NodesFile {
     }
 
     /// Holds all client replies until the saves requested so far are on disk.
+    #[deprecated = "client: use node.hold_replies_until_saved()"]
     pub fn hold_replies(&mut self) {
         self.replies_after = self.barrier.asked();
     }

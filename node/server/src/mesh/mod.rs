@@ -111,6 +111,8 @@ pub struct Mesh {
     spare: Vec<Vec<u8>>,
 }
 
+part!(pub trait HasMesh { fn mesh / mesh_mut -> Mesh });
+
 /// Creates the connected meshes of all cores, in the order of their numbers.
 pub fn connect_cores(cores: usize) -> Vec<Mesh> {
     let wakers: Vec<Arc<CoreWaker>> = (0..cores).map(|_| Arc::new(CoreWaker::new())).collect();

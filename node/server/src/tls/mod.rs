@@ -10,6 +10,7 @@
 pub mod certificate;
 pub mod channel;
 pub mod files;
+pub mod info;
 pub mod keys;
 pub mod p521;
 pub mod reload;
@@ -65,6 +66,8 @@ pub struct Settings {
     /// When the fingerprint was last compared, in milliseconds since the start.
     pub compared_ms: u64,
 }
+
+part!(pub trait HasTls { fn tls / tls_mut -> Settings });
 
 impl Settings {
     /// For connections from clients and replicas; set if a port uses TLS.
