@@ -16,6 +16,7 @@ use crate::mesh::sized_message::SizedMessage;
 
 impl Core {
     /// `slots` moved from one sibling to another, or between this core and a sibling.
+    #[deprecated = "migration: use migration::slots_moved(host: impl BarrierHost, ..)"]
     pub fn slots_moved(&mut self, from: NodeId, to: NodeId, slots: &[Slot]) {
         let core = |id: NodeId| self.mesh.node_ids.iter().position(|core| *core == id);
         let (Some(from), Some(to)) = (core(from), core(to)) else { return };
@@ -28,6 +29,7 @@ impl Core {
     }
 
     /// Forwards a barrier to the new owner `to`, or returns it to the core `origin` that waits for it.
+    #[deprecated = "migration: use migration::forward_barrier(host: impl BarrierHost, ..)"]
     pub fn forward_barrier(&mut self, origin: u16, id: u64, to: u16) {
         if to != self.env.index() {
             self.mesh.send_in_order(to, SizedMessage::new(|| Message::MoveBarrier { origin, id, to }));
@@ -39,6 +41,7 @@ impl Core {
     }
 
     /// All earlier commands have arrived: resumes the held ones.
+    #[deprecated = "migration: use migration::barrier_returned(host: impl BarrierHost, ..)"]
     pub fn barrier_returned(&mut self, id: u64) {
         self.migration.barrier.end(id);
         self.resume_paused();

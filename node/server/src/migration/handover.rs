@@ -69,6 +69,7 @@ impl Core {
     ///
     /// # Errors
     /// The slots cannot be moved now. Nothing has changed.
+    #[deprecated = "migration: use migration::hand_over(host: impl HandoverHost, ..)"]
     pub fn hand_over(&mut self, slots: &[Slot], to: u16) -> Result<(), Error> {
         self.check_staying()?;
         if self.in_batch() {
@@ -130,6 +131,7 @@ impl Core {
 
     /// Takes over slots from the sibling `from`, or takes back slots that it refused. Refuses them if this core is a
     /// replica, has replicas or has an append-only file.
+    #[deprecated = "migration: use migration::take_handover(host: impl HandoverHost, ..)"]
     pub fn take_handover(&mut self, from: u16, mut handover: Box<Handover>) {
         if !handover.returned && (!self.cluster.myself().is_master() || self.data.effects.recording) {
             handover.returned = true;
@@ -175,6 +177,7 @@ impl Core {
     }
 
     /// Takes over the slots that have arrived, without handling the messages before them.
+    #[deprecated = "migration: use migration::take_arrived_slots(host: impl HandoverHost, ..)"]
     pub fn take_arrived_slots(&mut self) {
         while let Some((from, handover)) = self.mesh.next_handover() {
             self.take_handover(from, handover);
@@ -182,12 +185,14 @@ impl Core {
     }
 
     /// Within a unit: holds `cores` and completes the handovers between them, so that every key is on a core.
+    #[deprecated = "migration: use migration::collect_moving_slots(host: impl HandoverHost + Coordinate, ..)"]
     pub fn collect_moving_slots(&mut self, cores: &[u16]) {
         self.on_cores(cores, |core| core.mesh.send_early());
         self.on_cores(cores, Core::take_arrived_slots);
     }
 
     /// The sibling serves the slots, and its claim is on disk.
+    #[deprecated = "migration: use migration::handover_taken(host: impl HandoverHost, ..)"]
     pub fn handover_taken(&mut self, name: NodeId) {
         let now = self.env.bus_now();
         self.cluster.slots_were_taken(now);

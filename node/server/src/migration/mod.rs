@@ -6,30 +6,160 @@ pub mod barrier;
 pub mod barrier_state;
 pub mod handover;
 pub mod handover_message;
+pub mod info;
 pub mod log;
 pub mod migrate;
+mod shims;
 pub mod slot_keys;
+
+use base::{NodeId, Slot};
+use bytes::Bytes;
+use commands::Args;
+use commands::table::{Command, CommandRef, Flags};
+use store::DbIndex;
+
+pub use self::balance::plan::CoreLoad;
+pub use self::handover_message::Handover;
+pub use self::shims::*;
 
 use crate::migration::atomic::exports::Exports;
 use crate::migration::atomic::imports::Imports;
 use crate::migration::balance::Balance;
 use crate::migration::barrier_state::SlotMoveBarrier;
-use crate::migration::log::Migrations;
+use crate::migration::log::{Direction, Migrations};
 use crate::migration::migrate::Migrate;
 
 /// The slots and keys that are on their way to or from a core.
 #[derive(Default)]
 pub struct Migration {
     /// The state of MIGRATE.
+    #[deprecated = "migration: use the methods of Migration: holds_writes_in(slot), holds_writes(), holds_key(key), holds_command(..), may_hold_writes()"]
     pub migrate: Migrate,
     /// Slots that are being migrated to other processes.
+    #[deprecated = "migration: use the methods of Migration: is_exporting(slot), has_exports(), key_changed(..), command_wrote(..), duplicated_bytes(), cancel_exports()"]
     pub exports: Exports,
     /// Slots that are being migrated to this node.
+    #[deprecated = "migration: use the methods of Migration: is_importing(slot), importing_slots()"]
     pub imports: Imports,
     /// The log of slot migrations.
+    #[deprecated = "migration: use the methods of Migration: has_granted_export(), running_imports()"]
     pub log: Migrations,
     /// The state of `slot-balance`.
+    #[deprecated = "migration: use the methods of Migration: record_load(core, load)"]
     pub balance: Balance,
     /// Slot moves during which the ingress must hold commands.
+    #[deprecated = "migration: use the methods of Migration: waits_for_barrier(slot)"]
     pub barrier: SlotMoveBarrier,
+}
+
+part!(pub trait HasMigration { fn migration / migration_mut -> Migration });
+
+impl Migration {
+    /// Whether some writes to `slot` must wait: keys of it are being sent, or its export has paused writes.
+    #[inline]
+    pub fn holds_writes_in(&self, slot: Slot) -> bool {
+        self.migrate.migrating_keys.holds_slot(slot)
+    }
+
+    /// Whether [`Migration::holds_writes_in`] is true of any slot.
+    #[inline]
+    pub fn holds_writes(&self) -> bool {
+        self.migrate.migrating_keys.holds_any()
+    }
+
+    /// Whether writes are held back now, or are likely to be soon: an export is running, or MIGRATE was used recently.
+    #[inline]
+    pub fn may_hold_writes(&self) -> bool {
+        self.has_exports() || self.holds_writes() || self.migrate.idle_connections.len() > 0
+    }
+
+    /// Whether `key` is being sent, and must neither change nor expire.
+    #[inline]
+    pub fn holds_key(&self, key: &[u8]) -> bool {
+        self.migrate.migrating_keys.holds_key(key)
+    }
+
+    /// Whether a command on keys of `slot` must wait. `flags` is only called while writes to the slot are held back.
+    #[inline(always)]
+    pub fn holds_command(
+        &self,
+        slot: Slot,
+        command: CommandRef,
+        args: &Args<'_>,
+        flags: impl FnOnce() -> Flags,
+    ) -> bool {
+        self.holds_writes()
+            && self.holds_writes_in(slot)
+            && self.migrate.migrating_keys.holds(slot, command, flags(), args)
+    }
+
+    /// Whether the commands of ingress clients for `slot` must wait, because it has just moved between two cores.
+    #[inline]
+    pub fn waits_for_barrier(&self, slot: Slot) -> bool {
+        self.barrier.holds(slot)
+    }
+
+    /// Whether an atomic slot migration is sending `slot` to this node.
+    pub fn is_importing(&self, slot: Slot) -> bool {
+        self.imports.contains(slot)
+    }
+
+    /// The slots that atomic slot migrations are sending to this node.
+    pub fn importing_slots(&self) -> impl Iterator<Item = Slot> {
+        self.imports.slots()
+    }
+
+    /// The name and the source of each import that has not ended.
+    pub fn running_imports(&self) -> impl Iterator<Item = (NodeId, NodeId)> {
+        let running = self.log.iter().filter(|job| job.direction == Direction::Import && !job.has_ended());
+        running.map(|job| (job.name, job.source))
+    }
+
+    /// Whether an atomic slot migration is sending `slot` to another node.
+    pub fn is_exporting(&self, slot: Slot) -> bool {
+        self.exports.holds_slot(slot)
+    }
+
+    /// Whether any slots are being exported. Then every change of a key must be reported.
+    #[inline]
+    pub fn has_exports(&self) -> bool {
+        !self.exports.is_empty()
+    }
+
+    /// Whether slots have been given to a node that has not yet confirmed that it serves them.
+    pub fn has_granted_export(&self) -> bool {
+        self.log.iter().any(|job| job.direction == Direction::Export && job.state == "failover-granted")
+    }
+
+    /// Makes all exports stop. Returns whether there were any.
+    pub fn cancel_exports(&mut self) -> bool {
+        self.exports.cancel_all()
+    }
+
+    /// The memory of the keys that the process holds twice while they are copied to a sibling, in bytes.
+    pub fn duplicated_bytes(&self) -> u64 {
+        self.exports.doubled_bytes
+    }
+
+    /// Records that `key` was written or deleted, so that its export sends it again.
+    #[inline]
+    pub fn key_changed(&mut self, db: DbIndex, key: &Bytes) {
+        self.exports.key_changed(db, key);
+    }
+
+    /// Records the keys of a command that has changed something, if it does not report them itself.
+    #[inline]
+    pub fn command_wrote(&mut self, db: DbIndex, command: &Command, args: &Args<'_>) {
+        self.exports.command_wrote(db, command, args);
+    }
+
+    /// Stores the load that the sibling `core` has reported for `slot-balance`.
+    pub fn record_load(&mut self, core: u16, load: Option<CoreLoad>) {
+        self.balance.on_load(core, load);
+    }
+
+    /// Closes the connections of MIGRATE that were idle for too long.
+    pub fn close_idle_connections(&mut self, now_ms: u64) {
+        self.migrate.idle_connections.close_idle(now_ms);
+    }
 }

@@ -124,6 +124,7 @@ impl Core {
     }
 
     /// Runs a command of the source other than SYNCSLOTS.
+    #[deprecated = "migration: use migration::run_import(host: impl ImportHost, ..)"]
     pub fn run_import(&mut self, client: &mut Client, command: CommandRef, keys: KeySlots, args: &Args<'_>) {
         let Some(import) = self.migration.imports.of(self.session(client)) else { return client.shut() };
         // The keys of a sibling are in this process already.
@@ -157,6 +158,7 @@ impl Core {
     }
 
     /// Fails the import of `session`, if it has one, because a command that it had to wait for failed.
+    #[deprecated = "migration: use migration::fail_import_of(host: impl AbortHost, ..)"]
     pub fn fail_import_of(&mut self, session: SessionId, error: &Error) {
         if let Some(import) = self.migration.imports.take(|import| import.sender == session) {
             warning!("Slot migration command failed: {error}");
@@ -165,6 +167,7 @@ impl Core {
     }
 
     /// Fails the import of `client`, if it has one.
+    #[deprecated = "migration: use migration::fail_import(host: impl AbortHost, ..)"]
     pub fn fail_import(&mut self, client: &mut Client, why: &str) {
         let sender = self.session(client);
         if let Some(import) = self.migration.imports.take(|import| import.sender == sender) {
@@ -182,6 +185,7 @@ impl Core {
 
     /// Fails the imports that the state of the cluster rules out. Call this before the effects of a change are
     /// applied: a master must write nothing during the pause of a failover, and a replica nothing of its own.
+    #[deprecated = "migration: use migration::fail_hopeless_imports(host: impl AbortHost, ..)"]
     pub fn fail_hopeless_imports(&mut self) {
         if let Some(why) = role_forbids_migration(&self.cluster) {
             return self.fail_imports(why);

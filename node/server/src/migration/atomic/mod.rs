@@ -76,6 +76,7 @@ impl Core {
     }
 
     /// Fails all exports and imports. Call this before whole databases change: source and target would differ.
+    #[deprecated = "migration: use migration::fail_slot_migrations(host: impl AbortHost, ..)"]
     pub fn fail_slot_migrations(&mut self) {
         const WHY: &str = "Data was flushed";
         self.migration.exports.fail_all(WHY);

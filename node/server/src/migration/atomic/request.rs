@@ -38,6 +38,7 @@ impl Core {
     }
 
     /// Cancels an export or an import. Returns false if its keys are not on their way.
+    #[deprecated = "migration: use migration::cancel_migration(host: impl AbortHost, ..)"]
     pub fn cancel_migration(&mut self, name: NodeId) -> bool {
         let Some(import) = self.migration.imports.take(|import| import.name == name) else {
             return self.migration.exports.cancel(name);

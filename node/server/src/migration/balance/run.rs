@@ -29,6 +29,7 @@ const COOLDOWN_FAILED: u32 = 60;
 
 impl Core {
     /// Measures the load, and moves slots if necessary. Called once a second.
+    #[deprecated = "migration: use migration::balance_slots(host: impl HandoverHost, ..)"]
     pub fn balance_slots(&mut self) {
         let policy = self.env.config().ringmaster.slot_balance;
         if policy == SlotBalance::Off || self.mesh.node_ids.len() < 2 {

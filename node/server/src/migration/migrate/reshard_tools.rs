@@ -31,6 +31,7 @@ const KEY_BYTES_MAX: usize = 4 * 1024;
 
 impl Core {
     /// Remembers that CLUSTER GETKEYSINSLOT returned `count` keys of `slot` to `session`, if the slot is migrating.
+    #[deprecated = "migration: use migration::note_listed_keys(host: impl HasStepDetector, ..)"]
     pub fn note_listed_keys(&mut self, session: SessionId, slot: Slot, count: usize) {
         self.migration.migrate.expected_migrate = None;
         if count < STEP_MIN || self.cluster.migrating_to(slot).is_none() {

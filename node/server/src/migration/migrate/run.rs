@@ -94,6 +94,7 @@ impl Core {
 
     /// Whether a command on keys of `slot` must wait for a migration.
     #[inline(always)]
+    #[deprecated = "migration: use migration.holds_command(slot, command, args, || flags)"]
     pub fn migration_holds(&self, slot: base::Slot, command: CommandRef, args: &Args<'_>) -> bool {
         let migrating = &self.migration.migrate.migrating_keys;
         migrating.holds_any()
@@ -102,6 +103,7 @@ impl Core {
     }
 
     /// Closes connections to other servers that were idle for too long.
+    #[deprecated = "migration: use migration.close_idle_connections(now_ms)"]
     pub fn close_idle_targets(&mut self) {
         self.migration.migrate.idle_connections.close_idle(self.env.now_ms());
     }
