@@ -59,7 +59,7 @@ impl<'a> Args<'a> {
             .map(|index| self.shared(index).map_or(Segment::Bytes(self.items[index]), Segment::Blob))
     }
 
-    /// Whether each argument has a buffer of its own, as those of a queued command and of a sibling's large request.
+    /// Whether each argument has a buffer of its own, as in a queued command or a large request from another core.
     pub fn are_all_shared(&self) -> bool {
         matches!(self.buffers, Buffers::All(_))
     }

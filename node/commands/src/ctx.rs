@@ -34,13 +34,13 @@ pub struct Settings {
     pub lazy_server_del: bool,
     /// `rdbcompression`: DUMP compresses strings.
     pub compress_dumps: bool,
-    /// Whose format DUMP and files have (`rdb-family`).
+    /// The family of servers for which DUMP payloads and RDB files are written (`rdb-family`).
     pub family: Family,
     /// What RESTORE checks: `rdb-version-check`, and DEBUG SET-SKIP-CHECKSUM-VALIDATION.
     pub restore_checks: Checks,
     /// The number of databases on the ingress (`databases`).
     pub databases: u32,
-    /// The same on the port of a core (`cluster-databases`).
+    /// The number of databases on the port of a core (`cluster-databases`).
     pub cluster_databases: u32,
 }
 
@@ -51,7 +51,7 @@ pub enum Origin {
     Node,
     /// The ingress, on which the process is one server.
     Ingress,
-    /// A master's stream or an append-only file. The command has run before, so it may do here what it did there.
+    /// A master's stream or an append-only file. The command was already accepted once, so it is not restricted.
     Replay,
 }
 
@@ -70,7 +70,7 @@ impl Settings {
         })
     }
 
-    /// Whether commands from `origin` meet a cluster node with one database, which refuses to speak of others.
+    /// Whether commands from `origin` see a cluster node with one database, which rejects commands for others.
     pub fn lacks_databases(&self, origin: Origin) -> bool {
         origin == Origin::Node && self.cluster_databases == 1
     }
@@ -165,13 +165,13 @@ impl<'a> Ctx<'a> {
         self.db.effects.notify(key, class, event);
     }
 
-    /// Calls `visit` with the index of each key, which is every `step`-th argument. Their entries are loaded ahead.
+    /// Calls `visit` with the index of each key, which is every `step`-th argument. Their entries are prefetched.
     #[inline]
     pub(crate) fn for_each_key(&mut self, args: &Args<'_>, step: usize, visit: impl FnMut(&mut Self, usize)) {
         self.for_each::<false>(args, step, visit);
     }
 
-    /// Like [`Ctx::for_each_key`], and loads the values ahead too.
+    /// Like [`Ctx::for_each_key`], and prefetches the values too.
     #[inline]
     pub(crate) fn for_each_value(
         &mut self,

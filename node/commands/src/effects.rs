@@ -108,14 +108,14 @@ pub struct Effects {
     pub propagate: Option<Vec<Vec<Bytes>>>,
     /// Set if the command blocks.
     pub block: Option<Block>,
-    /// What the command has not yet written of its reply. The handler's caller takes it.
+    /// The part of the reply that is not written yet. The caller of the handler writes it.
     pub long_reply: Option<LongReply>,
     /// Expired keys that the command found and deleted, oldest first. Each is propagated as a DEL.
     pub expired: Vec<Bytes>,
     /// A change of whole databases. The server makes it, because it also has to inform clients that watch keys or are
     /// blocked on them.
     pub databases: Option<DatabaseChange>,
-    /// What is left to do on another core. Whoever lent keys to the command takes it.
+    /// The work that is left for another core. The caller that lent keys to the command passes it on.
     pub owners_part: Option<OwnersPart>,
     /// Lookups that found a key (`keyspace_hits`).
     pub hits: u64,
@@ -182,7 +182,7 @@ impl Effects {
         }
     }
 
-    /// Has the owner of a borrowed key run `words` after this command, with the notification `event`.
+    /// Asks the owner of a borrowed key to run `words` after this command, with the notification `event`.
     pub(crate) fn leave_to_owner(&mut self, words: &[&[u8]], event: &'static str) {
         self.owners_part =
             Some(OwnersPart { words: words.iter().map(|word| word.to_vec()).collect(), event });

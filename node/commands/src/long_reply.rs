@@ -1,4 +1,4 @@
-//! Replies that are written in parts, so that the server can serve others in between.
+//! Replies that are written in parts, so that the server can serve other clients in between.
 //!
 //! A handler writes the first part, which nearly always is the whole reply, and leaves the rest in its effects. The value
 //! is that of the command's first key. It must not change until the reply is complete.
@@ -8,7 +8,7 @@ use std::fmt;
 use resp::Reply;
 use store::{EntryRef, ValueType};
 
-/// Bytes that a handler writes at once. That takes about a millisecond.
+/// The number of bytes that a handler writes at once, which takes about a millisecond.
 pub(crate) const FIRST_PART: usize = 512 * 1024;
 
 /// Writes until the reply has about the given length. Returns whether it is complete.

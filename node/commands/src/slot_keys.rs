@@ -16,7 +16,7 @@ pub(crate) const KEYS_AHEAD: usize = 16;
 /// All keys of a core, with lookups by name in the selected database.
 pub(crate) struct SlotKeys<'a> {
     all: &'a mut Databases,
-    /// The slot of all keys of the command, which saves computing it. `None` if they may be in any.
+    /// The slot of all keys of the command, which saves computing it. `None` if they may be in different slots.
     pub(crate) slot: Option<Slot>,
     #[cfg(test)]
     used: RefCell<Vec<Vec<u8>>>,
@@ -56,8 +56,8 @@ impl<'a> SlotKeys<'a> {
         self.all.put(slot, entry)
     }
 
-    /// Loads the entries of up to [`KEYS_AHEAD`] keys, so that their cache misses overlap. Returns them without reading
-    /// them; one may be that of another key.
+    /// Prefetches the entries of up to [`KEYS_AHEAD`] keys, so that their cache misses overlap. Returns them without
+    /// reading them, so one may be that of another key.
     pub(crate) fn prefetch<'k>(
         &self,
         keys: impl Iterator<Item = &'k [u8]>,

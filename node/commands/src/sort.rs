@@ -92,7 +92,7 @@ struct Options<'a> {
     by: Option<Pattern<'a>>,
     get: Vec<Pattern<'a>>,
     store: Option<&'a [u8]>,
-    /// It runs in a script or a transaction.
+    /// Whether the command runs in a script or a transaction.
     is_nested: bool,
 }
 

@@ -59,8 +59,8 @@ fn update_by_tables(mut crc: u64, bytes: &[u8]) -> u64 {
     chunks.remainder().iter().fold(crc, |crc, &byte| crc >> 8 ^ TABLES[0][(crc as u8 ^ byte) as usize])
 }
 
-/// A checksum is the remainder of a division of polynomials. So a block can be taken away if it is multiplied by the
-/// remainder of x^512 and added to the block that stands 512 bits later.
+/// A checksum is the remainder of a division of polynomials. So a block can be removed if it is multiplied by the
+/// remainder of x^512 and added to the block 512 bits later.
 #[cfg(target_arch = "x86_64")]
 mod folding {
     use std::arch::x86_64::{__m128i, _mm_clmulepi64_si128, _mm_set_epi64x, _mm_xor_si128};

@@ -90,7 +90,7 @@ pub trait SnapshotOps {
     /// such a key but must not contain an incomplete record.
     fn removed(&mut self, keys: &Databases, slot: Slot, entry: EntryRef<'_>);
 
-    /// Writes at once what is left to write of `slot`.
+    /// Writes the remaining keys of `slot` immediately.
     fn write_slot(&mut self, keys: &Databases, slot: Slot);
 
     /// Must be called before all keys of `slot` are replaced or removed at once. The snapshot omits those
@@ -120,7 +120,7 @@ pub struct Snapshot<F: Format> {
     keys_total: u64,
 }
 
-/// What is left to write of one database.
+/// The remaining work for one database.
 struct Part {
     id: KeyspaceId,
     /// Its number when the snapshot began.
@@ -371,7 +371,7 @@ impl<F: Format> Snapshot<F> {
         }
     }
 
-    /// Writes a record at once, behind the open one.
+    /// Writes a whole record immediately. It is queued after the open record.
     fn write_whole(&mut self, part: usize, entry: EntryRef<'_>) {
         let out = if self.open_key().is_some() { &mut self.deferred } else { &mut self.out };
         let db = self.parts[part].db;

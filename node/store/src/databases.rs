@@ -1,8 +1,8 @@
 //! The numbered databases of one core: a keyspace each.
 //!
-//! One of them is *selected*, and [`Databases`] dereferences to its keyspace. That keyspace is stored in place, so a
-//! command in database 0 pays nothing for the others. A keyspace costs about a megabyte, so it is made when its
-//! database is first selected, and an empty one is used again for another database.
+//! One of them is *selected*, and [`Databases`] dereferences to its keyspace. That keyspace is stored in place, so the
+//! other databases do not slow down commands in database 0. A keyspace costs about a megabyte, so it is created
+//! when its database is first selected, and an empty one is reused for another database.
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
@@ -15,7 +15,7 @@ use crate::{EntryRef, Keyspace, LazyFreeQueue, SlotSet, SlotTable};
 /// The number of a database, as SELECT takes it.
 pub type DbIndex = u16;
 
-/// Names a keyspace for as long as it exists, whatever SWAPDB and FLUSHDB do to its number.
+/// Identifies a keyspace for as long as it exists, even if SWAPDB or FLUSHDB changes its number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct KeyspaceId(u64);
 
@@ -30,12 +30,12 @@ struct Database {
 pub struct Databases {
     selected: Database,
     selected_index: DbIndex,
-    /// By number. The place of the selected database is empty.
+    /// The keyspaces by number. The element of the selected database is empty.
     others: Vec<Option<Database>>,
     /// Flushed keyspaces that snapshots still read.
     flushed: Vec<Database>,
     last_id: u64,
-    /// The slots that show another core's table, each with the table that this displaced.
+    /// The slots that show another core's table, each with the local table that it replaced.
     displaced: BTreeMap<Slot, SlotTable>,
     /// The slots that are hidden in every database.
     hidden: SlotSet,
@@ -161,7 +161,7 @@ impl Databases {
         self.numbered().map(|(db, database)| (db, database.id))
     }
 
-    /// The keyspace with this ID. One that is gone was empty.
+    /// The keyspace with this ID. If it no longer exists, it was empty.
     pub fn by_id(&self, id: KeyspaceId) -> Option<&Keyspace> {
         let mut all = self.numbered().map(|(_, database)| database).chain(&self.flushed);
         all.find(|database| database.id == id).map(|database| &database.keys)
@@ -205,7 +205,7 @@ impl Databases {
         self.displaced.insert(slot, table);
     }
 
-    /// Takes a table of [`Databases::borrow_table`] out again.
+    /// Removes a table that [`Databases::borrow_table`] added.
     pub fn return_table(&mut self, slot: Slot) -> SlotTable {
         let mut table = self.displaced.remove(&slot).expect("the table is borrowed");
         self.exchange_uncounted(slot, &mut table);

@@ -1,7 +1,7 @@
 //! CLUSTERSCAN: the keys of a whole cluster, slot by slot.
 //!
-//! A cursor is `fingerprint-{tag}-position`, as in Valkey. The tag has the slot, so it leads a client to the next node.
-//! The position counts only in tables that are laid out as the fingerprint says; on another node the slot begins again.
+//! A cursor is `fingerprint-{tag}-position`, as in Valkey. The tag hashes to the slot, which routes the client.
+//! The position is valid only for tables with the same fingerprint. On another node, the scan of the slot starts over.
 
 use std::sync::LazyLock;
 
@@ -78,7 +78,7 @@ impl<'a> ClusterScan<'a> {
         })
     }
 
-    /// Replies with the next cursor and some keys. It goes on to further slots as long as this node `serves` them.
+    /// Replies with the next cursor and some keys. It continues with further slots as long as this node `serves` them.
     pub fn run(&self, keys: &Keyspace, serves: impl Fn(Slot) -> bool, now_ms: u64, reply: &mut Reply) {
         let mut next = Some((self.slot.or(self.only).unwrap_or(Slot::ZERO), self.position));
         let (mut found, mut count, mut seen) = (Reply::new(reply.proto), 0, 0);

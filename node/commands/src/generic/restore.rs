@@ -26,7 +26,7 @@ const BAD_TTL: Error = Error::new("ERR Invalid TTL value, must be >= 0");
 /// Payloads of at least this length are decoded on another thread, because that takes about a millisecond.
 const OFFLOAD_MIN: usize = 256 * 1024;
 
-/// Bytes of a payload to make in one step. A step also compresses this much of a long string.
+/// The bytes of a payload to produce in one step. A step also compresses this much of a long string.
 const DUMP_STEP: usize = 16 * 1024;
 
 /// `DUMP key`.

@@ -1,6 +1,6 @@
 //! Compresses a long string slice by slice, so that clients are served in between.
 //!
-//! LZF has no frame: slices that are compressed one by one, put together, are the compressed form of the whole. Its
+//! LZF has no frame: the concatenation of separately compressed slices is valid LZF for the whole string. Its
 //! length comes first in the file, so nothing can be written before the last slice is done.
 
 use crate::lzf::Compressor;
@@ -8,13 +8,13 @@ use bytes::Bytes;
 
 /// Bytes compressed in one step.
 const SLICE: usize = 16 * 1024;
-/// From this many bytes on, the work is given up as soon as it does not pay.
+/// From this many bytes on, compression stops as soon as it saves too little.
 const SAMPLE: usize = 4 * SLICE;
 
 /// A string that waits for its compression.
 pub struct LongString {
     pub text: Bytes,
-    /// The slices so far. They stay apart, because a buffer that grows is copied in one step.
+    /// The slices so far. They are kept separate, because a buffer that grows is copied in one step.
     pub packed: Vec<Bytes>,
     pub packed_len: usize,
     /// Bytes of `text` that are in `packed`.

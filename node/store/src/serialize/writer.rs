@@ -2,7 +2,7 @@
 //!
 //! A value of hundreds of megabytes must not be copied, nor compressed in one step. So long strings that are
 //! reference counted are queued without a copy, and strings of more than [`COMPRESS_MAX`] bytes are compressed in
-//! slices when their turn comes to be taken.
+//! slices when they reach the front of the queue.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -29,7 +29,7 @@ const SHARE_MIN: usize = 16 * 1024;
 
 enum Part {
     Ready(Bytes),
-    /// It counts with its whole length until it is compressed.
+    /// A string that counts with its uncompressed length until it is compressed.
     Long(LongString),
 }
 
@@ -183,7 +183,7 @@ impl Writer {
         self.parts.push_back(Part::Long(LongString::new(text)));
     }
 
-    /// Replaces the long string at the front by its encoded form: compressed if that is done and pays.
+    /// Replaces the long string at the front by its encoded form: compressed if that is finished and saves enough.
     fn settle_long(&mut self) {
         let Some(Part::Long(long)) = self.parts.pop_front() else { unreachable!("the caller has seen it") };
         self.parts_len -= long.text.len();

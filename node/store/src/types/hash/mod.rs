@@ -150,8 +150,8 @@ impl Hash {
         found.filter(|found| found.is_alive(now))
     }
 
-    /// [`Hash::get`] for each of `fields`. Programs mostly name fields in the order in which they have set them, so in a
-    /// packed hash each search begins where the one before has ended.
+    /// [`Hash::get`] for each of `fields`. Clients usually ask for fields in the order in which they set them, so in
+    /// a packed hash each search begins where the previous one ended.
     pub fn get_each(&self, fields: &[&[u8]], now: u64, mut each: impl FnMut(Option<FieldRef<'_>>)) {
         let Form::Packed(packed) = &self.0 else {
             return fields.iter().for_each(|field| each(self.get(field, now)));

@@ -80,7 +80,8 @@ impl Set {
             .ok_or(Corrupt)
     }
 
-    /// Packs `members` without a search for each, if they fit. Not if they begin with integers, which an intset would sort.
+    /// Packs `members` without searching for each. Returns `None` if they do not fit, or if they begin with integers,
+    /// which an intset would sort.
     fn pack(members: &[Item<'_>], limits: &Limits) -> Option<Set> {
         let longest = members.iter().map(Item::text_len).max()?;
         let bytes = members.len() * (longest + 2);

@@ -99,7 +99,7 @@ impl Group {
         self.names.values().map(|&id| self.consumer(id))
     }
 
-    /// The consumers that clients have made.
+    /// The consumers that clients have created.
     pub fn real_consumers(&self) -> impl Iterator<Item = &Consumer> {
         self.consumers().filter(|consumer| !consumer.is_nobody())
     }
@@ -121,7 +121,7 @@ impl Group {
         entry > self.last_id || self.pending.contains_key(&entry)
     }
 
-    /// The entries last delivered at `until_ms` or before, the longest ago first.
+    /// The entries last delivered at `until_ms` or before, oldest first.
     pub fn longest_pending(&mut self, until_ms: u64) -> impl Iterator<Item = StreamId> {
         let all = || self.pending.iter().map(|(id, pending)| (pending.delivered_at_ms, *id)).collect();
         self.by_time.get_or_insert_with(all).range(..=(until_ms, StreamId::MAX)).map(|(_, id)| *id)

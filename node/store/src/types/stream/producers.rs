@@ -84,8 +84,8 @@ impl Producers {
         self.added = self.added.wrapping_add(1);
     }
 
-    /// Frees the expired records of the next two producers. Called for each new entry, it is faster than producers
-    /// can come.
+    /// Frees the expired records of the next two producers. It is called for each new entry, so it frees producers
+    /// faster than they are added.
     pub fn forget_some(&mut self, now_ms: u64) {
         use std::ops::Bound::{Excluded, Unbounded};
         let from_ms = self.valid_from(now_ms);
