@@ -10,7 +10,9 @@
 //! The code that does the work is in `core`.
 
 pub mod bus;
+pub mod debug;
 pub mod handlers;
+pub mod info;
 pub mod maintenance;
 pub mod nodes_file;
 pub mod nodes_file_state;

@@ -15,6 +15,7 @@ pub mod cron;
 pub mod feed;
 pub mod full_sync;
 pub mod handlers;
+pub mod info;
 pub mod load_snapshot;
 pub mod replicas;
 pub mod role;
