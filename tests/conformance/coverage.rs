@@ -59,8 +59,7 @@ fn is_elsewhere(command: &str) -> bool {
 /// The commands that occur in transcripts, with subcommands as `container|subcommand`.
 fn spoken() -> BTreeSet<String> {
     let mut names = BTreeSet::new();
-    let transcripts = super::transcripts().into_iter().map(|(_, text)| text);
-    for text in transcripts.chain([super::redis8::RECORDED.to_owned()]) {
+    for (_, text) in ["transcripts", "recorded"].into_iter().flat_map(super::transcripts) {
         for line in super::commands(&text) {
             let words = super::words(line.trim_start_matches(super::MARKS));
             let word = |at: usize| words.get(at).map(|word| String::from_utf8_lossy(word).to_lowercase());

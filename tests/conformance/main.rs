@@ -11,7 +11,7 @@
 
 mod coverage;
 mod page;
-mod redis8;
+mod recorded;
 
 use std::collections::HashMap;
 use std::fs;
@@ -140,9 +140,9 @@ fn commands(transcript: &str) -> impl Iterator<Item = &str> {
     transcript.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#'))
 }
 
-/// The names and texts of all transcripts, sorted.
-fn transcripts() -> Vec<(String, String)> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("conformance/transcripts");
+/// The names and texts of all transcripts in `folder`, sorted.
+fn transcripts(folder: &str) -> Vec<(String, String)> {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("conformance").join(folder);
     let files =
         fs::read_dir(folder).expect("transcripts").map(|file| file.expect("a readable folder").path());
     let mut found: Vec<_> = files
@@ -174,7 +174,7 @@ fn replay(transcript: &str, port: u16, proto: &'static str, cores: u16) -> Vec<(
 /// Runs all transcripts on both servers and returns the differences, line by line.
 fn differences(theirs: &Process, ours: &Process, cores: u16) -> Vec<String> {
     let (mut found, mut compared) = (Vec::new(), 0);
-    for (name, transcript) in transcripts() {
+    for (name, transcript) in transcripts("transcripts") {
         for proto in ["2", "3"] {
             let expected = replay(&transcript, theirs.port, proto, 1);
             let given = replay(&transcript, ours.port, proto, cores);
