@@ -2,7 +2,7 @@
 
 use std::{env, fs};
 
-use commands::table::{self, Command};
+use commands::table::{self, Command, CrossCore};
 use config::{Kind, Row, Unit};
 
 use crate::root;
@@ -21,6 +21,19 @@ from Redis and Valkey, and [ingress.md](ingress.md) describes commands with keys
 | Flags | The flags in COMMAND INFO. |
 | ACL categories | The categories that ACL rules such as `+@read` refer to. |
 | Since | The version of Redis or Valkey that introduced the command. |
+| Ingress | Where the command runs when it is sent to the ingress. The next table explains the values. |
+
+| Ingress | Meaning |
+|---|---|
+| key's core | It runs on the core that owns its key. |
+| client's core | It runs on the core that accepted the connection. |
+| split | If its keys are on several cores, each core runs it on its own keys, in one cross-core transaction. |
+| any keys | It can use the keys of several cores atomically. |
+| all cores | It runs on every core, and the results are merged. |
+| whole process | It runs once and applies to all cores. |
+| slot's core | It runs on the core that owns the first slot that it names. |
+| by subcommand | It depends on the subcommand. |
+| own port | It acts on one node. Send it to that core's own port. |
 ";
 
 const CONFIGURATION_INTRO: &str = "\
@@ -76,6 +89,24 @@ fn check(name: &str, generated: &str) {
     assert!(is_current, "node/docs/{name} is out of date. To update it, run: {REGENERATE}");
 }
 
+fn on_ingress(cross_core: CrossCore) -> &'static str {
+    match cross_core {
+        CrossCore::Owner => "key's core",
+        CrossCore::Local | CrossCore::ExclusiveWith(_) => "client's core",
+        CrossCore::Split(_) => "split",
+        CrossCore::Lend(_) | CrossCore::Script | CrossCore::Exec | CrossCore::Watch => "any keys",
+        CrossCore::Database(_)
+        | CrossCore::Scan
+        | CrossCore::AllCores(..)
+        | CrossCore::Report(_)
+        | CrossCore::ReportOrReset => "all cores",
+        CrossCore::Exclusive => "whole process",
+        CrossCore::SlotOwner(_) => "slot's core",
+        CrossCore::BySubcommand => "by subcommand",
+        CrossCore::OwnPort => "own port",
+    }
+}
+
 fn command_cells(name: &str, command: &Command) -> Vec<String> {
     let arguments: String = command.arguments().iter().map(|argument| format!(" {argument}")).collect();
     let categories: Vec<&str> = table::category_names(table::categories(command)).collect();
@@ -86,6 +117,7 @@ fn command_cells(name: &str, command: &Command) -> Vec<String> {
         table::flag_names(command).join(", "),
         categories.join(", "),
         command.since.to_owned(),
+        on_ingress(command.cross_core).to_owned(),
     ]
 }
 
@@ -109,7 +141,7 @@ fn the_command_reference_is_up_to_date() {
             (group[0].0.clone(), group.iter().map(|(_, name, row)| command_cells(name, row)).collect())
         })
         .collect();
-    let columns = ["Command", "Summary", "Arity", "Flags", "ACL categories", "Since"];
+    let columns = ["Command", "Summary", "Arity", "Flags", "ACL categories", "Since", "Ingress"];
     check("commands.md", &page("Command reference", COMMANDS_INTRO, &columns, &sections));
 }
 

@@ -55,6 +55,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Bitmap,
         since: "2.6.0",
         summary: "Combines strings bit by bit and stores the result.",
+        cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(bits::bitop),
         ..ROW
     },

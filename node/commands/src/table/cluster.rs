@@ -11,6 +11,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Cluster,
         since: "3.0.0",
         summary: "Lets the next command use a slot being imported.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Asking),
         ..ROW
     },
@@ -34,6 +35,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "9.1.0",
         summary: "Walks through the keys of the whole cluster.",
         tips: &["nondeterministic_output"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Clusterscan),
         ..ROW
     },
@@ -45,6 +47,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Cluster,
         since: "3.0.0",
         summary: "Allows reads on a replica.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Readonly),
         ..ROW
     },
@@ -56,6 +59,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Cluster,
         since: "3.0.0",
         summary: "Ends READONLY.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Readwrite),
         ..ROW
     },
@@ -70,6 +74,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "3.0.0",
         summary: "Takes unassigned slots.",
+        cross_core: CrossCore::OwnPort,
         run: Run::Server(ServerCommand::ClusterAddslots),
         ..ROW
     },
@@ -81,6 +86,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "7.0.0",
         summary: "Takes ranges of unassigned slots.",
+        cross_core: CrossCore::OwnPort,
         run: Run::Server(ServerCommand::ClusterAddslotsrange),
         ..ROW
     },
@@ -92,6 +98,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         since: "3.0.0",
         summary: "Moves this node to a fresh epoch.",
         tips: &["nondeterministic_output"],
+        cross_core: CrossCore::OwnPort,
         run: Run::Server(ServerCommand::ClusterBumpepoch),
         ..ROW
     },
@@ -102,6 +109,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "9.0.0",
         summary: "Gives up the slot migrations under way.",
+        cross_core: CrossCore::AllCores(Merge::FirstSuccess, 0),
         run: Run::Server(ServerCommand::ClusterCancelslotmigrations),
         ..ROW
     },
@@ -114,6 +122,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         since: "3.0.0",
         summary: "Counts the nodes that report a node as failing.",
         tips: &["nondeterministic_output"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClusterCountFailureReports),
         ..ROW
     },
@@ -125,6 +134,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "3.0.0",
         summary: "Counts the keys of a slot.",
+        cross_core: CrossCore::AllCores(Merge::Sum, COUNTS_KEYS),
         run: Run::Server(ServerCommand::ClusterCountkeysinslot),
         ..ROW
     },
@@ -136,6 +146,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "3.0.0",
         summary: "Forgets the owners of slots.",
+        cross_core: CrossCore::OwnPort,
         run: Run::Server(ServerCommand::ClusterDelslots),
         ..ROW
     },
@@ -147,6 +158,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "7.0.0",
         summary: "Forgets the owners of ranges of slots.",
+        cross_core: CrossCore::OwnPort,
         run: Run::Server(ServerCommand::ClusterDelslotsrange),
         ..ROW
     },
@@ -158,6 +170,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "3.0.0",
         summary: "Makes this replica its shard's master.",
+        cross_core: CrossCore::OwnPort,
         run: Run::Server(ServerCommand::ClusterFailover),
         ..ROW
     },
@@ -168,6 +181,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "3.0.0",
         summary: "Gives up all own slots.",
+        cross_core: CrossCore::OwnPort,
         run: Run::Server(ServerCommand::ClusterFlushslots),
         ..ROW
     },
@@ -180,6 +194,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "9.0.0",
         summary: "Deletes the keys of a slot.",
+        cross_core: CrossCore::AllCores(Merge::Ok, ATOMIC),
         run: Run::Server(ServerCommand::ClusterFlushslot),
         ..ROW
     },
@@ -191,6 +206,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "3.0.0",
         summary: "Removes a node from this node's table.",
+        cross_core: CrossCore::OwnPort,
         run: Run::Server(ServerCommand::ClusterForget),
         ..ROW
     },
@@ -203,6 +219,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         since: "3.0.0",
         summary: "Returns some keys of a slot.",
         tips: &["nondeterministic_output"],
+        cross_core: CrossCore::AllCores(Merge::JoinUpTo(3), COUNTS_KEYS),
         run: Run::Server(ServerCommand::ClusterGetkeysinslot),
         ..ROW
     },
@@ -213,6 +230,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "5.0.0",
         summary: "Lists the subcommands.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Help),
         ..ROW
     },
@@ -223,6 +241,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "9.0.0",
         summary: "Tells of slot migrations, under way and ended.",
+        cross_core: CrossCore::AllCores(Merge::Join, 0),
         run: Run::Server(ServerCommand::ClusterGetslotmigrations),
         ..ROW
     },
@@ -234,6 +253,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         since: "3.0.0",
         summary: "Describes the cluster's state.",
         tips: &["nondeterministic_output"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClusterInfo),
         ..ROW
     },
@@ -245,6 +265,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "3.0.0",
         summary: "Returns the slot of a key.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClusterKeyslot),
         ..ROW
     },
@@ -256,6 +277,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         since: "7.0.0",
         summary: "Describes the bus connections to peers.",
         tips: &["nondeterministic_output"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClusterLinks),
         ..ROW
     },
@@ -267,6 +289,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "3.0.0",
         summary: "Introduces this node to another.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClusterMeet),
         ..ROW
     },
@@ -278,6 +301,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "9.0.0",
         summary: "Moves slots of this node to others, each move as a whole.",
+        cross_core: CrossCore::SlotOwner(3),
         run: Run::Server(ServerCommand::ClusterMigrateslots),
         ..ROW
     },
@@ -289,6 +313,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "8.4.0",
         summary: "Fetches slots from their owner; shows and cancels migrations.",
+        cross_core: CrossCore::OwnPort,
         run: Run::Server(ServerCommand::ClusterMigration),
         ..ROW
     },
@@ -299,6 +324,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "3.0.0",
         summary: "Returns this node's ID.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClusterMyid),
         ..ROW
     },
@@ -310,6 +336,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         since: "7.2.0",
         summary: "Returns the ID of this node's shard.",
         tips: &["nondeterministic_output"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClusterMyshardid),
         ..ROW
     },
@@ -321,6 +348,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         since: "3.0.0",
         summary: "Describes every known node, in the format of nodes.conf.",
         tips: &["nondeterministic_output"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClusterNodes),
         ..ROW
     },
@@ -333,6 +361,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         since: "5.0.0",
         summary: "Describes the replicas of a master.",
         tips: &["nondeterministic_output"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClusterReplicas),
         ..ROW
     },
@@ -344,6 +373,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "3.0.0",
         summary: "Makes this node a replica.",
+        cross_core: CrossCore::OwnPort,
         run: Run::Server(ServerCommand::ClusterReplicate),
         ..ROW
     },
@@ -355,6 +385,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "3.0.0",
         summary: "Makes this node forget its cluster.",
+        cross_core: CrossCore::OwnPort,
         run: Run::Server(ServerCommand::ClusterReset),
         ..ROW
     },
@@ -365,6 +396,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "3.0.0",
         summary: "Writes nodes.conf now.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClusterSaveconfig),
         ..ROW
     },
@@ -376,6 +408,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "3.0.0",
         summary: "Sets a fresh node's epoch.",
+        cross_core: CrossCore::OwnPort,
         run: Run::Server(ServerCommand::ClusterSetConfigEpoch),
         ..ROW
     },
@@ -387,6 +420,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "3.0.0",
         summary: "Changes the owner or the migration state of a slot.",
+        cross_core: CrossCore::OwnPort,
         run: Run::Server(ServerCommand::ClusterSetslot),
         ..ROW
     },
@@ -398,6 +432,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         since: "7.0.0",
         summary: "Describes the shards and their nodes.",
         tips: &["nondeterministic_output"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClusterShards),
         ..ROW
     },
@@ -410,6 +445,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         since: "3.0.0",
         summary: "Describes the replicas of a master.",
         tips: &["nondeterministic_output"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClusterSlaves),
         ..ROW
     },
@@ -422,6 +458,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         since: "8.0.0",
         summary: "Returns usage figures of slots.",
         tips: &["nondeterministic_output", "request_policy:all_shards"],
+        cross_core: CrossCore::Report(0),
         run: Run::Server(ServerCommand::ClusterSlotStats),
         ..ROW
     },
@@ -433,6 +470,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         since: "3.0.0",
         summary: "Returns the slot ranges and who serves them.",
         tips: &["nondeterministic_output"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClusterSlots),
         ..ROW
     },
@@ -444,6 +482,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "9.0.0",
         summary: "What nodes say to each other while slots move as a whole.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClusterSyncslots),
         ..ROW
     },

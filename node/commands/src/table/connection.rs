@@ -12,6 +12,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Connection,
         since: "1.0.0",
         summary: "Authenticates the connection.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Auth),
         ..ROW
     },
@@ -35,6 +36,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Connection,
         since: "1.0.0",
         summary: "Returns its argument.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Echo),
         ..ROW
     },
@@ -47,6 +49,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Connection,
         since: "6.0.0",
         summary: "Chooses the protocol version; authenticates and names on the way.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Hello),
         ..ROW
     },
@@ -60,6 +63,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "1.0.0",
         summary: "Answers PONG, or its argument.",
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Ping),
         ..ROW
     },
@@ -71,6 +75,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Connection,
         since: "1.0.0",
         summary: "Closes the connection.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Quit),
         ..ROW
     },
@@ -82,6 +87,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Connection,
         since: "6.2.0",
         summary: "Puts the connection back to how it began.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Reset),
         ..ROW
     },
@@ -94,6 +100,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Connection,
         since: "1.0.0",
         summary: "Chooses database 0, the only one of a cluster node.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Select),
         ..ROW
     },
@@ -109,6 +116,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         group: Group::Connection,
         since: "6.0.0",
         summary: "Says whether the keys of the next command are tracked.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClientCaching),
         ..ROW
     },
@@ -121,6 +129,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         group: Group::Connection,
         since: "8.0.0",
         summary: "Tells the server what the client can do.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClientCapa),
         ..ROW
     },
@@ -132,6 +141,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         group: Group::Connection,
         since: "2.6.9",
         summary: "Returns the connection's name.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClientGetname),
         ..ROW
     },
@@ -143,6 +153,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         group: Group::Connection,
         since: "6.0.0",
         summary: "Returns the client that invalidation messages go to.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClientGetredir),
         ..ROW
     },
@@ -154,6 +165,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         group: Group::Connection,
         since: "5.0.0",
         summary: "Lists the subcommands.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Help),
         ..ROW
     },
@@ -165,6 +177,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         group: Group::Connection,
         since: "5.0.0",
         summary: "Returns the connection's number.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClientId),
         ..ROW
     },
@@ -177,6 +190,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         group: Group::Connection,
         since: "8.1.0",
         summary: "Only OFF is taken: there is no import mode.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClientImportSource),
         ..ROW
     },
@@ -189,6 +203,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         since: "6.2.0",
         summary: "Describes this connection.",
         tips: &["nondeterministic_output"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClientInfo),
         ..ROW
     },
@@ -205,6 +220,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         group: Group::Connection,
         since: "2.4.0",
         summary: "Closes connections that match all filters.",
+        cross_core: CrossCore::AllCores(Merge::Killed, BEFORE_LATER),
         run: Run::Server(ServerCommand::ClientKill),
         ..ROW
     },
@@ -222,6 +238,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         since: "2.4.0",
         summary: "Describes open connections.",
         tips: &["nondeterministic_output"],
+        cross_core: CrossCore::Report(0),
         run: Run::Server(ServerCommand::ClientList),
         ..ROW
     },
@@ -234,6 +251,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         group: Group::Connection,
         since: "8.0.0",
         summary: "Begins or ends messages about failovers and about slots that move.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClientMaintNotifications),
         ..ROW
     },
@@ -246,6 +264,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         group: Group::Connection,
         since: "7.0.0",
         summary: "Exempts this connection from client eviction.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClientNoEvict),
         ..ROW
     },
@@ -258,6 +277,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         group: Group::Connection,
         since: "7.2.0",
         summary: "Stops this connection's commands from marking keys as used.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClientNoTouch),
         ..ROW
     },
@@ -270,6 +290,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         group: Group::Connection,
         since: "3.0.0",
         summary: "Holds clients' commands back for some time.",
+        cross_core: CrossCore::AllCores(Merge::Ok, 0),
         run: Run::Server(ServerCommand::ClientPause),
         ..ROW
     },
@@ -282,6 +303,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         group: Group::Connection,
         since: "3.2.0",
         summary: "Chooses whether commands are answered.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClientReply),
         ..ROW
     },
@@ -295,6 +317,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         since: "7.2.0",
         summary: "Names the client library and its version.",
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClientSetinfo),
         ..ROW
     },
@@ -308,6 +331,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         since: "2.6.9",
         summary: "Names the connection.",
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClientSetname),
         ..ROW
     },
@@ -320,6 +344,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         group: Group::Connection,
         since: "6.0.0",
         summary: "Begins or ends messages about keys that change, for a cache of the client's own.",
+        cross_core: CrossCore::ExclusiveWith("redirect"),
         run: Run::Server(ServerCommand::ClientTracking),
         ..ROW
     },
@@ -331,6 +356,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         group: Group::Connection,
         since: "6.2.0",
         summary: "Describes what this connection tracks.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ClientTrackinginfo),
         ..ROW
     },
@@ -343,6 +369,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         group: Group::Connection,
         since: "5.0.0",
         summary: "Ends another connection's wait.",
+        cross_core: CrossCore::AllCores(Merge::Sum, BEFORE_LATER),
         run: Run::Server(ServerCommand::ClientUnblock),
         ..ROW
     },
@@ -354,6 +381,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         group: Group::Connection,
         since: "6.2.0",
         summary: "Ends a pause.",
+        cross_core: CrossCore::AllCores(Merge::Ok, 0),
         run: Run::Server(ServerCommand::ClientUnpause),
         ..ROW
     },

@@ -24,6 +24,7 @@ pub(super) const ROWS: &[Command] = &[
         acl: KEYSPACE,
         since: "6.2.0",
         summary: "Copies a value and its expiry to another key.",
+        cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(generic::copy),
         ..ROW
     },
@@ -37,6 +38,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "1.0.0",
         summary: "Deletes keys.",
         tips: &["request_policy:multi_shard", "response_policy:agg_sum"],
+        cross_core: CrossCore::Split(Split::COUNT),
         run: Run::Data(generic::del),
         ..ROW
     },
@@ -63,6 +65,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "1.0.0",
         summary: "Counts which of the keys exist; one named twice counts twice.",
         tips: &["request_policy:multi_shard", "response_policy:agg_sum"],
+        cross_core: CrossCore::Split(Split::COUNT),
         run: Run::Data(generic::exists),
         ..ROW
     },
@@ -111,6 +114,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "1.0.0",
         summary: "Returns all keys that match a pattern.",
         tips: &["request_policy:all_shards", "nondeterministic_output_order"],
+        cross_core: CrossCore::Database(Merge::Join),
         run: Run::Data(generic::keys),
         ..ROW
     },
@@ -128,6 +132,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "2.6.0",
         summary: "Sends keys to another server and deletes them here.",
         tips: &["nondeterministic_output"],
+        cross_core: CrossCore::OwnPort,
         run: Run::Server(ServerCommand::Migrate),
         ..ROW
     },
@@ -220,6 +225,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "1.0.0",
         summary: "Returns a random key.",
         tips: &["request_policy:all_shards", "response_policy:special", "nondeterministic_output"],
+        cross_core: CrossCore::Database(Merge::Random),
         run: Run::Data(generic::randomkey),
         ..ROW
     },
@@ -232,6 +238,7 @@ pub(super) const ROWS: &[Command] = &[
         acl: KEYSPACE,
         since: "1.0.0",
         summary: "Gives a key another name, replacing what had it.",
+        cross_core: CrossCore::Lend(Lend::Move),
         run: Run::Data(generic::rename),
         ..ROW
     },
@@ -244,6 +251,7 @@ pub(super) const ROWS: &[Command] = &[
         acl: KEYSPACE,
         since: "1.0.0",
         summary: "Gives a key another name if no key has it.",
+        cross_core: CrossCore::Lend(Lend::Move),
         run: Run::Data(generic::renamenx),
         ..ROW
     },
@@ -268,6 +276,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "2.8.0",
         summary: "Returns the keys bit by bit, by a cursor.",
         tips: &["nondeterministic_output", "request_policy:special", "response_policy:special"],
+        cross_core: CrossCore::Scan,
         run: Run::Data(generic::scan),
         ..ROW
     },
@@ -281,6 +290,7 @@ pub(super) const ROWS: &[Command] = &[
         acl: SET | SORTEDSET | LIST | DANGEROUS,
         since: "1.0.0",
         summary: "Returns or stores the elements of a list, set or sorted set in order.",
+        cross_core: CrossCore::Lend(Lend::Patterns),
         run: Run::Data(sort::sort),
         ..ROW
     },
@@ -293,6 +303,7 @@ pub(super) const ROWS: &[Command] = &[
         acl: SET | SORTEDSET | LIST | DANGEROUS,
         since: "7.0.0",
         summary: "Returns the elements of a list, set or sorted set in order.",
+        cross_core: CrossCore::Lend(Lend::Patterns),
         run: Run::Data(sort::sort_ro),
         ..ROW
     },
@@ -306,6 +317,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "3.2.1",
         summary: "Marks keys as just used and counts those that exist.",
         tips: &["request_policy:multi_shard", "response_policy:agg_sum"],
+        cross_core: CrossCore::Split(Split::COUNT),
         run: Run::Data(generic::touch),
         ..ROW
     },
@@ -318,6 +330,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Generic,
         since: "8.4.0",
         summary: "Deletes the keys of slots that this node does not serve.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Trimslots),
         ..ROW
     },
@@ -356,6 +369,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "4.0.0",
         summary: "Deletes keys, freeing their memory in the background.",
         tips: &["request_policy:multi_shard", "response_policy:agg_sum"],
+        cross_core: CrossCore::Split(Split::COUNT),
         run: Run::Data(generic::unlink),
         ..ROW
     },
@@ -395,6 +409,7 @@ const OBJECT: &[Command] = &[
         acl: KEYSPACE,
         since: "6.2.0",
         summary: "Lists the subcommands.",
+        cross_core: CrossCore::Local,
         run: Run::Data(object::help),
         ..ROW
     },

@@ -75,6 +75,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Geo,
         since: "3.2.0",
         summary: "Finds or stores the places within a distance of a point.",
+        cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(geo::georadius),
         ..ROW
     },
@@ -103,6 +104,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Geo,
         since: "3.2.0",
         summary: "Finds or stores the places within a distance of a place.",
+        cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(geo::georadiusbymember),
         ..ROW
     },
@@ -150,6 +152,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Geo,
         since: "6.2.0",
         summary: "Stores the places within a circle or a box.",
+        cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(geo::geosearchstore),
         ..ROW
     },

@@ -28,6 +28,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Hyperloglog,
         since: "2.8.9",
         summary: "Estimates how many distinct elements were added to HyperLogLogs.",
+        cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(hyperloglog::pfcount),
         ..ROW
     },
@@ -54,6 +55,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Hyperloglog,
         since: "2.8.9",
         summary: "Merges HyperLogLogs into one.",
+        cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(hyperloglog::pfmerge),
         ..ROW
     },
@@ -65,6 +67,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Hyperloglog,
         since: "2.8.9",
         summary: "Tests the HyperLogLog implementation; takes seconds.",
+        cross_core: CrossCore::Local,
         run: Run::Data(hyperloglog::pfselftest),
         ..ROW
     },

@@ -15,6 +15,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::List,
         since: "6.2.0",
         summary: "Moves an element from an end of one list to an end of another, waiting until there is one.",
+        cross_core: CrossCore::Lend(Lend::Move),
         run: Run::Data(list::blmove),
         ..ROW
     },
@@ -28,6 +29,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::List,
         since: "7.0.0",
         summary: "Pops elements from the first of several lists that has any, waiting until one has.",
+        cross_core: CrossCore::Lend(Lend::FirstExisting),
         run: Run::Data(list::blmpop),
         ..ROW
     },
@@ -41,6 +43,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::List,
         since: "2.0.0",
         summary: "Pops the first element of the first of several lists that has any, waiting until one has.",
+        cross_core: CrossCore::Lend(Lend::FirstExisting),
         run: Run::Data(list::blpop),
         ..ROW
     },
@@ -54,6 +57,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::List,
         since: "2.0.0",
         summary: "Pops the last element of the first of several lists that has any, waiting until one has.",
+        cross_core: CrossCore::Lend(Lend::FirstExisting),
         run: Run::Data(list::brpop),
         ..ROW
     },
@@ -67,6 +71,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::List,
         since: "2.2.0",
         summary: "Moves the last element of one list to the front of another, waiting until there is one.",
+        cross_core: CrossCore::Lend(Lend::Move),
         run: Run::Data(list::brpoplpush),
         ..ROW
     },
@@ -119,6 +124,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::List,
         since: "6.2.0",
         summary: "Moves an element from an end of one list to an end of another.",
+        cross_core: CrossCore::Lend(Lend::Move),
         run: Run::Data(list::lmove),
         ..ROW
     },
@@ -132,6 +138,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::List,
         since: "7.0.0",
         summary: "Pops elements from the first of several lists that has any.",
+        cross_core: CrossCore::Lend(Lend::FirstExisting),
         run: Run::Data(list::lmpop),
         ..ROW
     },
@@ -262,6 +269,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::List,
         since: "1.2.0",
         summary: "Moves the last element of one list to the front of another.",
+        cross_core: CrossCore::Lend(Lend::Move),
         run: Run::Data(list::rpoplpush),
         ..ROW
     },

@@ -55,6 +55,7 @@ const COMMANDLOG_SUBCOMMANDS: &[Command] = &[
         since: "8.1.0",
         summary: "Returns the newest entries of a log: slow, large-request or large-reply.",
         tips: &["request_policy:all_nodes", "nondeterministic_output"],
+        cross_core: CrossCore::Report(0),
         run: Run::Server(ServerCommand::CommandlogGet),
         ..ROW
     },
@@ -65,6 +66,7 @@ const COMMANDLOG_SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "8.1.0",
         summary: "Lists the subcommands.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Help),
         ..ROW
     },
@@ -77,6 +79,7 @@ const COMMANDLOG_SUBCOMMANDS: &[Command] = &[
         since: "8.1.0",
         summary: "Counts the entries of a log.",
         tips: &["request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"],
+        cross_core: CrossCore::Report(0),
         run: Run::Server(ServerCommand::CommandlogLen),
         ..ROW
     },
@@ -89,6 +92,7 @@ const COMMANDLOG_SUBCOMMANDS: &[Command] = &[
         since: "8.1.0",
         summary: "Empties a log.",
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
+        cross_core: CrossCore::AllCores(Merge::Ok, 0),
         run: Run::Server(ServerCommand::CommandlogReset),
         ..ROW
     },
@@ -103,6 +107,7 @@ const HOTKEYS_SUBCOMMANDS: &[Command] = &[
         since: "8.6.0",
         summary: "Returns the keys that cost most, and what all commands cost.",
         tips: &["request_policy:all_shards", "nondeterministic_output"],
+        cross_core: CrossCore::Report(0),
         run: Run::Server(ServerCommand::HotkeysGet),
         ..ROW
     },
@@ -113,6 +118,7 @@ const HOTKEYS_SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "8.6.0",
         summary: "Lists the subcommands.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Help),
         ..ROW
     },
@@ -124,6 +130,7 @@ const HOTKEYS_SUBCOMMANDS: &[Command] = &[
         since: "8.6.0",
         summary: "Forgets what was tracked.",
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
+        cross_core: CrossCore::AllCores(Merge::Ok, 0),
         run: Run::Server(ServerCommand::HotkeysReset),
         ..ROW
     },
@@ -136,6 +143,7 @@ const HOTKEYS_SUBCOMMANDS: &[Command] = &[
         since: "8.6.0",
         summary: "Tracks which keys cost most time or bytes.",
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
+        cross_core: CrossCore::Report(LOCAL_IN_TRANSACTION),
         run: Run::Server(ServerCommand::HotkeysStart),
         ..ROW
     },
@@ -147,6 +155,7 @@ const HOTKEYS_SUBCOMMANDS: &[Command] = &[
         since: "8.6.0",
         summary: "Tracks no more, and keeps what was tracked.",
         tips: &["request_policy:all_shards"],
+        cross_core: CrossCore::AllCores(Merge::Any, 0),
         run: Run::Server(ServerCommand::HotkeysStop),
         ..ROW
     },
@@ -160,6 +169,7 @@ const MODULE_SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "5.0.0",
         summary: "Lists the subcommands.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Help),
         ..ROW
     },
@@ -171,6 +181,7 @@ const MODULE_SUBCOMMANDS: &[Command] = &[
         since: "4.0.0",
         summary: "Lists the modules: none.",
         tips: &["nondeterministic_output_order"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ModuleList),
         ..ROW
     },
@@ -182,6 +193,7 @@ const MODULE_SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "4.0.0",
         summary: "Refused: there are no modules.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ModuleLoad),
         ..ROW
     },
@@ -193,6 +205,7 @@ const MODULE_SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "7.0.0",
         summary: "Refused: there are no modules.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ModuleLoad),
         ..ROW
     },
@@ -204,6 +217,7 @@ const MODULE_SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "4.0.0",
         summary: "Refused: there are no modules.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ModuleUnload),
         ..ROW
     },
@@ -219,6 +233,7 @@ const SLOWLOG_SUBCOMMANDS: &[Command] = &[
         since: "2.2.12",
         summary: "Returns the newest entries of the slow log.",
         tips: &["request_policy:all_nodes", "nondeterministic_output"],
+        cross_core: CrossCore::Report(0),
         run: Run::Server(ServerCommand::SlowlogGet),
         ..ROW
     },
@@ -229,6 +244,7 @@ const SLOWLOG_SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "6.2.0",
         summary: "Lists the subcommands.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Help),
         ..ROW
     },
@@ -240,6 +256,7 @@ const SLOWLOG_SUBCOMMANDS: &[Command] = &[
         since: "2.2.12",
         summary: "Counts the entries of the slow log.",
         tips: &["request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"],
+        cross_core: CrossCore::Report(0),
         run: Run::Server(ServerCommand::SlowlogLen),
         ..ROW
     },
@@ -251,6 +268,7 @@ const SLOWLOG_SUBCOMMANDS: &[Command] = &[
         since: "2.2.12",
         summary: "Empties the slow log.",
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
+        cross_core: CrossCore::AllCores(Merge::Ok, 0),
         run: Run::Server(ServerCommand::SlowlogReset),
         ..ROW
     },

@@ -1,6 +1,8 @@
 //! The command table: one row per command, with all its properties.
 //!
-//! Arity errors, routing, COMMAND and its documentation, ACL categories and key extraction all derive from these rows.
+//! Arity errors, routing, COMMAND and its documentation, ACL categories, key extraction and the behaviour across cores
+//! all derive from these rows.
+//!
 //! There is one file per command group, with rows in alphabetical order. The handlers of data commands are in this
 //! crate. Commands that need sockets, the configuration or the cluster refer to a [`ServerCommand`], which the server
 //! implements.
@@ -9,6 +11,7 @@ mod acl;
 mod bitmap;
 mod cluster;
 mod connection;
+mod cross_core;
 mod generic;
 mod geo;
 mod hash;
@@ -31,6 +34,7 @@ mod transactions;
 mod users;
 
 pub use acl::*;
+pub use cross_core::*;
 pub use keys::{
     ACCESS, Begin, DELETE, Find, INSERT, KEY_FLAG_NAMES, KeyError, KeyFlags, KeySpec, Keyword, NOT_KEY,
     UPDATE, first_key,
@@ -87,10 +91,8 @@ pub const NO_ASYNC_LOADING: Flags = 1 << 18;
 pub const NO_MANDATORY_KEYS: Flags = 1 << 19;
 /// Also a sentinel command (`SENTINEL` in the tables of other servers). Has no flag name in replies.
 pub const SENTINEL: Flags = 1 << 20;
-/// The row only contains subcommands.
-pub const CONTAINER: Flags = 1 << 21;
 /// Refused unless a directive such as `enable-debug-command` allows it.
-pub const PROTECTED: Flags = 1 << 22;
+pub const PROTECTED: Flags = 1 << 21;
 
 /// The group of a command in COMMAND DOCS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -112,6 +114,30 @@ pub enum Group {
     Stream,
     String,
     Transactions,
+}
+
+impl Group {
+    /// Its name in COMMAND DOCS.
+    pub fn name(self) -> &'static str {
+        match self {
+            Group::Bitmap => "bitmap",
+            Group::Cluster => "cluster",
+            Group::Connection => "connection",
+            Group::Generic => "generic",
+            Group::Geo => "geo",
+            Group::Hash => "hash",
+            Group::Hyperloglog => "hyperloglog",
+            Group::List => "list",
+            Group::Pubsub => "pubsub",
+            Group::Scripting => "scripting",
+            Group::Server => "server",
+            Group::Set => "set",
+            Group::SortedSet => "sorted-set",
+            Group::Stream => "stream",
+            Group::String => "string",
+            Group::Transactions => "transactions",
+        }
+    }
 }
 
 /// The arguments that are channels subject to permissions. Unsubscribing needs no permission.
@@ -169,6 +195,8 @@ pub struct Command {
     pub summary: &'static str,
     /// The tips of COMMAND INFO (`nondeterministic_output`, `request_policy:all_shards`, ...).
     pub tips: &'static [&'static str],
+    /// What it does on the ingress. A row with several keys or none must say so.
+    pub cross_core: CrossCore,
     /// How it is run.
     pub run: Run,
     /// Subcommands of a [`Run::Container`].
@@ -189,6 +217,7 @@ pub(crate) const ROW: Command = Command {
     since: "1.0.0",
     summary: "",
     tips: &[],
+    cross_core: CrossCore::Owner,
     run: Run::Container,
     subcommands: &[],
 };

@@ -13,6 +13,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Pubsub,
         since: "2.0.0",
         summary: "Subscribes to all channels that match patterns.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Psubscribe),
         ..ROW
     },
@@ -25,6 +26,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Pubsub,
         since: "2.0.0",
         summary: "Sends a message to a channel's subscribers.",
+        cross_core: CrossCore::AllCores(Merge::Sum, 0),
         run: Run::Server(ServerCommand::Publish),
         ..ROW
     },
@@ -46,6 +48,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Pubsub,
         since: "2.0.0",
         summary: "Ends subscriptions to patterns, of all or of those named.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Punsubscribe),
         ..ROW
     },
@@ -59,6 +62,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Pubsub,
         since: "7.0.0",
         summary: "Sends a message to a shard channel's subscribers.",
+        cross_core: CrossCore::AllCores(Merge::Sum, 0),
         run: Run::Server(ServerCommand::Spublish),
         ..ROW
     },
@@ -72,6 +76,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Pubsub,
         since: "7.0.0",
         summary: "Subscribes to shard channels, which live where their slot does.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Ssubscribe),
         ..ROW
     },
@@ -84,6 +89,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Pubsub,
         since: "2.0.0",
         summary: "Subscribes to channels.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Subscribe),
         ..ROW
     },
@@ -96,6 +102,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Pubsub,
         since: "7.0.0",
         summary: "Ends subscriptions to shard channels, to all or to those named.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Sunsubscribe),
         ..ROW
     },
@@ -107,6 +114,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Pubsub,
         since: "2.0.0",
         summary: "Ends subscriptions to channels, to all or to those named.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Unsubscribe),
         ..ROW
     },
@@ -121,6 +129,7 @@ const PUBSUB_SUBCOMMANDS: &[Command] = &[
         group: Group::Pubsub,
         since: "2.8.0",
         summary: "Lists channels that have subscribers.",
+        cross_core: CrossCore::AllCores(Merge::Union, 0),
         run: Run::Server(ServerCommand::PubsubChannels),
         ..ROW
     },
@@ -131,6 +140,7 @@ const PUBSUB_SUBCOMMANDS: &[Command] = &[
         group: Group::Pubsub,
         since: "6.2.0",
         summary: "Lists the subcommands.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Help),
         ..ROW
     },
@@ -141,6 +151,7 @@ const PUBSUB_SUBCOMMANDS: &[Command] = &[
         group: Group::Pubsub,
         since: "2.8.0",
         summary: "Counts the patterns subscribed to.",
+        cross_core: CrossCore::AllCores(Merge::CountUnion, 0),
         run: Run::Server(ServerCommand::PubsubNumpat),
         ..ROW
     },
@@ -152,6 +163,7 @@ const PUBSUB_SUBCOMMANDS: &[Command] = &[
         group: Group::Pubsub,
         since: "2.8.0",
         summary: "Counts the subscribers of channels.",
+        cross_core: CrossCore::AllCores(Merge::SumPairs, 0),
         run: Run::Server(ServerCommand::PubsubNumsub),
         ..ROW
     },
@@ -163,6 +175,7 @@ const PUBSUB_SUBCOMMANDS: &[Command] = &[
         group: Group::Pubsub,
         since: "7.0.0",
         summary: "Lists shard channels that have subscribers.",
+        cross_core: CrossCore::AllCores(Merge::Union, 0),
         run: Run::Server(ServerCommand::PubsubShardchannels),
         ..ROW
     },
@@ -174,6 +187,7 @@ const PUBSUB_SUBCOMMANDS: &[Command] = &[
         group: Group::Pubsub,
         since: "7.0.0",
         summary: "Counts the subscribers of shard channels.",
+        cross_core: CrossCore::AllCores(Merge::SumPairs, 0),
         run: Run::Server(ServerCommand::PubsubShardnumsub),
         ..ROW
     },

@@ -11,6 +11,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Server,
         since: "6.2.0",
         summary: "Refused: in a cluster CLUSTER FAILOVER does this.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Failover),
         ..ROW
     },
@@ -22,6 +23,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Server,
         since: "2.8.0",
         summary: "A replica asks its master to go on with the stream.",
+        cross_core: CrossCore::OwnPort,
         run: Run::Server(ServerCommand::Psync),
         ..ROW
     },
@@ -33,6 +35,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Server,
         since: "3.0.0",
         summary: "Replica and master tell each other about themselves.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Replconf),
         ..ROW
     },
@@ -44,6 +47,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Server,
         since: "5.0.0",
         summary: "On the ingress: follows a standalone server, or stops doing so.",
+        cross_core: CrossCore::Exclusive,
         run: Run::Server(ServerCommand::Replicaof),
         ..ROW
     },
@@ -55,6 +59,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Server,
         since: "2.8.12",
         summary: "Returns the node's role in replication.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Role),
         ..ROW
     },
@@ -66,6 +71,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Server,
         since: "1.0.0",
         summary: "The old name of REPLICAOF.",
+        cross_core: CrossCore::Exclusive,
         run: Run::Server(ServerCommand::Slaveof),
         ..ROW
     },
@@ -76,6 +82,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Server,
         since: "1.0.0",
         summary: "A replica of old asks its master for everything.",
+        cross_core: CrossCore::OwnPort,
         run: Run::Server(ServerCommand::Sync),
         ..ROW
     },
@@ -89,6 +96,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "3.0.0",
         summary: "Waits until replicas have what this connection wrote.",
         tips: &["request_policy:all_shards", "response_policy:agg_min"],
+        cross_core: CrossCore::AllCores(Merge::Min, AFTER_EARLIER | BEFORE_LATER | LOCAL_IN_TRANSACTION),
         run: Run::Server(ServerCommand::Wait),
         ..ROW
     },
@@ -102,6 +110,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "7.2.0",
         summary: "Waits until the disks of this node and of replicas have what this connection wrote.",
         tips: &["request_policy:all_shards", "response_policy:agg_min"],
+        cross_core: CrossCore::AllCores(Merge::Min, AFTER_EARLIER | BEFORE_LATER | LOCAL_IN_TRANSACTION),
         run: Run::Server(ServerCommand::Waitaof),
         ..ROW
     },

@@ -27,6 +27,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Scripting,
         since: "2.6.0",
         summary: "Runs a script.",
+        cross_core: CrossCore::Script,
         run: Run::Server(ServerCommand::Eval),
         ..ROW
     },
@@ -40,6 +41,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Scripting,
         since: "7.0.0",
         summary: "Runs a script that only reads.",
+        cross_core: CrossCore::Script,
         run: Run::Server(ServerCommand::EvalRo),
         ..ROW
     },
@@ -53,6 +55,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Scripting,
         since: "2.6.0",
         summary: "Runs a known script, named by its SHA-1.",
+        cross_core: CrossCore::Script,
         run: Run::Server(ServerCommand::Evalsha),
         ..ROW
     },
@@ -66,6 +69,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Scripting,
         since: "7.0.0",
         summary: "Runs a known script, named by its SHA-1 that only reads.",
+        cross_core: CrossCore::Script,
         run: Run::Server(ServerCommand::EvalshaRo),
         ..ROW
     },
@@ -79,6 +83,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Scripting,
         since: "7.0.0",
         summary: "Runs a function.",
+        cross_core: CrossCore::Script,
         run: Run::Server(ServerCommand::Fcall),
         ..ROW
     },
@@ -92,6 +97,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Scripting,
         since: "7.0.0",
         summary: "Runs a function that only reads.",
+        cross_core: CrossCore::Script,
         run: Run::Server(ServerCommand::FcallRo),
         ..ROW
     },
@@ -128,6 +134,7 @@ const FUNCTION_SUBCOMMANDS: &[Command] = &[
         since: "7.0.0",
         summary: "Deletes a library.",
         tips: ALL_SHARDS,
+        cross_core: CrossCore::AllCores(Merge::Ok, ATOMIC),
         run: Run::Server(ServerCommand::FunctionDelete),
         ..ROW
     },
@@ -139,6 +146,7 @@ const FUNCTION_SUBCOMMANDS: &[Command] = &[
         group: Group::Scripting,
         since: "7.0.0",
         summary: "Returns all libraries as one payload.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::FunctionDump),
         ..ROW
     },
@@ -152,6 +160,7 @@ const FUNCTION_SUBCOMMANDS: &[Command] = &[
         since: "7.0.0",
         summary: "Deletes all functions.",
         tips: ALL_SHARDS,
+        cross_core: CrossCore::AllCores(Merge::Ok, ATOMIC),
         run: Run::Server(ServerCommand::FunctionFlush),
         ..ROW
     },
@@ -163,6 +172,7 @@ const FUNCTION_SUBCOMMANDS: &[Command] = &[
         group: Group::Scripting,
         since: "7.0.0",
         summary: "Lists the subcommands.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Help),
         ..ROW
     },
@@ -175,6 +185,7 @@ const FUNCTION_SUBCOMMANDS: &[Command] = &[
         since: "7.0.0",
         summary: "Ends the function that takes too long.",
         tips: ONE_SHARD,
+        cross_core: CrossCore::AllCores(Merge::FirstSuccess, 0),
         run: Run::Server(ServerCommand::FunctionKill),
         ..ROW
     },
@@ -188,6 +199,7 @@ const FUNCTION_SUBCOMMANDS: &[Command] = &[
         since: "7.0.0",
         summary: "Returns the libraries and their functions.",
         tips: &["nondeterministic_output_order"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::FunctionList),
         ..ROW
     },
@@ -201,6 +213,7 @@ const FUNCTION_SUBCOMMANDS: &[Command] = &[
         since: "7.0.0",
         summary: "Loads a library.",
         tips: ALL_SHARDS,
+        cross_core: CrossCore::AllCores(Merge::Any, ATOMIC),
         run: Run::Server(ServerCommand::FunctionLoad),
         ..ROW
     },
@@ -214,6 +227,7 @@ const FUNCTION_SUBCOMMANDS: &[Command] = &[
         since: "7.0.0",
         summary: "Loads the libraries of a payload.",
         tips: ALL_SHARDS,
+        cross_core: CrossCore::AllCores(Merge::Ok, ATOMIC),
         run: Run::Server(ServerCommand::FunctionRestore),
         ..ROW
     },
@@ -226,6 +240,7 @@ const FUNCTION_SUBCOMMANDS: &[Command] = &[
         since: "7.0.0",
         summary: "Returns the running function and the number of all.",
         tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
+        cross_core: CrossCore::Report(0),
         run: Run::Server(ServerCommand::FunctionStats),
         ..ROW
     },
@@ -241,6 +256,7 @@ const SCRIPT_SUBCOMMANDS: &[Command] = &[
         group: Group::Scripting,
         since: "3.2.0",
         summary: "Sets whether scripts run in the debugger; there is none.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ScriptDebug),
         ..ROW
     },
@@ -254,6 +270,7 @@ const SCRIPT_SUBCOMMANDS: &[Command] = &[
         since: "2.6.0",
         summary: "Tells which scripts are known.",
         tips: &["request_policy:all_shards", "response_policy:agg_logical_and"],
+        cross_core: CrossCore::AllCores(Merge::Loaded, 0),
         run: Run::Server(ServerCommand::ScriptExists),
         ..ROW
     },
@@ -267,6 +284,7 @@ const SCRIPT_SUBCOMMANDS: &[Command] = &[
         since: "2.6.0",
         summary: "Forgets all scripts.",
         tips: ALL_NODES,
+        cross_core: CrossCore::AllCores(Merge::Ok, 0),
         run: Run::Server(ServerCommand::ScriptFlush),
         ..ROW
     },
@@ -278,6 +296,7 @@ const SCRIPT_SUBCOMMANDS: &[Command] = &[
         group: Group::Scripting,
         since: "5.0.0",
         summary: "Lists the subcommands.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Help),
         ..ROW
     },
@@ -290,6 +309,7 @@ const SCRIPT_SUBCOMMANDS: &[Command] = &[
         since: "2.6.0",
         summary: "Ends the script that takes too long.",
         tips: ONE_SHARD,
+        cross_core: CrossCore::AllCores(Merge::FirstSuccess, 0),
         run: Run::Server(ServerCommand::ScriptKill),
         ..ROW
     },
@@ -303,6 +323,7 @@ const SCRIPT_SUBCOMMANDS: &[Command] = &[
         since: "2.6.0",
         summary: "Makes a script known without running it.",
         tips: ALL_NODES,
+        cross_core: CrossCore::AllCores(Merge::Any, 0),
         run: Run::Server(ServerCommand::ScriptLoad),
         ..ROW
     },
@@ -315,6 +336,7 @@ const SCRIPT_SUBCOMMANDS: &[Command] = &[
         group: Group::Scripting,
         since: "8.0.0",
         summary: "Returns the text of a script.",
+        cross_core: CrossCore::AllCores(Merge::FirstSuccess, 0),
         run: Run::Server(ServerCommand::ScriptShow),
         ..ROW
     },

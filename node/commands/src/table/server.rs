@@ -13,6 +13,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Server,
         since: "1.0.0",
         summary: "Puts the keys as they are in the place of the log of how they came to be.",
+        cross_core: CrossCore::AllCores(Merge::Any, 0),
         run: Run::Server(ServerCommand::Bgrewriteaof),
         ..ROW
     },
@@ -24,6 +25,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Server,
         since: "1.0.0",
         summary: "Saves the keys to disk while clients are served.",
+        cross_core: CrossCore::AllCores(Merge::Any, ATOMIC | SNAPSHOT),
         run: Run::Server(ServerCommand::Bgsave),
         ..ROW
     },
@@ -36,6 +38,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "2.8.13",
         summary: "Describes every command.",
         tips: &["nondeterministic_output_order"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Command),
         subcommands: COMMAND_SUBCOMMANDS,
         ..ROW
@@ -59,6 +62,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "1.0.0",
         summary: "Counts the keys.",
         tips: &["request_policy:all_shards", "response_policy:agg_sum"],
+        cross_core: CrossCore::Database(Merge::Sum),
         run: Run::Data(keyspace_commands::dbsize),
         ..ROW
     },
@@ -70,6 +74,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Server,
         since: "1.0.0",
         summary: "Commands for tests; off unless enable-debug-command allows them.",
+        cross_core: CrossCore::BySubcommand,
         run: Run::Server(ServerCommand::Debug),
         ..ROW
     },
@@ -83,6 +88,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "1.0.0",
         summary: "Deletes all keys.",
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
+        cross_core: CrossCore::Database(Merge::Ok),
         run: Run::Data(keyspace_commands::flushall),
         ..ROW
     },
@@ -96,6 +102,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "1.0.0",
         summary: "Deletes all keys of the database.",
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
+        cross_core: CrossCore::Database(Merge::Ok),
         run: Run::Data(keyspace_commands::flushdb),
         ..ROW
     },
@@ -109,6 +116,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "1.0.0",
         summary: "Returns figures about the server.",
         tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
+        cross_core: CrossCore::Report(COUNTS_KEYS),
         run: Run::Server(ServerCommand::Info),
         ..ROW
     },
@@ -121,6 +129,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "1.0.0",
         summary: "Returns when the keys were last saved.",
         tips: &["nondeterministic_output"],
+        cross_core: CrossCore::AllCores(Merge::Min, 0),
         run: Run::Server(ServerCommand::Lastsave),
         ..ROW
     },
@@ -142,6 +151,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Server,
         since: "5.0.0",
         summary: "Draws something and names the version.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Lolwut),
         ..ROW
     },
@@ -162,6 +172,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Server,
         since: "1.0.0",
         summary: "Shows every command that runs.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Monitor),
         ..ROW
     },
@@ -185,6 +196,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Server,
         since: "1.0.0",
         summary: "Saves the keys to disk while clients wait.",
+        cross_core: CrossCore::AllCores(Merge::Ok, ATOMIC | SNAPSHOT),
         run: Run::Server(ServerCommand::Save),
         ..ROW
     },
@@ -196,6 +208,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Server,
         since: "1.0.0",
         summary: "Ends the process.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Shutdown),
         ..ROW
     },
@@ -208,6 +221,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Server,
         since: "4.0.0",
         summary: "Exchanges the keys of two databases.",
+        cross_core: CrossCore::Database(Merge::Ok),
         run: Run::Data(keyspace_commands::swapdb),
         ..ROW
     },
@@ -219,6 +233,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "2.6.0",
         summary: "Returns the server's clock.",
         tips: &["nondeterministic_output"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Time),
         ..ROW
     },
@@ -233,6 +248,7 @@ const COMMAND_SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "2.8.13",
         summary: "Counts the commands.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::CommandCount),
         ..ROW
     },
@@ -246,6 +262,7 @@ const COMMAND_SUBCOMMANDS: &[Command] = &[
         since: "7.0.0",
         summary: "Documents commands.",
         tips: &["nondeterministic_output_order"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::CommandDocs),
         ..ROW
     },
@@ -258,6 +275,7 @@ const COMMAND_SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "2.8.13",
         summary: "Returns the keys in a command line.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::CommandGetkeys),
         ..ROW
     },
@@ -270,6 +288,7 @@ const COMMAND_SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "7.0.0",
         summary: "Returns the keys in a command line and what is done with them.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::CommandGetkeysandflags),
         ..ROW
     },
@@ -281,6 +300,7 @@ const COMMAND_SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "5.0.0",
         summary: "Lists the subcommands.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Help),
         ..ROW
     },
@@ -294,6 +314,7 @@ const COMMAND_SUBCOMMANDS: &[Command] = &[
         since: "2.8.13",
         summary: "Describes the named commands.",
         tips: &["nondeterministic_output_order"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::CommandInfo),
         ..ROW
     },
@@ -307,6 +328,7 @@ const COMMAND_SUBCOMMANDS: &[Command] = &[
         since: "7.0.0",
         summary: "Lists command names.",
         tips: &["nondeterministic_output_order"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::CommandList),
         ..ROW
     },
@@ -321,6 +343,7 @@ const CONFIG_SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "2.0.0",
         summary: "Returns directives that match patterns.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ConfigGet),
         ..ROW
     },
@@ -331,6 +354,7 @@ const CONFIG_SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "5.0.0",
         summary: "Lists the subcommands.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Help),
         ..ROW
     },
@@ -342,6 +366,7 @@ const CONFIG_SUBCOMMANDS: &[Command] = &[
         since: "2.0.0",
         summary: "Sets INFO's counters to zero.",
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
+        cross_core: CrossCore::AllCores(Merge::Ok, 0),
         run: Run::Server(ServerCommand::ConfigResetstat),
         ..ROW
     },
@@ -353,6 +378,7 @@ const CONFIG_SUBCOMMANDS: &[Command] = &[
         since: "2.8.0",
         summary: "Writes the running configuration to the file it came from.",
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ConfigRewrite),
         ..ROW
     },
@@ -365,6 +391,7 @@ const CONFIG_SUBCOMMANDS: &[Command] = &[
         since: "2.0.0",
         summary: "Changes directives, all or none.",
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
+        cross_core: CrossCore::AllCores(Merge::Ok, LOCAL_IN_TRANSACTION),
         run: Run::Server(ServerCommand::ConfigSet),
         ..ROW
     },
@@ -379,6 +406,7 @@ const LATENCY_SUBCOMMANDS: &[Command] = &[
         since: "2.8.13",
         summary: "Says what the latency events mean.",
         tips: &["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"],
+        cross_core: CrossCore::Report(0),
         run: Run::Server(ServerCommand::LatencyDoctor),
         ..ROW
     },
@@ -391,6 +419,7 @@ const LATENCY_SUBCOMMANDS: &[Command] = &[
         since: "2.8.13",
         summary: "Draws an event's history.",
         tips: &["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"],
+        cross_core: CrossCore::Report(0),
         run: Run::Server(ServerCommand::LatencyGraph),
         ..ROW
     },
@@ -401,6 +430,7 @@ const LATENCY_SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "2.8.13",
         summary: "Lists the subcommands.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Help),
         ..ROW
     },
@@ -413,6 +443,7 @@ const LATENCY_SUBCOMMANDS: &[Command] = &[
         since: "7.0.0",
         summary: "Returns the distribution of commands' run times.",
         tips: &["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"],
+        cross_core: CrossCore::Report(0),
         run: Run::Server(ServerCommand::LatencyHistogram),
         ..ROW
     },
@@ -425,6 +456,7 @@ const LATENCY_SUBCOMMANDS: &[Command] = &[
         since: "2.8.13",
         summary: "Returns the samples of an event.",
         tips: &["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"],
+        cross_core: CrossCore::Report(0),
         run: Run::Server(ServerCommand::LatencyHistory),
         ..ROW
     },
@@ -436,6 +468,7 @@ const LATENCY_SUBCOMMANDS: &[Command] = &[
         since: "2.8.13",
         summary: "Returns the newest sample of each event.",
         tips: &["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"],
+        cross_core: CrossCore::Report(0),
         run: Run::Server(ServerCommand::LatencyLatest),
         ..ROW
     },
@@ -448,6 +481,7 @@ const LATENCY_SUBCOMMANDS: &[Command] = &[
         since: "2.8.13",
         summary: "Forgets samples of events.",
         tips: &["request_policy:all_nodes", "response_policy:agg_sum"],
+        cross_core: CrossCore::AllCores(Merge::CountUnion, 0),
         run: Run::Server(ServerCommand::LatencyReset),
         ..ROW
     },
@@ -461,6 +495,7 @@ const MEMORY_SUBCOMMANDS: &[Command] = &[
         since: "4.0.0",
         summary: "Says what is odd about memory use.",
         tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
+        cross_core: CrossCore::Report(0),
         run: Run::Server(ServerCommand::MemoryDoctor),
         ..ROW
     },
@@ -471,6 +506,7 @@ const MEMORY_SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "4.0.0",
         summary: "Lists the subcommands.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Help),
         ..ROW
     },
@@ -481,6 +517,7 @@ const MEMORY_SUBCOMMANDS: &[Command] = &[
         since: "4.0.0",
         summary: "Returns the allocator's own figures.",
         tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::MemoryMallocStats),
         ..ROW
     },
@@ -491,6 +528,7 @@ const MEMORY_SUBCOMMANDS: &[Command] = &[
         since: "4.0.0",
         summary: "Gives unused memory back to the system.",
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
+        cross_core: CrossCore::AllCores(Merge::Ok, 0),
         run: Run::Server(ServerCommand::MemoryPurge),
         ..ROW
     },
@@ -501,6 +539,7 @@ const MEMORY_SUBCOMMANDS: &[Command] = &[
         since: "4.0.0",
         summary: "Returns memory use by purpose.",
         tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
+        cross_core: CrossCore::Report(0),
         run: Run::Server(ServerCommand::MemoryStats),
         ..ROW
     },

@@ -43,6 +43,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "1.0.0",
         summary: "Returns the members of the first set that no other one has.",
         tips: &["nondeterministic_output_order"],
+        cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(set::sdiff),
         ..ROW
     },
@@ -56,6 +57,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Set,
         since: "1.0.0",
         summary: "Stores the members of the first set that no other one has.",
+        cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(set::sdiffstore),
         ..ROW
     },
@@ -70,6 +72,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "1.0.0",
         summary: "Returns the members that all sets have.",
         tips: &["nondeterministic_output_order"],
+        cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(set::sinter),
         ..ROW
     },
@@ -83,6 +86,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Set,
         since: "7.0.0",
         summary: "Counts the members that all sets have.",
+        cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(set::sintercard),
         ..ROW
     },
@@ -96,6 +100,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Set,
         since: "1.0.0",
         summary: "Stores the members that all sets have.",
+        cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(set::sinterstore),
         ..ROW
     },
@@ -151,6 +156,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Set,
         since: "1.0.0",
         summary: "Moves a member from one set to another.",
+        cross_core: CrossCore::Lend(Lend::Move),
         run: Run::Data(set::smove),
         ..ROW
     },
@@ -221,6 +227,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "1.0.0",
         summary: "Returns the members that any of the sets has.",
         tips: &["nondeterministic_output_order"],
+        cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(set::sunion),
         ..ROW
     },
@@ -234,6 +241,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Set,
         since: "1.0.0",
         summary: "Stores the members that any of the sets has.",
+        cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(set::sunionstore),
         ..ROW
     },

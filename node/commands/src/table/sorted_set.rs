@@ -15,6 +15,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::SortedSet,
         since: "7.0.0",
         summary: "Pops members from the first of several sorted sets that has any, waiting until one has.",
+        cross_core: CrossCore::Lend(Lend::FirstExisting),
         run: Run::Data(zset::bzmpop),
         ..ROW
     },
@@ -28,6 +29,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::SortedSet,
         since: "5.0.0",
         summary: "Pops the member with the highest score from the first of several sorted sets that has any, waiting until one has.",
+        cross_core: CrossCore::Lend(Lend::FirstExisting),
         run: Run::Data(zset::bzpopmax),
         ..ROW
     },
@@ -41,6 +43,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::SortedSet,
         since: "5.0.0",
         summary: "Pops the member with the lowest score from the first of several sorted sets that has any, waiting until one has.",
+        cross_core: CrossCore::Lend(Lend::FirstExisting),
         run: Run::Data(zset::bzpopmin),
         ..ROW
     },
@@ -94,6 +97,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::SortedSet,
         since: "6.2.0",
         summary: "Gives the members of a sorted set that are in none of the others.",
+        cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(zset::zdiff),
         ..ROW
     },
@@ -107,6 +111,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::SortedSet,
         since: "6.2.0",
         summary: "Stores the members of a sorted set that are in none of the others.",
+        cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(zset::zdiffstore),
         ..ROW
     },
@@ -134,6 +139,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::SortedSet,
         since: "6.2.0",
         summary: "Gives the members that several sorted sets share.",
+        cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(zset::zinter),
         ..ROW
     },
@@ -147,6 +153,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::SortedSet,
         since: "7.0.0",
         summary: "Counts the members that several sorted sets share.",
+        cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(zset::zintercard),
         ..ROW
     },
@@ -160,6 +167,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::SortedSet,
         since: "2.0.0",
         summary: "Stores the members that several sorted sets share.",
+        cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(zset::zinterstore),
         ..ROW
     },
@@ -186,6 +194,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::SortedSet,
         since: "7.0.0",
         summary: "Pops members from the first of several sorted sets that has any.",
+        cross_core: CrossCore::Lend(Lend::FirstExisting),
         run: Run::Data(zset::zmpop),
         ..ROW
     },
@@ -292,6 +301,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::SortedSet,
         since: "6.2.0",
         summary: "Stores the members of a sorted set in a range of ranks, scores or texts.",
+        cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(zset::zrangestore),
         ..ROW
     },
@@ -453,6 +463,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::SortedSet,
         since: "6.2.0",
         summary: "Gives the members that any of several sorted sets has.",
+        cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(zset::zunion),
         ..ROW
     },
@@ -466,6 +477,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::SortedSet,
         since: "2.0.0",
         summary: "Stores the members that any of several sorted sets has.",
+        cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(zset::zunionstore),
         ..ROW
     },

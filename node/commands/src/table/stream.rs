@@ -214,6 +214,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Stream,
         since: "5.0.0",
         summary: "Returns what several streams hold behind an ID each; may wait.",
+        cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(stream::xread),
         ..ROW
     },
@@ -228,6 +229,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Stream,
         since: "5.0.0",
         summary: "Returns new entries, or a consumer's pending ones; may wait.",
+        cross_core: CrossCore::Lend(Lend::EachStream),
         run: Run::Data(stream::xreadgroup),
         ..ROW
     },
@@ -335,6 +337,7 @@ const XGROUP: &[Command] = &[
         group: Group::Stream,
         since: "5.0.0",
         summary: "Lists the subcommands.",
+        cross_core: CrossCore::Local,
         run: Run::Data(stream::group_help),
         ..ROW
     },
@@ -390,6 +393,7 @@ const XINFO: &[Command] = &[
         group: Group::Stream,
         since: "5.0.0",
         summary: "Lists the subcommands.",
+        cross_core: CrossCore::Local,
         run: Run::Data(stream::info_help),
         ..ROW
     },

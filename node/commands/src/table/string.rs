@@ -211,6 +211,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::String,
         since: "7.0.0",
         summary: "Returns the longest common subsequence of two strings.",
+        cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(string::lcs),
         ..ROW
     },
@@ -225,6 +226,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "1.0.0",
         summary: "Returns several strings.",
         tips: &["request_policy:multi_shard"],
+        cross_core: CrossCore::Split(Split::VALUES),
         run: Run::Data(string::mget),
         ..ROW
     },
@@ -239,6 +241,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "1.0.1",
         summary: "Sets several strings at once.",
         tips: &["request_policy:multi_shard", "response_policy:all_succeeded"],
+        cross_core: CrossCore::Split(Split::PAIRS),
         run: Run::Data(string::mset),
         ..ROW
     },
@@ -253,6 +256,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "8.4.0",
         summary: "Sets several strings with one condition and one expiry.",
         tips: &["request_policy:multi_shard", "response_policy:all_succeeded"],
+        cross_core: CrossCore::Split(Split { first: 2, condition: Condition::ByOption, ..Split::PAIRS }),
         run: Run::Data(string::msetex),
         ..ROW
     },
@@ -266,6 +270,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::String,
         since: "1.0.1",
         summary: "Sets several strings at once if none of the keys exists.",
+        cross_core: CrossCore::Split(Split { condition: Condition::NoKeyExists, ..Split::PAIRS }),
         run: Run::Data(string::msetnx),
         ..ROW
     },

@@ -12,6 +12,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Transactions,
         since: "2.0.0",
         summary: "Drops the queued commands.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Discard),
         ..ROW
     },
@@ -23,6 +24,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Transactions,
         since: "1.2.0",
         summary: "Runs the queued commands as one.",
+        cross_core: CrossCore::Exec,
         run: Run::Server(ServerCommand::Exec),
         ..ROW
     },
@@ -34,6 +36,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Transactions,
         since: "1.2.0",
         summary: "Begins to queue commands.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Multi),
         ..ROW
     },
@@ -45,6 +48,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Transactions,
         since: "2.2.0",
         summary: "Forgets all watched keys.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Unwatch),
         ..ROW
     },
@@ -58,6 +62,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Transactions,
         since: "2.2.0",
         summary: "Makes the next EXEC depend on keys staying unchanged.",
+        cross_core: CrossCore::Watch,
         run: Run::Server(ServerCommand::Watch),
         ..ROW
     },

@@ -23,6 +23,7 @@ const SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "6.0.0",
         summary: "Lists the categories, or the commands of one.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::AclCat),
         ..ROW
     },
@@ -35,6 +36,7 @@ const SUBCOMMANDS: &[Command] = &[
         since: "6.0.0",
         summary: "Deletes users and closes their connections.",
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::AclDeluser),
         ..ROW
     },
@@ -46,6 +48,7 @@ const SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "7.0.0",
         summary: "Tells whether a user may run a command, without running it.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::AclDryrun),
         ..ROW
     },
@@ -57,6 +60,7 @@ const SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "6.0.0",
         summary: "Returns a password that nobody can guess.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::AclGenpass),
         ..ROW
     },
@@ -68,6 +72,7 @@ const SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "6.0.0",
         summary: "Describes a user.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::AclGetuser),
         ..ROW
     },
@@ -78,6 +83,7 @@ const SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "6.0.0",
         summary: "Lists the subcommands.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Help),
         ..ROW
     },
@@ -88,6 +94,7 @@ const SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "6.0.0",
         summary: "Returns the rules of all users, as a file has them.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::AclList),
         ..ROW
     },
@@ -98,6 +105,7 @@ const SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "6.0.0",
         summary: "Takes the users of the aclfile in place of those there are.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::AclLoad),
         ..ROW
     },
@@ -109,6 +117,7 @@ const SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "6.0.0",
         summary: "Returns or forgets what was refused to whom.",
+        cross_core: CrossCore::ReportOrReset,
         run: Run::Server(ServerCommand::AclLog),
         ..ROW
     },
@@ -120,6 +129,7 @@ const SUBCOMMANDS: &[Command] = &[
         since: "6.0.0",
         summary: "Writes all users to the aclfile.",
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::AclSave),
         ..ROW
     },
@@ -132,6 +142,7 @@ const SUBCOMMANDS: &[Command] = &[
         since: "6.0.0",
         summary: "Makes a user or changes its rules, all or none.",
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::AclSetuser),
         ..ROW
     },
@@ -142,6 +153,7 @@ const SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "6.0.0",
         summary: "Returns the names of all users.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::AclUsers),
         ..ROW
     },
@@ -152,6 +164,7 @@ const SUBCOMMANDS: &[Command] = &[
         group: Group::Server,
         since: "6.0.0",
         summary: "Returns the user of this connection.",
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::AclWhoami),
         ..ROW
     },
