@@ -4,7 +4,7 @@
 mod cycles;
 mod pages;
 mod reference;
-mod rooms;
+mod server;
 
 use std::collections::BTreeSet;
 use std::fs;
