@@ -75,6 +75,10 @@ pub trait Admit {
     /// Whether there is any command that the state of this core forbids.
     fn refuses_commands(&self) -> bool;
 
+    /// Whether that may be so for any core with slots. If not, a client's core admits a command for its siblings without
+    /// asking them.
+    fn process_refuses_commands(&self) -> bool;
+
     /// The flags of a command that runs now: those of its table row, or those that a script declares.
     fn flags_of(&self, command: CommandRef, args: &Args<'_>) -> Flags;
 }

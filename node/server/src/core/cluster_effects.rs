@@ -1,7 +1,6 @@
 //! Drives the cluster state machine (`cluster`) of a core and applies the effects that it requests.
 
 use std::iter;
-use std::time::Duration;
 
 use cluster::{Effect, Level as ClusterLevel, SiblingMessage};
 use config::{Config, SlotBalance};
@@ -9,13 +8,17 @@ use runtime::log;
 use runtime::log::{Level, warning};
 
 use crate::client::pause::{PauseReason, PauseScope};
-use crate::cluster_node::nodes_file_state::HeldMessage;
+use crate::cluster_node;
+use crate::cluster_node::nodes_file::HasNodesWriter;
 use crate::core::Core;
+use crate::keyspace;
 use crate::mesh::message::Message;
-use crate::mesh::sized_message::SizedMessage;
+use crate::migration;
 use crate::process::settings;
 use crate::pubsub::Kind;
 use crate::pubsub::interests::Audience;
+use crate::replication;
+use crate::storage;
 
 impl Core {
     /// Runs the due timers of the cluster state machine and applies their effects.
@@ -27,9 +30,9 @@ impl Core {
         }
         self.place_node(now);
         self.cluster_changed();
-        self.sync_nodes_conf();
-        self.meet_seeds();
-        self.notify_of_slot_moves(now);
+        self.nodes_writer().sync_nodes_conf();
+        cluster_node::meet_seeds(self);
+        cluster_node::notify_of_slot_moves(self, now);
     }
 
     /// `cluster-replicas` and `cluster-role-balance`.
@@ -41,8 +44,8 @@ impl Core {
         };
         if let Ok(replicas) = usize::try_from(config.cluster_replicas)
             && processes > 0
-            && self.loading.progress.is_none()
-            && self.data.keys.is_empty()
+            && !self.loading.is_loading()
+            && self.data.keys().is_empty()
         {
             self.cluster.form(processes, replicas, now);
         }
@@ -54,7 +57,7 @@ impl Core {
     /// Applies all effects that the cluster state machine has queued, in order.
     pub fn apply_cluster_effects(&mut self) {
         while self.cluster.has_effects() {
-            self.fail_hopeless_imports();
+            migration::fail_hopeless_imports(self);
             log::set_replica(self.cluster.myself().is_replica());
             let effects: Vec<Effect> = iter::from_fn(|| self.cluster.poll_effect()).collect();
             // One save covers all effects of a batch, and it comes first: packets may leave only after the state that
@@ -64,7 +67,7 @@ impl Core {
                 _ => None,
             });
             if let Some(save) = saves.max() {
-                self.save_nodes_conf(save);
+                self.nodes_writer().save_nodes_conf(save);
             }
             effects.into_iter().for_each(|effect| self.apply_cluster_effect(effect));
         }
@@ -82,54 +85,50 @@ impl Core {
                 log::write(level, log::role(), &text);
             }
             Effect::Sibling { to, message } => {
-                if let Some(core) = self.mesh.node_ids.iter().position(|id| *id == to) {
-                    let news = SizedMessage::new(|| Message::Cluster(Box::new(message.clone())));
-                    self.send_when_saved(HeldMessage::Message(core as u16, news));
+                if let Some(core) = self.mesh.core_of(to) {
+                    self.nodes_writer().send_when_saved(core, || Message::Cluster(Box::new(message.clone())));
                 }
             }
-            Effect::Connect { link, ip, port } => {
-                let limit = Duration::from_millis(self.env.config().cluster.node_timeout.max(1));
-                self.connect_link(link, (ip, port), limit, self.tls.to_nodes.clone());
-            }
-            Effect::Send { link, bytes } => self.send_when_saved(HeldMessage::Packet(link, bytes)),
-            Effect::Close { link } => self.node.bus.close(link),
+            Effect::Connect { link, ip, port } => cluster_node::connect_link(self, link, ip, port),
+            Effect::Send { link, bytes } => self.nodes_writer().send_packet_when_saved(link, bytes),
+            Effect::Close { link } => self.node.close_link(link),
             // Keys that are being loaded are left out, and kept aside, by `reconcile_slots`.
-            Effect::DeleteKeys(_) if self.loading.progress.is_some() => {}
+            Effect::DeleteKeys(_) if self.loading.is_loading() => {}
             Effect::DeleteKeys(slots) => {
-                self.delete_slots(&slots.into_iter().collect());
+                keyspace::delete_slots(self, &slots.into_iter().collect());
             }
-            Effect::FlushData => self.flush_all(),
+            Effect::FlushData => keyspace::flush_all(self),
             Effect::PauseClients { until } => self.pause_for_failover(until),
             Effect::ResumeClients => {
                 self.scripting.postponed_pause = None;
-                self.notify_of_failover(false);
+                cluster_node::notify_of_failover(self, false);
                 self.pause.stop(PauseReason::Failover);
                 self.update_expired_keys_mode();
                 self.resume_paused();
             }
             Effect::BecomeReplicaOf { ip, port, full_sync, .. } => {
-                self.node.replaced_at = None;
+                self.node.forget_promotion();
                 // What a suspended script has written is in no stream, so the offset does not describe the data.
-                let has_diverged = self.scripting.is_busy() && self.propagation.batch.has_commands();
+                let has_diverged = self.scripting.is_busy() && self.propagation.batch().has_commands();
                 if !self.replication.is_replica() {
                     self.scripting.note_demotion(has_diverged);
                 }
-                self.follow(ip, port, full_sync || has_diverged);
+                replication::follow(self, ip, port, full_sync || has_diverged);
                 self.shard_changed();
             }
             Effect::BecomeMaster => {
-                self.finish_kept_stream();
-                self.unfollow();
-                self.node.nodes_file.hold_replies();
-                self.node.replaced_at = Some(self.env.bus_now());
+                replication::finish_kept_stream(self);
+                replication::unfollow(self);
+                self.node.hold_replies_until_saved();
+                self.node.note_promotion(self.env.bus_now());
             }
             // Module messages are not supported.
             Effect::Module { .. } => {}
             Effect::SlotsReleased(slots) => {
-                self.telemetry.slot_stats.reset_slots(&slots);
+                self.telemetry.reset_slots(&slots);
                 self.slots_released(&slots);
             }
-            Effect::SlotsMoved { from, to, slots } => self.slots_moved(from, to, &slots),
+            Effect::SlotsMoved { from, to, slots } => migration::slots_moved(self, from, to, &slots),
             Effect::Publish { channel, message, sharded, forward: hand_on } => {
                 let kind = if sharded { Kind::Shard } else { Kind::Channel };
                 let message = message.into();
@@ -148,34 +147,34 @@ impl Core {
             self.scripting.postponed_pause = Some(until);
             return;
         }
-        self.notify_of_failover(true);
+        cluster_node::notify_of_failover(self, true);
         // Pauses count by the wall clock, which may have stepped away from the clock of the bus.
         let now = self.env.bus_now();
         let until = self.env.now_ms() + until.saturating_sub(now);
         self.pause.start(PauseReason::Failover, until, PauseScope::Writes, self.env.now_ms());
         self.update_expired_keys_mode();
-        let facts = self.replication_facts();
+        let facts = self.replication.facts();
         self.cluster.clients_paused(facts, now);
     }
 
     /// Tells the cluster state machine which nodes are cores of this process.
     pub fn announce_siblings(&mut self) {
         let now = self.env.bus_now();
-        if self.mesh.node_ids.len() > 1 {
+        if self.mesh.node_ids().len() > 1 {
             self.cluster.set_process(self.env.process().bus_id());
         }
-        self.cluster.set_siblings(self.mesh.node_ids.iter().copied(), now);
+        self.cluster.set_siblings(self.mesh.node_ids().iter().copied(), now);
         self.apply_cluster_effects();
     }
 
     /// Handles a message from a sibling's cluster state machine.
     pub fn on_sibling_message(&mut self, core: u16, message: SiblingMessage) {
-        let from = self.mesh.node_ids[usize::from(core)];
+        let from = self.mesh.node_id(core);
         let now = self.env.bus_now();
         self.update_cluster_facts();
         self.cluster.handle_sibling(from, message, now);
         self.cluster_changed();
-        self.wake_for_cluster();
+        self.scheduler.wake_cron_before(self.cluster.next_deadline());
     }
 
     /// Applies `config`, unless this core already has that version or a newer one.
@@ -192,7 +191,7 @@ impl Core {
         }
         let on = config.persistence.appendonly;
         self.apply_config(version, config);
-        if let Err(why) = self.set_aof_enabled(on) {
+        if let Err(why) = storage::set_aof_enabled(self, on) {
             warning!("CONFIG SET appendonly: {why}");
         }
         self.apply_cluster_effects();

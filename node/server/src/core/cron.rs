@@ -13,11 +13,16 @@ use runtime::executor;
 use store::Keyspace;
 
 use crate::core::Core;
+use crate::eviction;
 use crate::eviction::evict::evict;
+use crate::keyspace;
 use crate::keyspace::expiry::{expire, free};
+use crate::migration;
+use crate::replication;
 use crate::scheduler::INTERVAL;
 use crate::scheduler::idle_sleep::idle_sleep;
-use crate::telemetry::cpu::Cpu;
+use crate::storage;
+use crate::tls;
 
 const SHORT_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -26,19 +31,19 @@ pub async fn run(core: Rc<RefCell<Core>>) {
     let (mut last, mut commands) = (Instant::now(), 0);
     let process = core.borrow().env.process().clone();
     while !process.is_stopping() {
-        let round = Instant::now();
-        if !core.borrow().scheduler.cron_paused {
+        let start = Instant::now();
+        if !core.borrow().scheduler.is_cron_paused() {
             core.borrow_mut().run_short_tasks(last.elapsed());
-            expire(&core, round).await;
+            expire(&core, start).await;
             evict(&core).await;
             free(&core).await;
         }
-        last = round;
+        last = start;
         let (interval, is_quiet) = {
             let core = core.borrow();
-            let before = std::mem::replace(&mut commands, core.telemetry.stats.commands);
+            let before = std::mem::replace(&mut commands, core.telemetry.commands_processed());
             let interval = if core.has_client_deadline() { SHORT_INTERVAL } else { INTERVAL };
-            (interval.saturating_sub(round.elapsed()), commands == before && core.is_quiet())
+            (interval.saturating_sub(start.elapsed()), commands == before && core.is_quiet())
         };
         let to_tick = core.borrow().time_to_cluster_tick().max(SHORT_INTERVAL);
         let time = if is_quiet { to_tick } else { interval.min(to_tick) };
@@ -53,12 +58,12 @@ impl Core {
     /// Whether this task has nothing to do until the next command or cluster event, except for the timers of the
     /// cluster state machine.
     fn is_quiet(&self) -> bool {
-        let may_expire = self.data.keys.any(Keyspace::may_expire) && !self.cluster.myself().is_replica();
+        let may_expire = self.data.keys().any(Keyspace::may_expire) && !self.cluster.myself().is_replica();
         !self.has_client_deadline()
-            && self.loading.progress.is_none()
+            && !self.loading.is_loading()
             && !may_expire
             && !self.ingress.lent_replies.has_lent()
-            && !self.env.process().shutdown.is_asked()
+            && !self.env.process().is_shutdown_requested()
     }
 
     /// Time until the next deadline of the cluster state machine.
@@ -71,7 +76,7 @@ impl Core {
         self.pause.until_ms(self.env.now_ms()).is_some()
             || self.blocked.next_deadline_ms().is_some()
             || self.blocked.claimers().next().is_some()
-            || !self.replication.waits.is_empty()
+            || !self.replication.waits().is_empty()
     }
 
     /// The short work of each run. `since` is the time since the last run.
@@ -79,24 +84,25 @@ impl Core {
         let start = TscInstant::now();
         self.env.update_clock();
         self.time_out_blocked();
-        self.answer_waits();
+        replication::answer_waits(self);
         self.end_pause();
-        self.end_hotkeys();
+        self.telemetry.stop_hot_keys_if_due(&self.env);
         self.run_cluster_timers();
-        self.abort_lost_full_sync();
-        self.reload_tls_if_due();
+        replication::abort_lost_full_sync(self);
+        let is_loading = self.loading.is_loading();
+        tls::reload::reload_if_due(self, is_loading);
         // A suspended script is half a transaction, which nothing may save or move.
         let is_whole = !self.scripting.is_busy();
-        if self.loading.progress.is_none() && is_whole {
-            self.save_if_due();
-            self.begin_due_aof_rewrite();
+        if !self.loading.is_loading() && is_whole {
+            storage::save_if_due(self);
+            storage::begin_due_aof_rewrite(self);
         }
         self.limit_tracking();
         let ms = since.as_millis() as u64;
-        self.telemetry.stats.sample_rates(ms, Cpu::of_thread().all_us());
+        self.telemetry.sample_rates(ms);
         self.ingress.lent_replies.free_returned();
-        self.publish_memory();
-        self.telemetry.stats.note_memory(self.used_memory());
+        eviction::publish_memory(self);
+        self.telemetry.note_memory(eviction::used_memory(&self.env));
         if self.env.now_ms() / 1000 != (self.env.now_ms() - ms.min(self.env.now_ms())) / 1000 {
             // A safety net: clients are resumed when what they wait for ends. Should that ever be missed, a client
             // waits for a second and not forever.
@@ -104,14 +110,19 @@ impl Core {
                 self.resume_paused();
             }
             self.close_idle_clients();
-            self.close_idle_targets();
+            self.migration.close_idle_connections(self.env.now_ms());
             if is_whole {
-                self.delete_unowned_keys();
-                self.balance_slots();
+                if let Some(since) = self.node.promoted_at() {
+                    let importing = self.migration.importing_slots().collect();
+                    if keyspace::delete_unowned_keys(self, since, &importing) {
+                        self.node.forget_promotion();
+                    }
+                }
+                migration::balance_slots(self);
             }
-            self.replication_cron();
+            replication::cron(self);
         }
-        self.telemetry.stats.loop_stats.count_cron_run(start.elapsed_ns());
+        self.telemetry.count_cron_run(start.elapsed_ns());
     }
 
     /// Resumes clients when a pause has expired (`client::pause`).
@@ -125,13 +136,9 @@ impl Core {
     /// Resumes all clients that were held back, by a pause or because their slot or key was moving, and the
     /// requests that siblings forwarded meanwhile. Those that must still wait are held back again.
     pub fn resume_paused(&mut self) {
-        let mut held = Vec::new();
-        for client in self.clients.table.iter_mut().filter(|client| client.paused) {
-            client.paused = false;
-            held.push(client.index);
-        }
-        held.into_iter().for_each(|index| self.queue_flush(index));
-        self.retry_postponed_units();
+        self.clients.resume_postponed();
+        self.blocked.retry_postponed();
+        self.coordinator.retry_postponed(&mut self.mesh);
         self.postponed.retry();
     }
 }

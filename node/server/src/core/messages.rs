@@ -1,9 +1,11 @@
 //! Passes each message of a sibling to the subject that handles it.
 
 use crate::client::held_replies::ReplyGate;
-use crate::client::postponed::Held;
+use crate::client::log_clients::HasLogClients;
+use crate::client::postponed::Postponed;
 use crate::core::Core;
 use crate::mesh::message::Message;
+use crate::migration;
 use base::prefetch;
 use runtime::ring::ClientRing;
 
@@ -30,13 +32,13 @@ impl Core {
                 }
                 Message::Config(version, config) => self.adopt_config(version, *config),
                 Message::Cluster(message) => self.on_sibling_message(core, *message),
-                Message::Handover(handover) => self.take_handover(core, handover),
-                Message::HandoverTaken(name) => self.handover_taken(name),
+                Message::Handover(handover) => migration::take_handover(self, core, handover),
+                Message::HandoverTaken(name) => migration::handover_taken(self, name),
                 Message::MoveBarrier { origin, id, to } => self.pass_barrier(origin, id, to),
-                Message::MoveBarrierReturned(id) => self.barrier_returned(id),
-                Message::Load(share) => self.migration.balance.on_load(core, share),
+                Message::MoveBarrierReturned(id) => migration::barrier_returned(self, id),
+                Message::Load(share) => self.migration.record_load(core, share),
                 Message::Identity(id) => {
-                    self.mesh.node_ids[usize::from(core)] = id;
+                    self.mesh.set_node_id(core, id);
                     self.announce_siblings();
                 }
                 Message::Published(published) => self.on_published(*published),
@@ -53,9 +55,11 @@ impl Core {
                 Message::Answer(id, answer) => self.questions.answered(id, core, *answer),
                 Message::Report(session, reply_seq, report) => self.on_report(session, reply_seq, report),
                 Message::Unblock { session, with_error } => self.unblock(session, with_error),
-                Message::AskSender(session, serials) => self.send_log_client(core, session, serials),
+                Message::AskSender(session, serials) => {
+                    self.log_clients().send_log_client(core, session, serials)
+                }
                 Message::SenderIs { serials, peer, name } => {
-                    self.telemetry.commandlog.set_client_of(serials, &peer, &name)
+                    self.telemetry.set_log_client_of(serials, &peer, &name)
                 }
                 Message::Wait(wait) => self.adopt_wait(*wait),
                 Message::ConfirmWait(session) => self.end_unwanted_wait(session, core),
@@ -64,7 +68,7 @@ impl Core {
                     self.update_event_recording();
                 }
                 Message::RetryUnits => self.resume_paused(),
-                Message::StartHotkeys(plan) => self.start_hotkeys(*plan),
+                Message::StartHotkeys(plan) => self.telemetry.start_hot_keys(*plan),
                 Message::SlotsGone(slots) => self.end_shard_channels(&slots, true),
             }
         }
@@ -84,9 +88,9 @@ impl Core {
         }
         for held in self.postponed.take() {
             match held {
-                Held::Frames(frames) => self.run_held_frames(&frames),
-                Held::Wait(session) => self.rerun_blocked(session),
-                Held::Barrier { origin, id, to } => self.pass_barrier(origin, id, to),
+                Postponed::Frames(frames) => self.run_held_frames(&frames),
+                Postponed::Wait(session) => self.rerun_blocked(session),
+                Postponed::Barrier { origin, id, to } => self.pass_barrier(origin, id, to),
             }
         }
     }
@@ -94,8 +98,8 @@ impl Core {
     /// Passes on the barrier of a slot move, but not ahead of commands that are held back here.
     pub fn pass_barrier(&mut self, origin: u16, id: u64, to: u16) {
         match self.postponed.sessions() {
-            0 => self.forward_barrier(origin, id, to),
-            _ => self.postponed.push(Held::Barrier { origin, id, to }),
+            0 => migration::forward_barrier(self, origin, id, to),
+            _ => self.postponed.push(Postponed::Barrier { origin, id, to }),
         }
     }
 }

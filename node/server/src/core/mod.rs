@@ -28,10 +28,10 @@ use crate::client::Clients;
 use crate::client::held_replies::HeldReplies;
 use crate::client::pause::Pause;
 use crate::client::permissions::AccessControl;
-use crate::client::postponed::HeldQueue;
+use crate::client::postponed::PostponedWork;
 use crate::cluster_node::ClusterNode;
 use crate::cluster_node::maintenance::Maintenance;
-use crate::coordinator::Unit;
+use crate::coordinator::Coordinator;
 use crate::eviction::Eviction;
 use crate::ingress::Ingress;
 use crate::keyspace::Data;
@@ -40,7 +40,6 @@ use crate::mesh::Mesh;
 use crate::metrics::questions::Questions;
 use crate::migration::Migration;
 use crate::process::env::Env;
-use crate::process::shutdown::CoreShutdown;
 use crate::process::{Process, folders, random_u64};
 use crate::propagation::Propagation;
 use crate::pubsub::PubSub;
@@ -49,9 +48,10 @@ use crate::pubsub::monitor::Monitors;
 use crate::replication::Replication;
 use crate::scheduler::Scheduler;
 use crate::scripts::Scripting;
-use crate::storage::aof::Aof;
-use crate::storage::load_progress::LoadState;
-use crate::storage::rdb::save_state::Saves;
+use crate::shutdown::CoreShutdown;
+use crate::storage::Aof;
+use crate::storage::LoadState;
+use crate::storage::Saves;
 use crate::telemetry::Telemetry;
 use crate::tls;
 use crate::tracking::Tracking;
@@ -72,7 +72,7 @@ pub struct Core {
     pub clients: Clients,
     pub access: AccessControl,
     pub pause: Pause,
-    pub postponed: HeldQueue,
+    pub postponed: PostponedWork,
     pub held_replies: HeldReplies,
     pub cluster: Cluster,
     pub node: ClusterNode,
@@ -80,7 +80,7 @@ pub struct Core {
     pub data: Data,
     pub watch: Watch,
     pub propagation: Propagation,
-    pub coordinator: Unit,
+    pub coordinator: Coordinator,
     pub pubsub: PubSub,
     pub interests: SiblingInterests,
     pub monitors: Monitors,
@@ -108,9 +108,9 @@ impl Core {
         cluster: Cluster,
         mut mesh: Mesh,
     ) -> Core {
-        let (cores, access) = (mesh.cores(), AccessControl::new(&process.users));
-        let folder = folders::folder(&config, &process.cores[usize::from(index)]);
-        mesh.node_ids = core_ids;
+        let (cores, access) = (mesh.cores(), AccessControl::new(process.users()));
+        let folder = folders::folder(&config, &process.cores()[usize::from(index)]);
+        mesh.set_node_ids(core_ids);
         let mut core = Core {
             own: Weak::new(),
             env: Env::new(index, process, config.clone()),
@@ -122,7 +122,7 @@ impl Core {
             clients: Clients::new(index, cores),
             access,
             pause: Pause::default(),
-            postponed: HeldQueue::default(),
+            postponed: PostponedWork::default(),
             held_replies: HeldReplies::default(),
             cluster,
             node: ClusterNode::default(),
@@ -130,7 +130,7 @@ impl Core {
             data: Data::new(&config),
             watch: Watch::default(),
             propagation: Propagation::default(),
-            coordinator: Unit::default(),
+            coordinator: Coordinator::default(),
             pubsub: PubSub::default(),
             interests: SiblingInterests::new(cores),
             monitors: Monitors::default(),
@@ -148,7 +148,7 @@ impl Core {
             questions: Questions::default(),
         };
         core.apply_config(0, config);
-        core.eviction.startup_memory = core.used_memory().saturating_sub(core.data.keys.table_bytes() as u64);
+        core.eviction.note_startup_memory(&core.env, &core.data);
         core
     }
 

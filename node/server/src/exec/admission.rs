@@ -7,14 +7,11 @@
 //! script, a unit, and a blocked command that runs again. They differ only in their [`Demand`]. A new reason to refuse
 //! commands is a line in `state_forbids`.
 
-use std::mem;
-use std::sync::atomic::{AtomicUsize, Ordering};
-
 use commands::table::{CommandRef, Flags, Run, ServerCommand};
 use commands::{Args, CommandResult, Error, table};
 
-use crate::client::access::Access;
-use crate::client::connection::{Client, Role};
+use crate::client::connection::Client;
+use crate::client::permissions;
 use crate::client::subscriber_rules::subscriber_forbids;
 use crate::command::{Demand, OUT_OF_MEMORY, Obstacle};
 use crate::core::Core;
@@ -32,13 +29,14 @@ impl Core {
     #[inline(always)]
     pub fn check_client(&mut self, client: &Client, command: CommandRef, args: &Args<'_>) -> CommandResult {
         let is_restricted = command.flags & (table::PROTECTED | table::NO_MULTI) != 0;
-        if client.access != Access::Everything || is_restricted {
-            self.check_permissions(client, command, args)?;
+        if !client.may_run_everything() || is_restricted {
+            permissions::check_permissions(self, client, command, args)
+                .or_else(|error| self.telemetry.reject_command(command, error))?;
         }
-        if (client.subscriber || client.monitor || client.role == Role::Replica)
+        if (client.is_subscriber() || client.is_monitor() || client.is_replica())
             && let Some(error) = subscriber_forbids(client, command)
         {
-            return self.reject_command(command, error);
+            return self.telemetry.reject_command(command, error);
         }
         Ok(())
     }
@@ -68,21 +66,24 @@ impl Core {
     /// refused while files cannot be written.
     #[inline(always)]
     fn state_forbids(&self, flags: Flags, needs_disk: bool) -> Option<Error> {
-        if let Some(error) = self.loading_forbids(flags) {
+        if let Some(error) = self.loading.forbids(flags, self.data.is_replaying()) {
             return Some(error);
         }
-        if self.eviction.out_of_memory && flags & table::DENYOOM != 0 {
+        if self.eviction.is_out_of_memory() && flags & table::DENYOOM != 0 {
             return Some(OUT_OF_MEMORY);
         }
         if needs_disk {
-            if self.save_error_blocks_writes() {
+            if self.saves.blocks_writes(self.env.config()) {
                 return Some(SAVING_FAILS);
             }
-            if let Some(error) = self.aof_error() {
+            if let Some(error) = self.aof.error() {
                 return Some(error);
             }
         }
-        self.role_forbids(flags).or_else(|| self.busy_forbids(flags))
+        let follows_source = self.data.is_imported() && !self.data.is_replaying();
+        self.replication
+            .role_forbids(&self.env, flags, follows_source)
+            .or_else(|| self.scripting.busy_forbids(flags, self.coordinator.is_held()))
     }
 
     /// Whether there is any command that the state of this core forbids.
@@ -93,7 +94,7 @@ impl Core {
     /// Whether that may be so for any core with slots. If not, a client's core admits a command for its siblings without
     /// asking them.
     pub fn process_refuses_commands(&self) -> bool {
-        self.env.process().cores_refusing.load(Ordering::Relaxed) > 0 || self.owner_refuses_commands()
+        self.env.process().any_core_refuses() || self.owner_refuses_commands()
     }
 
     fn owner_refuses_commands(&self) -> bool {
@@ -104,26 +105,11 @@ impl Core {
     /// script cannot wait once it has begun, so it asks all cores beforehand as long as there is such a core.
     #[inline]
     pub fn publish_obstacles(&mut self) {
-        if self.env.process().ingress_port == 0 {
+        if !self.env.process().has_ingress() {
             return;
         }
-        let migrate = &self.migration.migrate;
-        let holds = self.pause.until_ms(self.env.now_ms()).is_some()
-            || !self.migration.exports.is_empty()
-            || migrate.migrating_keys.holds_any()
-            || migrate.idle_connections.len() > 0;
+        let holds = self.pause.until_ms(self.env.now_ms()).is_some() || self.migration.may_hold_writes();
         let refuses = self.owner_refuses_commands();
-        count_in(&self.env.process().cores_holding_writes, &mut self.coordinator.holds_writes, holds);
-        count_in(&self.env.process().cores_refusing, &mut self.coordinator.refuses, refuses);
+        self.coordinator.publish_obstacles(self.env.process(), holds, refuses);
     }
-}
-
-/// Keeps this core in `count` while it `belongs` there.
-#[inline]
-fn count_in(count: &AtomicUsize, is_counted: &mut bool, belongs: bool) {
-    match (mem::replace(is_counted, belongs), belongs) {
-        (false, true) => count.fetch_add(1, Ordering::Relaxed),
-        (true, false) => count.fetch_sub(1, Ordering::Relaxed),
-        _ => 0,
-    };
 }

@@ -2,7 +2,7 @@
 
 use base::Slot;
 use commands::table::{CommandRef, Group, Run};
-use commands::{Args, CommandResult, Ctx, Db, table};
+use commands::{Args, CommandResult, Ctx, table};
 use resp::Reply;
 use runtime::clock::TscInstant;
 
@@ -10,6 +10,11 @@ use crate::blocking::Blocked;
 use crate::client::exec_context::ExecContext;
 use crate::core::Core;
 use crate::exec::long_reply::Begun;
+use crate::keyspace;
+use crate::keyspace::HasKeyReader;
+use crate::propagation::HasBatchWriter;
+use crate::telemetry::CommandRun;
+use commands::DatabaseChange;
 
 impl Core {
     /// Runs a data command, counts it, and applies and propagates its effects. `slot` is that of all its keys, if they
@@ -41,67 +46,61 @@ impl Core {
             return Err(commands::error::SYNTAX);
         };
         if command.group == Group::Generic && self.cluster.has_open_slots() {
-            self.check_other_database(command, args, context)?;
+            self.key_reader().check_other_database(command, args, context)?;
         }
         let reads_every_key =
-            context.user.is_none_or(|user| self.may_read_every_key(user, context.db, command, args));
-        let (start, before, mark) = (self.telemetry.command_timer.begin(), reply.len(), reply.mark());
-        let selected = self.data.keys.select(context.db);
-        if self.data.snapshots.is_active() {
-            self.preserve_old_values(command, args, slot);
+            context.user.is_none_or(|user| self.access.may_read_every_key(user, context.db, command, args));
+        let (start, before, mark) = (self.telemetry.timer().begin(), reply.len(), reply.mark());
+        let selected = self.data.select(context.db);
+        if self.data.snapshots().is_active() {
+            self.data.preserve_old_values(command, args, slot, self.env.now_ms());
         }
         self.begin_batch();
         if command.group == Group::Generic {
-            self.prepare_other_database(command, args, context);
+            keyspace::prepare_other_database(self, command, args, context);
         }
-        if let Some(slot) = slot.filter(|_| self.telemetry.slot_stats.is_on() && !command.keys.is_empty()) {
-            self.telemetry.slot_stats.bill(slot);
+        if let Some(slot) = slot.filter(|_| self.telemetry.counts_slots() && !command.keys.is_empty()) {
+            self.telemetry.bill_slot(slot);
         }
-        self.data.effects.reset();
-        let mut ctx = Ctx {
-            db: Db::new(
-                &mut self.data.keys,
-                slot,
-                self.env.now_ms(),
-                &mut self.data.effects,
-                &mut self.data.garbage,
-                &self.data.settings,
-            )
-            .no_touch(context.no_touch),
-            reply,
-            settings: &self.data.settings,
-            random: &mut self.random,
-            origin: context.origin,
-            may_block: context.may_block,
-            reads_every_key,
-            // Later commands of its client may be queued behind a forwarded command, unless it came as a large request.
-            may_offload_decode: context.may_block && (context.reply_seq.is_none() || args.are_all_shared()),
-            decoded: &mut self.data.decoded,
-        };
+        let ctx = self.data.begin_command(args, slot, context, self.env.now_ms(), reply, &mut self.random);
+        let mut ctx = Ctx { reads_every_key, ..ctx };
         let outcome = handler(&mut ctx, args);
-        let is_complete = match self.data.effects.long_reply.take() {
+        let is_complete = match self.data.effects_mut().long_reply.take() {
             Some(rest) => self.complete_reply(&Begun { command, args, context, start, mark }, reply, rest),
-            None => outcome.is_err() || self.data.effects.block.is_none(),
+            None => outcome.is_err() || self.data.effects().block.is_none(),
         };
         // A command that blocks is counted when its wait ends.
         if is_complete {
             match context.counts {
-                true => self.count(command, args, start, outcome.is_err(), true),
-                false => drop(self.telemetry.stats.add_blocked_time(&command, start.elapsed_ns())),
+                true => {
+                    // A data command opens a batch of its own.
+                    let is_nested = self.propagation.batch().depth() > 1;
+                    self.telemetry.count_command(
+                        &self.env,
+                        CommandRun { command, args, start, failed: outcome.is_err(), is_nested },
+                    )
+                }
+                false => drop(self.telemetry.add_run_time(command, start.elapsed_ns())),
             }
-            self.note_hot_keys(command, args, start, reply.len() - before);
+            self.telemetry.record_hot_keys(
+                command,
+                args,
+                start,
+                reply.len() - before,
+                self.scripting.is_running(),
+            );
         }
-        self.log_large_reply(command, args, reply.len() - before);
+        self.telemetry.log_large_reply(&self.env, command, args, reply.len() - before);
         amend(self);
         self.apply_effects(command, args, slot, context, reply.proto, start);
         if context.tracks && command.has(table::READONLY) {
             self.remember_read(command, args, context.session);
         }
-        if self.data.effects.recording {
-            self.propagate_effects(command, args);
+        if self.data.is_recording() {
+            self.batch_writer().add_effects(command, args);
         }
         self.end_batch();
-        self.data.keys.select(selected);
+        self.data.select(selected);
         outcome
     }
 
@@ -116,18 +115,23 @@ impl Core {
         proto: resp::Proto,
         start: TscInstant,
     ) {
-        let effects = &mut self.data.effects;
-        self.data.dirty += effects.dirty;
-        self.telemetry.stats.hits += effects.hits;
-        self.telemetry.stats.misses += effects.misses;
-        self.telemetry.stats.expired_keys += effects.expired.len() as u64;
-        if effects.listening && effects.dirty > 0 {
-            self.migration.exports.command_wrote(context.db, &command, args);
+        let effects = self.data.effects();
+        self.telemetry.count_lookups(effects.hits, effects.misses);
+        self.telemetry.count_expired_keys(effects.expired.len());
+        let (dirty, is_observed) = (effects.dirty, effects.listening);
+        self.data.add_dirty(dirty);
+        if is_observed && dirty > 0 {
+            self.migration.command_wrote(context.db, &command, args);
         }
         self.notify_key_events(Some(context.session));
-        let effects = &mut self.data.effects;
+        let effects = self.data.effects_mut();
         if let Some(change) = effects.databases {
-            return self.change_databases(change);
+            keyspace::change_databases(self, change);
+            // The RDB file must not restore the flushed keys.
+            if change == DatabaseChange::FlushAll && !self.env.config().persistence.save.is_empty() {
+                self.saves.schedule();
+            }
+            return;
         }
         if let (Some(block), Some(slot)) = (effects.block.take(), slot) {
             let spent_ns = start.elapsed_ns();
@@ -137,7 +141,7 @@ impl Core {
             } else {
                 let args = (0..args.len()).map(|i| args.to_bytes(i)).collect();
                 let mut blocked = Blocked::new(command, args, slot, block, proto, context);
-                (blocked.spent_ns, blocked.bytes) = (spent_ns, self.telemetry.slot_stats.request_bytes());
+                (blocked.spent_ns, blocked.bytes) = (spent_ns, self.telemetry.request_bytes());
                 self.blocked.add(context.session, blocked);
                 self.update_event_recording();
                 self.offload_restore(context.session);

@@ -34,16 +34,19 @@ use commands::table::{CommandRef, Flags, Run, ServerCommand};
 use commands::{Args, CommandResult, Error, table};
 use runtime::clock::TscInstant;
 
-use crate::client::access::Access;
-use crate::client::connection::{Client, ReplyMode, Role};
+use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
+use crate::client::push::HasPusher;
 use crate::cluster_node::route;
 use crate::cluster_node::route::{CROSS_SLOT, KeySlots, Route, RouteFlags};
 use crate::command::{Demand, Obstacle};
 use crate::core::Core;
+use crate::eviction;
 use crate::exec::multi::{exec_flags, is_exec, passes_multi};
 use crate::exec::request::ResolvedRequest;
-use crate::process::listeners::ListenerKind;
+use crate::keyspace::HasKeyReader;
+use crate::migration;
+use crate::telemetry::CommandRun;
 
 /// Where a request runs.
 #[derive(Clone, Copy)]
@@ -70,51 +73,50 @@ impl Core {
     /// Runs one request of `client`, or queues, forwards, refuses or postpones it.
     pub fn run_request(&mut self, client: &mut Client, args: &Args<'_>, read: ResolvedRequest) {
         self.run_and_reply(client, args, read);
-        if !self.clients.deferred_pushes.is_empty() {
-            self.write_deferred_pushes(client);
+        if self.clients.has_deferred_pushes() {
+            let has_subscriptions = self.pubsub.of(client.index()).is_some();
+            self.pusher().write_deferred_pushes(client, has_subscriptions);
         }
     }
 
     /// Runs one request. A reply that is ready at once is written, unless CLIENT REPLY suppresses it.
     fn run_and_reply(&mut self, client: &mut Client, args: &Args<'_>, read: ResolvedRequest) {
-        self.clients.deferred_pushes.begin(client);
-        self.make_room();
-        if !self.clients.deferred_pushes.is_empty() {
+        self.clients.begin_command(client);
+        eviction::make_room(self);
+        if self.clients.has_deferred_pushes() {
             // Keys were evicted before the command ran, so their invalidation messages precede its reply.
-            self.write_deferred_pushes(client);
+            let has_subscriptions = self.pubsub.of(client.index()).is_some();
+            self.pusher().write_deferred_pushes(client, has_subscriptions);
         }
-        let mark = client.reply.mark();
-        let before = client.reply.len();
-        let had_places = client.reply_queue.is_some();
-        let asking = client.asking;
+        let mark = client.reply().mark();
+        let before = client.reply().len();
+        let had_places = client.has_reply_queue();
+        let asking = client.is_asking();
         if let Err(error) = self.check_and_run(client, args, read, asking) {
-            self.break_transaction(client);
+            client.break_transaction();
             client.discard_reply(mark, had_places);
-            let mark = client.reply.mark();
-            self.fail(&mut client.reply, mark, &error);
+            let mark = client.reply().mark();
+            self.telemetry.fail(client.reply_mut(), mark, &error);
         }
-        if client.paused {
+        if client.is_postponed() {
             // The request runs again later, under the same ASKING and CLIENT REPLY.
             return;
         }
         // ASKING covers the next command, or the whole next transaction.
         if asking && !client.in_multi() {
-            client.asking =
-                read.is_some_and(|(command, _)| matches!(command.run, Run::Server(ServerCommand::Asking)));
+            client.set_asking(
+                read.is_some_and(|(command, _)| matches!(command.run, Run::Server(ServerCommand::Asking))),
+            );
         }
-        if client.tracks_reads {
+        if client.tracks_reads() {
             self.end_caching(client, read.map(|(command, _)| command));
         }
         if client.is_muted() {
             client.discard_reply(mark, had_places);
         }
-        client.reply_mode = match client.reply_mode {
-            ReplyMode::SkipNext => ReplyMode::Skip,
-            ReplyMode::Skip if !client.blocked => ReplyMode::On,
-            answers => answers,
-        };
-        if self.telemetry.slot_stats.is_on() && !client.blocked {
-            self.telemetry.slot_stats.finish_request(client.reply.len().saturating_sub(before));
+        client.advance_reply_mode();
+        if self.telemetry.counts_slots() && !client.is_blocked() {
+            self.telemetry.finish_request(client.reply().len().saturating_sub(before));
         }
     }
 
@@ -128,21 +130,21 @@ impl Core {
         let Some((command, keys)) = read else {
             return self.reject_unknown(client, args);
         };
-        client.last_row = Some(command.id);
+        client.set_last_command(Some(command));
         self.check_client(client, command, args)?;
-        if client.import.is_some() {
+        if client.is_importing() {
             // The keys would be logged with the script, and be lost with it after the source has deleted them.
             if self.scripting.is_busy() {
                 return self.turn_away(client, command, Obstacle::Later);
             }
             if !matches!(command.run, Run::Server(ServerCommand::ClusterSyncslots)) {
-                self.run_import(client, command, keys, args);
+                migration::run_import(self, client, command, keys, args);
                 return Ok(());
             }
         }
         let place = match self.place(client, command, args, keys, asking) {
             Ok(place) => place,
-            Err(error) => return self.reject_command(command, error),
+            Err(error) => return self.telemetry.reject_command(command, error),
         };
         let mut demand = Demand::request(command, self.flags_of(command, args));
         if client.in_multi() {
@@ -154,7 +156,7 @@ impl Core {
         match self.check_place(client, demand, args, place) {
             Ok(()) => {}
             // A failover and a shutdown wait for what replicas acknowledge.
-            Err(Obstacle::Later) if client.role == Role::Replica => {}
+            Err(Obstacle::Later) if client.is_replica() => {}
             Err(obstacle) => return self.turn_away(client, command, obstacle),
         }
         match (place, command.run) {
@@ -162,9 +164,7 @@ impl Core {
             (Place::Sibling { core, slot, asking }, _) => {
                 self.forward(client, command, args, slot, core, asking)
             }
-            _ if client.listener == ListenerKind::Ingress => {
-                self.run_for_ingress(client, command, args, place.slot())
-            }
+            _ if client.is_ingress() => self.run_for_ingress(client, command, args, place.slot()),
             _ => self.run_here(client, command, args, place.slot()),
         }
     }
@@ -179,7 +179,7 @@ impl Core {
         keys: KeySlots,
         asking: bool,
     ) -> Result<Place, Error> {
-        let is_ingress = client.listener == ListenerKind::Ingress;
+        let is_ingress = client.is_ingress();
         let slot = match keys {
             _ if is_ingress && self.may_use_any_core(command, args, keys) => return Ok(Place::AnyCore),
             KeySlots::None => return Ok(Place::Here(None)),
@@ -197,9 +197,9 @@ impl Core {
             return Ok(Place::Sibling { core, slot, asking: false });
         }
         // READONLY does not let a replica run a script that may write: it goes to the master.
-        let readonly = client.readonly && self.flags_of(command, args) & table::WRITE == 0;
+        let readonly = client.is_readonly() && self.flags_of(command, args) & table::WRITE == 0;
         let route_flags = RouteFlags { asking, readonly, transport: client.transport() };
-        match self.route(command, args, client.db, slot, route_flags) {
+        match self.key_reader().route(command, args, client.db(), slot, route_flags) {
             Route::Here => {}
             elsewhere => match self.sibling_of(client, &elsewhere) {
                 Some(_) if stays => {}
@@ -211,7 +211,7 @@ impl Core {
                 }
             },
         }
-        self.telemetry.slot_stats.bill(slot);
+        self.telemetry.bill_slot(slot);
         Ok(Place::Here(Some(slot)))
     }
 
@@ -225,14 +225,19 @@ impl Core {
         place: Place,
     ) -> Result<(), Obstacle> {
         // Earlier commands of the client may still be following the slot.
-        let is_moving = |slot| self.migration.barrier.holds(slot) && client.reply_queue.is_some();
+        let is_moving = |slot| self.migration.waits_for_barrier(slot) && client.has_reply_queue();
         match place {
             Place::Here(slot) => self.check_owner(
                 demand,
-                slot.is_some_and(|slot| is_moving(slot) || self.migration_holds(slot, demand.command, args)),
+                slot.is_some_and(|slot| {
+                    is_moving(slot)
+                        || self
+                            .migration
+                            .holds_command(slot, demand.command, args, || self.flags_of(demand.command, args))
+                }),
             ),
             // The owners of the keys do their own checks. A pause of this core holds its clients, wherever their keys are.
-            _ => match self.loading_forbids(demand.flags) {
+            _ => match self.loading.forbids(demand.flags, self.data.is_replaying()) {
                 Some(error) => Err(Obstacle::State(error)),
                 None if self.pause.holds(demand.flags, self.env.now_ms()) => Err(Obstacle::Later),
                 None if place.slot().is_some_and(is_moving) => Err(Obstacle::Later),
@@ -265,17 +270,17 @@ impl Core {
     ) -> CommandResult {
         let (error, is_redirection) = match obstacle {
             Obstacle::Later => {
-                client.paused = true;
+                client.postpone();
                 return Ok(());
             }
             Obstacle::State(error) => (error, false),
             Obstacle::Route(error) => (error, true),
         };
         if !is_exec(command) || !client.in_multi() {
-            return self.reject_command(command, error);
+            return self.telemetry.reject_command(command, error);
         }
         let aborted = server_commands::abort_exec(self, client, command, &error);
-        self.reject_command(command, if is_redirection { error } else { aborted })
+        self.telemetry.reject_command(command, if is_redirection { error } else { aborted })
     }
 
     /// The flags of a command that runs now: those of its table row, or those that a script declares.
@@ -290,8 +295,8 @@ impl Core {
     /// The sibling core to which a command of an ingress client is forwarded, if any.
     pub fn sibling_of(&self, client: &Client, route: &Route) -> Option<u16> {
         match route {
-            Route::Node(node) | Route::Ask(node) if client.listener == ListenerKind::Ingress => {
-                self.core_of_node(*node)
+            Route::Node(node) | Route::Ask(node) if client.is_ingress() => {
+                route::core_of_node(&self.cluster, *node)
             }
             _ => None,
         }
@@ -300,28 +305,21 @@ impl Core {
     /// Handles a request without a table row: an unknown command or a wrong number of arguments. Closes the connection
     /// on POST and `Host:`, which are signs of cross-protocol scripting.
     fn reject_unknown(&mut self, client: &mut Client, args: &Args<'_>) -> CommandResult {
-        client.last_row = None;
+        client.set_last_command(None);
         if let Some(command) = table::find(args[0]) {
-            self.telemetry.stats.command(&command).rejected += 1;
+            self.telemetry.count_rejected(command);
         }
         if args[0].eq_ignore_ascii_case(b"post") || args[0].eq_ignore_ascii_case(b"host:") {
             runtime::log::warning!(
                 "Possible SECURITY ATTACK detected. It looks like somebody is sending POST or Host: commands \
                  to Redis. This is likely due to an attacker attempting to use Cross Protocol Scripting to \
                  compromise your Redis instance. Connection from {} aborted.",
-                client.peer
+                client.peer()
             );
             client.shut();
             return Ok(());
         }
         CommandRef::resolve(args).map(drop)
-    }
-
-    /// Makes the next EXEC fail, if the client is between MULTI and EXEC.
-    fn break_transaction(&self, client: &mut Client) {
-        if let Some(transaction) = &mut client.transaction {
-            transaction.has_errors |= transaction.queueing;
-        }
     }
 
     /// Runs a command that passed all checks, then the blocked clients that it unblocked.
@@ -334,22 +332,23 @@ impl Core {
         slot: Option<Slot>,
     ) -> CommandResult {
         let context = self.exec_context(client);
-        let before = self.telemetry.stats.commands;
-        let noted = self.telemetry.commandlog.mark();
-        self.log_large_request(command, args);
-        if self.telemetry.commandlog.mark() != noted {
-            self.telemetry.commandlog.set_client(noted, &client.peer, &client.name);
-        }
+        let before = self.telemetry.commands_processed();
+        let noted = self.telemetry.log_mark();
+        self.telemetry.log_large_request(&self.env, command, args);
+        self.telemetry.set_log_client(noted, client.peer(), client.name());
         let outcome = self.call_once(client, command, args, slot, context);
         // Includes the commands of a transaction or script. A command that blocks is counted when its wait ends.
-        client.commands += self.telemetry.stats.commands.saturating_sub(before);
-        client.blocked |= !self.blocked.is_empty() && self.blocked.get(context.session).is_some();
-        client.blocked |= self.data.snapshots.replies.blocks(context.session);
-        if self.data.effects.recording {
-            client.write_offset = self.replication.offset();
+        client.count_commands(self.telemetry.commands_processed().saturating_sub(before));
+        if !self.blocked.is_empty() && self.blocked.get(context.session).is_some()
+            || self.data.has_long_reply_for(context.session)
+        {
+            client.block();
+        }
+        if self.data.is_recording() {
+            client.set_write_offset(self.replication.offset());
         }
         // Serving others may serve this client too, which must be back in the table for that.
-        if !client.blocked {
+        if !client.is_blocked() {
             self.serve_blocked();
         }
         outcome
@@ -365,38 +364,42 @@ impl Core {
         slot: Option<Slot>,
         context: ExecContext,
     ) -> CommandResult {
-        let noted = self.telemetry.commandlog.mark();
-        self.clients.deferred_pushes.begin(client);
+        let noted = self.telemetry.log_mark();
+        self.clients.begin_command(client);
         let outcome = match command.run {
-            Run::Data(_) if self.coordinator.is_open => {
-                self.run_data_in_unit(&mut client.reply, command, args, context)
+            Run::Data(_) if self.coordinator.is_open() => {
+                self.run_data_in_unit(client.reply_mut(), command, args, context)
             }
-            Run::Data(_) => self.run_data(&mut client.reply, command, args, slot, context),
+            Run::Data(_) => self.run_data(client.reply_mut(), command, args, slot, context),
             Run::Server(kind) => {
                 // Commands that this one runs in turn are timed on their own.
-                self.telemetry.command_timer.stop();
-                let (start, before) = (TscInstant::now(), client.reply.len());
-                let stood = self.scripting.is_suspended();
+                self.telemetry.timer().stop();
+                let (start, before) = (TscInstant::now(), client.reply().len());
+                let was_suspended = self.scripting.is_suspended();
                 let outcome = self.run_server_command(client, kind, command, args, context);
-                if stood || !self.scripting.is_suspended() {
-                    let bytes_out = client.reply.len().saturating_sub(before);
-                    self.count_server_command(command, args, start, outcome.is_err(), bytes_out);
+                if was_suspended || !self.scripting.is_suspended() {
+                    let bytes_out = client.reply().len().saturating_sub(before);
+                    let run = CommandRun {
+                        command,
+                        args,
+                        start,
+                        failed: outcome.is_err(),
+                        is_nested: self.propagation.batch().depth() > 0,
+                    };
+                    self.telemetry.count_server_command(
+                        &self.env,
+                        run,
+                        bytes_out,
+                        self.scripting.is_running(),
+                    );
                 }
                 outcome
             }
             Run::Container => Err(commands::error::wrong_arity(command.name)),
         };
         self.notify_monitors(client, command, args, self.env.index());
-        if self.telemetry.commandlog.mark() != noted {
-            self.telemetry.commandlog.set_client(noted, &client.peer, &client.name);
-        }
+        self.telemetry.set_log_client(noted, client.peer(), client.name());
         outcome
-    }
-
-    /// Counts an error and replies with it.
-    pub fn reply_error(&mut self, client: &mut Client, error: &Error) {
-        self.telemetry.stats.error(error.code());
-        client.reply.error(error.as_str());
     }
 }
 
@@ -404,16 +407,16 @@ impl Core {
     /// The context for commands sent by `client` itself.
     #[inline(always)]
     pub fn exec_context(&self, client: &Client) -> ExecContext {
-        let user = (client.access != Access::Everything).then(|| client.user.id());
-        let session = self.session(client);
-        let tracks = client.tracks_reads && self.tracking.remembers(client.index);
+        let user = (!client.may_run_everything()).then(|| client.user().id());
+        let session = client.session();
+        let tracks = client.tracks_reads() && self.tracking.remembers(client.index());
         ExecContext {
             session,
             reply_seq: None,
-            db: client.db,
+            db: client.db(),
             origin: client.origin(),
             may_block: true,
-            no_touch: client.no_touch,
+            no_touch: client.is_no_touch(),
             user,
             tracks,
             counts: true,

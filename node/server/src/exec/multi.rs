@@ -7,14 +7,13 @@ use commands::{Args, CommandResult};
 use store::DbIndex;
 
 use crate::client::connection::Client;
-use crate::client::pause::MAY_WRITE;
 use crate::client::transaction::{Queued, Transaction};
 use crate::cluster_node::route;
 use crate::cluster_node::route::{CROSS_SLOT, KeysPresent, Route, RouteFlags};
 use crate::command::{Demand, OUT_OF_MEMORY, Obstacle};
+use crate::coordinator::Coordinate;
 use crate::core::Core;
 use crate::exec::Place;
-use crate::process::listeners::ListenerKind;
 
 impl Core {
     /// Queues a command between MULTI and EXEC, unless it would be refused now.
@@ -33,25 +32,23 @@ impl Core {
         };
         match admitted {
             Err(Obstacle::State(error) | Obstacle::Route(error)) => {
-                return self.reject_command(command, error);
+                return self.telemetry.reject_command(command, error);
             }
-            _ if self.eviction.out_of_memory => return self.reject_command(command, OUT_OF_MEMORY),
+            _ if self.eviction.is_out_of_memory() => {
+                return self.telemetry.reject_command(command, OUT_OF_MEMORY);
+            }
             // It is EXEC that waits.
             Ok(()) | Err(Obstacle::Later) => {}
         }
-        let Some(transaction) = &mut client.transaction else { return Ok(()) };
-        if place.slot().is_some_and(|slot| *transaction.slot.get_or_insert(slot) != slot) {
-            transaction.cross_slot = true;
-        }
-        transaction.queue.push(Queued::new(command, flags, args));
-        client.reply.simple("QUEUED");
+        client.open_transaction().push(Queued::new(command, flags, args), place.slot());
+        client.reply_mut().simple("QUEUED");
         Ok(())
     }
 
     fn ask_owners(&mut self, client: &Client, demand: Demand, args: &Args<'_>) -> Result<(), Obstacle> {
-        self.begin_unit(true).map_err(Obstacle::State)?;
+        self.begin_cross_core(true).map_err(Obstacle::State)?;
         let admitted = self.admit(demand, args, self.exec_context(client));
-        self.end_unit(true);
+        self.end_cross_core(true);
         admitted
     }
 
@@ -71,26 +68,26 @@ impl Core {
     /// The sibling that gets the client's transaction, and its slot. `None` if it may run here, or if EXEC has an error
     /// of its own to reply.
     fn place_transaction(&self, client: &Client, exec: CommandRef) -> Result<Option<(u16, Slot)>, Obstacle> {
-        let Some(transaction) = client.transaction.as_deref().filter(|t| t.queueing && !t.has_errors) else {
+        let Some(transaction) = client.transaction().filter(|t| t.is_queueing() && !t.has_errors()) else {
             return Ok(None);
         };
-        if transaction.cross_slot {
+        if transaction.is_cross_slot() {
             return Err(Obstacle::Route(CROSS_SLOT));
         }
         let mut is_migrating = false;
-        if let Some(slot) = transaction.slot {
+        if let Some(slot) = transaction.slot() {
             let sibling = self.route_transaction(client, transaction, exec, slot)?;
-            if client.listener == ListenerKind::Ingress && self.migration.barrier.holds(slot) {
+            if client.is_ingress() && self.migration.waits_for_barrier(slot) {
                 return Err(Obstacle::Later);
             }
             if let Some(core) = sibling {
                 return Ok(Some((core, slot)));
             }
-            is_migrating = transaction.may_write() && self.migration.migrate.migrating_keys.holds_slot(slot);
+            is_migrating = transaction.has_writes() && self.migration.holds_writes_in(slot);
         }
         let check =
             |queued: &Queued| self.check_owner(Demand::request(queued.command, queued.flags), is_migrating);
-        transaction.queue.iter().try_for_each(check).map(|()| None)
+        transaction.queue().iter().try_for_each(check).map(|()| None)
     }
 
     /// The sibling that serves the slot of a transaction; `None` for this core.
@@ -101,11 +98,14 @@ impl Core {
         exec: CommandRef,
         slot: Slot,
     ) -> Result<Option<u16>, Obstacle> {
-        let writes = transaction.queue.iter().find(|q| q.command.has(commands::table::WRITE));
-        let sample = writes.or(transaction.queue.first()).map_or(exec, |queued| queued.command);
-        let route_flags =
-            RouteFlags { asking: client.asking, readonly: client.readonly, transport: client.transport() };
-        let presence = || self.present_keys(client.db, transaction, slot);
+        let writes = transaction.queue().iter().find(|q| q.command.has(commands::table::WRITE));
+        let sample = writes.or(transaction.queue().first()).map_or(exec, |queued| queued.command);
+        let route_flags = RouteFlags {
+            asking: client.is_asking(),
+            readonly: client.is_readonly(),
+            transport: client.transport(),
+        };
+        let presence = || self.present_keys(client.db(), transaction, slot);
         match route::route(&self.cluster, sample.command, slot, route_flags, presence) {
             Route::Here => Ok(None),
             elsewhere => self.sibling_of(client, &elsewhere).map(Some).ok_or_else(|| {
@@ -117,27 +117,21 @@ impl Core {
     /// Which keys of the queued commands exist on this core.
     fn present_keys<'a>(&self, db: DbIndex, transaction: &'a Transaction, slot: Slot) -> KeysPresent<'a> {
         let mut presence = KeysPresent::default();
-        for queued in &transaction.queue {
+        for queued in transaction.queue() {
             let words = queued.words();
             // A command with malformed key arguments is refused when it runs.
             let _ = queued.command.each_key(&Args::new(&words), &mut |i| {
-                presence.add(words[i], self.data.keys.get_in(db, slot, words[i]).is_some());
+                presence.add(words[i], self.data.keys().get_in(db, slot, words[i]).is_some());
             });
         }
         presence
     }
 }
 
-impl Transaction {
-    fn may_write(&self) -> bool {
-        self.queue.iter().any(|queued| queued.flags & MAY_WRITE != 0)
-    }
-}
-
 /// The flags that EXEC gets from its transaction. A pause holds it back if that writes. Whether the writes are refused
 /// is for the owners of their keys to say.
 pub fn exec_flags(client: &Client) -> Flags {
-    let writes = client.transaction.as_deref().is_some_and(Transaction::may_write);
+    let writes = client.transaction().is_some_and(Transaction::has_writes);
     if writes { commands::table::MAY_REPLICATE } else { 0 }
 }
 

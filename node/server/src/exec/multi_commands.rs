@@ -11,9 +11,10 @@ use resp::Reply;
 
 use crate::client::call::Call;
 use crate::client::exec_context::ExecContext;
+use crate::client::permissions;
 use crate::client::transaction::{EXEC_ABORT, Queued, Transaction, exec_abort_for};
 use crate::core::Core;
-use crate::process::listeners::ListenerKind;
+use crate::keyspace;
 use crate::scripts::RemainingExec;
 
 const NESTED_MULTI: Error = Error::new("ERR MULTI calls can not be nested");
@@ -29,8 +30,8 @@ pub fn multi(call: &mut Call<'_>) -> CommandResult {
     if call.client.in_multi() {
         return Err(NESTED_MULTI);
     }
-    call.client.transaction.get_or_insert_default().queueing = true;
-    call.client.reply.ok();
+    call.client.begin_multi();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
@@ -39,22 +40,22 @@ pub fn watch(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if call.client.in_multi() {
         return Err(WATCH_IN_MULTI);
     }
-    if call.client.listener == ListenerKind::Ingress {
+    if call.client.is_ingress() {
         return core.watch_on_process(call.client, call.command, call.args);
     }
-    call.client.transaction.get_or_insert_default().watches = true;
-    let session = core.session(call.client);
+    call.client.open_transaction().watch_here();
+    let session = call.client.session();
     for key in &call.args[1..] {
-        core.watch_key(session, call.client.db, key_slot(key), key);
+        keyspace::watch_key(core, session, call.client.db(), key_slot(key), key);
     }
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
 /// UNWATCH
 pub fn unwatch(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     forget_watches(core, call);
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
@@ -64,14 +65,14 @@ pub fn discard(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         return Err(DISCARD_WITHOUT_MULTI);
     }
     drop_transaction(core, call);
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
 /// Drops the queued commands and forgets the watched keys.
 pub fn drop_transaction(core: &mut Core, call: &mut Call<'_>) {
     forget_watches(core, call);
-    call.client.transaction = None;
+    call.client.take_transaction();
 }
 
 /// Drops the transaction, because EXEC is refused for `reason`. Returns the error that EXEC replies.
@@ -81,14 +82,14 @@ pub fn abort_exec(core: &mut Core, call: &mut Call<'_>, reason: &Error) -> Error
 }
 
 fn forget_watches(core: &mut Core, call: &mut Call<'_>) {
-    let Some(transaction) = &mut call.client.transaction else { return };
-    let watches = std::mem::take(&mut transaction.watches);
-    for sibling in std::mem::take(&mut transaction.watched_siblings) {
+    let Some(transaction) = call.client.transaction_mut() else { return };
+    let watches = transaction.unwatch_here();
+    for sibling in transaction.unwatch_siblings() {
         core.forget_remote(call.client, sibling);
     }
     if watches {
-        let session = core.session(call.client);
-        core.end_watches(session);
+        let session = call.client.session();
+        keyspace::end_watches(core, session);
     }
 }
 
@@ -97,14 +98,14 @@ pub fn exec(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if !call.client.in_multi() {
         return Err(EXEC_WITHOUT_MULTI);
     }
-    if call.client.transaction.as_ref().is_some_and(|t| t.has_errors) {
+    if call.client.transaction().is_some_and(|t| t.has_errors()) {
         drop_transaction(core, call);
         return Err(EXEC_ABORT);
     }
-    let Some(transaction) = call.client.transaction.take() else { return Ok(()) };
-    let changed_here = transaction.watches && core.end_watches(core.session(call.client));
-    if changed_here || transaction.changed_at_sibling {
-        call.client.reply.null_array();
+    let Some(transaction) = call.client.take_transaction() else { return Ok(()) };
+    let changed_here = transaction.watches_here() && keyspace::end_watches(core, call.client.session());
+    if changed_here || transaction.has_changed_at_sibling() {
+        call.client.reply_mut().null_array();
         return Ok(());
     }
     run_queue(core, call, *transaction);
@@ -113,25 +114,25 @@ pub fn exec(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 
 fn run_queue(core: &mut Core, call: &mut Call<'_>, transaction: Transaction) {
     // MULTI names no key, so its bytes are counted for the slot of EXEC.
-    core.telemetry.slot_stats.add_request_bytes(b"*1\r\n$5\r\nmulti\r\n".len());
+    core.telemetry.add_request_bytes(b"*1\r\n$5\r\nmulti\r\n".len());
     // A script of another client may be suspended. Commands that are allowed meanwhile do not wait for it.
-    let stood = core.scripting.is_suspended();
+    let was_suspended = core.scripting.is_suspended();
     core.begin_batch();
-    call.client.reply.array(transaction.queue.len());
-    let mut queue: VecDeque<Queued> = transaction.queue.into();
+    call.client.reply_mut().array(transaction.queue().len());
+    let slot = transaction.slot();
+    let mut queue: VecDeque<Queued> = transaction.into_queue().into();
     while let Some(queued) = queue.pop_front() {
         let words = queued.words();
         let args = Args::from_buffers(&words, &queued.args);
-        let mark = call.client.reply.mark();
+        let mark = call.client.reply().mark();
         let context = ExecContext { may_block: false, ..core.exec_context(call.client) };
-        let slot = transaction.slot;
-        let permitted = core.permit_in_exec(call.client, queued.command, &args);
+        let permitted = permissions::permit_in_exec(core, call.client, queued.command, &args);
         let outcome =
             permitted.and_then(|()| core.call_once(call.client, queued.command, &args, slot, context));
         if let Err(error) = outcome {
-            core.fail(&mut call.client.reply, mark, &error);
+            core.telemetry.fail(call.client.reply_mut(), mark, &error);
         }
-        if !stood && core.scripting.is_suspended() {
+        if !was_suspended && core.scripting.is_suspended() {
             // The replies so far are in the client's buffer. The rest follows when the script has finished.
             let reply = Reply::new(call.client.proto());
             return core.keep_exec(RemainingExec { queue, slot, reply });

@@ -13,18 +13,23 @@ use resp::{Limits, ProtocolError};
 use runtime::log::verbose;
 use smallvec::SmallVec;
 
-use crate::client::access::Access;
-use crate::client::connection::{Client, Closing, Role};
+use crate::client::connection::{Client, Closing};
 use crate::client::input::{Input, Next};
 use crate::cluster_node::route;
 use crate::cluster_node::route::KeySlots;
 use crate::core::Core;
-use crate::exec::prefetch_batch;
-use crate::exec::prefetch_batch::{PrefetchBatch, PrefetchKey};
+use crate::prefetch;
+use crate::prefetch::HasPrefetcher;
+use crate::prefetch::PrefetchBatch;
+use crate::prefetch::PrefetchKey;
+use crate::prefetch::Prefetcher;
+use crate::process::env::Env;
+use crate::replication;
+use crate::telemetry::Telemetry;
 use crate::tls::session::TlsSession;
 
 /// Maximum number of requests parsed ahead.
-const READ_AHEAD: usize = prefetch_batch::REQUESTS;
+const READ_AHEAD: usize = prefetch::REQUESTS;
 
 /// Arguments of one request. Nearly all fit without an allocation.
 type Words<'a> = SmallVec<[&'a [u8]; 6]>;
@@ -50,6 +55,32 @@ struct Batch<'a> {
 }
 
 impl<'a> Batch<'a> {
+    /// Parses up to [`READ_AHEAD`] complete requests at the start of `data` and prefetches their keys.
+    fn read(&mut self, data: &'a [u8], limits: &Limits, prefetcher: &Prefetcher<'_>) {
+        let (mut prefetch, mut at) = (PrefetchBatch::default(), 0);
+        self.words.clear();
+        self.requests.clear();
+        while self.requests.len() < READ_AHEAD {
+            let start = self.words.len();
+            let Some(length) = resp::parse_complete(&data[at..], limits, |word| self.words.push(word)) else {
+                self.words.truncate(start);
+                break;
+            };
+            at += length;
+            let before = self.requests.len().checked_sub(1);
+            let before = before.map(|before| (self.args(before)[0], self.requests[before].read));
+            let words = &self.words[start..];
+            let read = resolve_request(&Args::new(words), before);
+            if let Some(wanted) = read.and_then(|(command, keys)| PrefetchKey::of(command, keys, words)) {
+                prefetcher.prefetch_slot_of(&mut prefetch, wanted);
+            }
+            self.requests.push(ParsedRequest { words: self.words.len(), bytes: at, read });
+        }
+        if self.requests.len() > 1 {
+            prefetcher.prefetch_entries(&prefetch);
+        }
+    }
+
     /// The arguments of request `i`.
     #[inline]
     fn args(&self, i: usize) -> Args<'_> {
@@ -61,18 +92,17 @@ impl<'a> Batch<'a> {
 impl Core {
     /// Takes received bytes of `client` and runs the complete requests in them.
     pub fn receive(&mut self, client: &mut Client, data: &[u8]) {
-        if client.role == Role::Master {
-            return self.receive_stream(client, data);
+        if client.is_master() {
+            return replication::receive_stream(self, client, data);
         }
-        self.scheduler.coalescer.received(client.active_ms != self.env.now_ms());
-        client.active_ms = self.env.now_ms();
-        client.bytes_in += data.len() as u64;
-        self.telemetry.stats.net_input_bytes += data.len() as u64;
-        if client.input.is_none() && client.may_run() {
+        self.scheduler.received(client.active_ms() != self.env.now_ms());
+        client.count_input(data.len(), self.env.now_ms());
+        self.telemetry.count_input(data.len());
+        if !client.has_input() && client.may_run() {
             self.run_in_place(client, data);
         } else if client.is_served() {
-            client.input.get_or_insert_default().append(data);
-            self.check_query_buffer(client);
+            client.append_input(data);
+            check_query_buffer(&self.env, &mut self.telemetry, client);
             self.run_input(client);
         }
     }
@@ -83,25 +113,20 @@ impl Core {
         client.secure = Some(secure);
         match fed {
             Ok(true) => {}
-            Ok(false) => self.peer_closed(client),
+            Ok(false) => client.peer_closed(),
             Err(error) => {
-                verbose!("Error accepting a client connection: {error} (addr={})", client.peer);
+                verbose!("Error accepting a client connection: {error} (addr={})", client.peer());
                 // The TLS alert that reports the error is still to be sent.
                 client.closing = client.closing.max(Closing::AfterReply);
             }
         }
     }
 
-    fn limits(&self, client: &Client) -> Limits {
-        let bulk_max = self.env.config().limits.proto_max_bulk_len as i64;
-        Limits { bulk_max, authenticated: client.access != Access::NotLoggedIn }
-    }
-
     /// Runs the requests in `data`. What is left is copied to the client's input buffer.
     fn run_in_place(&mut self, client: &mut Client, data: &[u8]) {
         let rest = &data[self.run_complete(client, data)..];
         if client.is_served() && !rest.is_empty() {
-            client.input = Some(Box::new(Input::with_rest(rest)));
+            client.keep_input(Box::new(Input::with_rest(rest)));
             self.run_input(client);
         }
     }
@@ -110,42 +135,14 @@ impl Core {
     fn run_complete(&mut self, client: &mut Client, data: &[u8]) -> usize {
         let (mut ran, mut batch) = (0, Batch::default());
         while client.may_run() {
-            self.read_ahead(client, &data[ran..], &mut batch);
+            batch.read(&data[ran..], &limits(&self.env, client), &self.prefetcher());
             ran += self.run_batch(client, &batch);
             if batch.requests.len() < READ_AHEAD || ran == data.len() {
                 break;
             }
-            self.yield_if_long(client);
+            self.clients.yield_if_long(client, &self.scheduler);
         }
         ran
-    }
-
-    /// Parses up to [`READ_AHEAD`] complete requests at the start of `data` and prefetches their keys.
-    fn read_ahead<'a>(&self, client: &Client, data: &'a [u8], batch: &mut Batch<'a>) {
-        let limits = self.limits(client);
-        let (mut prefetch, mut at) = (PrefetchBatch::default(), 0);
-        batch.words.clear();
-        batch.requests.clear();
-        while batch.requests.len() < READ_AHEAD {
-            let start = batch.words.len();
-            let Some(length) = resp::parse_complete(&data[at..], &limits, |word| batch.words.push(word))
-            else {
-                batch.words.truncate(start);
-                break;
-            };
-            at += length;
-            let before = batch.requests.len().checked_sub(1);
-            let before = before.map(|before| (batch.args(before)[0], batch.requests[before].read));
-            let words = &batch.words[start..];
-            let read = resolve_request(&Args::new(words), before);
-            if let Some(wanted) = read.and_then(|(command, keys)| PrefetchKey::of(command, keys, words)) {
-                self.prefetch_slot_of(&mut prefetch, wanted);
-            }
-            batch.requests.push(ParsedRequest { words: batch.words.len(), bytes: at, read });
-        }
-        if batch.requests.len() > 1 {
-            self.prefetch_entries(&prefetch);
-        }
     }
 
     /// Runs a batch in order and returns the length of the requests that ran. It stops early if the client may not run
@@ -156,23 +153,23 @@ impl Core {
             if !client.may_run() {
                 break;
             }
-            self.telemetry.slot_stats.begin(request.bytes - ran);
+            self.telemetry.begin_request(request.bytes - ran);
             self.run_request(client, &batch.args(i), request.read);
-            self.telemetry.command_timer.next_follows();
+            self.telemetry.timer().next_follows();
             // A paused request is not consumed: it runs again later.
-            if client.paused {
+            if client.is_postponed() {
                 break;
             }
             ran = request.bytes;
             client.ready_mut().split_long_output();
         }
-        self.telemetry.command_timer.stop();
+        self.telemetry.timer().stop();
         ran
     }
 
     /// Runs the complete requests in the client's input buffer.
     pub fn run_input(&mut self, client: &mut Client) {
-        let Some(mut input) = client.input.take() else { return };
+        let Some(mut input) = client.take_input() else { return };
         let mut ran = 0;
         loop {
             if let Some(bytes) = input.unparsed() {
@@ -182,50 +179,34 @@ impl Core {
             if !client.may_run() {
                 break;
             }
-            match input.next(&self.limits(client)) {
+            match input.next(&limits(&self.env, client)) {
                 Ok(Next::Request) => {
                     let (bytes, parser) = input.request();
-                    self.telemetry.slot_stats.begin(input.request_len());
+                    self.telemetry.begin_request(input.request_len());
                     {
                         let words: Words<'_> = parser.args(bytes).collect();
                         let args = Args::from_parser(&words, parser);
                         self.run_request(client, &args, resolve_request(&args, None));
                     }
                     // A paused request is not consumed: it runs again later.
-                    if !client.paused {
+                    if !client.is_postponed() {
                         input.advance();
                         self.send_large_request();
                     }
                     client.ready_mut().split_long_output();
                     ran += 1;
                     if ran % READ_AHEAD == 0 {
-                        self.yield_if_long(client);
+                        self.clients.yield_if_long(client, &self.scheduler);
                     }
                 }
                 Ok(Next::Empty) => input.advance(),
                 Ok(Next::Incomplete) => break,
-                Err(error) => self.protocol_error(client, error),
+                Err(error) => protocol_error(&mut self.telemetry, client, error),
             }
         }
         if !input.is_empty() && client.is_served() {
-            client.input = Some(input);
-            self.check_query_buffer(client);
-        }
-    }
-
-    fn protocol_error(&mut self, client: &mut Client, error: ProtocolError) {
-        verbose!("Protocol error ({error}) from client: {}", client.peer);
-        self.reply_error(client, &commands::Error::text(format!("ERR Protocol error: {error}")));
-        client.closing = Closing::AfterReply;
-    }
-
-    /// Closes a client whose unfinished request exceeds `client-query-buffer-limit`.
-    fn check_query_buffer(&mut self, client: &mut Client) {
-        let len = client.input.as_ref().map_or(0, |input| input.len());
-        if len > self.env.config().limits.client_query_buffer_limit {
-            runtime::log::warning!("Closing client that reached max query buffer length: {}", client.peer);
-            self.telemetry.stats.query_buffer_disconnections += 1;
-            client.shut();
+            client.keep_input(input);
+            check_query_buffer(&self.env, &mut self.telemetry, client);
         }
     }
 }
@@ -245,4 +226,23 @@ fn resolve_request(args: &Args<'_>, before: Option<(&[u8], ResolvedRequest)>) ->
         None => CommandRef::resolve(args).ok()?,
     };
     Some((command, route::keys_of(&command, args)))
+}
+
+fn limits(env: &Env, client: &Client) -> Limits {
+    Limits { bulk_max: env.config().limits.proto_max_bulk_len as i64, authenticated: client.is_logged_in() }
+}
+
+fn protocol_error(telemetry: &mut Telemetry, client: &mut Client, error: ProtocolError) {
+    verbose!("Protocol error ({error}) from client: {}", client.peer());
+    telemetry.reply_error(client.reply_mut(), &commands::Error::text(format!("ERR Protocol error: {error}")));
+    client.close(Closing::AfterReply);
+}
+
+/// Closes a client whose unfinished request exceeds `client-query-buffer-limit`.
+fn check_query_buffer(env: &Env, telemetry: &mut Telemetry, client: &mut Client) {
+    if client.input_len() > env.config().limits.client_query_buffer_limit {
+        runtime::log::warning!("Closing client that reached max query buffer length: {}", client.peer());
+        telemetry.count_query_buffer_disconnection();
+        client.shut();
+    }
 }

@@ -16,6 +16,7 @@ use crate::client::handlers::{acl, client, connection};
 use crate::cluster_node::maintenance;
 use crate::core::Core;
 use crate::exec::multi_commands;
+use crate::keyspace;
 use crate::migration::{atomic, migrate};
 use crate::process::session::SessionId;
 use crate::pubsub::Kind;
@@ -110,12 +111,12 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         | ServerCommand::ClusterSetConfigEpoch
         | ServerCommand::ClusterSetslot => cluster_node::handlers::change(core, call),
         ServerCommand::ClusterCancelslotmigrations => atomic::handlers::cancel_slot_migrations(core, call),
-        ServerCommand::ClusterCountkeysinslot => {
-            core.in_database(call.client.db, |core| cluster_node::handlers::countkeysinslot(core, call))
-        }
-        ServerCommand::ClusterGetkeysinslot => {
-            core.in_database(call.client.db, |core| cluster_node::handlers::getkeysinslot(core, call))
-        }
+        ServerCommand::ClusterCountkeysinslot => keyspace::in_database(core, call.client.db(), |core| {
+            cluster_node::handlers::countkeysinslot(core, call)
+        }),
+        ServerCommand::ClusterGetkeysinslot => keyspace::in_database(core, call.client.db(), |core| {
+            cluster_node::handlers::getkeysinslot(core, call)
+        }),
         ServerCommand::ClusterGetslotmigrations => atomic::handlers::get_slot_migrations(core, call),
         ServerCommand::ClusterInfo => cluster_node::handlers::info(core, call),
         ServerCommand::ClusterKeyslot => cluster_node::handlers::keyslot(call),

@@ -58,7 +58,7 @@ impl Prefetcher<'_> {
         if !self.cluster.serves(wanted.slot) && !self.cluster.myself().is_replica() {
             self.cluster.prefetch_owner(wanted.slot);
         } else if batch.has_room() {
-            self.data.keys.prefetch_slot(wanted.slot);
+            self.data.keys().prefetch_slot(wanted.slot);
             batch.push(wanted);
         }
     }
@@ -66,7 +66,7 @@ impl Prefetcher<'_> {
     /// The remaining steps, for all requests in `batch`.
     #[inline]
     pub fn prefetch_entries(&self, batch: &PrefetchBatch<'_>) {
-        let (keys, wanted) = (&self.data.keys, batch.keys());
+        let (keys, wanted) = (self.data.keys(), batch.keys());
         let (mut cells, mut entries) = ([None; REQUESTS], [None; REQUESTS]);
         for (cell, wanted) in cells.iter_mut().zip(wanted) {
             *cell = Some(keys.prefetch(wanted.slot, wanted.key));

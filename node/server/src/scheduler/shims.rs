@@ -7,6 +7,10 @@ impl Core {
     }
     #[deprecated = "lead: use scheduler.begin_iteration(start, env, commands)"]
     pub fn update_coalescing(&mut self) {
-        self.scheduler.begin_iteration(self.scheduler.started, &self.env, self.telemetry.stats.commands);
+        self.scheduler.begin_iteration(
+            self.scheduler.started,
+            &self.env,
+            self.telemetry.commands_processed(),
+        );
     }
 }

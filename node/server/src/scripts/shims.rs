@@ -2,6 +2,11 @@
 use super::*;
 use crate::core::Core;
 impl Core {
+    #[deprecated = "lead: use scripting.busy_forbids(flags, coordinator.is_held())"]
+    pub fn busy_forbids(&self, flags: table::Flags) -> Option<Error> {
+        self.scripting.busy_forbids(flags, self.coordinator.is_held())
+    }
+
     #[deprecated = "lead: use scripting.load_function_library"]
     pub fn load_function_library(&mut self, c: &[u8], r: bool) -> Result<String, String> {
         self.scripting.load_function_library(c, r)

@@ -53,6 +53,9 @@ impl Admit for Core {
     fn refuses_commands(&self) -> bool {
         Core::refuses_commands(self)
     }
+    fn process_refuses_commands(&self) -> bool {
+        Core::process_refuses_commands(self)
+    }
     fn flags_of(&self, command: CommandRef, args: &Args<'_>) -> Flags {
         Core::flags_of(self, command, args)
     }

@@ -38,7 +38,7 @@ pub fn load(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandResul
         }
         replace = true;
     }
-    let name = core.load_function_library(args[last], replace);
+    let name = core.scripting.load_function_library(args[last], replace);
     let name = name.map_err(|text| Error::text(format!("ERR {text}")))?;
     changed(core, args);
     reply.bulk(name.as_bytes());
@@ -87,7 +87,7 @@ pub fn restore(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandRe
         _ => return Err(RESTORE_ARGUMENTS),
     };
     let codes =
-        functions::restore(args[2], core.data.settings.restore_checks.versions).map_err(|refused| {
+        functions::restore(args[2], core.data.settings().restore_checks.versions).map_err(|refused| {
             Error::new(match refused {
                 FunctionsError::Footer => "ERR DUMP payload version or checksum are wrong",
                 FunctionsError::NotFunction => "ERR given type is not a function",
@@ -95,7 +95,7 @@ pub fn restore(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandRe
                 FunctionsError::Code => "ERR failed loading the given functions payload",
             })
         })?;
-    let loaded = core.load_function_libraries(&codes, policy);
+    let loaded = core.scripting.load_function_libraries(&codes, policy);
     loaded.map_err(|text| Error::text(format!("ERR {text}")))?;
     // A replica may refuse the version of the client's payload.
     let payload = functions::dump(codes.iter().map(Vec::as_slice), false);
@@ -106,7 +106,7 @@ pub fn restore(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandRe
 
 /// Propagates the command `args`, which changed the libraries, to the replicas and the append-only file.
 fn changed(core: &mut Core, args: &Args<'_>) {
-    core.data.dirty += 1;
+    core.data.add_dirty(1);
     core.propagate(args);
 }
 
@@ -184,7 +184,7 @@ impl Functions {
     /// A script of EVAL is suspended: the core is busy.
     pub fn collect(core: &Core) -> Result<Functions, Error> {
         let is_eval = core.scripting.running().is_some_and(|running| running.origin == ScriptKind::Script);
-        if let Some(busy) = core.busy_forbids(0).filter(|_| is_eval) {
+        if let Some(busy) = core.scripting.busy_forbids(0, core.coordinator.is_held()).filter(|_| is_eval) {
             return Err(busy);
         }
         let running = core.scripting.suspended_script().map(|(words, name, ms)| {

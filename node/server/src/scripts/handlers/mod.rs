@@ -10,7 +10,7 @@ use commands::CommandResult;
 use commands::table::ServerCommand;
 
 use crate::client::call::Call;
-use crate::client::describe::describe;
+use crate::client::details::ClientDetails;
 use crate::cluster_node::route::RouteFlags;
 use crate::core::Core;
 use crate::scripts::Caller;
@@ -18,25 +18,27 @@ use crate::scripts::Caller;
 /// EVAL, EVALSHA, FCALL and their read-only forms.
 pub fn eval(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let route_flags = RouteFlags {
-        asking: call.client.asking,
-        readonly: call.client.readonly,
+        asking: call.client.is_asking(),
+        readonly: call.client.is_readonly(),
         transport: call.client.transport(),
     };
     let caller = Caller { context: core.exec_context(call.client), route_flags };
     core.notify_monitors_of_script(call.client, call.command, call.args, core.env.index());
-    let outcome = core.run_script(caller, call.command, call.args, &mut call.client.reply);
-    if core.access.log.lacks_client() {
-        let line = describe(call.client, core);
-        core.access.log.set_client(&line);
+    let outcome = core.run_script(caller, call.command, call.args, call.client.reply_mut());
+    if core.access.log_mut().lacks_client() {
+        let line = core.describe_client(call.client);
+        core.access.log_mut().set_client(&line);
     }
     outcome?;
-    call.client.blocked |= core.scripting.is_suspended();
+    if core.scripting.is_suspended() {
+        call.client.block();
+    }
     Ok(())
 }
 
 /// SCRIPT and FUNCTION subcommands.
 pub fn manage(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let (args, reply) = (call.args, &mut call.client.reply);
+    let (args, reply) = (call.args, call.client.reply_mut());
     match call.kind {
         ServerCommand::FunctionDelete => function::delete(core, args, reply),
         ServerCommand::FunctionDump => function::dump(core, reply),

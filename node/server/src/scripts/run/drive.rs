@@ -89,7 +89,7 @@ impl Core {
         match self.run_nested(&mut call) {
             Ok(()) => Answer::Replied(call),
             Err(error) => {
-                self.telemetry.stats.error(error.code());
+                self.telemetry.count_error(&error);
                 Answer::Refused(call, error.as_str().to_owned())
             }
         }
@@ -103,10 +103,7 @@ impl Core {
 
     /// Counts the errors of a completed script, appends its reply, and ends its propagation batch.
     pub fn end_script(&mut self, finished: Finished, reply: &mut Reply) {
-        for code in &finished.errors {
-            self.telemetry.stats.script_error(code);
-        }
-        self.telemetry.error_counted = finished.failed;
+        self.telemetry.count_script_errors(&finished.errors, finished.failed);
         reply.append(&finished.reply);
         self.scripting.engine.recycle(finished);
         self.scripting.finish();

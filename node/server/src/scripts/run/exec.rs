@@ -5,6 +5,8 @@ use resp::Reply;
 
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
+use crate::client::permissions;
+use crate::client::push::HasPusher;
 use crate::core::Core;
 use crate::scripts::HasInternalClient;
 use crate::scripts::run::resume::DEMOTED;
@@ -22,19 +24,20 @@ impl Core {
         if is_demoted {
             for _ in rest.queue.drain(..) {
                 let mark = rest.reply.mark();
-                self.fail(&mut rest.reply, mark, &DEMOTED);
+                self.telemetry.fail(&mut rest.reply, mark, &DEMOTED);
             }
         }
         let session = caller.context.session;
         let own = session.core == self.env.index();
-        let client = own.then(|| self.clients.table.take(session.index, session.generation)).flatten();
+        let client = own.then(|| self.clients.take(session)).flatten();
         let whole = match client {
             Some(mut client) => {
                 let whole = self.run_remaining(&mut client, caller, rest);
-                if !self.clients.deferred_pushes.is_empty() {
-                    self.write_deferred_pushes(&mut client);
+                if self.clients.has_deferred_pushes() {
+                    let has_subscriptions = self.pubsub.of(client.index()).is_some();
+                    self.pusher().write_deferred_pushes(&mut client, has_subscriptions);
                 }
-                self.clients.table.put(client);
+                self.clients.put(client);
                 whole
             }
             // The client belongs to a sibling core or has disconnected. The transaction runs to its end in any case.
@@ -63,25 +66,25 @@ impl Core {
         mut rest: RemainingExec,
     ) -> Option<Reply> {
         // The client's own buffer may hold earlier replies, so the transaction's reply is built in a separate one.
-        std::mem::swap(&mut client.reply, &mut rest.reply);
+        std::mem::swap(client.reply_mut(), &mut rest.reply);
         while let Some(queued) = rest.queue.pop_front() {
             let words = queued.words();
-            let mark = client.reply.mark();
-            let context = ExecContext { may_block: false, db: client.db, ..caller.context };
+            let mark = client.reply().mark();
+            let context = ExecContext { may_block: false, db: client.db(), ..caller.context };
             let args = &Args::new(&words);
-            let permitted = self.permit_in_exec(client, queued.command, args);
+            let permitted = permissions::permit_in_exec(self, client, queued.command, args);
             let outcome =
                 permitted.and_then(|()| self.call_once(client, queued.command, args, rest.slot, context));
             if let Err(error) = outcome {
-                self.fail(&mut client.reply, mark, &error);
+                self.telemetry.fail(client.reply_mut(), mark, &error);
             }
             if self.scripting.is_suspended() {
-                std::mem::swap(&mut client.reply, &mut rest.reply);
+                std::mem::swap(client.reply_mut(), &mut rest.reply);
                 self.keep_exec(rest);
                 return None;
             }
         }
-        std::mem::swap(&mut client.reply, &mut rest.reply);
+        std::mem::swap(client.reply_mut(), &mut rest.reply);
         self.end_batch();
         Some(rest.reply)
     }

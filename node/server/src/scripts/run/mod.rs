@@ -22,21 +22,3 @@ pub mod exec;
 pub mod nested;
 pub mod prepare;
 pub mod resume;
-
-use commands::table::Flags;
-use commands::{Error, table};
-
-use crate::core::Core;
-
-impl Core {
-    /// The BUSY error for a command with these flags, if a script is suspended and the command may not run meanwhile.
-    #[inline]
-    pub fn busy_forbids(&self, flags: Flags) -> Option<Error> {
-        // While the script of a sibling is suspended, all jobs are those of that script.
-        let is_its_job = || self.coordinator.is_held && !self.scripting.is_suspended();
-        if self.scripting.is_busy() && flags & table::ALLOW_BUSY == 0 && !is_its_job() {
-            return Some(self.scripting.busy());
-        }
-        None
-    }
-}

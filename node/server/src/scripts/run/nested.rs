@@ -9,10 +9,14 @@ use runtime::clock::TscInstant;
 use scripting::{Call, PropagateTo};
 
 use crate::client::exec_context::ExecContext;
+use crate::client::permissions;
 use crate::cluster_node::route;
 use crate::cluster_node::route::{KeySlots, Route};
 use crate::command::{Demand, Obstacle};
 use crate::core::Core;
+use crate::keyspace::HasKeyReader;
+use crate::propagation::Propagate;
+use crate::telemetry::CommandRun;
 
 pub const DENIED: Error = Error::new("ERR This Redis command is not allowed from script");
 
@@ -25,8 +29,6 @@ const READ_ONLY: Error = Error::new("ERR Write commands are not allowed from rea
 const NOT_LOCAL: Error = Error::new("ERR Script attempted to access a non local key in a cluster node");
 
 const OTHER_SLOT: Error = Error::new("ERR Script attempted to access keys that do not hash to the same slot");
-
-const LEAVING: Error = Error::new("TRYAGAIN Script attempted to write a key that is being migrated");
 
 const NOT_SERVED: Error = Error::new("ERR Script attempted to access a slot not served");
 
@@ -45,7 +47,7 @@ impl Core {
         outcome
     }
 
-    fn run_words(&mut self, words: &[&[u8]], spread: PropagateTo, reply: &mut resp::Reply) -> CommandResult {
+    fn run_words(&mut self, words: &[&[u8]], targets: PropagateTo, reply: &mut resp::Reply) -> CommandResult {
         let args = Args::new(words);
         let command = match CommandRef::resolve(&args) {
             Ok(command) => command,
@@ -62,24 +64,26 @@ impl Core {
         let caller = running.caller;
         let context = ExecContext { may_block: false, db: running.db, ..caller.context };
         let mark = reply.mark();
-        let outer = std::mem::replace(&mut self.propagation.propagate_to, spread);
+        let outer = self.set_propagation_targets(targets);
         let outcome = match command.run {
-            Run::Data(_) if self.coordinator.is_open => self.run_data_in_unit(reply, command, &args, context),
+            Run::Data(_) if self.coordinator.is_open() => {
+                self.run_data_in_unit(reply, command, &args, context)
+            }
             Run::Data(_) => self.run_data(reply, command, &args, slot, context),
             Run::Server(kind) => self.run_with_internal_client(reply, kind, command, &args, context),
             Run::Container => return Err(UNKNOWN),
         };
-        self.propagation.propagate_to = outer;
+        self.set_propagation_targets(outer);
         self.notify_monitors_of_call(context.db, command, &args);
         if let Err(error) = outcome {
-            self.fail(reply, mark, &error);
+            self.telemetry.fail(reply, mark, &error);
         }
         Ok(())
     }
 
     fn refuse_nested(&mut self, command: Option<CommandRef>, error: Error) -> CommandResult {
         if let Some(command) = command {
-            self.telemetry.stats.command(&command).rejected += 1;
+            self.telemetry.count_rejected(command);
         }
         Err(error)
     }
@@ -98,7 +102,7 @@ impl Core {
         if let Some((caller, db)) = self.scripting.running().map(|running| (running.caller, running.db))
             && let Some(user) = caller.context.user
         {
-            self.permit_in_script(caller.context.session, user, db, command, args)?;
+            permissions::permit_in_script(self, caller.context.session, user, db, command, args)?;
         }
         let Some(running) = self.scripting.running() else { return Err(DENIED) };
         if running.is_read_only && row.flags & (table::WRITE | table::MAY_REPLICATE) != 0 {
@@ -125,7 +129,11 @@ impl Core {
     fn check_keys(&mut self, command: CommandRef, args: &Args<'_>) -> Result<Option<Slot>, Error> {
         let slot = self.check_slot(command, args)?;
         match slot {
-            Some(slot) if self.migration_holds(slot, command, args) => Err(LEAVING),
+            Some(slot)
+                if self.migration.holds_command(slot, command, args, || self.flags_of(command, args)) =>
+            {
+                Err(route::SCRIPT_KEY_MIGRATING)
+            }
             _ => Ok(slot),
         }
     }
@@ -143,7 +151,7 @@ impl Core {
             }
         };
         let Some(running) = self.scripting.running() else { return Err(DENIED) };
-        match self.route(command, args, running.db, slot, running.caller.route_flags) {
+        match self.key_reader().route(command, args, running.db, slot, running.caller.route_flags) {
             Route::Here => {}
             Route::Node(_) | Route::Ask(_) => return Err(NOT_LOCAL),
             Route::Refuse(error) => return Err(route_error(command, &error)),
@@ -158,7 +166,11 @@ impl Core {
     /// Whether the script's user may run the command.
     pub fn script_may_run(&self, command: CommandRef, args: &Args<'_>) -> bool {
         let Some(running) = self.scripting.running() else { return false };
-        running.caller.context.user.is_none_or(|user| self.permits_user(user, running.db, command, args))
+        running
+            .caller
+            .context
+            .user
+            .is_none_or(|user| self.access.permits_user(user, running.db, command, args))
     }
 
     /// Runs a server command for a script. It uses the internal client, so that it cannot change the caller's
@@ -175,11 +187,15 @@ impl Core {
         let outcome = self.with_internal_client(reply, context, |core, client| {
             core.run_server_command(client, kind, command, args, context)?;
             if let Some(running) = core.scripting.running_mut() {
-                running.db = client.db;
+                running.db = client.db();
             }
             Ok(())
         });
-        self.count(command, args, start, outcome.is_err(), false);
+        let is_nested = self.propagation.batch().depth() > 0;
+        self.telemetry.count_command(
+            &self.env,
+            CommandRun { command, args, start, failed: outcome.is_err(), is_nested },
+        );
         outcome
     }
 }

@@ -113,7 +113,7 @@ impl Core {
         self.check_flags(code.flags(), is_read_only)?;
         let (name, slot) = (code.name().clone(), (keys > 0).then(|| key_slot(args[3])));
         let mut running = RunningScript::new(origin, name, code.flags(), is_read_only, caller, slot);
-        running.in_unit = self.coordinator.is_open;
+        running.in_unit = self.coordinator.is_open();
         let (keys, rest) = args[3..].split_at(keys);
         self.begin_batch();
         // The clock is frozen at the script's start time, which is later than the start of this event loop iteration.
@@ -142,7 +142,7 @@ impl Core {
 
     /// Within a unit: loads a script that EVAL has brought to another core.
     fn fetch_script(&mut self, sha: &[u8]) -> Option<Rc<Script>> {
-        let cores = self.coordinator.leads.then(|| self.all_cores())?;
+        let cores = self.coordinator.has_lock().then(|| self.all_cores())?;
         let bodies = self.on_cores(&cores, |core| {
             let script = core.scripting.engine.script_of_sha(sha);
             Parcel::new(|| script.as_ref().map(|script| script.body.to_vec()))
@@ -154,14 +154,14 @@ impl Core {
     /// Checks whether a script with these flags may run now. Without flags, each of its commands is checked instead.
     fn check_flags(&self, flags: Option<Flags>, is_read_only: bool) -> CommandResult {
         let Some(flags) = flags else { return Ok(()) };
-        if flags.has(Flags::NO_CLUSTER) && !self.coordinator.is_open {
+        if flags.has(Flags::NO_CLUSTER) && !self.coordinator.is_open() {
             return Err(NOT_IN_CLUSTER);
         }
         if !flags.has(Flags::NO_WRITES) && is_read_only {
             return Err(WRITES_IN_READ);
         }
         let allows_oom = flags.has(Flags::ALLOW_OOM) || flags.has(Flags::NO_WRITES);
-        if self.eviction.out_of_memory && !allows_oom {
+        if self.eviction.is_out_of_memory() && !allows_oom {
             return Err(NO_MEMORY);
         }
         Ok(())
