@@ -15,12 +15,15 @@ use cluster::SlotSet;
 use commands::Error;
 use runtime::allocator;
 
+use crate::blocking::Blocked;
 use crate::cluster_node::nodes_file_state::HeldMessage;
 use crate::core::Core;
 use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
-use crate::migration::handover_message::Handover;
 use crate::migration::log::{Direction, Migration};
+use crate::process::session::SessionId;
+use store::DbIndex;
+use store::SlotTable;
 
 const IN_TRANSACTION: Error = Error::new("ERR a slot cannot change hands inside a transaction or a script");
 
@@ -34,6 +37,31 @@ const SHUTTING_DOWN: Error = Error::new("ERR The server is shutting down");
 
 /// How many keys are measured to find the memory of the moved slots. With more keys, it is an estimate.
 const MEASURED_KEYS: usize = 16 * 1024;
+
+/// Slots with everything that belongs to them, sent from one core to another.
+pub struct Handover {
+    /// The migration's ID, the same in the logs of both cores.
+    pub name: NodeId,
+    /// The sender's current epoch; the receiver claims the slots with a newer one. The sender's own claims wait for
+    /// fsync and may arrive after the slots, and must not win against the receiver's claim.
+    pub epoch: u64,
+    pub slots: Vec<Slot>,
+    /// Their tables that have keys.
+    pub tables: Vec<(DbIndex, Slot, SlotTable)>,
+    /// Ingress clients that are blocked on a key of these slots.
+    pub blocked: Vec<(SessionId, Blocked)>,
+    /// The receiver could not take the slots and sends them back.
+    pub returned: bool,
+    /// Approximate memory of all of this.
+    pub bytes: isize,
+}
+
+impl Handover {
+    pub fn into_message(self: Box<Self>) -> SizedMessage {
+        let bytes = self.bytes;
+        SizedMessage::with_size(Message::Handover(self), bytes)
+    }
+}
 
 impl Core {
     /// Moves `slots` to the node `target`. A sibling gets the tables, unless this core has replicas or an append-only

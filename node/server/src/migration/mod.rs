@@ -3,14 +3,12 @@
 pub mod atomic;
 pub mod balance;
 pub mod barrier;
-pub mod barrier_state;
+pub mod handlers;
 pub mod handover;
-pub mod handover_message;
 pub mod info;
 pub mod log;
 pub mod migrate;
 mod shims;
-pub mod slot_keys;
 
 use base::{NodeId, Slot};
 use bytes::Bytes;
@@ -19,13 +17,13 @@ use commands::table::{Command, CommandRef, Flags};
 use store::DbIndex;
 
 pub use self::balance::plan::CoreLoad;
-pub use self::handover_message::Handover;
+pub use self::handover::Handover;
 pub use self::shims::*;
 
 use crate::migration::atomic::exports::Exports;
 use crate::migration::atomic::imports::Imports;
 use crate::migration::balance::Balance;
-use crate::migration::barrier_state::SlotMoveBarrier;
+use crate::migration::barrier::SlotMoveBarrier;
 use crate::migration::log::{Direction, Migrations};
 use crate::migration::migrate::Migrate;
 

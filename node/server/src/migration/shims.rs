@@ -84,3 +84,11 @@ pub fn run_import(
 ) {
     host.whole_for_migration().run_import(client, command, keys, args)
 }
+#[deprecated = "migration: use migration::handlers::X (same names)"]
+pub mod slot_keys {
+    pub use crate::migration::handlers::*;
+}
+#[deprecated = "migration: use migration::Handover"]
+pub mod handover_message {
+    pub use crate::migration::Handover;
+}

@@ -20,12 +20,18 @@
 
 pub mod export;
 pub mod exports;
-pub mod handlers;
+#[deprecated = "migration: use migration::handlers::X (same names)"]
+pub mod handlers {
+    pub use crate::migration::handlers::*;
+}
 pub mod import;
 pub mod import_file;
 pub mod imports;
 pub mod link;
-pub mod redis_commands;
+#[deprecated = "migration: use migration::handlers::X (same names)"]
+pub mod redis_commands {
+    pub use crate::migration::handlers::*;
+}
 pub mod request;
 
 use base::{NodeId, Slot};

@@ -6,10 +6,12 @@
 //! - `reshard_tools`: recognizes tools that move a slot in small steps.
 
 pub mod args;
-pub mod handlers;
+#[deprecated = "migration: use migration::handlers::X (same names)"]
+pub mod handlers {
+    pub use crate::migration::handlers::*;
+}
 pub mod idle_connections;
 pub mod migrating_keys;
-pub mod reshard_state;
 pub mod reshard_tools;
 pub mod run;
 pub mod transfer;
@@ -21,6 +23,6 @@ pub struct Migrate {
     /// Keys that are being sent.
     pub migrating_keys: MigratingKeys,
     /// The MIGRATE that a resharding tool is expected to send next.
-    pub expected_migrate: Option<reshard_state::ListedKeys>,
+    pub expected_migrate: Option<reshard_tools::ListedKeys>,
     pub idle_connections: idle_connections::IdleConnections,
 }

@@ -14,7 +14,6 @@ use bytes::Bytes;
 
 use crate::core::Core;
 use crate::migration::migrate::args::MigrateArgs;
-use crate::migration::migrate::reshard_state::ListedKeys;
 use crate::process::session::SessionId;
 
 /// A client that asks for fewer keys may want to move only these.
@@ -28,6 +27,25 @@ const BYTES_MAX: usize = 256 * 1024;
 
 /// Maximum memory of each of them, in bytes.
 const KEY_BYTES_MAX: usize = 4 * 1024;
+
+/// A reply to CLUSTER GETKEYSINSLOT, after which the session may send MIGRATE with exactly these keys.
+pub struct ListedKeys {
+    session: SessionId,
+    slot: Slot,
+    keys: Vec<Bytes>,
+}
+
+impl ListedKeys {
+    /// `session` was given these keys of `slot`.
+    pub fn new(session: SessionId, slot: Slot, keys: Vec<Bytes>) -> ListedKeys {
+        ListedKeys { session, slot, keys }
+    }
+
+    /// Whether a MIGRATE of `session` with these arguments names exactly these keys.
+    pub fn are_named(&self, session: SessionId, words: &MigrateArgs) -> bool {
+        self.session == session && self.slot == words.slot && self.keys == words.keys
+    }
+}
 
 impl Core {
     /// Remembers that CLUSTER GETKEYSINSLOT returned `count` keys of `slot` to `session`, if the slot is migrating.

@@ -10,8 +10,8 @@ use resp::Reply;
 use crate::client::call::Call;
 use crate::cluster_node::handlers::NOT_ON_INGRESS;
 use crate::core::Core;
+use crate::migration::handlers::slot_keys;
 use crate::migration::log::{Direction, Migration};
-use crate::migration::slot_keys;
 use crate::process::listeners::ListenerKind;
 
 const UNKNOWN: Error = Error::new("ERR unknown argument");
