@@ -20,7 +20,7 @@ use crate::cluster_node::nodes_file_state::HeldMessage;
 use crate::core::Core;
 use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
-use crate::migration::log::{Direction, Migration};
+use crate::migration::log::{Direction, MigrationJob};
 use crate::process::session::SessionId;
 use store::DbIndex;
 use store::SlotTable;
@@ -112,11 +112,11 @@ impl Core {
         if self.data.effects.recording {
             return Err(RECORDED);
         }
-        let (from, taker) = (self.cluster.my_id(), self.mesh.node_ids[usize::from(to)]);
+        let (from, target) = (self.cluster.my_id(), self.mesh.node_ids[usize::from(to)]);
         let refused = |e: cluster::CommandError| Error::text(e.to_string());
-        self.cluster.check_handover(slots, taker).map_err(refused)?;
+        self.cluster.check_handover(slots, target).map_err(refused)?;
         let name = self.random_name();
-        let job = Migration::new(name, Direction::Export, slots, from, taker, self.env.now_ms() / 1000);
+        let job = MigrationJob::new(name, Direction::Export, slots, from, target, self.env.now_ms() / 1000);
         self.migration.log.begin(
             job,
             "failover-granted",
@@ -124,7 +124,7 @@ impl Core {
         );
         self.send_slots(name, slots, to);
         let now = self.env.bus_now();
-        self.cluster.give_slots(slots, taker, now).map_err(refused)?;
+        self.cluster.give_slots(slots, target, now).map_err(refused)?;
         self.cluster_changed();
         Ok(())
     }
@@ -137,8 +137,8 @@ impl Core {
             blocked.filter_map(|(session, _)| Some((session, self.take_ingress_wait(session)?))).collect();
         let tables = self.remove_slots(&leaving);
         let count: usize = tables.iter().map(|(_, _, table)| table.len()).sum();
-        let looks = |table: &store::SlotTable| (table.len() * MEASURED_KEYS).div_ceil(count);
-        let keys: usize = tables.iter().map(|(_, _, table)| table.memory_usage(looks(table))).sum();
+        let samples = |table: &store::SlotTable| (table.len() * MEASURED_KEYS).div_ceil(count);
+        let keys: usize = tables.iter().map(|(_, _, table)| table.memory_usage(samples(table))).sum();
         let moved = allocator::bytes_of(&tables) + keys as isize;
         let epoch = self.cluster.current_epoch();
         let (mut handover, made) = allocator::measure_allocation(|| {
@@ -182,14 +182,14 @@ impl Core {
             self.offload_restore(session);
         }
         self.update_event_recording();
-        let (giver, now) = (self.mesh.node_ids[usize::from(from)], self.env.bus_now());
+        let (source, now) = (self.mesh.node_ids[usize::from(from)], self.env.bus_now());
         self.cluster.raise_current_epoch(epoch);
-        self.cluster.take_slots(&numbers, giver, now);
+        self.cluster.take_slots(&numbers, source, now);
         self.cluster_changed();
-        if returned && self.cluster.check_handover(&numbers, giver).is_ok() {
+        if returned && self.cluster.check_handover(&numbers, source).is_ok() {
             let reason = "Target node records its writes: the slots are copied instead";
             self.migration.log.end(name, "cancelled", reason, self.env.now_ms() / 1000);
-            if let Err(e) = self.copy_slots(numbers.into_iter().collect(), giver) {
+            if let Err(e) = self.copy_slots(numbers.into_iter().collect(), source) {
                 self.migration.log.end(name, "failed", e.as_str(), self.env.now_ms() / 1000);
             }
             return;
@@ -199,7 +199,7 @@ impl Core {
             return self.migration.log.end(name, "failed", reason, self.env.now_ms() / 1000);
         }
         let me = self.cluster.my_id();
-        let job = Migration::new(name, Direction::Import, &numbers, giver, me, self.env.now_ms() / 1000);
+        let job = MigrationJob::new(name, Direction::Import, &numbers, source, me, self.env.now_ms() / 1000);
         self.migration.log.begin(job, "success", self.env.config().cluster.slot_migration_log_max_len);
         self.send_when_saved(HeldMessage::Message(from, SizedMessage::new(|| Message::HandoverTaken(name))));
     }

@@ -18,7 +18,7 @@ pub enum Direction {
 }
 
 #[derive(Debug, Clone)]
-pub struct Migration {
+pub struct MigrationJob {
     /// Its ID, the same on both nodes.
     pub name: NodeId,
     pub direction: Direction,
@@ -37,7 +37,7 @@ pub struct Migration {
     pub message: String,
 }
 
-impl Migration {
+impl MigrationJob {
     /// A migration that starts at `now_s`, without a state.
     pub fn new(
         name: NodeId,
@@ -46,11 +46,22 @@ impl Migration {
         source: NodeId,
         target: NodeId,
         now_s: u64,
-    ) -> Migration {
+    ) -> MigrationJob {
         let set: SlotSet = slots.iter().copied().collect();
         let (created_s, updated_s, acked_s) = (now_s, now_s, now_s);
         let (ranges, state, message) = (set.ranges(), "", String::new());
-        Migration { name, direction, ranges, source, target, created_s, updated_s, acked_s, state, message }
+        MigrationJob {
+            name,
+            direction,
+            ranges,
+            source,
+            target,
+            created_s,
+            updated_s,
+            acked_s,
+            state,
+            message,
+        }
     }
 
     pub fn has_ended(&self) -> bool {
@@ -60,13 +71,13 @@ impl Migration {
 
 /// The migrations that a node remembers, newest first.
 #[derive(Debug, Default)]
-pub struct Migrations(VecDeque<Migration>);
+pub struct MigrationLog(VecDeque<MigrationJob>);
 
-impl Migrations {
+impl MigrationLog {
     /// Adds a migration and drops the oldest ended ones, so that at most `keep` ended ones remain.
-    pub fn begin(&mut self, job: Migration, state: &'static str, keep: u64) {
+    pub fn begin(&mut self, job: MigrationJob, state: &'static str, keep: u64) {
         self.0.retain(|request| request.name != job.name || request.state != REQUESTED);
-        self.0.push_front(Migration { state, ..job });
+        self.0.push_front(MigrationJob { state, ..job });
         let mut ended = 0;
         self.0.retain(|job| {
             ended += u64::from(job.has_ended());
@@ -98,7 +109,10 @@ impl Migrations {
     }
 
     /// All migrations, newest first.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = &Migration> {
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &MigrationJob> {
         self.0.iter()
     }
 }
+
+#[deprecated = "migration: use has_granted_export(), running_imports()"]
+pub type Migration = MigrationJob;

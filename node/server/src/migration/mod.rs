@@ -24,7 +24,7 @@ use crate::migration::atomic::exports::Exports;
 use crate::migration::atomic::imports::Imports;
 use crate::migration::balance::Balance;
 use crate::migration::barrier::SlotMoveBarrier;
-use crate::migration::log::{Direction, Migrations};
+use crate::migration::log::{Direction, MigrationLog};
 use crate::migration::migrate::Migrate;
 
 /// The slots and keys that are on their way to or from a core.
@@ -41,7 +41,7 @@ pub struct Migration {
     pub imports: Imports,
     /// The log of slot migrations.
     #[deprecated = "migration: use the methods of Migration: has_granted_export(), running_imports()"]
-    pub log: Migrations,
+    pub log: MigrationLog,
     /// The state of `slot-balance`.
     #[deprecated = "migration: use the methods of Migration: record_load(core, load)"]
     pub balance: Balance,

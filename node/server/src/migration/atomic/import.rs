@@ -15,7 +15,7 @@ use crate::cluster_node::route::KeySlots;
 use crate::core::Core;
 use crate::migration::atomic::imports::Import;
 use crate::migration::atomic::role_forbids_migration;
-use crate::migration::log::{Direction, Migration};
+use crate::migration::log::{Direction, MigrationJob};
 use crate::process::session::SessionId;
 use crate::scheduler::BACKGROUND_SLICE;
 
@@ -23,14 +23,14 @@ const UNKNOWN_SOURCE: Error = Error::new("ERR Target node does not know the sour
 
 const NOT_A_MASTER: Error = Error::new("ERR Slot migration can only be used on primary nodes.");
 
-const NOT_THE_SOURCES: Error = Error::new("ERR Target node does not agree about current slot ownership");
+const WRONG_OWNER: Error = Error::new("ERR Target node does not agree about current slot ownership");
 
 const COMMAND_FAILED: &str =
     "Failed to process command during slot migration. Check logs for more information";
 
 const BUSY: Error = Error::new("ERR Slot is already being imported on the target by a different migration");
 
-const BY_HAND: Error = Error::new("ERR Slots are being manually migrated");
+const MANUAL_MIGRATION: Error = Error::new("ERR Slots are being manually migrated");
 
 impl Core {
     /// CLUSTER SYNCSLOTS ESTABLISH: from now on, `client` is the node `source` and sends the keys of `slots`.
@@ -51,10 +51,10 @@ impl Core {
             return Err(UNKNOWN_SOURCE);
         }
         if !owns_all(&self.cluster, source, &slots) {
-            return Err(NOT_THE_SOURCES);
+            return Err(WRONG_OWNER);
         }
         if slots.iter().any(|slot| self.cluster.importing_from(slot).is_some()) {
-            return Err(BY_HAND); // This node already has keys of the slot that exist nowhere else.
+            return Err(MANUAL_MIGRATION); // This node already has keys of the slot that exist nowhere else.
         }
         if client.import.is_some() || slots.iter().any(|slot| self.migration.imports.contains(slot)) {
             return Err(BUSY);
@@ -64,7 +64,7 @@ impl Core {
         let me = self.cluster.my_id();
         // An import that this node asked for keeps the name that its client was given.
         let name = self.migration.log.requested(source, &slots).unwrap_or(name);
-        let job = Migration::new(name, Direction::Import, &numbers, source, me, self.env.now_ms() / 1000);
+        let job = MigrationJob::new(name, Direction::Import, &numbers, source, me, self.env.now_ms() / 1000);
         self.migration.log.begin(
             job,
             "receiving-snapshot",

@@ -40,7 +40,7 @@ use runtime::log::{notice, warning};
 
 use crate::core::Core;
 use crate::migration::atomic::exports::MigrationError;
-use crate::migration::log::{Direction, Migration};
+use crate::migration::log::{Direction, MigrationJob};
 
 /// Why this node can neither send nor receive slots. The replica that takes over in a manual failover would not know
 /// how the migration has ended.
@@ -56,7 +56,7 @@ impl Core {
     pub fn begin_export(&mut self, slots: SlotSet, target: NodeId) {
         let name = self.random_name();
         let numbers: Vec<Slot> = slots.iter().collect();
-        let job = Migration::new(
+        let job = MigrationJob::new(
             name,
             Direction::Export,
             &numbers,

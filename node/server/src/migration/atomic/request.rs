@@ -11,17 +11,17 @@ use runtime::executor;
 use crate::core::Core;
 use crate::migration::atomic::export::connect_to;
 use crate::migration::atomic::exports::MigrationError;
-use crate::migration::log::{Direction, Migration, REQUESTED};
+use crate::migration::log::{Direction, MigrationJob, REQUESTED};
 
 /// Time between two looks at whether the source has begun.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Core {
     /// Asks `source` for `slots`. Returns the name of the migration on this node.
     pub fn request_import(&mut self, slots: SlotSet, source: NodeId) -> NodeId {
         let (name, me) = (self.random_name(), self.cluster.my_id());
         let numbers: Vec<Slot> = slots.iter().collect();
-        let job = Migration::new(name, Direction::Import, &numbers, source, me, self.env.now_ms() / 1000);
+        let job = MigrationJob::new(name, Direction::Import, &numbers, source, me, self.env.now_ms() / 1000);
         self.migration.log.begin(job, REQUESTED, self.env.config().cluster.slot_migration_log_max_len);
         self.spawn(move |core| async move {
             let (state, why) = match request(&core, &slots, source, name).await {
@@ -70,7 +70,7 @@ async fn request(
         if start.elapsed().as_secs() >= u64::from(limit_s) {
             return Err(MigrationError::Failed("The source has not begun; see its log".to_owned()));
         }
-        executor::sleep(LOOK).await;
+        executor::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }

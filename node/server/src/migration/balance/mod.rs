@@ -103,7 +103,7 @@ pub struct Balance {
     /// The load of this core.
     pub core_cost: CoreCost,
     /// The last known load of each core, by core number; `None` for cores that take no slots.
-    shares: Vec<Option<CoreLoad>>,
+    loads: Vec<Option<CoreLoad>>,
     /// For how many measurements in a row slots should have been moved.
     imbalanced_for: u32,
     /// For how many more measurements nothing is moved.
@@ -114,17 +114,17 @@ pub struct Balance {
 
 impl Balance {
     /// Stores the load of `core`.
-    pub fn on_load(&mut self, core: u16, share: Option<CoreLoad>) {
+    pub fn on_load(&mut self, core: u16, load: Option<CoreLoad>) {
         let core = usize::from(core);
-        if self.shares.len() <= core {
-            self.shares.resize(core + 1, None);
+        if self.loads.len() <= core {
+            self.loads.resize(core + 1, None);
         }
-        self.shares[core] = share;
+        self.loads[core] = load;
     }
 
     /// The last known load of each core, by core number; `None` for cores that take no slots.
     pub fn loads(&self) -> &[Option<CoreLoad>] {
-        &self.shares
+        &self.loads
     }
 
     /// Moves nothing during the next `measurements` measurements.
@@ -179,42 +179,42 @@ mod tests {
     #[test]
     fn a_slot_that_came_is_averaged_from_then_on() {
         let (mut balance, slot) = (Balance::default(), Slot::ZERO);
-        let mut look = |cpu_us, is_mine| {
+        let mut measure = |cpu_us, is_mine| {
             balance.measure_slot(slot, SlotCost { cpu_us, ..SlotCost::default() }, is_mine).cost
         };
-        assert_eq!(look(1000, false), 0.0);
-        assert_eq!(look(300, true), 0.0, "nobody knows for how long");
-        assert_eq!(look(1300, true), 1000.0);
-        assert_eq!(look(3300, true), 1500.0);
+        assert_eq!(measure(1000, false), 0.0);
+        assert_eq!(measure(300, true), 0.0, "nobody knows for how long");
+        assert_eq!(measure(1300, true), 1000.0);
+        assert_eq!(measure(3300, true), 1500.0);
         for i in 0..100 {
-            look(3300 + i, true);
+            measure(3300 + i, true);
         }
-        assert!(look(3500, true) < 100.0, "what was long ago is forgotten");
-        assert!(look(10, true) < 100.0, "counters may be set back");
+        assert!(measure(3500, true) < 100.0, "what was long ago is forgotten");
+        assert!(measure(10, true) < 100.0, "counters may be set back");
     }
 
     #[test]
     fn what_a_core_used_with_other_slots_is_forgotten() {
-        let mut busy = CoreCost::default();
-        busy.measure((500_000, 0), 10, true);
-        busy.measure((1_000_000, 0), 10, true);
-        busy.measure((1_300_000, 0), 10, true);
-        assert_eq!(busy.cpu.cost, 400_000.0);
-        busy.measure((1_900_000, 0), 9, true);
-        assert_eq!(busy.cpu.samples, 1, "it had more for a part of the time");
-        busy.measure((2_000_000, 0), 9, true);
-        assert_eq!(busy.cpu.cost, 100_000.0);
-        busy.measure((2_000_000, 0), 9, false);
-        assert_eq!(busy.cpu.samples, 1, "as many, but others");
+        let mut core = CoreCost::default();
+        core.measure((500_000, 0), 10, true);
+        core.measure((1_000_000, 0), 10, true);
+        core.measure((1_300_000, 0), 10, true);
+        assert_eq!(core.cpu.cost, 400_000.0);
+        core.measure((1_900_000, 0), 9, true);
+        assert_eq!(core.cpu.samples, 1, "it had more for a part of the time");
+        core.measure((2_000_000, 0), 9, true);
+        assert_eq!(core.cpu.cost, 100_000.0);
+        core.measure((2_000_000, 0), 9, false);
+        assert_eq!(core.cpu.samples, 1, "as many, but others");
     }
 
     #[test]
     fn time_for_requests_that_siblings_carry_is_nobodys() {
-        let mut busy = CoreCost::default();
-        busy.measure((0, 0), 10, true);
-        busy.measure((300_000, 0), 10, true);
-        assert_eq!(busy.slots_cost(50_000.0), 300_000.0);
-        busy.measure((900_000, 100_000), 10, true);
-        assert_eq!(busy.slots_cost(50_000.0), 50_000.0);
+        let mut core = CoreCost::default();
+        core.measure((0, 0), 10, true);
+        core.measure((300_000, 0), 10, true);
+        assert_eq!(core.slots_cost(50_000.0), 300_000.0);
+        core.measure((900_000, 100_000), 10, true);
+        assert_eq!(core.slots_cost(50_000.0), 50_000.0);
     }
 }

@@ -50,23 +50,23 @@ pub struct Move {
     pub samples: u32,
 }
 
-/// Decides what core `me` should give away. `shares` are the loads of all cores, `None` for cores that take no slots.
+/// Decides what core `me` should give away. `loads` are the loads of all cores, `None` for cores that take no slots.
 /// `mine` are the slots of `me` with their costs.
-pub fn plan(me: usize, shares: &[Option<CoreLoad>], mine: &[(Slot, u64)]) -> Option<Move> {
+pub fn plan(me: usize, loads: &[Option<CoreLoad>], mine: &[(Slot, u64)]) -> Option<Move> {
     let known: Vec<(usize, CoreLoad)> =
-        shares.iter().enumerate().filter_map(|(core, share)| Some((core, (*share)?))).collect();
+        loads.iter().enumerate().filter_map(|(core, load)| Some((core, (*load)?))).collect();
     fill_empty(me, &known, mine).or_else(|| balance_load(me, &known, mine))
 }
 
 /// Gives a sibling without slots an equal share of all slots, evenly chosen from cold to hot.
 fn fill_empty(me: usize, known: &[(usize, CoreLoad)], mine: &[(Slot, u64)]) -> Option<Move> {
-    let (to, _) = known.iter().find(|(core, share)| share.slots == 0 && *core != me)?;
-    let most = known.iter().map(|(_, share)| share.slots).max()?;
-    if known.iter().find(|(_, share)| share.slots == most)?.0 != me {
+    let (to, _) = known.iter().find(|(core, load)| load.slots == 0 && *core != me)?;
+    let most = known.iter().map(|(_, core)| core.slots).max()?;
+    if known.iter().find(|(_, core)| core.slots == most)?.0 != me {
         return None;
     }
-    let share = known.iter().map(|(_, share)| share.slots).sum::<usize>() / known.len();
-    let count = share.min(mine.len().saturating_sub(share));
+    let even = known.iter().map(|(_, core)| core.slots).sum::<usize>() / known.len();
+    let count = even.min(mine.len().saturating_sub(even));
     let mut by_cost = mine.to_vec();
     by_cost.sort_by_key(|(slot, cost)| (*cost, *slot));
     let slots: Vec<Slot> = (0..count).map(|i| by_cost[i * mine.len() / count].0).collect();
@@ -76,13 +76,13 @@ fn fill_empty(me: usize, known: &[(usize, CoreLoad)], mine: &[(Slot, u64)]) -> O
 
 /// Gives slots from the busiest core to the least busy one.
 fn balance_load(me: usize, known: &[(usize, CoreLoad)], mine: &[(Slot, u64)]) -> Option<Move> {
-    let most = known.iter().map(|(_, share)| share.load).max()?;
-    let (busiest, _) = known.iter().find(|(_, share)| share.load == most)?;
-    let (to, theirs) = known.iter().min_by_key(|(_, share)| share.load)?;
+    let most = known.iter().map(|(_, core)| core.load).max()?;
+    let (busiest, _) = known.iter().find(|(_, core)| core.load == most)?;
+    let (to, theirs) = known.iter().min_by_key(|(_, core)| core.load)?;
     if *busiest != me || most < IDLE || most - theirs.load <= most / TOLERATED {
         return None;
     }
-    let total: u64 = known.iter().map(|(_, share)| share.load).sum();
+    let total: u64 = known.iter().map(|(_, core)| core.load).sum();
     let mean = total / known.len() as u64;
     let gap = (most - mean).min(mean - theirs.load);
     let mut by_cost: Vec<_> = mine.iter().filter(|(_, cost)| *cost > 0).collect();
@@ -96,13 +96,8 @@ fn balance_load(me: usize, known: &[(usize, CoreLoad)], mine: &[(Slot, u64)]) ->
     }
     let percent = |load: u64| load * 100 / total;
     let reason = format!("this core has {}% of the load, it has {}%", percent(most), percent(theirs.load));
-    let looks = if most - theirs.load > most / LARGE { SAMPLES_LARGE } else { SAMPLES_SMALL };
-    (gap - left >= gap / MIN_GAIN && !slots.is_empty()).then_some(Move {
-        to: *to,
-        slots,
-        reason,
-        samples: looks,
-    })
+    let samples = if most - theirs.load > most / LARGE { SAMPLES_LARGE } else { SAMPLES_SMALL };
+    (gap - left >= gap / MIN_GAIN && !slots.is_empty()).then_some(Move { to: *to, slots, reason, samples })
 }
 
 #[cfg(test)]
@@ -117,13 +112,13 @@ mod tests {
         costs.iter().enumerate().map(|(i, cost)| (slot(i as u16), *cost)).collect()
     }
 
-    fn share(load: u64, slots: usize) -> Option<CoreLoad> {
+    fn core_load(load: u64, slots: usize) -> Option<CoreLoad> {
         Some(CoreLoad { load, slots })
     }
 
     /// The move as text.
-    fn given(me: usize, shares: &[Option<CoreLoad>], mine: &[u64]) -> String {
-        plan(me, shares, &costs(mine)).map_or("nothing".into(), |Move { to, slots, .. }| {
+    fn given(me: usize, loads: &[Option<CoreLoad>], mine: &[u64]) -> String {
+        plan(me, loads, &costs(mine)).map_or("nothing".into(), |Move { to, slots, .. }| {
             let numbers: Vec<u16> = slots.iter().map(|slot| slot.number()).collect();
             format!("{numbers:?} to {to}")
         })
@@ -131,41 +126,42 @@ mod tests {
 
     #[test]
     fn the_busiest_gives_what_fits_into_the_gap() {
-        let shares = [share(700_000, 5), share(300_000, 5)];
-        assert_eq!(given(0, &shares, &[300_000, 150_000, 140_000, 60_000, 50_000]), "[1, 4] to 1");
-        assert_eq!(given(1, &shares, &[300_000]), "nothing");
+        let loads = [core_load(700_000, 5), core_load(300_000, 5)];
+        assert_eq!(given(0, &loads, &[300_000, 150_000, 140_000, 60_000, 50_000]), "[1, 4] to 1");
+        assert_eq!(given(1, &loads, &[300_000]), "nothing");
         // One slot causes all the load, so moving it would not help.
-        assert_eq!(given(0, &[share(700_000, 1), share(0, 1)], &[700_000]), "nothing");
+        assert_eq!(given(0, &[core_load(700_000, 1), core_load(0, 1)], &[700_000]), "nothing");
         // The only slot that fits would close too little of the gap.
-        assert_eq!(given(0, &shares, &[690_000, 10_000]), "nothing");
+        assert_eq!(given(0, &loads, &[690_000, 10_000]), "nothing");
     }
 
     #[test]
     fn a_small_difference_must_last_longer() {
-        let looks = |loads: [u64; 2]| plan(0, &loads.map(|load| share(load, 9)), &costs(&[10_000; 50]));
-        assert_eq!(looks([600_000, 400_000]).map(|plan| plan.samples), Some(SAMPLES_LARGE));
-        assert_eq!(looks([540_000, 460_000]).map(|plan| plan.samples), Some(SAMPLES_SMALL));
+        let plan_for =
+            |loads: [u64; 2]| plan(0, &loads.map(|load| core_load(load, 9)), &costs(&[10_000; 50]));
+        assert_eq!(plan_for([600_000, 400_000]).map(|plan| plan.samples), Some(SAMPLES_LARGE));
+        assert_eq!(plan_for([540_000, 460_000]).map(|plan| plan.samples), Some(SAMPLES_SMALL));
     }
 
     #[test]
     fn what_is_balanced_or_idle_stays() {
-        assert_eq!(given(0, &[share(105_000, 2), share(95_000, 2)], &[55_000, 50_000]), "nothing");
-        assert_eq!(given(0, &[share(8_000, 2), share(0, 2)], &[4_000, 4_000]), "nothing");
-        assert_eq!(given(0, &[share(800_000, 2), None], &[400_000, 400_000]), "nothing");
+        assert_eq!(given(0, &[core_load(105_000, 2), core_load(95_000, 2)], &[55_000, 50_000]), "nothing");
+        assert_eq!(given(0, &[core_load(8_000, 2), core_load(0, 2)], &[4_000, 4_000]), "nothing");
+        assert_eq!(given(0, &[core_load(800_000, 2), None], &[400_000, 400_000]), "nothing");
     }
 
     #[test]
     fn of_three_the_least_busy_is_filled_up_to_the_mean() {
-        let shares = [share(600_000, 6), share(200_000, 1), share(100_000, 1)];
-        assert_eq!(given(0, &shares, &[100_000; 6]), "[0, 1] to 2");
+        let loads = [core_load(600_000, 6), core_load(200_000, 1), core_load(100_000, 1)];
+        assert_eq!(given(0, &loads, &[100_000; 6]), "[0, 1] to 2");
     }
 
     #[test]
     fn a_core_without_slots_gets_its_share() {
-        let shares = [share(0, 6), share(0, 3), share(0, 0)];
-        assert_eq!(given(0, &shares, &[0; 6]), "[0, 2, 4] to 2");
-        assert_eq!(given(1, &shares, &[0; 3]), "nothing");
-        assert_eq!(given(0, &[share(0, 0), share(0, 0)], &[]), "nothing");
+        let loads = [core_load(0, 6), core_load(0, 3), core_load(0, 0)];
+        assert_eq!(given(0, &loads, &[0; 6]), "[0, 2, 4] to 2");
+        assert_eq!(given(1, &loads, &[0; 3]), "nothing");
+        assert_eq!(given(0, &[core_load(0, 0), core_load(0, 0)], &[]), "nothing");
     }
 
     #[test]
@@ -179,12 +175,12 @@ mod tests {
                 let here = (0..2000u16).filter(|i| homes[usize::from(*i)] == core);
                 here.map(|i| (slot(i), cost(i))).collect()
             };
-            let shares: Vec<Option<CoreLoad>> = (0..2)
-                .map(|core| share(of(core).iter().map(|(_, cost)| cost).sum(), of(core).len()))
+            let loads: Vec<Option<CoreLoad>> = (0..2)
+                .map(|core| core_load(of(core).iter().map(|(_, cost)| cost).sum(), of(core).len()))
                 .collect();
-            let Some(next) = (0..2).find_map(|core| plan(core, &shares, &of(core))) else {
-                let loads: Vec<u64> = shares.iter().map(|share| share.unwrap().load).collect();
-                assert!(loads[0].abs_diff(loads[1]) <= loads[0].max(loads[1]) / 10, "{loads:?}");
+            let Some(next) = (0..2).find_map(|core| plan(core, &loads, &of(core))) else {
+                let totals: Vec<u64> = loads.iter().map(|core| core.unwrap().load).collect();
+                assert!(totals[0].abs_diff(totals[1]) <= totals[0].max(totals[1]) / 10, "{totals:?}");
                 break;
             };
             next.slots.iter().for_each(|slot| homes[slot.index()] = next.to);

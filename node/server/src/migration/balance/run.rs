@@ -36,13 +36,13 @@ impl Core {
             return;
         }
         let mine = self.slot_costs();
-        let share = CoreLoad { load: mine.iter().map(|(_, cost)| cost).sum(), slots: mine.len() };
+        let load = CoreLoad { load: mine.iter().map(|(_, cost)| cost).sum(), slots: mine.len() };
         let is_known = self.migration.balance.core_cost.is_known();
-        let share = (self.cluster.myself().is_master() && is_known).then_some(share);
+        let load = (self.cluster.myself().is_master() && is_known).then_some(load);
         for core in self.mesh.siblings() {
-            self.mesh.send(core, SizedMessage::new(|| Message::Load(share)));
+            self.mesh.send(core, SizedMessage::new(|| Message::Load(load)));
         }
-        self.migration.balance.on_load(self.env.index(), share);
+        self.migration.balance.on_load(self.env.index(), load);
         // A save would have to write the leaving slots at once, while clients wait.
         if self.migration.balance.count_cooldown()
             || self.saves.running().is_some()
@@ -50,8 +50,8 @@ impl Core {
         {
             return;
         }
-        let shares = self.known_loads();
-        let plan = share.and_then(|_| plan::plan(usize::from(self.env.index()), &shares, &mine));
+        let loads = self.known_loads();
+        let plan = load.and_then(|_| plan::plan(usize::from(self.env.index()), &loads, &mine));
         if let Some(plan) = self.migration.balance.confirm(plan) {
             self.apply_move(plan, policy);
         }
@@ -62,8 +62,8 @@ impl Core {
         let is_known = |core: usize| {
             self.mesh.node_ids.get(core).is_some_and(|id| self.cluster.find_node(*id).is_some())
         };
-        let shares = self.migration.balance.loads().iter().enumerate();
-        shares.map(|(core, share)| share.filter(|_| is_known(core))).collect()
+        let loads = self.migration.balance.loads().iter().enumerate();
+        loads.map(|(core, load)| load.filter(|_| is_known(core))).collect()
     }
 
     /// The slots of this core, each with its cost in microseconds of CPU time per second.

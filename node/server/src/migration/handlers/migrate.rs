@@ -14,19 +14,18 @@ const IN_TRANSACTION: Error =
 
 /// MIGRATE host port key|"" db timeout [COPY] [REPLACE] [AUTH password | AUTH2 user password] [KEYS key ...]
 pub fn migrate(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let mut words = MigrateArgs::read(call.args)?;
+    let mut args = MigrateArgs::read(call.args)?;
     let session = core.session(call.client);
     // Resharding tools get further keys of the slot moved along (`migration::migrate::reshard_tools`). The client did not
     // name these keys, so it must have permission for all keys.
     let may_all = call.client.access == Access::Everything;
     let db = call.client.db;
-    let ahead =
-        if may_all { core.in_database(db, |core| core.extra_keys(session, &words)) } else { Vec::new() };
-    let (slot, now_ms) = (words.slot, core.env.now_ms());
-    words
-        .keys
+    let extra =
+        if may_all { core.in_database(db, |core| core.extra_keys(session, &args)) } else { Vec::new() };
+    let (slot, now_ms) = (args.slot, core.env.now_ms());
+    args.keys
         .retain(|key| core.data.keys.get_in(db, slot, key).is_some_and(|entry| !entry.is_expired(now_ms)));
-    if words.keys.is_empty() {
+    if args.keys.is_empty() {
         call.client.reply.simple("NOKEY");
         return Ok(());
     }
@@ -37,7 +36,7 @@ pub fn migrate(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         return Err(IN_TRANSACTION);
     }
     let (context, proto) = (core.exec_context(call.client), call.client.proto());
-    core.begin_migrate(words, ahead, context, proto);
+    core.begin_migrate(args, extra, context, proto);
     call.client.blocked = true;
     Ok(())
 }

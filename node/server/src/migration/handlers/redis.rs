@@ -11,7 +11,7 @@ use crate::client::call::Call;
 use crate::cluster_node::handlers::NOT_ON_INGRESS;
 use crate::core::Core;
 use crate::migration::handlers::slot_keys;
-use crate::migration::log::{Direction, Migration};
+use crate::migration::log::{Direction, MigrationJob};
 use crate::process::listeners::ListenerKind;
 
 const UNKNOWN: Error = Error::new("ERR unknown argument");
@@ -32,7 +32,7 @@ pub fn migration(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     };
     let jobs = core.migration.log.iter().filter(|job| id.is_none_or(|id| id == job.name.as_bytes()));
     if args.is(2, "status") {
-        let jobs: Vec<&Migration> = jobs.collect();
+        let jobs: Vec<&MigrationJob> = jobs.collect();
         call.client.reply.array(jobs.len());
         jobs.into_iter().for_each(|job| write_status(job, &mut call.client.reply));
     } else if args.is(2, "cancel") {
@@ -73,7 +73,7 @@ fn import(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-fn write_status(job: &Migration, reply: &mut Reply) {
+fn write_status(job: &MigrationJob, reply: &mut Reply) {
     let slots =
         job.ranges.iter().map(|(first, last)| format!("{first}-{last}")).collect::<Vec<_>>().join(" ");
     let state = match job.state {

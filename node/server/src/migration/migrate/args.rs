@@ -46,22 +46,22 @@ impl MigrateArgs {
         let (mut copy, mut replace, mut auth, mut at) = (false, false, Vec::new(), 6);
         let mut keys = vec![args.to_bytes(3)];
         while at < args.len() {
-            let behind = args.len() - 1 - at;
+            let remaining = args.len() - 1 - at;
             let take = |count: usize| (at + 1..=at + count).map(|i| args.to_bytes(i)).collect();
             match () {
                 () if args.is(at, "copy") => copy = true,
                 () if args.is(at, "replace") => replace = true,
-                () if args.is(at, "auth") && behind >= 1 => {
+                () if args.is(at, "auth") && remaining >= 1 => {
                     auth = take(1);
                     at += 1;
                 }
-                () if args.is(at, "auth2") && behind >= 2 => {
+                () if args.is(at, "auth2") && remaining >= 2 => {
                     auth = take(2);
                     at += 2;
                 }
                 () if args.is(at, "keys") && !args[3].is_empty() => return Err(KEY_AND_KEYS),
                 () if args.is(at, "keys") => {
-                    keys = take(behind);
+                    keys = take(remaining);
                     break;
                 }
                 () => return Err(error::SYNTAX),

@@ -42,8 +42,8 @@ impl ListedKeys {
     }
 
     /// Whether a MIGRATE of `session` with these arguments names exactly these keys.
-    pub fn are_named(&self, session: SessionId, words: &MigrateArgs) -> bool {
-        self.session == session && self.slot == words.slot && self.keys == words.keys
+    pub fn are_named(&self, session: SessionId, args: &MigrateArgs) -> bool {
+        self.session == session && self.slot == args.slot && self.keys == args.keys
     }
 }
 
@@ -62,17 +62,17 @@ impl Core {
         }
     }
 
-    /// The keys to send along with those of `words`. Empty unless `session` migrates exactly the keys it was just
+    /// The keys to send along with those of `args`. Empty unless `session` migrates exactly the keys it was just
     /// given.
-    pub fn extra_keys(&mut self, session: SessionId, words: &MigrateArgs) -> Vec<Bytes> {
+    pub fn extra_keys(&mut self, session: SessionId, args: &MigrateArgs) -> Vec<Bytes> {
         let listed = self.migration.migrate.expected_migrate.take();
-        let is_step = listed.is_some_and(|listed| listed.are_named(session, words));
-        if !is_step || words.copy || !self.is_migrating_to(words.slot, &words.host, words.port) {
+        let is_step = listed.is_some_and(|listed| listed.are_named(session, args));
+        if !is_step || args.copy || !self.is_migrating_to(args.slot, &args.host, args.port) {
             return Vec::new();
         }
-        let (named, mut bytes): (HashSet<&[u8]>, _) = (words.keys.iter().map(|key| &key[..]).collect(), 0);
-        let mut ahead = Vec::new();
-        self.data.keys.keys_in_slot(words.slot, named.len() + KEYS_MAX, |entry| {
+        let (named, mut bytes): (HashSet<&[u8]>, _) = (args.keys.iter().map(|key| &key[..]).collect(), 0);
+        let mut extra = Vec::new();
+        self.data.keys.keys_in_slot(args.slot, named.len() + KEYS_MAX, |entry| {
             let memory = entry.memory_usage();
             let fits = memory <= KEY_BYTES_MAX
                 && bytes + memory <= BYTES_MAX
@@ -82,10 +82,10 @@ impl Core {
                 && !self.migration.migrate.migrating_keys.holds_key(entry.key())
             {
                 bytes += memory;
-                ahead.push(Bytes::copy_from_slice(entry.key()));
+                extra.push(Bytes::copy_from_slice(entry.key()));
             }
         });
-        ahead
+        extra
     }
 
     /// Whether `slot` is migrating to the node at this address.

@@ -25,7 +25,7 @@ use crate::migration::migrate::transfer::Outcome;
 
 /// A running MIGRATE.
 pub struct Job {
-    pub words: MigrateArgs,
+    pub args: MigrateArgs,
     /// The number of keys that the client named. They come first; the others were added by `reshard_tools`.
     pub named: usize,
     pub context: ExecContext,
@@ -33,25 +33,25 @@ pub struct Job {
 }
 
 impl Core {
-    /// Starts sending the keys of `words`, all of which exist, together with the keys `ahead`. The client of `context`
+    /// Starts sending the keys of `args`, all of which exist, together with the keys `extra`. The client of `context`
     /// gets its reply at the end.
     pub fn begin_migrate(
         &mut self,
-        mut words: MigrateArgs,
-        ahead: Vec<Bytes>,
+        mut args: MigrateArgs,
+        extra: Vec<Bytes>,
         context: ExecContext,
         proto: resp::Proto,
     ) {
-        let named = words.keys.len();
-        words.keys.extend(ahead);
-        self.migration.migrate.migrating_keys.add(words.slot, &words.keys);
-        let job = Job { words, named, context, proto };
+        let named = args.keys.len();
+        args.keys.extend(extra);
+        self.migration.migrate.migrating_keys.add(args.slot, &args.keys);
+        let job = Job { args, named, context, proto };
         self.spawn_between_scripts(move |core| transfer::run(core, job));
     }
 
     /// Deletes the keys that have arrived, replies to the client and resumes held commands.
     pub fn end_migrate(&mut self, job: &Job, outcome: Outcome) {
-        let MigrateArgs { slot, keys, copy, .. } = &job.words;
+        let MigrateArgs { slot, keys, copy, .. } = &job.args;
         self.migration.migrate.migrating_keys.remove(*slot, keys);
         // If this node has become a replica, its master must delete the keys.
         if !copy && self.cluster.myself().is_master() {
@@ -72,18 +72,18 @@ impl Core {
 
     fn delete_migrated(&mut self, job: &Job, keys: &[Bytes]) {
         self.data.effects.reset();
-        let mut words = vec![&b"DEL"[..]];
+        let mut args = vec![&b"DEL"[..]];
         for key in keys {
-            let Some(entry) = self.data.keys.remove(job.words.slot, key) else { continue };
-            self.data.snapshots.removed(&self.data.keys, job.words.slot, entry.view());
+            let Some(entry) = self.data.keys.remove(job.args.slot, key) else { continue };
+            self.data.snapshots.removed(&self.data.keys, job.args.slot, entry.view());
             free_entry(&mut self.data.garbage, entry);
             self.data.effects.wrote(key, Class::Generic, "del");
-            words.push(key);
+            args.push(key);
         }
         self.data.dirty += self.data.effects.dirty;
         self.notify_key_events(Some(job.context.session));
-        if words.len() > 1 {
-            self.propagate(&words);
+        if args.len() > 1 {
+            self.propagate(&args);
         }
     }
 

@@ -57,8 +57,8 @@ struct Attempt {
 pub async fn run(core: Rc<RefCell<Core>>, job: Job) {
     let outcome = transfer(&core, &job).await;
     let mut core = core.borrow_mut();
-    if !job.words.copy && !outcome.arrived.is_empty() {
-        core.note_migrated(job.words.slot);
+    if !job.args.copy && !outcome.arrived.is_empty() {
+        core.note_migrated(job.args.slot);
     }
     core.end_migrate(&job, outcome);
 }
@@ -76,10 +76,10 @@ async fn transfer(core: &Rc<RefCell<Core>>, job: &Job) -> Outcome {
         }
         let Attempt { arrived, error_reply: refused, io_failure: broken } = attempt;
         if broken.is_none() {
-            target.db = refused.is_none().then_some(job.words.db);
+            target.db = refused.is_none().then_some(job.args.db);
             let mut core = core.borrow_mut();
             let now_ms = core.env.now_ms();
-            core.migration.migrate.idle_connections.give(&job.words.host, job.words.port, target, now_ms);
+            core.migration.migrate.idle_connections.give(&job.args.host, job.args.port, target, now_ms);
         }
         let error = match (refused, broken) {
             (Some(text), _) => Some(Error::text(format!("ERR Target instance replied with error: {text}"))),
@@ -97,16 +97,16 @@ async fn transfer(core: &Rc<RefCell<Core>>, job: &Job) -> Outcome {
 }
 
 async fn target(core: &Rc<RefCell<Core>>, job: &Job) -> io::Result<Connection> {
-    let words = &job.words;
-    if let Some(target) = core.borrow_mut().migration.migrate.idle_connections.take(&words.host, words.port) {
+    let args = &job.args;
+    if let Some(target) = core.borrow_mut().migration.migrate.idle_connections.take(&args.host, args.port) {
         return Ok(target);
     }
-    let address = executor::resolve(&words.host, words.port).await?;
+    let address = executor::resolve(&args.host, args.port).await?;
     let (source, tls) = {
         let core = core.borrow();
         (settings::source_address(core.env.config()), core.tls.to_nodes.clone())
     };
-    let stream = Channel::connect(address, source, words.timeout, tls).await?;
+    let stream = Channel::connect(address, source, args.timeout, tls).await?;
     Ok(Connection { stream, db: None, family: core.borrow().data.settings.family })
 }
 
@@ -118,24 +118,24 @@ impl Attempt {
         job: &Job,
         target: &mut Connection,
     ) -> Result<(), (&'static str, io::Error)> {
-        let (mut out, mut greetings) = (Vec::new(), 0);
-        if !job.words.auth.is_empty() {
+        let (mut out, mut preamble) = (Vec::new(), 0);
+        if !job.args.auth.is_empty() {
             let auth = [Bytes::from_static(b"AUTH")];
-            resp::write_command(&mut out, auth.iter().chain(&job.words.auth).collect::<Vec<_>>().into_iter());
-            greetings += 1;
+            resp::write_command(&mut out, auth.iter().chain(&job.args.auth).collect::<Vec<_>>().into_iter());
+            preamble += 1;
         }
-        if target.db != Some(job.words.db) {
-            let db = IntegerText::new(job.words.db);
+        if target.db != Some(job.args.db) {
+            let db = IntegerText::new(job.args.db);
             resp::write_command(&mut out, [&b"SELECT"[..], db.as_bytes()].into_iter());
-            greetings += 1;
+            preamble += 1;
         }
         let mut keys: Vec<_> =
-            job.words.keys.iter().enumerate().map(|(i, key)| (key.clone(), i < job.named)).collect();
+            job.args.keys.iter().enumerate().map(|(i, key)| (key.clone(), i < job.named)).collect();
         for may_repeat in [true, false] {
             let sent =
                 self.send(core, job, target, take(&mut out), keys).await.map_err(|e| ("writing", e))?;
-            let answers = self.read_answers(job, &mut target.stream, take(&mut greetings), sent, may_repeat);
-            keys = answers.await.map_err(|e| ("reading", e))?;
+            let replies = self.read_replies(job, &mut target.stream, take(&mut preamble), sent, may_repeat);
+            keys = replies.await.map_err(|e| ("reading", e))?;
             if keys.is_empty() {
                 break;
             }
@@ -158,7 +158,7 @@ impl Attempt {
         for (key, named) in &keys {
             let Some((ttl_ms, payload)) = dump(core, job, key, *family).await else { continue };
             let ttl = IntegerText::new(ttl_ms as i64);
-            let tail: &[&[u8]] = if job.words.replace { &[b"REPLACE"] } else { &[] };
+            let tail: &[&[u8]] = if job.args.replace { &[b"REPLACE"] } else { &[] };
             for part in command_buffers(&[b"RESTORE-ASKING", key, ttl.as_bytes()], payload, tail) {
                 out.extend_from_slice(&part);
                 if out.len() >= SEND {
@@ -173,27 +173,27 @@ impl Attempt {
     }
 
     /// Reads the replies. If `may_repeat`, returns the keys to send again in the format of the other family.
-    async fn read_answers(
+    async fn read_replies(
         &mut self,
         job: &Job,
         stream: &mut Channel,
-        greetings: usize,
+        preamble: usize,
         sent: Vec<(Bytes, bool)>,
         may_repeat: bool,
     ) -> io::Result<Vec<(Bytes, bool)>> {
         let mut again = Vec::new();
         let mut lines = ReplyReader { unread: Vec::new(), at: 0 };
-        for _ in 0..greetings {
+        for _ in 0..preamble {
             if let Err(text) = lines.next(stream, job).await? {
                 self.error_reply.get_or_insert(text);
             }
         }
         // If AUTH or SELECT failed, the keys may be in the wrong database, so they do not count as arrived.
-        let welcome = self.error_reply.is_none();
+        let is_accepted = self.error_reply.is_none();
         for (key, named) in sent {
             match lines.next(stream, job).await? {
-                Ok(()) if welcome => self.arrived.push(key),
-                Err(text) if welcome && may_repeat && text == WRONG_VERSION => again.push((key, named)),
+                Ok(()) if is_accepted => self.arrived.push(key),
+                Err(text) if is_accepted && may_repeat && text == WRONG_VERSION => again.push((key, named)),
                 Err(text) if named => {
                     self.error_reply.get_or_insert(text);
                 }
@@ -209,7 +209,7 @@ impl Attempt {
 async fn dump(core: &Rc<RefCell<Core>>, job: &Job, key: &[u8], family: Family) -> Option<(u64, Payload)> {
     let mut begun = None;
     loop {
-        match dump_slice(&core.borrow(), job.context.db, job.words.slot, key, family, &mut begun) {
+        match dump_slice(&core.borrow(), job.context.db, job.args.slot, key, family, &mut begun) {
             Dumped::Gone => return None,
             Dumped::Part => {}
             Dumped::Whole(expire_ms, payload) => {
@@ -291,7 +291,7 @@ pub fn command_buffers(head: &[&[u8]], payload: Payload, tail: &[&[u8]]) -> impl
 /// Sends and clears `out`. The client's timeout applies to each write of at most [`SEND`] bytes.
 async fn write(stream: &mut Channel, out: &mut Vec<u8>, job: &Job) -> io::Result<()> {
     for part in out.chunks(SEND) {
-        executor::with_deadline(job.words.timeout, stream.write_all(part)).await?;
+        executor::with_deadline(job.args.timeout, stream.write_all(part)).await?;
     }
     out.clear();
     Ok(())
@@ -315,7 +315,7 @@ impl ReplyReader {
             }
             self.unread.drain(..std::mem::take(&mut self.at));
             let mut buffer = [0; READ];
-            match executor::with_deadline(job.words.timeout, stream.read(&mut buffer)).await? {
+            match executor::with_deadline(job.args.timeout, stream.read(&mut buffer)).await? {
                 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
                 count => self.unread.extend_from_slice(&buffer[..count]),
             }
