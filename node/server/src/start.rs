@@ -41,10 +41,8 @@ use crate::process::supervisor;
 use crate::process::users;
 use crate::process::{CoreLocation, Process, WAKE_MAIN_SIGNAL, configure_log, fatal, random_u64};
 use crate::shutdown::state::{Outcome, ShutdownRequest};
-use crate::storage::aof::load::load_aof;
+use crate::storage;
 use crate::storage::folders::{self, DataFiles, first_start, resize};
-use crate::storage::rdb::load::load_rdb_file;
-use crate::storage::rdb::moved_slots::gather_slots;
 use crate::tls;
 
 /// Runs the process until it shuts down.
@@ -95,7 +93,7 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     let running = start_cores(&process, &config, seeds)?;
     // The main thread allocated this memory, but the cores use and free it.
     allocator::move_to_shared(allocator::held_bytes());
-    process.listeners.begin();
+    process.listeners().begin();
     process.wake_cores();
     wait_for_shutdown(&process);
     // Not earlier: a shutdown can be called off, and this message cannot.
@@ -159,8 +157,8 @@ fn wait_for_shutdown(process: &Process) {
     loop {
         match next_signal() {
             WAKE_MAIN_SIGNAL => {}
-            libc::SIGUSR1 => process.reload.request(),
-            libc::SIGINT if process.shutdown.is_asked() => {
+            libc::SIGUSR1 => process.reload().request(),
+            libc::SIGINT if process.shutdown().is_asked() => {
                 fatal("You insist... exiting now.");
             }
             signal => {
@@ -169,16 +167,16 @@ fn wait_for_shutdown(process: &Process) {
                     _ => ("SIGTERM", ShutdownRequest::Terminate),
                 };
                 notice!("Received {name} scheduling shutdown...");
-                process.shutdown.request(wish);
+                process.shutdown().request(wish);
                 process.wake_cores();
             }
         }
-        match process.shutdown.outcome() {
+        match process.shutdown().outcome() {
             Outcome::Pending => {}
             Outcome::Ready => return,
             Outcome::Failed => {
                 warning!("Errors trying to shut down the server. Check the logs for more information.");
-                process.shutdown.abort();
+                process.shutdown().abort();
                 process.wake_cores();
             }
         }
@@ -356,7 +354,7 @@ fn start_cores(
     let mut running = Vec::new();
     for (i, setup) in seeds.into_iter().enumerate() {
         let (process, config, ids, report) = (process.clone(), config.clone(), ids.clone(), report.clone());
-        let cpu = process.cores[i].cpu;
+        let cpu = process.cores()[i].cpu;
         let main = move || core_main(i as u16, process, config, ids, setup, report);
         let core = executor::spawn(&format!("core-{i}"), cpu, main);
         running.push(core.map_err(|e| format!("core-{i} did not start: {e}"))?);
@@ -375,14 +373,14 @@ fn core_main(
     setup: CoreSetup,
     report: Sender<Result<(), String>>,
 ) {
-    if process.cores.len() > 1 {
+    if process.core_count() > 1 {
         log::set_core(index);
     }
-    let place = &process.cores[usize::from(index)];
+    let place = &process.cores()[usize::from(index)];
     let built = build(place, &setup.mesh);
     let ring = match built {
         Ok(built) => built,
-        Err(e) => return drop(report.send(Err(ring::explain(&e, process.cores.len())))),
+        Err(e) => return drop(report.send(Err(ring::explain(&e, process.core_count())))),
     };
     let core = Core::new(index, process.clone(), config, ids, setup.cluster, setup.mesh);
     let core = Rc::new(RefCell::new(core));
@@ -412,13 +410,13 @@ fn core_main(
 
 /// Loads a core's data from its files. The last core to finish logs that the server is ready.
 async fn read_data(core: Rc<RefCell<Core>>) {
-    let had_files = load_files(&core).await;
-    gather_slots(&core).await;
+    let had_files = storage::load_data(&core).await;
     let (is_last, imports) = {
         let mut core = core.borrow_mut();
         core.check_loaded_databases().unwrap_or_else(|sentence| fatal(&sentence));
         core.update_recording();
-        let imports = folders::unfinished_import_mark(core.env.config(), &core.env.process().cores).exists();
+        let imports =
+            folders::unfinished_import_mark(core.env.config(), &core.env.process().cores()).exists();
         if imports || core.awaits_functions(had_files) {
             core.begin_loading(0)
         } else {
@@ -429,7 +427,7 @@ async fn read_data(core: Rc<RefCell<Core>>) {
             let (offset, now) = (core.replication_facts().offset, core.env.bus_now());
             core.cluster.snapshot_loaded(offset, now);
         }
-        core.reconcile_slots();
+        storage::reconcile_slots(&mut *core);
         // The link to the master waited for this, because the files hold the replication offset to resume from.
         core.reconnect();
         (core.env.process().core_is_ready(), imports)
@@ -443,23 +441,6 @@ async fn read_data(core: Rc<RefCell<Core>>) {
         log::process_notice("Ready to accept connections tcp");
         supervisor::notify("READY=1\nSTATUS=Ready to accept connections\n");
     }
-}
-
-/// Loads the append-only file if it is on and there is one, and otherwise the dump. Returns whether there was a file.
-async fn load_files(core: &Rc<RefCell<Core>>) -> bool {
-    let files = DataFiles::of(core.borrow().env.config(), &core.borrow().env.folder());
-    let appendonly = core.borrow().env.config().persistence.appendonly;
-    let reads_log = appendonly && files.log().is_some();
-    if reads_log {
-        load_aof(core).await.unwrap_or_else(|sentence| fatal(&sentence));
-    } else {
-        load_rdb_file(core).await;
-    }
-    // A new one begins with the keys of the dump.
-    if appendonly && core.borrow_mut().open_aof().is_err() {
-        fatal("The append-only file cannot be opened: see above");
-    }
-    reads_log || files.dump.exists()
 }
 
 fn build(place: &CoreLocation, mesh: &Mesh) -> io::Result<ClientRing> {

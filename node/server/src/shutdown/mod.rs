@@ -29,6 +29,8 @@ use crate::client::pause::{PauseReason, PauseScope};
 use crate::core::Core;
 use crate::migration::log::{Direction, Migration};
 use crate::shutdown::state::{ShutdownRequest, Step};
+use crate::storage::HasRewriter;
+use crate::storage::HasSaver;
 use crate::storage::aof::State as LogState;
 
 /// The reply to clients that requested a shutdown that failed or was cancelled.
@@ -56,7 +58,7 @@ impl Core {
     }
 
     fn advance_shutdown_now(&mut self) {
-        let asked = self.env.process().shutdown.asked();
+        let asked = self.env.process().shutdown().asked();
         if asked.is_some() {
             self.cancel_imports();
         }
@@ -88,9 +90,9 @@ impl Core {
             }
             (Step::Paused { round, flags, until_ms }, _) => {
                 // What other cores sent before they paused is processed in the next iteration.
-                if self.env.process().shutdown.all_paused(round) {
+                if self.env.process().shutdown().all_paused(round) {
                     self.shutdown.enter(Step::AllPaused { round, flags, until_ms });
-                    self.scheduler.has_background_work = true;
+                    self.scheduler.keep_awake();
                 }
             }
             (Step::AllPaused { round, flags, until_ms }, _) => {
@@ -103,7 +105,7 @@ impl Core {
             }
             // What no pause holds back, such as slots that come too late, must not be lost either.
             (Step::Ready { round, has_snapshot: true }, _)
-                if self.data.dirty > 0 && !self.scripting.is_busy() =>
+                if self.data.dirty() > 0 && !self.scripting.is_busy() =>
             {
                 let has_snapshot = self.save_final_snapshot();
                 self.shutdown.enter(Step::Ready { round, has_snapshot });
@@ -136,7 +138,7 @@ impl Core {
         let step_end_ms = self.env.now_ms() + self.env.config().cluster.manual_failover_timeout;
         self.migration.exports.cancel_all();
         self.shutdown.enter(Step::EndingMoves { round, flags, until_ms, step_end_ms });
-        self.scheduler.has_background_work = true;
+        self.scheduler.keep_awake();
     }
 
     /// Asks a replica to take over, or else pauses writes at once.
@@ -145,7 +147,7 @@ impl Core {
         let fails_over =
             is_ordered || (self.env.config().ringmaster.shutdown_failover && self.env.now_ms() < until_ms);
         self.cluster.leave(fails_over, self.env.bus_now());
-        self.scheduler.has_background_work = true;
+        self.scheduler.keep_awake();
         self.scheduler.idle_sleep.wake();
         if self.cluster.awaits_successor() {
             let timeout_at = self.env.now_ms() + self.env.config().cluster.manual_failover_timeout;
@@ -166,7 +168,7 @@ impl Core {
         self.update_expired_keys_mode();
         self.shutdown.enter(Step::Paused { round, flags, until_ms });
         let process = self.env.process().clone();
-        process.shutdown.report_paused(round);
+        process.shutdown().report_paused(round);
         process.wake_cores();
     }
 
@@ -184,7 +186,7 @@ impl Core {
         for session in self.shutdown.take_waiters() {
             self.resume_waiter(session, |reply| reply.error(FAILED.as_str()));
         }
-        self.scheduler.has_background_work = true;
+        self.scheduler.keep_awake();
     }
 
     fn saves_at_end(&self, flags: u32) -> bool {
@@ -204,7 +206,7 @@ impl Core {
             warning!("Exiting nevertheless: FORCE was said.");
         }
         self.shutdown.enter(Step::Ready { round, has_snapshot: kept && self.saves_at_end(flags) });
-        self.env.process().shutdown.report_ready(round, kept || flags & flag::FORCE != 0);
+        self.env.process().shutdown().report_ready(round, kept || flags & flag::FORCE != 0);
         self.env.process().wake_main_thread();
     }
 
@@ -217,9 +219,9 @@ impl Core {
             warning!("The AOF is not rewritten yet after a failed fsync, can't exit.");
             return false;
         }
-        self.cancel_aof_rewrite();
+        self.rewriter().cancel();
         // A save that is running is not needed any more.
-        let _ = self.cancel_save();
+        let _ = self.saver().cancel();
         self.finish_aof();
         if self.aof_error().is_some() && flags & flag::FORCE == 0 {
             warning!("The AOF lacks writes that were acknowledged, can't exit.");

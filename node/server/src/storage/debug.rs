@@ -7,7 +7,11 @@ use runtime::log::{notice, warning};
 
 use crate::client::call::Call;
 use crate::core::Core;
+use crate::storage::HasAof;
+use crate::storage::aof::load::reload_aof;
 use crate::storage::load_options::ExistingKeys;
+use crate::storage::rdb::load::reload_rdb_file;
+use crate::storage::save_despite_running;
 
 const NOT_LOADED: Error = Error::new("ERR Error trying to load the AOF files, check server logs");
 
@@ -33,9 +37,9 @@ pub fn reload(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     };
     core.fail_slot_migrations();
     if save {
-        core.save_despite_running()?;
+        save_despite_running(core)?;
     }
-    core.reload_rdb_file(present).map_err(|sentence| {
+    reload_rdb_file(core, present).map_err(|sentence| {
         warning!("{sentence}");
         NOT_RELOADED
     })?;
@@ -47,7 +51,7 @@ pub fn reload(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 /// DEBUG LOADAOF
 pub fn load_aof(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     core.fail_slot_migrations();
-    core.reload_aof().map_err(|sentence| {
+    reload_aof(core).map_err(|sentence| {
         warning!("{sentence}");
         NOT_LOADED
     })?;
@@ -57,9 +61,9 @@ pub fn load_aof(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 }
 
 /// DEBUG AOF-FLUSH-SLEEP microseconds
-pub fn flush_sleep(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn flush_sleep(host: &mut impl HasAof, call: &mut Call<'_>) -> CommandResult {
     let us = call.args.integer(2)?;
-    core.aof.set_write_delay(Duration::from_micros(us.max(0).unsigned_abs()));
+    host.aof_mut().set_write_delay(Duration::from_micros(us.max(0).unsigned_abs()));
     call.client.reply.ok();
     Ok(())
 }

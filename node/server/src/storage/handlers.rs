@@ -3,12 +3,18 @@
 use commands::{CommandResult, error};
 
 use crate::client::call::Call;
-use crate::core::Core;
+use crate::propagation::Propagate;
+use crate::storage::HasSaves;
+use crate::storage::RewriteHost;
+use crate::storage::SaveHost;
+use crate::storage::aof::rewrite::request_aof_rewrite;
 use crate::storage::rdb::save_state::IN_PROGRESS;
+use crate::storage::rdb::saves::begin_requested_save;
+use crate::storage::rdb::saves::save_now;
 
 /// SAVE
-pub fn save(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    core.save_now()?;
+pub fn save(host: &mut impl SaveHost, call: &mut Call<'_>) -> CommandResult {
+    save_now(host)?;
     call.client.reply.ok();
     Ok(())
 }
@@ -17,38 +23,38 @@ pub fn save(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 /// difference.
 ///
 /// Inside a transaction or a script the keys are in an intermediate state, so the save starts after it.
-pub fn bgsave(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn bgsave(host: &mut (impl SaveHost + HasSaves + Propagate), call: &mut Call<'_>) -> CommandResult {
     let reply = &mut call.client.reply;
     match call.args.len() {
         1 => {}
         2 if call.args.is(1, "schedule") => {}
         2 if call.args.is(1, "cancel") => {
-            reply.simple(core.cancel_save()?);
+            reply.simple(host.saver().cancel()?);
             return Ok(());
         }
         _ => return Err(error::SYNTAX),
     }
-    if core.in_batch() {
-        if core.saves.running().is_some() {
+    if host.in_batch() {
+        if host.saves().is_running() {
             return Err(IN_PROGRESS);
         }
-        core.saves.schedule();
+        host.saves_mut().schedule();
         reply.simple("Background saving scheduled");
     } else {
-        core.begin_requested_save()?;
+        begin_requested_save(host)?;
         reply.simple("Background saving started");
     }
     Ok(())
 }
 
 /// BGREWRITEAOF
-pub fn bgrewriteaof(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    call.client.reply.simple(core.request_aof_rewrite()?);
+pub fn bgrewriteaof(host: &mut impl RewriteHost, call: &mut Call<'_>) -> CommandResult {
+    call.client.reply.simple(request_aof_rewrite(host)?);
     Ok(())
 }
 
 /// LASTSAVE: unix seconds.
-pub fn lastsave(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    call.client.reply.integer(core.saves.results().last_s as i64);
+pub fn lastsave(host: &mut impl HasSaves, call: &mut Call<'_>) -> CommandResult {
+    call.client.reply.integer(host.saves().results().last_s as i64);
     Ok(())
 }

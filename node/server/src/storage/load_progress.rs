@@ -83,6 +83,8 @@ pub struct LoadState {
     pub last_load: KeyCounts,
 }
 
+part!(pub trait HasLoadState { fn loading / loading_mut -> LoadState });
+
 impl LoadState {
     /// Whether the core is loading its files.
     #[inline]

@@ -19,17 +19,19 @@ pub mod rdb;
 mod shims;
 pub mod snapshots;
 pub mod staged_load;
+mod startup;
 
-pub use self::aof::{Aof, State as AofState};
+pub use self::aof::load::AofLoadHost;
+pub use self::aof::rewrite::{HasRewriter, RewriteHost, begin_due_aof_rewrite, restart_aof, set_aof_enabled};
+pub use self::aof::{Aof, HasAof, State as AofState};
 pub use self::rdb::files::{pause_after_key, rdb_file, temporary_path, write_temporary};
-pub use self::rdb::half_moved::note_migrated;
-pub use self::rdb::moved_slots::{HasSlotFiles, SlotFiles, is_in_process, slots_where};
-pub use self::rdb::save_state::Saves;
+pub use self::rdb::gather::{GatherHost, reconcile_slots};
+pub use self::rdb::ownership::{HasSlotFiles, SlotFiles, is_in_process, note_migrated};
+pub use self::rdb::save_state::{HasSaves, Saves};
+pub use self::rdb::saves::{AutoSaveHost, HasSaver, SaveHost, save_despite_running, save_if_due};
 pub use load_options::{ExistingKeys, ExpiredPolicy, OPEN_SLOTS, Progress};
-pub use load_progress::{LoadState, Loading, shows_old_data};
-pub use shims::{
-    InstallHost, RewriteHost, SaveHost, begin_due_aof_rewrite, restart_aof, save_despite_running,
-    save_if_due, set_aof_enabled,
-};
-pub use snapshots::{HasSnapshotter, Snapshotter, preserve_old_values};
-pub use staged_load::StagedLoad;
+pub use load_progress::{HasLoadState, LoadState, Loading, shows_old_data};
+pub use shims::preserve_old_values;
+pub use snapshots::{HasSnapshotter, Snapshotter, slots_where};
+pub use staged_load::{InstallHost, StagedLoad};
+pub use startup::{StartupHost, load_data};

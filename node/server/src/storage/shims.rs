@@ -12,8 +12,11 @@ use rdb::format::Family;
 use crate::core::Core;
 use crate::keyspace::snapshots::{Pull, SnapshotId, SnapshotOptions};
 use crate::process::session::SessionId;
-use crate::replication::upstream_state::Link;
+use crate::storage::ExpiredPolicy;
+use crate::storage::Progress;
+use crate::storage::StagedLoad;
 use crate::storage::{self, HasSlotFiles, HasSnapshotter, Loading};
+use std::time::Duration;
 
 impl Core {
     #[deprecated = "storage: use loading.begin(env.now_ms(), total)"]
@@ -34,10 +37,7 @@ impl Core {
     }
     #[deprecated = "storage: use replication.incoming_snapshot(), which cluster provides"]
     pub fn incoming_snapshot(&self) -> Option<Loading> {
-        match self.replication.upstream.as_ref()?.link {
-            Link::ReceivingSnapshot(loading) => Some(loading),
-            _ => None,
-        }
+        self.replication.incoming_snapshot()
     }
     #[deprecated = "storage: use storage::shows_old_data(env.config())"]
     pub fn shows_old_data(&self) -> bool {
@@ -59,7 +59,7 @@ impl Core {
     pub fn end_snapshot(&mut self, id: SnapshotId) {
         self.snapshotter().end(id)
     }
-    #[deprecated = "storage: use storage::preserve_old_values(&env, &mut data, command, args, slot)"]
+    #[deprecated = "storage: use data.preserve_old_values(command, args, slot, now_ms)"]
     pub fn preserve_old_values(&mut self, command: CommandRef, args: &Args<'_>, slot: Option<Slot>) {
         storage::preserve_old_values(&self.env, &mut self.data, command, args, slot)
     }
@@ -119,35 +119,47 @@ impl Core {
     pub fn is_shutting_down(&self) -> bool {
         self.shutdown.is_in_progress(&self.env)
     }
-}
-
-pub trait Whole {
-    fn whole(&mut self) -> &mut Core;
-}
-impl Whole for Core {
-    fn whole(&mut self) -> &mut Core {
-        self
+    #[deprecated = "storage: use storage::save_despite_running(host) (storage::SaveHost)"]
+    pub fn save_despite_running(&mut self) -> Result<(), Error> {
+        storage::save_despite_running(self)
+    }
+    #[deprecated = "storage: use storage::save_if_due(host)"]
+    pub fn save_if_due(&mut self) {
+        storage::save_if_due(self)
+    }
+    #[deprecated = "storage: use storage::begin_due_aof_rewrite(host)"]
+    pub fn begin_due_aof_rewrite(&mut self) {
+        storage::begin_due_aof_rewrite(self)
+    }
+    #[deprecated = "storage: use storage::restart_aof(host) (storage::RewriteHost)"]
+    pub fn restart_aof(&mut self) {
+        storage::restart_aof(self)
+    }
+    #[deprecated = "storage: use storage::set_aof_enabled(host, on) (storage::RewriteHost)"]
+    pub fn set_aof_enabled(&mut self, on: bool) -> Result<(), &'static str> {
+        storage::set_aof_enabled(self, on)
     }
 }
-pub trait InstallHost: Whole {}
-impl InstallHost for Core {}
-pub trait SaveHost: Whole {}
-impl SaveHost for Core {}
-pub trait RewriteHost: Whole {}
-impl RewriteHost for Core {}
 
-pub fn save_despite_running(host: &mut impl SaveHost) -> Result<(), Error> {
-    host.whole().save_despite_running()
+impl StagedLoad {
+    /// Begins to load a snapshot.
+    #[deprecated = "storage: use StagedLoad::begin(env, data, expired)"]
+    pub fn new(core: &Core, expired: ExpiredPolicy) -> StagedLoad {
+        StagedLoad::begin(&core.env, &core.data, expired)
+    }
+    #[deprecated = "storage: use staged.load_slice(env, data, limit); staged.install(host, ..) takes an impl storage::InstallHost"]
+    pub fn run(&mut self, core: &Core, limit: Duration) -> Result<Progress, String> {
+        self.load_slice(&core.env, &core.data, limit)
+    }
 }
-pub fn save_if_due(host: &mut impl SaveHost) {
-    host.whole().save_if_due()
-}
-pub fn begin_due_aof_rewrite(host: &mut impl RewriteHost) {
-    host.whole().begin_due_aof_rewrite()
-}
-pub fn restart_aof(host: &mut impl RewriteHost) {
-    host.whole().restart_aof()
-}
-pub fn set_aof_enabled(host: &mut impl RewriteHost, on: bool) -> Result<(), &'static str> {
-    host.whole().set_aof_enabled(on)
+
+#[deprecated = "storage: use data.preserve_old_values(command, args, slot, now_ms)"]
+pub fn preserve_old_values(
+    env: &crate::process::env::Env,
+    data: &mut crate::keyspace::Data,
+    command: CommandRef,
+    args: &Args<'_>,
+    slot: Option<Slot>,
+) {
+    data.preserve_old_values(command, args, slot, env.now_ms())
 }

@@ -16,18 +16,26 @@ use replication::Id;
 use runtime::log::notice;
 use store::{Databases, DbIndex};
 
-use crate::core::Core;
+use crate::keyspace::ChangeKeys;
 use crate::keyspace::Data;
+use crate::keyspace::flush_all;
 use crate::process::env::Env;
+use crate::process::env::HasEnv;
 use crate::process::settings::rdb_family;
+use crate::scripts::HasScripts;
 use crate::scripts::RestorePolicy;
-use crate::storage::InstallHost;
+use crate::storage::HasLoadState;
 use crate::storage::load_options::{
     ExistingKeys, ExpiredPolicy, FAMILY, KeyCounts, OPEN_SLOTS, Progress, debug_delay,
 };
 
 /// Maximum number of empty keys to log by name.
 const EMPTY_KEYS_NAMED: u64 = 10;
+
+/// What it takes to replace the keys and the functions of a core with those of a snapshot.
+pub trait InstallHost: HasEnv + HasLoadState + HasScripts + ChangeKeys {}
+
+impl<H: HasEnv + HasLoadState + HasScripts + ChangeKeys> InstallHost for H {}
 
 /// A snapshot being loaded.
 pub struct StagedLoad {
@@ -36,7 +44,7 @@ pub struct StagedLoad {
     functions: Vec<Vec<u8>>,
     expired: ExpiredPolicy,
     /// The slots whose keys are loaded; `None` for all.
-    pub slots: Option<SlotSet>,
+    slots: Option<SlotSet>,
     complete: bool,
     /// The replication ID and offset that the snapshot belongs to.
     stream: (Option<Id>, Option<u64>),
@@ -52,20 +60,12 @@ pub struct StagedLoad {
 
 impl StagedLoad {
     /// Begins to load a snapshot.
-    #[deprecated = "storage: use StagedLoad::begin(env, data, expired)"]
-    pub fn new(core: &Core, expired: ExpiredPolicy) -> StagedLoad {
-        StagedLoad::begin(&core.env, &core.data, expired)
-    }
-
-    #[deprecated = "storage: use staged.load_slice(env, data, limit); staged.install(host, ..) takes an impl storage::InstallHost"]
-    pub fn run(&mut self, core: &Core, limit: Duration) -> Result<Progress, String> {
-        self.load_slice(&core.env, &core.data, limit)
-    }
-
-    /// Begins to load a snapshot.
     pub fn begin(env: &Env, data: &Data, expired: ExpiredPolicy) -> StagedLoad {
         StagedLoad {
-            loader: Loader::new(env.config().persistence.rdbchecksum, data.settings.restore_checks.versions),
+            loader: Loader::new(
+                env.config().persistence.rdbchecksum,
+                data.settings().restore_checks.versions,
+            ),
             keys: Databases::new(),
             functions: Vec::new(),
             expired,
@@ -77,6 +77,11 @@ impl StagedLoad {
             open_slots: String::new(),
             counts: KeyCounts::default(),
         }
+    }
+
+    /// Loads only the keys of `slots`.
+    pub(super) fn restrict_to(&mut self, slots: SlotSet) {
+        self.slots = Some(slots);
     }
 
     /// Adds the next bytes.
@@ -121,7 +126,7 @@ impl StagedLoad {
     pub fn load_slice(&mut self, env: &Env, data: &Data, limit: Duration) -> Result<Progress, String> {
         let start = Instant::now();
         while !self.complete && start.elapsed() < limit {
-            let event = self.loader.next(&data.settings.limits).map_err(|e: LoadError| e.to_string())?;
+            let event = self.loader.next(&data.settings().limits).map_err(|e: LoadError| e.to_string())?;
             match event {
                 None => return Ok(Progress::NeedsInput),
                 Some(event) => self.handle_event(env, data, event)?,
@@ -201,7 +206,7 @@ impl StagedLoad {
             .or(idle_s.map(AccessInfo::IdleSeconds))
             .unwrap_or(AccessInfo::IdleSeconds(0));
         if let (Some(clock), Some(entry)) =
-            (used.clock(env.now_ms(), data.settings.lfu), self.keys.get(slot, &key))
+            (used.clock(env.now_ms(), data.settings().lfu), self.keys.get(slot, &key))
         {
             entry.set_clock(clock);
         }
@@ -217,10 +222,9 @@ impl StagedLoad {
         host: &mut impl InstallHost,
         present: ExistingKeys,
     ) -> Result<KeyCounts, String> {
-        let core = host.whole();
         for (db, keys) in self.keys.each().filter(|_| present == ExistingKeys::Kept) {
             let clash =
-                keys.iter().find(|(slot, entry)| core.data.keys.get_in(db, *slot, entry.key()).is_some());
+                keys.iter().find(|(slot, entry)| host.data().keys().get_in(db, *slot, entry.key()).is_some());
             if let Some((_, entry)) = clash {
                 return Err(format!("RDB has duplicated key '{}'", entry.key().escape_ascii()));
             }
@@ -230,56 +234,60 @@ impl StagedLoad {
             ExistingKeys::Kept => RestorePolicy::Append,
             ExistingKeys::Merged => RestorePolicy::Replace,
         };
-        core.load_function_libraries(&self.functions, policy)
+        host.scripting_mut()
+            .load_function_libraries(&self.functions, policy)
             .map_err(|why| format!("a library of functions cannot be loaded: {why}"))?;
         // Nothing can fail from here on.
-        core.data.settings.family = rdb_family(core.env.config(), self.origin);
+        let family = rdb_family(host.env().config(), self.origin);
+        host.data_mut().set_family(family);
         if present == ExistingKeys::Replaced {
-            core.flush_all();
+            flush_all(host);
         }
-        self.move_keys(core, true);
+        self.move_keys(host.data_mut(), true);
         // Watched keys that did not exist before have changed, too.
-        core.break_watches(|_| true);
-        core.loading.last_load = self.counts;
+        host.key_writer().break_watches(|_| true);
+        host.loading_mut().last_load = self.counts;
         Ok(self.counts)
     }
 
     /// The keys that were loaded so far.
-    pub fn keys_mut(&mut self) -> &mut Databases {
+    pub(super) fn keys_mut(&mut self) -> &mut Databases {
         &mut self.keys
     }
 
     /// Moves the keys that the core does not have into it. Returns the number of keys that were loaded.
-    pub fn add_missing(mut self, core: &mut Core) -> u64 {
-        self.move_keys(core, false);
+    pub(super) fn add_missing(mut self, data: &mut Data) -> u64 {
+        self.move_keys(data, false);
         self.counts.loaded
     }
 
-    fn move_keys(&mut self, core: &mut Core, replaces: bool) {
+    fn move_keys(&mut self, data: &mut Data, replaces: bool) {
         for db in self.keys.in_use() {
             self.keys.select(db);
-            core.in_database(db, |core| self.move_selected(core, replaces));
+            let before = data.select(db);
+            self.move_selected(data, replaces);
+            data.select(before);
         }
     }
 
-    fn move_selected(&mut self, core: &mut Core, replaces: bool) {
+    fn move_selected(&mut self, data: &mut Data, replaces: bool) {
         while let Some(slot) = self.keys.next_filled_slot(0) {
-            core.data.snapshots.before_slot_change(&core.data.keys, slot);
-            if core.data.keys.slot_len(slot) == 0 {
-                core.data.keys.put_slot(slot, self.keys.take_slot(slot));
+            data.before_slot_change(slot);
+            if data.keys().slot_len(slot) == 0 {
+                data.keys_mut().put_slot(slot, self.keys.take_slot(slot));
             } else {
-                self.merge_slot(core, slot, replaces);
+                self.merge_slot(data, slot, replaces);
             }
         }
     }
 
     /// Moves the keys of a slot one by one.
-    fn merge_slot(&mut self, core: &mut Core, slot: Slot, replaces: bool) {
+    fn merge_slot(&mut self, data: &mut Data, slot: Slot, replaces: bool) {
         let names: Vec<Vec<u8>> = self.keys.slot(slot).iter().map(|entry| entry.key().to_vec()).collect();
         for entry in names.iter().filter_map(|name| self.keys.remove(slot, name)) {
-            let is_wanted = replaces || core.data.keys.get(slot, entry.key()).is_none();
-            if let Some(unused) = if is_wanted { core.data.keys.put(slot, entry) } else { Some(entry) } {
-                core.data.garbage.push(unused);
+            let is_wanted = replaces || data.keys().get(slot, entry.key()).is_none();
+            if let Some(unused) = if is_wanted { data.keys_mut().put(slot, entry) } else { Some(entry) } {
+                data.garbage_mut().push(unused);
             }
         }
     }

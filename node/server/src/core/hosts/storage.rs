@@ -1,1 +1,49 @@
-//! What the core does for the subjects around `storage`.
+//! What the core does for `storage`.
+
+use base::Slot;
+use replication::Id;
+use store::DbIndex;
+
+use crate::core::Core;
+use crate::propagation::Propagate;
+use crate::storage::{AutoSaveHost, GatherHost, SaveHost, StartupHost};
+
+impl SaveHost for Core {
+    fn saved_replication_fields(&self) -> Vec<(&'static str, Vec<u8>)> {
+        self.replication.aux_fields(&self.cluster)
+    }
+
+    fn is_slot_copied_in(&self, slot: Slot) -> bool {
+        self.migration.imports.contains(slot)
+    }
+
+    fn is_slot_copied_out(&self, slot: Slot) -> bool {
+        self.migration.exports.holds_slot(slot)
+    }
+}
+
+impl AutoSaveHost for Core {
+    fn has_saved_for_shutdown(&self) -> bool {
+        self.shutdown.is_ready()
+    }
+
+    fn settle_slots_for_save(&mut self, cores: &[u16]) {
+        self.collect_moving_slots(cores);
+    }
+}
+
+impl GatherHost for Core {
+    fn forget_loaded_position(&mut self) {
+        self.replication.change_id();
+    }
+}
+
+impl StartupHost for Core {
+    fn restore_loaded_position(&mut self, db: DbIndex, position: Option<(Id, u64)>) {
+        self.replication.set_stream_db(db);
+        if let Some((id, offset)) = position {
+            self.replication.restore_position(id, offset, &self.cluster, self.env.now_ms());
+            self.update_recording();
+        }
+    }
+}

@@ -26,9 +26,17 @@ use config::reason;
 use runtime::executor;
 use runtime::log::{notice, warning};
 
+use crate::keyspace::flush_all;
+use crate::keyspace::with_expired_keys;
+use crate::propagation::Propagate;
+use crate::scheduler::HasScheduler;
+use crate::storage::Aof;
+use crate::storage::HasAof;
+use crate::storage::InstallHost;
+use crate::storage::LoadState;
+use crate::storage::aof::replay::ReplayHost;
 use crate::storage::aof::writer::WriteOutcome;
 
-use crate::core::Core;
 use crate::storage::aof::State;
 use crate::storage::aof::files::Folder;
 use crate::storage::aof::replay::Replay;
@@ -44,60 +52,58 @@ const READ_BYTES: usize = 128 * 1024;
 /// Commands to run between two looks at the clock.
 const STEP: usize = 32;
 
-/// Loads the AOF in `core`'s folder, if there is one. Clients get -LOADING meanwhile.
+/// What it takes to load the base file and to run the commands after it.
+pub trait AofLoadHost: HasAof + InstallHost + ReplayHost {}
+
+impl<H: HasAof + InstallHost + ReplayHost> AofLoadHost for H {}
+
+/// Loads the AOF in the core's folder, if there is one. Clients get -LOADING meanwhile.
 ///
 /// # Errors
 /// One sentence for the log: why the data cannot be trusted.
-pub async fn load_aof(core: &Rc<RefCell<Core>>) -> Result<(), String> {
-    let mut loader = Loader::new(&mut core.borrow_mut())?;
-    loop {
-        {
-            let mut core = core.borrow_mut();
-            if !loader.step(&mut core, SLICE)? {
-                return Ok(());
-            }
-            core.scheduler.has_background_work = true;
-        }
+pub async fn load_aof(host: &RefCell<impl AofLoadHost + HasScheduler>) -> Result<(), String> {
+    let mut loader = Loader::new(&mut *host.borrow_mut())?;
+    while loader.step(&mut *host.borrow_mut(), SLICE)? {
+        host.borrow_mut().scheduler_mut().keep_awake();
         executor::yield_now().await;
     }
+    Ok(())
 }
 
-impl Core {
-    /// Deletes all keys and loads the AOF again, blocking the core (DEBUG LOADAOF).
-    ///
-    /// # Errors
-    /// One sentence for the log: why it could not be loaded. An AOF without a base file cannot be loaded yet; then the
-    /// keys stay.
-    pub fn reload_aof(&mut self) -> Result<(), String> {
-        if self.aof.state() == State::WaitingForBase {
-            return Err("The append only file was turned on and has no base yet".into());
-        }
-        if self.aof.needs_rewrite() {
-            return Err("The append only file may lack commands after a failed fsync".into());
-        }
-        if let Some(writer) = self.aof.writer_mut() {
-            // The keys are deleted next: commands that are not in the file would be lost.
-            if let WriteOutcome::Failed = writer.write() {
-                return Err("The append only file cannot be written".into());
-            }
-        }
-        self.data.snapshots.write_all(&self.data.keys);
-        self.flush_all();
-        // The commands are in the AOF already.
-        self.data.effects.recording = false;
-        let loaded = Loader::new(self).and_then(|mut loader| {
-            while loader.step(self, Duration::MAX)? {}
-            Ok(())
-        });
-        self.end_loading();
-        self.update_recording();
-        self.data.dirty = 0;
-        loaded
+/// Deletes all keys and loads the AOF again, blocking the core (DEBUG LOADAOF).
+///
+/// # Errors
+/// One sentence for the log: why it could not be loaded. An AOF without a base file cannot be loaded yet; then the
+/// keys stay.
+pub fn reload_aof(host: &mut (impl AofLoadHost + Propagate)) -> Result<(), String> {
+    if host.aof().state() == State::WaitingForBase {
+        return Err("The append only file was turned on and has no base yet".into());
     }
+    if host.aof().needs_rewrite() {
+        return Err("The append only file may lack commands after a failed fsync".into());
+    }
+    if let Some(writer) = host.aof_mut().writer_mut() {
+        // The keys are deleted next: commands that are not in the file would be lost.
+        if let WriteOutcome::Failed = writer.write() {
+            return Err("The append only file cannot be written".into());
+        }
+    }
+    host.data_mut().before_reload();
+    flush_all(host);
+    // The commands are in the AOF already.
+    host.data_mut().set_recording(false);
+    let loaded = Loader::new(host).and_then(|mut loader| {
+        while loader.step(host, Duration::MAX)? {}
+        Ok(())
+    });
+    host.loading_mut().end();
+    host.update_recording();
+    host.data_mut().clear_dirty();
+    loaded
 }
 
 /// The state of loading the AOF files.
-pub struct Loader {
+struct Loader {
     folder: Folder,
     /// Files still to be read: name, size in bytes, and kind ("base" or "incr").
     files: VecDeque<(String, u64, &'static str)>,
@@ -132,15 +138,16 @@ impl Loader {
     ///
     /// # Errors
     /// One sentence for the log.
-    pub fn new(core: &mut Core) -> Result<Loader, String> {
-        let files = core.aof.find_files()?;
+    fn new(host: &mut impl AofLoadHost) -> Result<Loader, String> {
+        let files = host.aof_mut().find_files()?;
         let total: u64 = files.iter().map(|(_, size, _)| size).sum();
-        core.begin_loading(total);
+        let now_ms = host.env().now_ms();
+        host.loading_mut().begin(now_ms, total);
         Ok(Loader {
-            folder: core.aof.folder.clone(),
+            folder: host.aof().folder.clone(),
             files,
             current: None,
-            may_truncate: core.env.config().persistence.aof_load_truncated,
+            may_truncate: host.env().config().persistence.aof_load_truncated,
             started: Instant::now(),
             is_empty: total == 0,
         })
@@ -150,15 +157,12 @@ impl Loader {
     ///
     /// # Errors
     /// One sentence for the log: why the data cannot be trusted.
-    pub fn step(&mut self, core: &mut Core, limit: Duration) -> Result<bool, String> {
+    fn step(&mut self, host: &mut impl AofLoadHost, limit: Duration) -> Result<bool, String> {
         // Keys expire only when the AOF deletes them.
-        let overdue = std::mem::replace(&mut core.data.settings.expired_keys, ExpiredKeys::Keep);
-        let more = self.load_slice(core, limit);
-        core.data.settings.expired_keys = overdue;
-        more
+        with_expired_keys(host, ExpiredKeys::Keep, |host| self.load_slice(host, limit))
     }
 
-    fn load_slice(&mut self, core: &mut Core, limit: Duration) -> Result<bool, String> {
+    fn load_slice(&mut self, host: &mut impl AofLoadHost, limit: Duration) -> Result<bool, String> {
         let start = Instant::now();
         while start.elapsed() < limit {
             if self.current.is_none() && !self.open_next()? {
@@ -169,8 +173,8 @@ impl Loader {
                 return Ok(false);
             }
             let Some(current) = &mut self.current else { continue };
-            if !current.run_some(core)? {
-                self.end_file(core)?;
+            if !current.run_some(host)? {
+                self.end_file(host.aof_mut())?;
             }
         }
         Ok(true)
@@ -199,7 +203,7 @@ impl Loader {
     }
 
     /// Checks at the end of the current file whether it was complete, and truncates it if not.
-    fn end_file(&mut self, core: &mut Core) -> Result<(), String> {
+    fn end_file(&mut self, aof: &mut Aof) -> Result<(), String> {
         let Some(current) = self.current.take() else { return Ok(()) };
         let OpenFile { name, kind: what, started, .. } = &current;
         let in_multi = current.replay.multi_offset();
@@ -213,8 +217,7 @@ impl Loader {
             if self.files.iter().any(|(_, size, _)| *size > 0) {
                 return Err("Fatal error: the truncated file is not the last file".to_owned());
             }
-            core.aof
-                .note_truncation(current.offset + current.buffer.len() as u64 - valid, self.files.is_empty());
+            aof.note_truncation(current.offset + current.buffer.len() as u64 - valid, self.files.is_empty());
         }
         notice!("DB loaded from {what} file {name}: {:.3} seconds", started.elapsed().as_secs_f64());
         Ok(())
@@ -249,17 +252,17 @@ fn cut_file(path: &Path, len: u64) -> io::Result<()> {
 
 impl OpenFile {
     /// Runs some commands, or loads a part of the snapshot. False at the end of the file, complete or not.
-    fn run_some(&mut self, core: &mut Core) -> Result<bool, String> {
+    fn run_some(&mut self, host: &mut impl AofLoadHost) -> Result<bool, String> {
         if self.offset == 0
             && self.start == 0
             && self.snapshot.is_none()
-            && self.begins_with_snapshot(core)?
+            && self.begins_with_snapshot(host.loading_mut())?
         {
             notice!("Reading RDB base file on AOF loading...");
-            self.snapshot = Some(Box::new(StagedLoad::new(core, ExpiredPolicy::Keep)));
+            self.snapshot = Some(Box::new(StagedLoad::begin(host.env(), host.data(), ExpiredPolicy::Keep)));
         }
         if let Some(image) = self.snapshot.take() {
-            self.snapshot = self.load_snapshot_part(core, image)?;
+            self.snapshot = self.load_snapshot_part(host, image)?;
             return Ok(true);
         }
         for _ in 0..STEP {
@@ -267,11 +270,11 @@ impl OpenFile {
             let found = self.reader.peek(rest).map_err(|_| self.bad_format())?;
             match found {
                 Found::Incomplete if self.ended => return Ok(false),
-                Found::Incomplete => self.read(core)?,
+                Found::Incomplete => self.read(host.loading_mut())?,
                 Found::Annotation(len) => self.advance(len),
                 Found::Command(len) => {
                     let words: Vec<&[u8]> = self.reader.words(rest).collect();
-                    self.replay.run(core, &words, self.offset + self.start as u64).map_err(|e| {
+                    self.replay.run(host, &words, self.offset + self.start as u64).map_err(|e| {
                         let name = &self.name;
                         format!("{e} reading the append only file {name}")
                     })?;
@@ -283,9 +286,9 @@ impl OpenFile {
     }
 
     /// Whether the file begins with an RDB snapshot.
-    fn begins_with_snapshot(&mut self, core: &mut Core) -> Result<bool, String> {
+    fn begins_with_snapshot(&mut self, loading: &mut LoadState) -> Result<bool, String> {
         if self.buffer.is_empty() && !self.ended {
-            self.read(core)?;
+            self.read(loading)?;
         }
         Ok(rdb::load::begins_file(&self.buffer))
     }
@@ -293,7 +296,7 @@ impl OpenFile {
     /// Loads a part of the snapshot, and returns it if there is more to load. Commands may follow its end.
     fn load_snapshot_part(
         &mut self,
-        core: &mut Core,
+        host: &mut impl InstallHost,
         mut image: Box<StagedLoad>,
     ) -> Result<Option<Box<StagedLoad>>, String> {
         let failed = |name: &str, why: String| {
@@ -301,19 +304,19 @@ impl OpenFile {
         };
         image.feed(&self.buffer[self.start..]);
         self.start = self.buffer.len();
-        match image.run(core, SLICE).map_err(|why| failed(&self.name, why))? {
+        match image.load_slice(host.env(), host.data(), SLICE).map_err(|why| failed(&self.name, why))? {
             Progress::More => return Ok(Some(image)),
             Progress::NeedsInput if self.ended => return Err(failed(&self.name, image.truncation_error())),
             Progress::NeedsInput => {
-                self.read(core)?;
+                self.read(host.loading_mut())?;
                 return Ok(Some(image));
             }
             Progress::Complete => {}
         }
         self.start = self.buffer.len() - image.rest().len();
         self.valid = self.offset + self.start as u64;
-        core.loading.last_load =
-            image.install(core, ExistingKeys::Kept).map_err(|why| failed(&self.name, why))?;
+
+        image.install(host, ExistingKeys::Kept).map_err(|why| failed(&self.name, why))?;
         Ok(None)
     }
 
@@ -331,7 +334,7 @@ impl OpenFile {
         self.valid = self.offset + self.start as u64;
     }
 
-    fn read(&mut self, core: &mut Core) -> Result<(), String> {
+    fn read(&mut self, loading: &mut LoadState) -> Result<(), String> {
         self.buffer.drain(..self.start);
         self.offset += std::mem::take(&mut self.start) as u64;
         // To hold a large command the buffer grows step by step: each read at most doubles it.
@@ -343,7 +346,7 @@ impl OpenFile {
         })?;
         self.buffer.truncate(len + got);
         self.ended = got == 0;
-        core.note_loaded(got as u64);
+        loading.advance(got as u64);
         Ok(())
     }
 }

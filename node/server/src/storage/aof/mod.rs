@@ -16,7 +16,6 @@ pub mod load;
 pub mod replay;
 pub mod rewrite;
 pub mod rewrite_state;
-pub mod status;
 pub mod writer;
 
 use std::collections::VecDeque;
@@ -76,6 +75,8 @@ pub struct Aof {
     /// Delay before each write, for tests (DEBUG AOF-FLUSH-SLEEP).
     write_delay: Duration,
 }
+
+part!(pub trait HasAof { fn aof / aof_mut -> Aof });
 
 impl Aof {
     /// The AOF in the folder `home`, not opened yet.

@@ -10,11 +10,29 @@ use store::DbIndex;
 use crate::client::access::Access;
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
+use crate::client::permissions::AccessControl;
 use crate::cluster_node::route;
 use crate::cluster_node::route::KeySlots;
-use crate::core::Core;
+use crate::command::Execute;
+use crate::keyspace::HasData;
+use crate::process::env::Env;
+use crate::process::env::HasEnv;
 use crate::process::listeners::ListenerKind;
 use crate::propagation::batch::is_empty_hdel;
+
+view! {
+    /// Creates the clients that replay server commands.
+    pub struct ReplayClients<'a> {
+        env: &'a Env,
+        access: &'a AccessControl,
+    }
+    pub trait HasReplayClients { fn replay_clients(&self); }
+}
+
+/// What it takes to run the commands of a file.
+pub trait ReplayHost: HasEnv + HasData + HasReplayClients + Execute {}
+
+impl<H: HasEnv + HasData + HasReplayClients + Execute> ReplayHost for H {}
 
 /// Runs the commands of one file in order.
 #[derive(Default)]
@@ -39,7 +57,7 @@ impl Replay {
     ///
     /// # Errors
     /// Why the command is invalid, as the beginning of a sentence.
-    pub fn run(&mut self, core: &mut Core, words: &[&[u8]], at: u64) -> Result<(), String> {
+    pub fn run(&mut self, host: &mut impl ReplayHost, words: &[&[u8]], at: u64) -> Result<(), String> {
         if words[0].eq_ignore_ascii_case(b"multi") && self.transaction.is_none() {
             self.transaction = Some((at, Vec::new()));
         } else if words[0].eq_ignore_ascii_case(b"exec")
@@ -47,17 +65,17 @@ impl Replay {
         {
             for words in queue {
                 let words: Vec<&[u8]> = words.iter().map(|word| &word[..]).collect();
-                self.run_one(core, &words)?;
+                self.run_one(host, &words)?;
             }
         } else if let Some((_, queue)) = &mut self.transaction {
             queue.push(words.iter().map(|word| word.to_vec()).collect());
         } else {
-            self.run_one(core, words)?;
+            self.run_one(host, words)?;
         }
         Ok(())
     }
 
-    fn run_one(&mut self, core: &mut Core, words: &[&[u8]]) -> Result<(), String> {
+    fn run_one(&mut self, host: &mut impl ReplayHost, words: &[&[u8]]) -> Result<(), String> {
         if is_empty_hdel(words) {
             if !std::mem::replace(&mut self.void_noted, true) {
                 warning!("Skipping HDEL commands without a field, which earlier versions wrote");
@@ -76,20 +94,18 @@ impl Replay {
             KeySlots::In(slot) => Some(slot),
         };
         let outcome = match command.run {
-            Run::Data(_) => core.run_data(
-                &mut self.reply,
-                command,
-                &args,
-                slot,
-                ExecContext::replay(core.env.index(), self.db),
-            ),
+            Run::Data(_) => {
+                let context = ExecContext::replay(host.env().index(), self.db);
+                host.run_data(&mut self.reply, command, &args, slot, context)
+            }
             Run::Server(ServerCommand::Select) => {
-                let db =
-                    args.integer(1).and_then(|number| core.data.settings.database(Origin::Replay, number));
+                let db = args
+                    .integer(1)
+                    .and_then(|number| host.data().settings().database(Origin::Replay, number));
                 self.db = db.map_err(|_| format!("No such database '{}'", words[1].escape_ascii()))?;
                 Ok(())
             }
-            _ => run_server_command(core, command, &args, slot),
+            _ => run_server_command(host, command, &args, slot),
         };
         self.reply.clear();
         if let Err(error) = outcome {
@@ -99,7 +115,7 @@ impl Replay {
                 error.as_str(),
                 command.name
             );
-            if core.env.config().replication.propagation_error_behavior == PropagationError::Panic {
+            if host.env().config().replication.propagation_error_behavior == PropagationError::Panic {
                 return Err(format!("The command '{}' failed", command.name));
             }
         }
@@ -107,19 +123,27 @@ impl Replay {
     }
 }
 
-/// Runs a server command with a temporary client that has no connection.
+/// Runs a server command with a temporary client.
 fn run_server_command(
-    core: &mut Core,
+    host: &mut impl ReplayHost,
     command: CommandRef,
     args: &Args<'_>,
     slot: Option<base::Slot>,
 ) -> Result<(), Error> {
-    let nowhere = std::fs::File::open("/dev/null").map_err(|e| Error::text(format!("ERR {e}")))?;
-    let user = core.access.users.default_user().clone();
-    let mut client =
-        Client::new(nowhere.into(), ListenerKind::Unix, "".into(), "".into(), user, core.env.now_ms());
-    client.access = Access::Everything;
-    client.authenticated = true;
-    let context = ExecContext::replay(core.env.index(), 0);
-    core.call_once(&mut client, command, args, slot, context)
+    let mut client = host.replay_clients().create()?;
+    let context = ExecContext::replay(host.env().index(), 0);
+    host.call_once(&mut client, command, args, slot, context)
+}
+
+impl ReplayClients<'_> {
+    /// A client that has no connection and may do everything.
+    fn create(&self) -> Result<Client, Error> {
+        let nowhere = std::fs::File::open("/dev/null").map_err(|e| Error::text(format!("ERR {e}")))?;
+        let user = self.access.users.default_user().clone();
+        let mut client =
+            Client::new(nowhere.into(), ListenerKind::Unix, "".into(), "".into(), user, self.env.now_ms());
+        client.access = Access::Everything;
+        client.authenticated = true;
+        Ok(client)
+    }
 }

@@ -14,12 +14,26 @@ use config::reason;
 use runtime::executor;
 use runtime::log::{notice, warning};
 
-use crate::core::Core;
+use crate::keyspace::Data;
 use crate::keyspace::snapshots::{OnFlush, SnapshotId, SnapshotOptions};
+use crate::process::env::Env;
+use crate::process::env::HasEnv;
+use crate::propagation::Propagate;
+use crate::scheduler::Scheduler;
+use crate::scheduler::tasks::Spawn;
+use crate::scripts::Scripting;
+use crate::storage::Aof;
+use crate::storage::HasAof;
+use crate::storage::HasLoadState;
 use crate::storage::HasSnapshotter;
+use crate::storage::Saves;
+use crate::storage::Snapshotter;
 use crate::storage::aof::State;
 use crate::storage::aof::base::CommandFormat;
-use crate::storage::rdb::files::{WriteError, write_snapshot_blocking, write_temporary};
+use crate::storage::rdb::files::{WriteError, write_blocking, write_temporary};
+use crate::storage::temporary_path;
+use cluster::Cluster;
+use config::Config;
 
 /// Answer to BGREWRITEAOF during a rewrite.
 const IN_PROGRESS: Error = Error::new("ERR Background append only file rewriting already in progress");
@@ -32,66 +46,211 @@ const NOT_BEGUN: Error = Error::new(
 /// The AOF could not be turned on.
 const NOT_TURNED_ON: &str = "Unable to turn on AOF. Check server logs.";
 
-impl Core {
-    /// BGREWRITEAOF: begins a rewrite, or schedules one during a save or a transaction. Returns the reply.
+view! {
+    /// Begins and ends the snapshots that become base files.
+    pub struct Rewriter<'a> {
+        env: &'a Env,
+        scheduler: &'a mut Scheduler,
+        cluster: &'a Cluster,
+        data: &'a mut Data,
+        scripting: &'a Scripting,
+        saves: &'a Saves,
+        aof: &'a mut Aof,
+    }
+    pub trait HasRewriter { fn rewriter(&mut self); }
+}
+
+/// What it takes to run a rewrite in the background, and to turn the AOF on and off.
+pub trait RewriteHost:
+    HasEnv + HasAof + HasLoadState + HasRewriter + HasSnapshotter + Propagate + Spawn
+{
+}
+
+impl<H: HasEnv + HasAof + HasLoadState + HasRewriter + HasSnapshotter + Propagate + Spawn> RewriteHost for H {}
+
+/// BGREWRITEAOF: begins a rewrite, or schedules one during a save or a transaction. Returns the reply.
+///
+/// # Errors
+/// A rewrite is in progress, or none can begin.
+pub fn request_aof_rewrite(host: &mut impl RewriteHost) -> Result<&'static str, Error> {
+    if host.aof().rewrites.is_running() {
+        return Err(IN_PROGRESS);
+    }
+    if host.rewriter().saves.is_running() || host.in_batch() {
+        host.aof_mut().rewrites.schedule_without_delay();
+        return Ok("Background append only file rewriting scheduled");
+    }
+    begin_rewrite(host)?;
+    Ok("Background append only file rewriting started")
+}
+
+/// Begins a rewrite if one is scheduled, an fsync has failed, or the AOF has grown enough.
+pub fn begin_due_aof_rewrite(host: &mut impl RewriteHost) {
+    if host.rewriter().is_due() {
+        // The error was logged, and repeated failures delay the next attempt.
+        let _ = begin_rewrite(host);
+    }
+}
+
+fn begin_rewrite(host: &mut impl RewriteHost) -> Result<(), Error> {
+    let (id, temporary) = host.rewriter().begin()?;
+    host.update_recording();
+    notice!("Background append only file rewriting started by pid {}", std::process::id());
+    let incremental = host.env().config().persistence.aof_rewrite_incremental_fsync;
+    host.spawn(move |host| rewrite_in_background(host, id, temporary, incremental));
+    Ok(())
+}
+
+async fn rewrite_in_background(
+    host: Rc<RefCell<impl RewriteHost>>,
+    id: SnapshotId,
+    temporary: PathBuf,
+    incremental_sync: bool,
+) {
+    let outcome = write_temporary(&host, id, &temporary, incremental_sync).await;
+    let Some(history) = host.borrow_mut().rewriter().end(id, outcome, &temporary) else { return };
+    host.borrow_mut().update_recording();
+    for path in history {
+        notice!("Removing {} in the background", path.display());
+        if let Err(e) = executor::remove(&path).await {
+            warning!("Fail to remove {}: {e}", path.display());
+        }
+    }
+}
+
+/// Turns the AOF on or off after a change of `appendonly`, and moves it after one of `dir`.
+///
+/// # Errors
+/// Why the AOF cannot be turned on, for CONFIG SET.
+pub fn set_aof_enabled(host: &mut impl RewriteHost, on: bool) -> Result<(), &'static str> {
+    match (on, host.aof().state()) {
+        // At startup the files decide.
+        _ if host.loading().is_loading() => {}
+        (true, State::Off) => start_aof(host)?,
+        // After CONFIG SET dir. The next start reads the new folder.
+        (true, _) if !host.aof().folder.is_in(&host.env().folder()) => restart_aof(host),
+        (false, State::On | State::WaitingForBase) => stop_aof(host),
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Starts the AOF from scratch, because the old files hold other data or are in another folder.
+pub fn restart_aof(host: &mut impl RewriteHost) {
+    if host.aof().state() != State::Off {
+        stop_aof(host);
+        if start_aof(host).is_err() {
+            warning!("The AOF could not be begun anew: it is tried again");
+            host.aof_mut().wait_for_base();
+            host.aof_mut().rewrites.schedule();
+        }
+    }
+}
+
+/// Turns the AOF on. Unlike BGREWRITEAOF this does not wait for a save in progress: until the base file is complete,
+/// new writes are not durable.
+fn start_aof(host: &mut impl RewriteHost) -> Result<(), &'static str> {
+    host.rewriter().cancel();
+    host.aof_mut().wait_for_base();
+    if host.in_batch() {
+        host.aof_mut().rewrites.schedule();
+        notice!(
+            "AOF was enabled during a transaction. An AOF background was scheduled to start when possible."
+        );
+    } else if begin_rewrite(host).is_err() {
+        host.aof_mut().abandon_base();
+        return Err(NOT_TURNED_ON);
+    }
+    Ok(())
+}
+
+fn stop_aof(host: &mut impl RewriteHost) {
+    host.rewriter().cancel();
+    host.aof_mut().finish();
+    host.aof_mut().turn_off();
+    host.update_recording();
+}
+
+/// The format for a new base file.
+fn base_format(config: &Config) -> Format {
+    if config.persistence.aof_use_rdb_preamble { Format::Rdb } else { Format::Commands }
+}
+
+/// The growth of the AOF in percent, if it is enough for an automatic rewrite.
+fn due_growth(config: &Config, base_bytes: u64, current_bytes: u64) -> Option<u128> {
+    let percent = u128::from(config.persistence.auto_aof_rewrite_percentage);
+    let growth = (u128::from(current_bytes) * 100 / u128::from(base_bytes.max(1))).saturating_sub(100);
+    let is_large = current_bytes > config.persistence.auto_aof_rewrite_min_size;
+    (percent != 0 && is_large && growth >= percent).then_some(growth)
+}
+
+impl Rewriter<'_> {
+    fn snapshotter(&mut self) -> Snapshotter<'_> {
+        Snapshotter::new(self.env, self.data, self.scheduler)
+    }
+
+    /// At startup: opens the AOF that was loaded, or creates one.
     ///
     /// # Errors
-    /// A rewrite is in progress, or none can begin.
-    pub fn request_aof_rewrite(&mut self) -> Result<&'static str, Error> {
-        if self.aof.rewrites.running_s().is_some() {
-            return Err(IN_PROGRESS);
+    /// The system's error; it was logged.
+    pub(in crate::storage) fn open_aof(&mut self) -> io::Result<()> {
+        self.aof.folder.create()?;
+        let mut manifest = self.aof.manifest().clone();
+        if manifest.is_empty() {
+            let format = base_format(self.env.config());
+            let base = manifest.begin_base(self.aof.folder.prefix(), format).to_owned();
+            self.write_first_base(format, &self.aof.folder.path(&base))?;
+            notice!("Creating AOF base file {base} on server start");
         }
-        if self.saves.running().is_some() || self.in_batch() {
-            self.aof.rewrites.schedule_without_delay();
-            return Ok("Background append only file rewriting scheduled");
-        }
-        self.begin_aof_rewrite()?;
-        Ok("Background append only file rewriting started")
-    }
-
-    fn begin_aof_rewrite(&mut self) -> Result<(), Error> {
-        self.aof.rewrites.unschedule();
-        let home = self.env.folder();
-        if let Err(e) = self.aof.begin_next_file(&home) {
-            warning!("Can't begin to rewrite the AOF: {}", reason(&e));
-            self.aof.note_failed_rewrite();
-            return Err(NOT_BEGUN);
-        }
-        let format = self.base_format();
-        let id = self.begin_base(format);
-        let temporary = self.temporary_path("temp-rewriteaof-bg", id, "aof");
-        self.aof.rewrites.begin(id, format, temporary.clone());
-        self.update_recording();
-        notice!("Background append only file rewriting started by pid {}", std::process::id());
-        let incremental = self.env.config().persistence.aof_rewrite_incremental_fsync;
-        self.spawn(move |core| rewrite_in_background(core, id, temporary, incremental));
-        Ok(())
-    }
-
-    /// The format for a new base file.
-    pub fn base_format(&self) -> Format {
-        if self.env.config().persistence.aof_use_rdb_preamble { Format::Rdb } else { Format::Commands }
+        self.aof.open(manifest)
     }
 
     /// Writes the base file of an AOF that is created at startup, blocking.
-    pub fn write_first_base(&mut self, format: Format, path: &Path) -> io::Result<()> {
-        let id = self.begin_base(format);
-        let temporary = path.with_extension("temp");
-        let written = write_snapshot_blocking(self, id, &temporary, path);
-        self.end_snapshot(id);
-        written?;
+    fn write_first_base(&mut self, format: Format, path: &Path) -> io::Result<()> {
+        let (id, assumed) = (self.begin_base(format), &self.saves.slots_at_start);
+        write_blocking(&mut self.snapshotter(), id, &path.with_extension("temp"), path, assumed)?;
         self.aof.set_base_bytes(fs::metadata(path)?.len());
         Ok(())
     }
 
+    /// Whether a rewrite must begin now. Logs the growth if that is the reason.
+    fn is_due(&self) -> bool {
+        let aof = &*self.aof;
+        if !aof.rewrites.may_begin() || self.saves.is_running() {
+            return false;
+        }
+        if aof.rewrites.is_scheduled() || aof.needs_rewrite() {
+            return true;
+        }
+        let growth = due_growth(self.env.config(), aof.base_bytes(), aof.current_bytes());
+        let Some(growth) = growth.filter(|_| aof.state() == State::On) else { return false };
+        notice!("Starting automatic rewriting of AOF on {growth}% growth");
+        true
+    }
+
+    /// Switches to the next incremental file and begins the snapshot. Returns it, and the file to write it to.
+    fn begin(&mut self) -> Result<(SnapshotId, PathBuf), Error> {
+        self.aof.rewrites.unschedule();
+        if let Err(e) = self.aof.begin_next_file(&self.env.folder()) {
+            warning!("Can't begin to rewrite the AOF: {}", reason(&e));
+            self.aof.note_failed_rewrite();
+            return Err(NOT_BEGUN);
+        }
+        let format = base_format(self.env.config());
+        let id = self.begin_base(format);
+        let temporary = temporary_path(self.env, self.cluster, "temp-rewriteaof-bg", id, "aof");
+        self.aof.rewrites.begin(id, format, temporary.clone());
+        Ok((id, temporary))
+    }
+
     fn begin_base(&mut self, format: Format) -> SnapshotId {
-        let functions = self.scripting.engine.libraries().map(|library| library.code.clone()).collect();
+        let functions = self.scripting.library_codes().cloned().collect();
         // A FLUSHALL during the rewrite is in the incremental file, so the snapshot may end early.
         let on_flush = OnFlush::Truncate;
         match format {
             Format::Rdb => {
                 let aux = vec![("aof-base", b"1".to_vec())];
-                self.begin_snapshot(SnapshotOptions { slots: None, aux, functions, on_flush })
+                self.snapshotter().begin(SnapshotOptions { slots: None, aux, functions, on_flush })
             }
             Format::Commands => {
                 let noted_s =
@@ -101,34 +260,29 @@ impl Core {
         }
     }
 
-    /// Ends the rewrite whose snapshot is `id` and was written to `temporary`, or failed. Returns the files to delete.
-    fn end_rewrite(
+    /// Ends the rewrite whose snapshot is `id` and was written to `temporary`, or failed. Returns the files to delete;
+    /// `None` if the rewrite was cancelled. Another one may be in progress then.
+    fn end(
         &mut self,
         id: SnapshotId,
         outcome: Result<(), WriteError>,
-        temporary: PathBuf,
-    ) -> Vec<PathBuf> {
-        self.end_snapshot(id);
-        // The rewrite may have been cancelled, and another one may be in progress.
-        let Some(format) = self.aof.rewrites.finish(id) else { return Vec::new() };
-        let finished = outcome.is_ok() && self.install_base(format, &temporary);
-        let mut gone = Vec::new();
-        if finished {
+        temporary: &Path,
+    ) -> Option<Vec<PathBuf>> {
+        self.data.end_snapshot(id);
+        let format = self.aof.rewrites.finish(id)?;
+        let mut history = Vec::new();
+        if outcome.is_ok() && self.install_base(format, temporary) {
             self.aof.rewrites.note_success();
             notice!("Background AOF rewrite finished successfully");
             if !self.env.config().persistence.aof_disable_auto_gc {
-                gone = self.aof.clear_history();
+                history = self.aof.clear_history();
             }
         } else {
             warning!("Background AOF rewrite terminated with error");
             self.aof.note_failed_rewrite();
         }
-        // An AOF that was just turned on still needs its base file: try again.
-        if self.aof.state() == State::WaitingForBase {
-            self.aof.rewrites.schedule();
-        }
-        self.update_recording();
-        gone
+        self.aof.schedule_missing_base();
+        Some(history)
     }
 
     fn install_base(&mut self, format: Format, temporary: &Path) -> bool {
@@ -141,115 +295,14 @@ impl Core {
         placed.is_ok()
     }
 
-    /// Begins a rewrite if one is scheduled, an fsync has failed, or the AOF has grown enough.
-    #[deprecated = "storage: use storage::begin_due_aof_rewrite(host) (storage::RewriteHost)"]
-    pub fn begin_due_aof_rewrite(&mut self) {
-        let rewrites = &self.aof.rewrites;
-        if !rewrites.may_begin() || self.saves.running().is_some() {
-            return;
-        }
-        if !rewrites.is_scheduled() && !self.aof.needs_rewrite() {
-            let (current, base) = (self.aof.current_bytes(), self.aof.base_bytes().max(1));
-            let percent = u64::from(self.env.config().persistence.auto_aof_rewrite_percentage);
-            let least = self.env.config().persistence.auto_aof_rewrite_min_size;
-            let growth = (u128::from(current) * 100 / u128::from(base)).saturating_sub(100);
-            if self.aof.state() != State::On
-                || percent == 0
-                || current <= least
-                || growth < u128::from(percent)
-            {
-                return;
-            }
-            notice!("Starting automatic rewriting of AOF on {growth}% growth");
-        }
-        // The error was logged, and repeated failures delay the next attempt.
-        let _ = self.begin_aof_rewrite();
-    }
-
-    /// Turns the AOF on or off after a change of `appendonly`, and moves it after one of `dir`.
-    ///
-    /// # Errors
-    /// Why the AOF cannot be turned on, for CONFIG SET.
-    #[deprecated = "storage: use storage::set_aof_enabled(host, on) (storage::RewriteHost)"]
-    pub fn set_aof_enabled(&mut self, on: bool) -> Result<(), &'static str> {
-        match (on, self.aof.state()) {
-            // At startup the files decide.
-            _ if self.loading.progress.is_some() => Ok(()),
-            (true, State::Off) => self.start_aof(),
-            // After CONFIG SET dir. The next start reads the new folder.
-            (true, _) if !self.aof.folder.is_in(&self.env.folder()) => {
-                self.restart_aof();
-                Ok(())
-            }
-            (false, State::On | State::WaitingForBase) => {
-                self.stop_aof();
-                Ok(())
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Starts the AOF from scratch, because the old files hold other data or are in another folder.
-    #[deprecated = "storage: use storage::restart_aof(host) (storage::RewriteHost)"]
-    pub fn restart_aof(&mut self) {
-        if self.aof.state() != State::Off {
-            self.stop_aof();
-            if self.start_aof().is_err() {
-                warning!("The AOF could not be begun anew: it is tried again");
-                self.aof.wait_for_base();
-                self.aof.rewrites.schedule();
-            }
-        }
-    }
-
-    /// Turns the AOF on. Unlike BGREWRITEAOF this does not wait for a save in progress: until the base file is
-    /// complete, new writes are not durable.
-    fn start_aof(&mut self) -> Result<(), &'static str> {
-        self.cancel_aof_rewrite();
-        self.aof.wait_for_base();
-        if self.in_batch() {
-            self.aof.rewrites.schedule();
-            notice!(
-                "AOF was enabled during a transaction. An AOF background was scheduled to start when possible."
-            );
-        } else if self.begin_aof_rewrite().is_err() {
-            self.aof.abandon_base();
-            return Err(NOT_TURNED_ON);
-        }
-        Ok(())
-    }
-
-    fn stop_aof(&mut self) {
-        self.cancel_aof_rewrite();
-        self.finish_aof();
-        self.aof.turn_off();
-        self.update_recording();
-    }
-
     /// Cancels the rewrite in progress, if any. The current files stay valid.
-    pub fn cancel_aof_rewrite(&mut self) {
+    pub fn cancel(&mut self) {
         if let Some((id, temporary)) = self.aof.rewrites.cancel() {
             notice!("Killing AOF child");
             // The task that writes the snapshot notices that it ended, and stops.
-            self.end_snapshot(id);
+            self.data.end_snapshot(id);
             // The file may not exist yet.
             let _ = fs::remove_file(temporary);
-        }
-    }
-}
-
-async fn rewrite_in_background(
-    core: Rc<RefCell<Core>>,
-    id: SnapshotId,
-    temporary: PathBuf,
-    incremental_sync: bool,
-) {
-    let outcome = write_temporary(&core, id, &temporary, incremental_sync).await;
-    let gone = core.borrow_mut().end_rewrite(id, outcome, temporary);
-    for path in gone {
-        notice!("Removing {} in the background", path.display());
-        if let Err(e) = executor::remove(&path).await {
-            warning!("Fail to remove {}: {e}", path.display());
         }
     }
 }

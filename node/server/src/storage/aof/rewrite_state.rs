@@ -85,6 +85,11 @@ impl Rewrites {
         &self.results
     }
 
+    /// Whether a rewrite is in progress.
+    pub fn is_running(&self) -> bool {
+        self.running.is_some()
+    }
+
     /// Seconds since the rewrite in progress began.
     pub fn running_s(&self) -> Option<u64> {
         self.running.as_ref().map(|running| running.started.elapsed().as_secs())
@@ -165,6 +170,13 @@ impl Aof {
     /// Whether an fsync has failed, so that only a rewrite makes the files complete again.
     pub fn needs_rewrite(&self) -> bool {
         self.writer().is_some_and(Writer::needs_rewrite)
+    }
+
+    /// Schedules a rewrite if the AOF was turned on, still needs its base file, and nothing is writing it.
+    pub fn schedule_missing_base(&mut self) {
+        if self.state == State::WaitingForBase && !self.rewrites.is_running() {
+            self.rewrites.schedule();
+        }
     }
 
     /// Notes a failed rewrite.

@@ -6,7 +6,7 @@
 //! - Each file says which slots it holds whole, and as of when ([`Holding`]).
 //! - A file that is replaced by one without some of its slots stays as `dump.rdb.moved-<stamp>` ([`replace`]).
 //! - That file is deleted once newer files hold these slots ([`remove_superseded`]).
-//! - A start takes each slot from the newest file that holds it (`storage::rdb::moved_slots`).
+//! - A start takes each slot from the newest file that holds it (`gather`).
 //!
 //! A file goes only after a newer one was seen, so the newest file of a slot stays, whatever other cores do meanwhile.
 //!

@@ -15,13 +15,14 @@ use runtime::executor;
 use runtime::executor::File;
 use runtime::log::warning;
 
-use crate::core::Core;
 use crate::keyspace::snapshots::{Pull, SnapshotId};
 use crate::process::env::Env;
 use crate::storage::load_options::debug_delay;
 use crate::storage::rdb::dumps;
 use crate::storage::snapshots::HasSnapshotter;
+use crate::storage::snapshots::Snapshotter;
 use cluster::Cluster;
+use cluster::SlotSet;
 
 /// Bytes per write, large enough that the time spent waiting for writes does not matter.
 const WRITE_BYTES: usize = 1024 * 1024;
@@ -65,56 +66,15 @@ pub fn temporary_path(
     env.folder().join(format!("{prefix}-{process}-{}-{node}.{extension}", id.number()))
 }
 
-/// Writes the snapshot `id` to `temporary` and renames that to `to`. The next part is produced while one is being
-/// written. The caller ends the snapshot afterwards.
-pub async fn write_snapshot(
-    core: &Rc<RefCell<Core>>,
-    id: SnapshotId,
-    temporary: &Path,
-    to: &Path,
-    incremental_sync: bool,
-) -> Result<(), WriteError> {
-    write_temporary(core, id, temporary, incremental_sync).await?;
-    let renamed = replace_if_wanted(&core.borrow(), id, temporary, to);
-    if renamed.is_err() {
-        // A file with this name is of no use.
-        let _ = executor::remove(temporary).await;
-    }
-    let (old, to) = (renamed?, to.to_owned());
-    let finish = move || {
-        drop(old);
-        dumps::sync_folder_of(&to)
-    };
-    Ok(executor::run_on_helper(finish).await?)
-}
-
-/// Gives the complete file of snapshot `id` its name, and returns the file that had it.
-fn replace_if_wanted(
-    core: &Core,
-    id: SnapshotId,
-    from: &Path,
-    to: &Path,
-) -> Result<Option<fs::File>, WriteError> {
-    if !core.data.snapshots.is_wanted(id) {
-        return Err(WriteError::Cancelled);
-    }
-    Ok(dumps::replace(from, to, &core.saves.slots_at_start).inspect_err(|e| {
-        warning!(
-            "Error moving temp DB file {} on the final destination {}: {e}",
-            from.display(),
-            to.display()
-        );
-    })?)
-}
-
-/// Like [`write_snapshot`], but leaves the file under its temporary name.
+/// Writes the snapshot `id` to `temporary`. The next part is produced while one is being written. The caller renames
+/// the file and ends the snapshot afterwards.
 pub async fn write_temporary(
-    core: &RefCell<impl HasSnapshotter>,
+    host: &RefCell<impl HasSnapshotter>,
     id: SnapshotId,
     temporary: &Path,
     incremental_sync: bool,
 ) -> Result<(), WriteError> {
-    let written = pull_to_file(core, id, temporary, incremental_sync).await;
+    let written = pull_to_file(host, id, temporary, incremental_sync).await;
     if let Err(WriteError::Io(e)) = &written {
         warning!("Write error while saving DB to the disk: {e}");
     }
@@ -126,14 +86,14 @@ pub async fn write_temporary(
 }
 
 async fn pull_to_file(
-    core: &RefCell<impl HasSnapshotter>,
+    host: &RefCell<impl HasSnapshotter>,
     id: SnapshotId,
     path: &Path,
     incremental_sync: bool,
 ) -> Result<(), WriteError> {
     let mut file = File::create(path)?;
     let mut synced = 0;
-    let (mut bytes, mut state) = pull_portion(core, id).await;
+    let (mut bytes, mut state) = pull_portion(host, id).await;
     loop {
         if state == Pull::Cancelled {
             return Err(WriteError::Cancelled);
@@ -152,46 +112,48 @@ async fn pull_to_file(
             file.sync().await?;
             return Ok(());
         }
-        let (written, next) = future::zip(write, pull_portion(core, id)).await;
+        let (written, next) = future::zip(write, pull_portion(host, id)).await;
         written?;
         (bytes, state) = next;
     }
 }
 
 /// Produces the next part of a snapshot in time slices; clients are served between them.
-async fn pull_portion(core: &RefCell<impl HasSnapshotter>, id: SnapshotId) -> (Vec<u8>, Pull) {
+async fn pull_portion(host: &RefCell<impl HasSnapshotter>, id: SnapshotId) -> (Vec<u8>, Pull) {
     let mut bytes = Vec::with_capacity(WRITE_BYTES);
     loop {
-        let state = core.borrow_mut().snapshotter().pull(id, &mut bytes);
+        let state = host.borrow_mut().snapshotter().pull(id, &mut bytes);
         if state != Pull::More || bytes.len() >= WRITE_BYTES {
             return (bytes, state);
         }
-        pause_after_key(core, id).await;
+        pause_after_key(host, id).await;
     }
 }
 
 /// Lets other tasks run before the snapshot continues. Sleeps longer if a test asked for that (`rdb-key-save-delay`).
-pub async fn pause_after_key(core: &RefCell<impl HasSnapshotter>, id: SnapshotId) {
-    let delay_us = core.borrow_mut().snapshotter().key_delay_us();
+pub async fn pause_after_key(host: &RefCell<impl HasSnapshotter>, id: SnapshotId) {
+    let delay_us = host.borrow_mut().snapshotter().key_delay_us();
     executor::yield_now().await;
     let until = Instant::now() + Duration::from_micros(u64::try_from(delay_us).unwrap_or(0));
-    while Instant::now() < until && core.borrow_mut().snapshotter().is_wanted(id) {
+    while Instant::now() < until && host.borrow_mut().snapshotter().is_wanted(id) {
         executor::sleep(PAUSE_STEP.min(until - Instant::now())).await;
     }
 }
 
-/// Like [`write_snapshot`], but blocks the core until everything is done.
+/// Writes the snapshot `id` to `temporary`, renames that to `to` and ends the snapshot, all while the core is blocked.
+/// An old file that does not say which slots it holds counts as holding `assumed`.
 ///
 /// # Errors
 /// The system's error.
-pub fn write_snapshot_blocking(
-    core: &mut Core,
+pub fn write_blocking(
+    snapshots: &mut Snapshotter<'_>,
     id: SnapshotId,
     temporary: &Path,
     to: &Path,
+    assumed: &SlotSet,
 ) -> io::Result<()> {
-    let written = pull_all(core, id, temporary).and_then(|()| {
-        dumps::replace(temporary, to, &core.saves.slots_at_start)?;
+    let written = pull_all(snapshots, id, temporary).and_then(|()| {
+        dumps::replace(temporary, to, assumed)?;
         dumps::sync_folder_of(to)
     });
     if let Err(e) = &written {
@@ -199,15 +161,16 @@ pub fn write_snapshot_blocking(
         // The file may not exist.
         let _ = fs::remove_file(temporary);
     }
+    snapshots.end(id);
     written
 }
 
-fn pull_all(core: &mut Core, id: SnapshotId, path: &Path) -> io::Result<()> {
+fn pull_all(snapshots: &mut Snapshotter<'_>, id: SnapshotId, path: &Path) -> io::Result<()> {
     let mut file = fs::File::create(path)?;
     let mut bytes = Vec::with_capacity(WRITE_BYTES);
     loop {
-        let state = core.pull_snapshot(id, &mut bytes);
-        debug_delay(core.env.config().persistence.rdb_key_save_delay, core.data.snapshots.progress(id).0);
+        let state = snapshots.pull(id, &mut bytes);
+        snapshots.debug_delay(id);
         if state != Pull::More || bytes.len() >= WRITE_BYTES {
             file.write_all(&bytes)?;
             bytes.clear();

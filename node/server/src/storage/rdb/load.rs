@@ -16,10 +16,16 @@ use config::reason;
 use runtime::executor;
 use runtime::log::notice;
 
-use crate::core::Core;
+use crate::keyspace::Data;
+use crate::process::env::Env;
 use crate::process::fatal;
+use crate::scheduler::HasScheduler;
+use crate::storage::InstallHost;
+use crate::storage::LoadState;
 use crate::storage::load_options::{ExistingKeys, ExpiredPolicy, KeyCounts, Progress};
+use crate::storage::rdb_file;
 use crate::storage::staged_load::StagedLoad;
+use cluster::Cluster;
 
 /// Maximum length of a time slice.
 const SLICE: Duration = Duration::from_millis(1);
@@ -28,7 +34,7 @@ const SLICE: Duration = Duration::from_millis(1);
 const READ_BYTES: usize = 256 * 1024;
 
 /// An RDB file being loaded.
-struct FileLoad {
+pub struct FileLoad {
     file: File,
     /// The beginning of its error messages.
     name: String,
@@ -37,42 +43,51 @@ struct FileLoad {
     started: Instant,
 }
 
-/// Loads the core's RDB file, if there is one. Ends the process if the file cannot be used.
-pub async fn load_rdb_file(core: &Rc<RefCell<Core>>) {
-    core.borrow_mut().saves.is_loaded = true;
-    let path = core.borrow().rdb_file();
-    let Some(reading) = read_file(core, &path, None).await else { return };
-    let mut core = core.borrow_mut();
-    let stream = reading.staged.replication_position();
-    core.replication.master_db = reading.staged.stream_db();
-    reading.install(&mut core, ExistingKeys::Replaced).unwrap_or_else(|why| fatal(&why));
-    if let Some((id, offset)) = stream {
-        core.restore_replication_position(id, offset);
+view! {
+    /// Reads an RDB file and reports the progress. It changes no keys.
+    pub struct RdbReader<'a> {
+        env: &'a Env,
+        cluster: &'a Cluster,
+        data: &'a Data,
+        loading: &'a mut LoadState,
     }
+    pub trait HasRdbReader { fn rdb_reader(&mut self); }
 }
 
 /// Reads the keys of `slots` from the file at `path`. Ends the process if the file cannot be used.
-pub async fn read_slots(core: &RefCell<Core>, path: &Path, slots: SlotSet) -> StagedLoad {
-    let reading = read_file(core, path, Some(slots)).await;
+pub async fn read_slots(
+    host: &RefCell<impl HasRdbReader + HasScheduler>,
+    path: &Path,
+    slots: SlotSet,
+) -> StagedLoad {
+    let reading = read_file(host, path, Some(slots)).await;
     reading.unwrap_or_else(|| fatal(&format!("{} is gone. Exiting.", path.display()))).staged
 }
 
-async fn read_file(core: &RefCell<Core>, path: &Path, slots: Option<SlotSet>) -> Option<FileLoad> {
-    let mut reading = FileLoad::open(&mut core.borrow_mut(), path).unwrap_or_else(|why| fatal(&why))?;
-    reading.staged.slots = slots;
+/// Reads the keys of `slots`, or all, from the file at `path` if there is one. Ends the process if it cannot be used.
+pub async fn read_file(
+    host: &RefCell<impl HasRdbReader + HasScheduler>,
+    path: &Path,
+    slots: Option<SlotSet>,
+) -> Option<FileLoad> {
+    let mut reading =
+        FileLoad::open(host.borrow_mut().rdb_reader(), path).unwrap_or_else(|why| fatal(&why))?;
+    if let Some(slots) = slots {
+        reading.staged.restrict_to(slots);
+    }
     loop {
-        let more = reading.step(&mut core.borrow_mut(), SLICE);
+        let more = reading.step(host.borrow_mut().rdb_reader(), SLICE);
         if !more.unwrap_or_else(|why| fatal(&why)) {
             return Some(reading);
         }
-        core.borrow_mut().scheduler.has_background_work = true;
+        host.borrow_mut().scheduler_mut().keep_awake();
         executor::yield_now().await;
     }
 }
 
 impl FileLoad {
     /// Opens the file at `path`; `None` if there is none.
-    fn open(core: &mut Core, path: &Path) -> Result<Option<FileLoad>, String> {
+    fn open(reader: RdbReader<'_>, path: &Path) -> Result<Option<FileLoad>, String> {
         let name = format!("Fatal error loading the DB {}", path.display());
         let opened = File::open(path).and_then(|file| Ok((file.metadata()?.len(), file)));
         let (size, file) = match opened {
@@ -80,20 +95,24 @@ impl FileLoad {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(e) => return Err(format!("{name}: {}. Exiting.", reason(&e))),
         };
-        core.begin_loading(size);
+        reader.loading.begin(reader.env.now_ms(), size);
         // A replica keeps expired keys until its master deletes them.
-        let is_replica = core.cluster.myself().is_replica();
-        let staged =
-            StagedLoad::new(core, if is_replica { ExpiredPolicy::Keep } else { ExpiredPolicy::Drop });
+        let is_replica = reader.cluster.myself().is_replica();
+        let staged = StagedLoad::begin(
+            reader.env,
+            reader.data,
+            if is_replica { ExpiredPolicy::Keep } else { ExpiredPolicy::Drop },
+        );
         let (buffer, started) = (vec![0; READ_BYTES], Instant::now());
         Ok(Some(FileLoad { file, name, staged, buffer, started }))
     }
 
     /// Works for about `limit`. Returns whether there is more to do.
-    fn step(&mut self, core: &mut Core, limit: Duration) -> Result<bool, String> {
+    fn step(&mut self, reader: RdbReader<'_>, limit: Duration) -> Result<bool, String> {
         let start = Instant::now();
         while start.elapsed() < limit {
-            let progress = self.staged.run(core, limit).map_err(|why| self.failure(&why))?;
+            let progress =
+                self.staged.load_slice(reader.env, reader.data, limit).map_err(|why| self.failure(&why))?;
             match progress {
                 Progress::More => {}
                 Progress::Complete => return Ok(false),
@@ -103,11 +122,16 @@ impl FileLoad {
                         return Err(self.failure(&self.staged.truncation_error()));
                     }
                     self.staged.feed(&self.buffer[..got]);
-                    core.note_loaded(got as u64);
+                    reader.loading.advance(got as u64);
                 }
             }
         }
         Ok(true)
+    }
+
+    /// What was read.
+    pub fn staged(&self) -> &StagedLoad {
+        &self.staged
     }
 
     fn failure(&self, why: &str) -> String {
@@ -115,11 +139,10 @@ impl FileLoad {
     }
 
     /// Moves the keys of the complete file into the core.
-    fn install(self, core: &mut Core, present: ExistingKeys) -> Result<(), String> {
+    pub fn install(self, host: &mut impl InstallHost, present: ExistingKeys) -> Result<(), String> {
         let name = self.name;
-        let counts = self.staged.install(core, present).map_err(|why| format!("{name}: {why}. Exiting."))?;
+        let counts = self.staged.install(host, present).map_err(|why| format!("{name}: {why}. Exiting."))?;
         let KeyCounts { loaded, expired, empty } = counts;
-        core.loading.last_load = counts;
         match empty {
             0 => notice!("Done loading RDB, keys loaded: {loaded}, keys expired: {expired}."),
             _ => notice!(
@@ -131,25 +154,26 @@ impl FileLoad {
     }
 }
 
-impl Core {
-    /// Loads the RDB file again, blocking the core (DEBUG RELOAD).
-    ///
-    /// # Errors
-    /// One sentence for the log. The old keys are still there then.
-    pub fn reload_rdb_file(&mut self, present: ExistingKeys) -> Result<(), String> {
-        let loaded = self.read_file_now(present);
-        self.end_loading();
-        loaded
-    }
+/// Loads the RDB file again, blocking the core (DEBUG RELOAD).
+///
+/// # Errors
+/// One sentence for the log. The old keys are still there then.
+pub fn reload_rdb_file(
+    host: &mut (impl InstallHost + HasRdbReader),
+    present: ExistingKeys,
+) -> Result<(), String> {
+    let loaded = load_blocking(host, present);
+    host.loading_mut().end();
+    loaded
+}
 
-    fn read_file_now(&mut self, present: ExistingKeys) -> Result<(), String> {
-        let path = self.rdb_file();
-        let mut reading =
-            FileLoad::open(self, &path)?.ok_or(format!("There is no file {}", path.display()))?;
-        while reading.step(self, Duration::MAX)? {}
-        self.data.snapshots.write_all(&self.data.keys);
-        reading.install(self, present)?;
-        self.data.dirty = 0;
-        Ok(())
-    }
+fn load_blocking(host: &mut (impl InstallHost + HasRdbReader), present: ExistingKeys) -> Result<(), String> {
+    let path = rdb_file(host.env());
+    let mut reading =
+        FileLoad::open(host.rdb_reader(), &path)?.ok_or(format!("There is no file {}", path.display()))?;
+    while reading.step(host.rdb_reader(), Duration::MAX)? {}
+    host.data_mut().before_reload();
+    reading.install(host, present)?;
+    host.data_mut().clear_dirty();
+    Ok(())
 }

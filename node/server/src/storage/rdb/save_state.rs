@@ -42,9 +42,9 @@ pub struct Saves {
     /// The background save in progress.
     running: Option<Running>,
     /// The start has read the RDB file, if there was one, and not an append-only file.
-    pub is_loaded: bool,
+    pub(in crate::storage) is_loaded: bool,
     /// The core's slots at that time. A file that does not say which slots it holds counts as holding these.
-    pub slots_at_start: SlotSet,
+    pub(in crate::storage) slots_at_start: SlotSet,
 }
 
 /// A background save in progress.
@@ -56,6 +56,8 @@ struct Running {
     /// The save was scheduled by FLUSHALL or within a transaction. An explicit SAVE or BGSAVE replaces it.
     replaceable: bool,
 }
+
+part!(pub trait HasSaves { fn saves / saves_mut -> Saves });
 
 impl Saves {
     /// The state at startup. Like Redis, it counts the start as the last save.

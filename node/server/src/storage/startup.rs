@@ -1,0 +1,50 @@
+//! Loads the data of a core at startup: its own files first, then what the files of its siblings have newer.
+
+use std::cell::RefCell;
+
+use replication::Id;
+use store::DbIndex;
+
+use crate::process::fatal;
+use crate::storage::aof::load::{AofLoadHost, load_aof};
+use crate::storage::folders::DataFiles;
+use crate::storage::rdb::gather::{GatherHost, gather_slots};
+use crate::storage::rdb::load::read_file;
+use crate::storage::{ExistingKeys, rdb_file};
+
+/// What it takes to load files of either kind.
+pub trait StartupHost: AofLoadHost + GatherHost {
+    /// Tells replication which database the stream had selected when the loaded RDB file was saved, and its ID and
+    /// offset if the file has them.
+    fn restore_loaded_position(&mut self, db: DbIndex, position: Option<(Id, u64)>);
+}
+
+/// Loads the AOF if it is on and there is one, and otherwise the RDB file. Returns whether the core had a file. Ends
+/// the process if a file cannot be used.
+pub async fn load_data(host: &RefCell<impl StartupHost>) -> bool {
+    let files = DataFiles::of(host.borrow().env().config(), &host.borrow().env().folder());
+    let appendonly = host.borrow().env().config().persistence.appendonly;
+    let reads_aof = appendonly && files.log().is_some();
+    if reads_aof {
+        load_aof(host).await.unwrap_or_else(|sentence| fatal(&sentence));
+    } else {
+        load_rdb_file(host).await;
+    }
+    // A new one begins with the keys of the RDB file.
+    if appendonly && host.borrow_mut().rewriter().open_aof().is_err() {
+        fatal("The append-only file cannot be opened: see above");
+    }
+    let had_files = reads_aof || files.dump.exists();
+    gather_slots(host).await;
+    had_files
+}
+
+async fn load_rdb_file(host: &RefCell<impl StartupHost>) {
+    host.borrow_mut().saves_mut().is_loaded = true;
+    let path = rdb_file(host.borrow().env());
+    let Some(file) = read_file(host, &path, None).await else { return };
+    let host = &mut *host.borrow_mut();
+    let (db, position) = (file.staged().stream_db(), file.staged().replication_position());
+    file.install(host, ExistingKeys::Replaced).unwrap_or_else(|why| fatal(&why));
+    host.restore_loaded_position(db, position);
+}
