@@ -2,322 +2,125 @@
 //!
 //! If a blocking command finds nothing, it is kept. When one of its keys is written, it runs again at the end of the
 //! command that wrote. The clients of a key are served in the order in which they blocked. A client whose command still
-//! finds nothing keeps its place. `blocking::unblock` has the steps.
+//! finds nothing keeps its place.
 //!
-//! A command of the ingress with keys in several slots is *spread*. The core of its client has the wait, and each other
-//! core with one of its keys has a copy. Each lists its own keys only. `ingress::cross_core::blocked` has the steps.
+//! A command of the ingress with keys in several slots is a *cross-core wait*. The core of its client has the wait, and
+//! each other core with one of its keys has a copy. Each lists its own keys only. `ingress::cross_core::blocked` runs
+//! such commands again.
+//!
+//! - `clients`: the blocked commands and their order.
+//! - `serve`: blocks a command, and runs it again ([`ServeBlocked`]).
+//! - `unblock`: ends a wait and sends its reply ([`Unblock`]).
+//! - `moving`: what happens to a wait when its slot moves.
+//! - `restore_offload`: a RESTORE that waits until a helper thread has decoded its value.
 
+mod clients;
 pub mod info;
-pub mod moving;
+mod moving;
 pub mod restore_offload;
+mod serve;
+mod shims;
 pub mod unblock;
 
-use std::collections::{HashMap, VecDeque};
+use base::Slot;
+use cluster::Cluster;
+use commands::Error;
+use resp::Reply;
 
-use base::{Slot, key_slot};
-use bytes::Bytes;
-use commands::table::{CommandRef, Group};
-use commands::{Block, TimeoutReply};
-use resp::Proto;
-use store::Type;
-
+use crate::client::Clients;
 use crate::client::exec_context::ExecContext;
+use crate::client::log_clients::HasLogClients;
+use crate::client::pause::HasPause;
+use crate::client::permissions::Authorize;
+use crate::client::postponed::HasPostponed;
+use crate::client::push::HasPusher;
+use crate::command::{Admit, Execute};
+use crate::keyspace::KeyEvents;
+use crate::mesh::Mesh;
+use crate::process::env::{Env, HasEnv};
 use crate::process::session::SessionId;
+use crate::propagation::HasPropagation;
+use crate::scheduler::HasScheduler;
+use crate::scheduler::tasks::Spawn;
+use crate::scripts::HasScripts;
+use crate::telemetry::Telemetry;
+use crate::tracking::HasInvalidator;
 
-/// Whether a wait is spread. The number tells it from earlier waits of the same client.
-#[derive(Clone, PartialEq, Eq)]
-pub enum Spread {
-    /// Its keys are in one slot.
-    No,
-    /// The wait on the core of its client, with the cores that have copies.
-    Home(u64, Vec<u16>),
-    /// A copy, which only keeps the client's place at the keys.
-    Copy(u64),
+pub use clients::{Blocked, BlockedClients, Spread};
+pub use moving::{adopt_wait, confirm_wait, end_hopeless_waits, end_unwanted_wait, take_ingress_wait};
+pub use restore_offload::{is_restore, offload_restore};
+pub use serve::{block_client, rerun_blocked, serve_local_waiters, time_out_blocked};
+pub use unblock::{WaitResult, abandon_wait, finish_blocked, unblock};
+
+part!(pub trait HasBlocked { fn blocked / blocked_mut -> BlockedClients });
+
+view! {
+    /// The blocked commands with their clients, which may be on other cores.
+    pub struct Waiters<'a> {
+        env: &'a Env,
+        telemetry: &'a mut Telemetry,
+        mesh: &'a mut Mesh,
+        clients: &'a mut Clients,
+        cluster: &'a Cluster,
+        blocked: &'a mut BlockedClients,
+    }
+    pub trait HasWaiters { fn waiters(&mut self); }
 }
 
-/// A blocked command.
-pub struct Blocked {
-    /// Its row in the command table.
-    pub command: CommandRef,
-    /// Its arguments.
-    pub args: Vec<Bytes>,
-    pub spread: Spread,
-    /// The slot of its keys, unless it is spread.
-    pub slot: Slot,
-    /// The keys it waits for; none if it is a RESTORE whose payload is being decoded.
-    keys: Vec<Bytes>,
-    /// When it times out, unix ms.
-    deadline_ms: Option<u64>,
-    /// Its reply on timeout.
-    pub on_timeout: TimeoutReply,
-    /// The protocol version of the reply.
-    pub proto: Proto,
-    /// On whose behalf it runs, and where its reply goes.
-    pub context: ExecContext,
-    /// The time its runs without a result have taken so far, in nanoseconds.
-    pub spent_ns: u64,
-    /// Length of the request, in bytes.
-    pub bytes: usize,
-    /// How often in a row it has come to a core that could not keep it.
-    pub hops: u8,
-    /// Its place among the waits that this core has had.
-    serial: u64,
+/// What slot migration does with a slot at this core.
+pub struct SlotTransfer {
+    /// Keys of the slot are being sent to another node.
+    pub is_sending: bool,
+    /// The slot is being received from another node.
+    pub is_importing: bool,
 }
 
-/// All blocked commands of a core.
-#[derive(Default)]
-pub struct BlockedClients {
-    sessions: HashMap<SessionId, Blocked>,
-    /// The clients of each key, in the order in which they blocked.
-    by_key: HashMap<Bytes, VecDeque<SessionId>>,
-    /// Keys that were written and have blocked clients, oldest first.
-    ready: VecDeque<Bytes>,
-    /// Clients to run again, in order, if their key has what they wait for. Those without a key run in any case.
-    due: VecDeque<(SessionId, Option<Bytes>)>,
-    /// Spread waits that a pause or a migration kept from running again.
-    postponed: Vec<SessionId>,
-    /// The number of the last spread wait of a client of this core.
-    last_spread: u64,
-    last_serial: u64,
+/// What it takes to end a wait.
+pub trait Unblock: HasEnv + HasBlocked + HasWaiters + KeyEvents {
+    /// Sends the reply of a blocked command to its client, on this core or another, and lets the client continue.
+    /// `counts`: the command has run.
+    fn send_blocked_reply(&mut self, context: ExecContext, reply: &Reply, counts: bool);
+
+    /// Ends the wait of a client for replicas, with `error` or as on timeout. Returns whether there was one.
+    fn end_wait_for_replicas(&mut self, session: SessionId, error: Option<&Error>) -> bool;
+
+    /// The blocked command of `session` has failed. If that client sends slots to this node, their import fails.
+    fn blocked_command_failed(&mut self, session: SessionId, error: &Error);
+
+    fn slot_transfer(&self, slot: Slot) -> SlotTransfer;
 }
 
-impl Blocked {
-    /// Blocks the command `command` with `args`, as `block` asks.
-    pub fn new(
-        command: CommandRef,
-        args: Vec<Bytes>,
-        slot: Slot,
-        block: Block,
-        proto: Proto,
-        context: ExecContext,
-    ) -> Blocked {
-        let Block { keys, deadline_ms, on_timeout, resume } = block;
-        let args = resume.unwrap_or(args);
-        let (spent_ns, bytes) = (0, 0);
-        Blocked {
-            command,
-            args,
-            spread: Spread::No,
-            slot,
-            keys,
-            deadline_ms,
-            on_timeout,
-            proto,
-            context,
-            spent_ns,
-            bytes,
-            hops: 0,
-            serial: 0,
-        }
-    }
-
-    /// A copy for another core, which shares no memory with this one.
-    pub fn copied(&self) -> Blocked {
-        let copy = |words: &[Bytes]| words.iter().map(|word| Bytes::copy_from_slice(word)).collect();
-        Blocked { args: copy(&self.args), keys: copy(&self.keys), spread: self.spread.clone(), ..*self }
-    }
-
-    /// Whether to run again if one of its keys now has a value of type `kind`, or none. Other types than the expected
-    /// one leave the command blocked, and so does a missing key. Only XREADGROUP runs again then, to reply with an
-    /// error.
-    pub fn accepts_type(&self, kind: Option<Type>) -> bool {
-        let wanted = match self.command.group {
-            Group::SortedSet => Type::Zset,
-            Group::Stream => Type::Stream,
-            _ => Type::List,
-        };
-        self.is_xreadgroup() || kind == Some(wanted)
-    }
-
-    /// Whether it is the copy of a wait on another core.
-    pub fn is_copy(&self) -> bool {
-        matches!(self.spread, Spread::Copy(_))
-    }
-
-    /// The payload of a RESTORE that waits until it is decoded (`blocking::restore_offload`).
-    pub fn payload(&self) -> Option<&Bytes> {
-        (self.keys.is_empty() && self.spread == Spread::No).then(|| self.args.get(3)).flatten()
-    }
-
-    /// Whether it is XREADGROUP, which is also unblocked if the stream is deleted or replaced by another type.
-    pub fn is_xreadgroup(&self) -> bool {
-        self.command.name == "xreadgroup"
-    }
+/// What it takes to run a blocked command again.
+pub trait ServeBlocked:
+    Unblock
+    + Admit
+    + Execute
+    + Authorize
+    + Spawn
+    + HasScheduler
+    + HasPause
+    + HasPostponed
+    + HasPusher
+    + HasLogClients
+    + HasPropagation
+    + HasInvalidator
+    + HasScripts
+{
 }
 
-impl BlockedClients {
-    /// Whether no client is blocked.
-    pub fn is_empty(&self) -> bool {
-        self.sessions.is_empty()
-    }
-
-    /// The number of blocked clients.
-    pub fn len(&self) -> usize {
-        self.sessions.values().filter(|blocked| !blocked.is_copy()).count()
-    }
-
-    /// The number of keys with blocked clients.
-    pub fn keys(&self) -> usize {
-        self.by_key.len()
-    }
-
-    /// The number of keys with clients that are also unblocked by a deletion; see [`Blocked::is_xreadgroup`].
-    pub fn keys_unblocked_by_deletion(&self) -> usize {
-        let is_reader = |session: &SessionId| self.sessions.get(session).is_some_and(Blocked::is_xreadgroup);
-        self.by_key.values().filter(|queue| queue.iter().any(is_reader)).count()
-    }
-
-    /// The number for a new spread wait.
-    pub fn next_spread(&mut self) -> u64 {
-        self.last_spread += 1;
-        self.last_spread
-    }
-
-    /// Adds a spread wait or its copy. If it was here already, it keeps its timeout, and at the same keys its place.
-    pub fn add_spread(&mut self, session: SessionId, mut blocked: Blocked) {
-        let is_same = |old: &&mut Blocked| !blocked.is_copy() || old.spread == blocked.spread;
-        if let Some(old) = self.sessions.get_mut(&session).filter(is_same) {
-            blocked.deadline_ms = old.deadline_ms;
-            if old.keys == blocked.keys {
-                return *old = blocked;
-            }
-        }
-        self.add(session, blocked);
-    }
-
-    /// Removes the copy of the wait with this number, if it is still here.
-    pub fn remove_copy(&mut self, session: SessionId, number: u64) {
-        if self.get(session).is_some_and(|blocked| blocked.spread == Spread::Copy(number)) {
-            self.remove(session);
-        }
-    }
-
-    /// Adds a blocked client, in place of the copy of an earlier wait.
-    pub fn add(&mut self, session: SessionId, blocked: Blocked) {
-        self.remove(session);
-        for key in &blocked.keys {
-            let queue = self.by_key.entry(key.clone()).or_default();
-            // The command may name a key twice.
-            if queue.back() != Some(&session) {
-                queue.push_back(session);
-            }
-        }
-        self.last_serial += 1;
-        self.sessions.insert(session, Blocked { serial: self.last_serial, ..blocked });
-    }
-
-    /// Adds a blocked client whose keys may already have what it waits for.
-    pub fn add_as_due(&mut self, session: SessionId, blocked: Blocked) {
-        self.due.extend(blocked.keys.iter().map(|key| (session, Some(key.clone()))));
-        self.add(session, blocked);
-    }
-
-    /// Removes a blocked client.
-    pub fn remove(&mut self, session: SessionId) -> Option<Blocked> {
-        let blocked = self.sessions.remove(&session)?;
-        for key in &blocked.keys {
-            if let Some(queue) = self.by_key.get_mut(key) {
-                queue.retain(|waiting| *waiting != session);
-                if queue.is_empty() {
-                    self.by_key.remove(key);
-                }
-            }
-        }
-        Some(blocked)
-    }
-
-    /// The blocked command of a client.
-    pub fn get(&self, session: SessionId) -> Option<&Blocked> {
-        self.sessions.get(&session)
-    }
-
-    /// The blocked command of a client, to change it.
-    pub fn get_mut(&mut self, session: SessionId) -> Option<&mut Blocked> {
-        self.sessions.get_mut(&session)
-    }
-
-    /// Notes that `key` was written.
-    pub fn written(&mut self, key: &Bytes) {
-        if self.by_key.contains_key(key) && !self.ready.contains(key) {
-            self.ready.push_back(key.clone());
-        }
-    }
-
-    /// Notes that every key with blocked clients may have changed.
-    pub fn all_written(&mut self) {
-        self.ready = self.by_key.keys().cloned().collect();
-    }
-
-    /// Whether a client may have to run again.
-    #[inline]
-    pub fn has_due(&self) -> bool {
-        !self.ready.is_empty() || !self.due.is_empty()
-    }
-
-    /// The next client to run again, with the key that was written. It stays the next until [`BlockedClients::take_due`].
-    pub fn next_due(&mut self) -> Option<(SessionId, Option<Bytes>)> {
-        while self.due.is_empty() {
-            let key = self.ready.pop_front()?;
-            self.due.extend(
-                self.by_key.get(&key).into_iter().flatten().map(|session| (*session, Some(key.clone()))),
-            );
-        }
-        self.due.front().cloned()
-    }
-
-    /// Takes the client of [`BlockedClients::next_due`].
-    pub fn take_due(&mut self) -> Option<SessionId> {
-        self.due.pop_front().map(|(session, _)| session)
-    }
-
-    /// Keeps a spread wait until [`BlockedClients::retry_postponed`].
-    pub fn postpone(&mut self, session: SessionId) {
-        self.postponed.push(session);
-    }
-
-    /// Has the postponed waits run again.
-    pub fn retry_postponed(&mut self) {
-        self.due.extend(self.postponed.drain(..).map(|session| (session, None)));
-    }
-
-    /// Has the spread waits run again that have a key in a slot that `is_gone`: they follow it, or fail.
-    pub fn retry_spread(&mut self, is_gone: impl Fn(Slot) -> bool) {
-        let is_hit = |blocked: &Blocked| {
-            blocked.spread != Spread::No && blocked.keys.iter().any(|key| is_gone(key_slot(key)))
-        };
-        self.due.extend(
-            self.sessions.iter().filter(|(_, blocked)| is_hit(blocked)).map(|(session, _)| (*session, None)),
-        );
-    }
-
-    /// Clients whose timeout has passed at `now_ms`.
-    pub fn timed_out(&self, now_ms: u64) -> Vec<SessionId> {
-        let over = |blocked: &Blocked| blocked.deadline_ms.is_some_and(|deadline| deadline <= now_ms);
-        self.sessions.iter().filter(|(_, blocked)| over(blocked)).map(|(session, _)| *session).collect()
-    }
-
-    /// The clients in XREADGROUP with CLAIM, for which entries become due without any write.
-    pub fn claimers(&self) -> impl Iterator<Item = SessionId> {
-        let claims = |blocked: &Blocked| {
-            blocked.is_xreadgroup() && blocked.args.iter().any(|arg| arg.eq_ignore_ascii_case(b"claim"))
-        };
-        self.sessions.iter().filter(move |(_, blocked)| claims(blocked)).map(|(session, _)| *session)
-    }
-
-    /// The earliest timeout, unix ms.
-    pub fn next_deadline_ms(&self) -> Option<u64> {
-        self.sessions.values().filter_map(|blocked| blocked.deadline_ms).min()
-    }
-
-    /// Clients blocked on keys of the slots for which `wrong` returns true, oldest first, without spread ones.
-    pub fn in_slots(&self, wrong: impl Fn(Slot) -> bool) -> Vec<(SessionId, Slot)> {
-        let slots = self
-            .sessions
-            .iter()
-            .filter(|(_, blocked)| blocked.spread == Spread::No)
-            .map(|(session, blocked)| (*session, blocked.slot));
-        let mut found: Vec<_> = slots.filter(|(_, slot)| wrong(*slot)).collect();
-        found.sort_by_key(|(session, _)| self.sessions[session].serial);
-        found
-    }
+impl<H> ServeBlocked for H where
+    H: Unblock
+        + Admit
+        + Execute
+        + Authorize
+        + Spawn
+        + HasScheduler
+        + HasPause
+        + HasPostponed
+        + HasPusher
+        + HasLogClients
+        + HasPropagation
+        + HasInvalidator
+        + HasScripts
+{
 }

@@ -10,17 +10,17 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster::ClientTransport;
 use commands::table::CommandRef;
-use commands::{Args, Decoded, free_entry};
+use commands::{Args, Decoded};
 use runtime::executor;
-use store::Entry;
 
-use crate::blocking::Blocked;
-use crate::client::connection::{Client, Closing};
-use crate::cluster_node::route;
-use crate::cluster_node::route::{Route, RouteFlags};
-use crate::core::Core;
+use crate::blocking::moving::pass_wait;
+use crate::blocking::serve::is_held_back;
+use crate::blocking::unblock::cancel_blocked;
+use crate::blocking::{Blocked, BlockedClients, ServeBlocked, rerun_blocked};
+use crate::client::connection::Client;
+use crate::cluster_node::route::{self, Route, RouteFlags};
+use crate::keyspace::Data;
 use crate::process::session::SessionId;
 
 /// Interval between checks whether the value may be stored.
@@ -38,83 +38,74 @@ pub fn is_restore(command: CommandRef) -> bool {
     matches!(command.name, "restore" | "restore-asking")
 }
 
-impl Core {
-    /// Begins to decode the value for the blocked command of `session`.
-    pub fn offload_restore(&self, session: SessionId) {
-        let Some(payload) = self.blocked.get(session).and_then(Blocked::payload).cloned() else {
-            return;
-        };
-        let settings = self.data.settings.clone();
-        self.spawn(move |core| async move {
-            let bytes = payload.clone();
-            let decoded = executor::run_on_helper(move || commands::decode(&bytes, &settings)).await;
-            while core.borrow().must_delay_restore(session) {
-                executor::sleep(CHECK_INTERVAL).await;
-            }
-            core.borrow_mut().finish_restore(session, &payload, decoded);
-            // This is the last reference, and freeing so much memory takes time.
-            executor::run_on_helper(move || drop(payload)).await;
-        });
-    }
+/// Begins to decode the value for the blocked command of `session`, if that is a RESTORE.
+pub fn offload_restore(host: &impl ServeBlocked, session: SessionId) {
+    let Some(payload) = host.blocked().get(session).and_then(Blocked::payload).cloned() else { return };
+    let settings = host.data().settings().clone();
+    host.spawn(move |host| async move {
+        let bytes = payload.clone();
+        let decoded = executor::run_on_helper(move || commands::decode(&bytes, &settings)).await;
+        while must_delay_restore(&*host.borrow(), session) {
+            executor::sleep(CHECK_INTERVAL).await;
+        }
+        finish_restore(&mut *host.borrow_mut(), session, &payload, decoded);
+        // This is the last reference, and freeing so much memory takes time.
+        executor::run_on_helper(move || drop(payload)).await;
+    });
+}
 
+impl BlockedClients {
     /// Whether to stop reading from `client` for now, because it is waiting for its value or has yielded and enough of
     /// its input is buffered. Otherwise another large value could arrive and exceed the limit of its query buffer.
-    pub fn has_read_enough(&self, client: &Client) -> bool {
+    pub fn has_read_enough(&self, data: &Data, client: &Client) -> bool {
         let waits_for_value = || {
-            self.blocked.get(self.session(client)).is_some_and(|blocked| blocked.payload().is_some())
-                || self.data.snapshots.replies.blocks(self.session(client))
+            self.get(client.session()).is_some_and(|wait| wait.payload().is_some())
+                || data.has_long_reply_for(client.session())
         };
-        let waits_at_sibling =
-            || client.awaits_sibling && client.last_row.and_then(CommandRef::by_id).is_some_and(is_restore);
-        let input = client.input.as_ref().map_or(0, |input| input.len());
-        (client.yielded && input >= YIELDED_READ_AHEAD_MAX)
-            || (input >= READ_AHEAD_MAX && (client.blocked && waits_for_value() || waits_at_sibling()))
+        let waits_at_sibling = || client.awaits_sibling() && client.last_command().is_some_and(is_restore);
+        let input = client.input_len();
+        (client.has_yielded() && input >= YIELDED_READ_AHEAD_MAX)
+            || (input >= READ_AHEAD_MAX && (client.is_blocked() && waits_for_value() || waits_at_sibling()))
     }
+}
 
-    /// Whether the value must not be stored yet.
-    fn must_delay_restore(&self, session: SessionId) -> bool {
-        self.blocked.get(session).is_some_and(|blocked| self.holds_back(blocked))
+/// Whether the value must not be stored yet.
+fn must_delay_restore(host: &impl ServeBlocked, session: SessionId) -> bool {
+    host.blocked().get(session).is_some_and(|wait| is_held_back(host, wait))
+}
+
+/// Runs the command of `session` again, if it still waits for the value in `payload`.
+fn finish_restore(host: &mut impl ServeBlocked, session: SessionId, payload: &Bytes, decoded: Decoded) {
+    host.env().update_clock();
+    host.data_mut().offer_decoded(decoded);
+    // The session may be running another command by now. Its payload has another address, as this one is still
+    // allocated.
+    let is_same = |wait: &Blocked| wait.payload().is_some_and(|own| own.as_ptr() == payload.as_ptr());
+    if host.waiters().clients.of(session).is_some_and(Client::is_closed) {
+        // The client may have stopped reading, so no other event would make the loop close it.
+        host.waiters().clients.queue_flush(session.index);
+    } else if host.blocked().get(session).is_some_and(is_same) {
+        rerun_or_redirect(host, session);
+        host.serve_blocked();
     }
+    host.data_mut().discard_decoded();
+}
 
-    /// Runs the command of `session` again, if it still waits for the value in `payload`.
-    fn finish_restore(&mut self, session: SessionId, payload: &Bytes, decoded: Decoded) {
-        self.env.update_clock();
-        self.data.decoded = Some(decoded);
-        // The session may be running another command by now. Its payload has another address, as this one is still
-        // allocated.
-        let same = |blocked: &Blocked| blocked.payload().is_some_and(|own| own.as_ptr() == payload.as_ptr());
-        let going = self.client_of(session).is_some_and(|client| client.closing == Closing::Now);
-        if self.blocked.get(session).is_some_and(same) && !going {
-            self.rerun_or_redirect(session);
-            self.serve_blocked();
+/// Runs a blocked command again, unless its slot is served elsewhere by now.
+fn rerun_or_redirect(host: &mut impl ServeBlocked, session: SessionId) {
+    let transport = host.waiters().clients.of(session).map(Client::transport).unwrap_or_default();
+    let Some(wait) = host.blocked().get(session) else { return };
+    let (slot, words): (_, Vec<&[u8]>) = (wait.slot, wait.args.iter().map(|arg| &arg[..]).collect());
+    // The command would not be waiting without ASKING, if ASKING was needed.
+    let route_flags = RouteFlags { asking: true, readonly: false, transport };
+    match host.key_reader().route(wait.command, &Args::new(&words), wait.context.db, slot, route_flags) {
+        route if route == Route::Here || host.slot_transfer(slot).is_importing => {
+            rerun_blocked(host, session)
         }
-        if going {
-            // The client may have stopped reading, so no other event would make the loop close it.
-            self.queue_flush(session.index);
-        }
-        if let Some(Ok(value)) = self.data.decoded.take() {
-            free_entry(&mut self.data.garbage, Entry::new(b"", value, None));
-        }
-    }
-
-    /// Runs a blocked command again, unless its slot is served elsewhere by now.
-    fn rerun_or_redirect(&mut self, session: SessionId) {
-        let Some(blocked) = self.blocked.get(session) else { return };
-        let (slot, transport) = (
-            blocked.slot,
-            self.client_of(session).map_or(ClientTransport::default(), |client| client.transport()),
-        );
-        let words: Vec<&[u8]> = blocked.args.iter().map(|arg| &arg[..]).collect();
-        // The command would not be waiting without ASKING, if ASKING was needed.
-        let route_flags = RouteFlags { asking: true, readonly: false, transport };
-        match self.route(blocked.command, &Args::new(&words), blocked.context.db, slot, route_flags) {
-            route if route == Route::Here || self.migration.imports.contains(slot) => {
-                self.rerun_blocked(session)
-            }
-            Route::Node(node) | Route::Ask(node) if self.pass_wait(session, node) => {}
-            route => {
-                self.cancel_blocked(session, Some(&route::refusal(route, &self.cluster, slot, transport)))
-            }
+        Route::Node(node) | Route::Ask(node) if pass_wait(host, session, node) => {}
+        route => {
+            let error = route::refusal(route, host.waiters().cluster, slot, transport);
+            cancel_blocked(host, session, Some(&error));
         }
     }
 }

@@ -54,7 +54,7 @@ impl Usage {
                 0 => i64::MAX,
                 limit => i64::try_from(limit).unwrap_or(i64::MAX),
             },
-            cores: env.process().cores.len() as i64,
+            cores: env.process().core_count() as i64,
         }
     }
 

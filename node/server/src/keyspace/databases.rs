@@ -139,7 +139,7 @@ impl KeyReader<'_> {
     /// A sentence for the log that names the way in.
     pub fn check_loaded_databases(&self) -> Result<(), String> {
         let general = &self.env.config().general;
-        let on_ingress = if self.env.process().ingress_port == 0 { 0 } else { general.databases };
+        let on_ingress = if self.env.process().has_ingress() { general.databases } else { 0 };
         let needed = self.data.keys.in_use().into_iter().max().map_or(1, |db| u32::from(db) + 1);
         if needed <= on_ingress.max(general.cluster_databases) || self.cluster.myself().is_replica() {
             return Ok(());

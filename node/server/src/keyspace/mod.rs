@@ -66,7 +66,16 @@ part!(pub trait HasWatch { fn watch / watch_mut -> Watch });
 /// something observes them. Otherwise all this costs one branch.
 pub trait KeyEvents: HasData + HasKeyReader + HasKeyWriter {
     /// Passes the recorded changes on. `actor` is the client that made them, if any.
-    fn notify_key_events(&mut self, actor: Option<SessionId>);
+    #[inline(always)]
+    fn notify_key_events(&mut self, actor: Option<SessionId>) {
+        let effects = self.data().effects();
+        if !effects.touched.is_empty() || !effects.expired.is_empty() {
+            self.pass_on_key_events(actor);
+        }
+    }
+
+    /// The work of [`KeyEvents::notify_key_events`] when there are changes.
+    fn pass_on_key_events(&mut self, actor: Option<SessionId>);
 
     /// Decides again whether changes of single keys must be recorded, after an observer has come or gone.
     fn update_event_recording(&mut self);

@@ -103,10 +103,10 @@ impl Core {
     #[deprecated = "keys: copy the body of this shim (keyspace/shims.rs) into the cron"]
     #[inline(always)]
     pub fn delete_unowned_keys(&mut self) {
-        let Some(since) = self.node.replaced_at else { return };
-        let importing = self.migration.imports.slots().collect();
+        let Some(since) = self.node.promoted_at() else { return };
+        let importing = self.migration.importing_slots().collect();
         if keyspace::delete_unowned_keys(self, since, &importing) {
-            self.node.replaced_at = None;
+            self.node.forget_promotion();
         }
     }
 
@@ -133,5 +133,17 @@ impl Core {
     #[inline(always)]
     pub fn end_watches(&mut self, session: SessionId) -> bool {
         keyspace::end_watches(self, session)
+    }
+
+    #[deprecated = "keys: the method of the same name of keyspace::KeyEvents (on a concrete Core write KeyEvents::notify_key_events(self, ..) until this shim is gone)"]
+    #[inline(always)]
+    pub fn notify_key_events(&mut self, actor: Option<SessionId>) {
+        keyspace::KeyEvents::notify_key_events(self, actor)
+    }
+
+    #[deprecated = "keys: the method of the same name of keyspace::KeyEvents (on a concrete Core write KeyEvents::update_event_recording(self, ..) until this shim is gone)"]
+    #[inline(always)]
+    pub fn update_event_recording(&mut self) {
+        keyspace::KeyEvents::update_event_recording(self)
     }
 }

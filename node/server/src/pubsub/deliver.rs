@@ -9,13 +9,11 @@ use base::{Slot, key_slot};
 use bytes::Bytes;
 use resp::{Proto, Reply};
 
-use crate::client::connection::Client;
-use crate::core::Core;
-use crate::pubsub::Kind;
 use crate::pubsub::interests::Audience;
 use crate::pubsub::replies::confirm;
+use crate::pubsub::{Kind, Publisher};
 
-impl Core {
+impl Publisher<'_> {
     /// Sends a message to this core's subscribers. Returns how many received it.
     pub fn publish_here(&mut self, kind: Kind, channel: &[u8], message: &Bytes, audience: Audience) -> usize {
         if kind == Kind::Channel && !self.pubsub.has_listeners() {
@@ -25,7 +23,7 @@ impl Core {
         if kind == Kind::Shard {
             let (receivers, bytes) =
                 self.send_to_subscribers(&[b"smessage", channel], message, &named, audience);
-            self.telemetry.slot_stats.add_published_bytes(key_slot(channel), bytes);
+            self.telemetry.bill_published_bytes(key_slot(channel), bytes);
             return receivers;
         }
         let matching: Vec<(Bytes, Vec<u32>)> = (self.pubsub.matching(channel))
@@ -60,7 +58,8 @@ impl Core {
                 continue;
             }
             receivers += 1;
-            self.push_to_client(self.session_at(*client), |reply| {
+            let session = self.clients.session_at(*client);
+            self.pusher().push_to_client(session, |reply| {
                 let before = reply.len();
                 reply.push(words.len() + 1);
                 reply.raw(&head);
@@ -91,20 +90,12 @@ impl Core {
     fn end_shard_channel(&mut self, client: u32, channel: &[u8]) {
         self.pubsub.unsubscribe(client, Kind::Shard, channel);
         let count = self.pubsub.count(client, Kind::Shard);
-        let session = self.session_at(client);
-        self.push_to_client(session, |reply| {
+        let session = self.clients.session_at(client);
+        self.pusher().push_to_client(session, |reply| {
             confirm(reply, Kind::Shard.unsubscribed(), Some(channel), count);
         });
-        if let Some(subscriber) = self.clients.table.get(client) {
-            subscriber.subscriber = self.pubsub.of(client).is_some();
-        }
-    }
-
-    /// Ends all subscriptions of a client without notifying it.
-    pub fn forget_subscriptions(&mut self, client: &mut Client) {
-        if std::mem::take(&mut client.subscriber) {
-            self.pubsub.forget(client.index);
-            self.update_interests();
+        if let Some(subscriber) = self.clients.get_mut(client) {
+            subscriber.set_subscriber(self.pubsub.of(client).is_some());
         }
     }
 }

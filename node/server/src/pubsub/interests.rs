@@ -1,7 +1,12 @@
 //! What the cores of a process tell one another about subscribers and monitors: what they want to receive, and the
 //! messages themselves.
 
-use crate::pubsub::Kind;
+use crate::client::connection::Client;
+use crate::keyspace::KeyEvents;
+use crate::mesh::Mesh;
+use crate::mesh::message::Message;
+use crate::pubsub::monitor::Monitors;
+use crate::pubsub::{HasPubSub, Kind, PubSub};
 
 /// Which subscribers of a core receive a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,32 +21,102 @@ pub enum Audience {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Interests {
     /// Keyspace notifications, for subscribers at the ingress port.
-    pub events: bool,
+    pub(super) events: bool,
     /// MONITOR lines of the commands that the others forward to this core, for monitors at its own port.
-    pub commands: bool,
+    pub(super) commands: bool,
     /// MONITOR lines of all commands; for monitors at the ingress port.
-    pub all_commands: bool,
+    pub(super) all_commands: bool,
 }
 
 /// A published message for the subscribers of another core.
 pub struct Published {
-    pub kind: Kind,
-    pub channel: Box<[u8]>,
-    pub message: Box<[u8]>,
-    pub audience: Audience,
+    pub(super) kind: Kind,
+    pub(super) channel: Box<[u8]>,
+    pub(super) message: Box<[u8]>,
+    pub(super) audience: Audience,
 }
 
 /// What this core and its siblings want to receive from one another.
 pub struct SiblingInterests {
     /// What each other core wants to receive from this one, by core.
-    pub of_siblings: Vec<Interests>,
+    of_siblings: Vec<Interests>,
     /// What this core has last told the others that it wants to receive.
-    pub announced: Interests,
+    announced: Interests,
 }
 
 impl SiblingInterests {
     /// No core wants anything yet.
     pub fn new(cores: usize) -> SiblingInterests {
         SiblingInterests { of_siblings: vec![Interests::default(); cores], announced: Interests::default() }
+    }
+
+    /// What `core` wants to receive from this one.
+    pub(super) fn of(&self, core: u16) -> Interests {
+        self.of_siblings[usize::from(core)]
+    }
+
+    /// Whether any other core wants something.
+    pub(super) fn any(&self, wants: impl Fn(&Interests) -> bool) -> bool {
+        self.of_siblings.iter().any(wants)
+    }
+}
+
+view! {
+    /// Keeps the cores informed of one another's interests.
+    pub struct Announcer<'a> {
+        mesh: &'a mut Mesh,
+        pubsub: &'a PubSub,
+        interests: &'a mut SiblingInterests,
+        monitors: &'a mut Monitors,
+    }
+    pub trait HasAnnouncer { fn announcer(&mut self); }
+}
+
+impl Announcer<'_> {
+    /// Updates whether MONITOR lines must be made.
+    fn update_monitors(&mut self) {
+        self.monitors.update(self.interests.any(|wants| wants.commands || wants.all_commands));
+    }
+
+    /// Tells the siblings what this core wants to receive, if that has changed.
+    fn announce(&mut self) {
+        let wants = Interests {
+            events: self.pubsub.has_ingress_listeners(),
+            commands: self.monitors.any(false),
+            all_commands: self.monitors.any(true),
+        };
+        if std::mem::replace(&mut self.interests.announced, wants) != wants {
+            self.mesh.send_to_all(|| Message::Interests(wants));
+        }
+    }
+}
+
+/// What it takes to add or remove a subscriber or a monitor.
+pub trait Subscribe: HasPubSub + HasAnnouncer + KeyEvents {}
+
+impl<H: HasPubSub + HasAnnouncer + KeyEvents> Subscribe for H {}
+
+/// Updates what this core records, and what it wants to receive from other cores, after the interests of its clients
+/// have changed.
+pub(super) fn update_interests(host: &mut impl Subscribe) {
+    host.update_event_recording();
+    let mut announcer = host.announcer();
+    announcer.update_monitors();
+    announcer.announce();
+}
+
+/// Another core wants to receive something else now.
+pub fn on_interests(host: &mut impl Subscribe, core: u16, wants: Interests) {
+    host.announcer().interests.of_siblings[usize::from(core)] = wants;
+    host.update_event_recording();
+    host.announcer().update_monitors();
+}
+
+/// Ends all subscriptions of a client without notifying it.
+pub fn forget_subscriptions(host: &mut impl Subscribe, client: &mut Client) {
+    if client.is_subscriber() {
+        client.set_subscriber(false);
+        host.pubsub_mut().forget(client.index());
+        update_interests(host);
     }
 }

@@ -14,11 +14,11 @@ use config::notify::{KEYEVENT, KEYSPACE};
 use resp::IntegerText;
 use store::DbIndex;
 
-use crate::core::Core;
-use crate::pubsub::Kind;
-use crate::pubsub::interests::Audience;
+use crate::process::env::Env;
+use crate::pubsub::interests::{Audience, SiblingInterests};
+use crate::pubsub::{Kind, PubSub, Publisher};
 
-impl Core {
+impl Publisher<'_> {
     /// Publishes that `event` happened to `key`, if the configuration asks for it.
     pub fn notify(&mut self, class: Class, event: &'static str, db: DbIndex, key: &Bytes) {
         let asked = self.env.config().keyspace.notify_keyspace_events;
@@ -42,13 +42,15 @@ impl Core {
         self.publish_here(Kind::Channel, &channel, message, Audience::All);
         self.publish_to_ingress(&channel, message);
     }
+}
 
+impl PubSub {
     /// Whether events must be recorded: the configuration selects some, and there are subscribers.
-    pub fn wants_events(&self) -> bool {
-        let asked = self.env.config().keyspace.notify_keyspace_events;
+    pub fn wants_events(&self, env: &Env, interests: &SiblingInterests) -> bool {
+        let asked = env.config().keyspace.notify_keyspace_events;
         asked & (KEYSPACE | KEYEVENT) != 0
             && asked & !(KEYSPACE | KEYEVENT) != 0
-            && (self.pubsub.has_listeners() || self.interests.of_siblings.iter().any(|wants| wants.events))
+            && (self.has_listeners() || interests.any(|wants| wants.events))
     }
 }
 

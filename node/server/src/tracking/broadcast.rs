@@ -4,8 +4,8 @@ use crate::process::session::SessionId;
 
 /// A client of another core wants to be notified of this core's keys with these prefixes.
 pub struct Broadcast {
-    pub session: SessionId,
-    pub prefixes: Vec<Box<[u8]>>,
+    pub(super) session: SessionId,
+    pub(super) prefixes: Vec<Box<[u8]>>,
     /// Also of its own writes (no NOLOOP).
-    pub own_too: bool,
+    pub(super) own_too: bool,
 }

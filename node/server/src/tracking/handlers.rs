@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use commands::{CommandResult, Error, error};
 
+use crate::client::HasClients;
 use crate::client::call::Call;
-use crate::core::Core;
-use crate::process::listeners::ListenerKind;
+use crate::coordinator::Coordinate;
 use crate::process::session::SessionId;
-use crate::tracking::{Mode, TrackingMode};
+use crate::tracking::invalidate::{start_tracking, stop_tracking};
+use crate::tracking::{HasTracking, Mode, Track, TrackingMode};
 
 const PREFIX_WITHOUT_BROADCAST: Error = Error::new("ERR PREFIX option requires BCAST mode to be enabled");
 
@@ -53,23 +54,23 @@ struct Options {
 }
 
 /// CLIENT TRACKING ON | OFF [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]
-pub fn tracking(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let options = parse(core, call)?;
+pub fn tracking(host: &mut (impl Track + Coordinate + HasClients), call: &mut Call<'_>) -> CommandResult {
+    let options = parse(host, call)?;
     if call.args.is(2, "on") {
-        let ingress = call.client.listener == ListenerKind::Ingress;
-        let wishes = TrackingMode { ingress, ..new_mode(options, core.tracking.of(call.client.index))? };
-        call.client.tracks_reads = wishes.mode != Mode::Broadcast;
-        core.track(core.session(call.client), wishes);
+        let ingress = call.client.is_ingress();
+        let wishes = TrackingMode { ingress, ..new_mode(options, host.tracking().of(call.client.index()))? };
+        call.client.set_tracks_reads(!wishes.is_broadcasting());
+        start_tracking(host, call.client.session(), wishes);
     } else if call.args.is(2, "off") {
-        core.stop_tracking(call.client);
+        stop_tracking(host, call.client);
     } else {
         return Err(error::SYNTAX);
     }
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
-fn parse(core: &mut Core, call: &mut Call<'_>) -> Result<Options, Error> {
+fn parse(host: &mut (impl Coordinate + HasClients), call: &mut Call<'_>) -> Result<Options, Error> {
     let args = call.args;
     let mut options = Options::default();
     let mut at = 3;
@@ -80,7 +81,7 @@ fn parse(core: &mut Core, call: &mut Call<'_>) -> Result<Options, Error> {
             if options.redirect.is_some() {
                 return Err(REDIRECTED_TWICE);
             }
-            options.redirect = Some(target(core, call, args.integer(at)?)?);
+            options.redirect = Some(target(host, call, args.integer(at)?)?);
         } else if args.is(at, "prefix") && more {
             at += 1;
             options.prefixes.push(args.to_bytes(at));
@@ -101,13 +102,17 @@ fn parse(core: &mut Core, call: &mut Call<'_>) -> Result<Options, Error> {
 }
 
 /// Finds the client to redirect to: on this core, or for a client of the ingress on any.
-fn target(core: &mut Core, call: &mut Call<'_>, id: i64) -> Result<(u64, SessionId), Error> {
+fn target(
+    host: &mut (impl Coordinate + HasClients),
+    call: &mut Call<'_>,
+    id: i64,
+) -> Result<(u64, SessionId), Error> {
     let id = u64::try_from(id).map_err(|_| NO_SUCH_TARGET)?;
-    let cores = if core.coordinator.is_open { core.all_cores() } else { core.cores_of_unit() };
-    let found = core.on_cores(&cores, |core| {
-        core.clients.table.iter().find(|client| client.id == id).map(|client| core.session(client))
+    let cores = if host.coordinator().is_open() { host.all_cores() } else { host.cores_of_transaction() };
+    let found = host.on_cores(&cores, |host| {
+        host.clients().iter().find(|client| client.id() == id).map(|client| client.session())
     });
-    let own = (call.client.id == id).then(|| core.session(call.client));
+    let own = (call.client.id() == id).then(|| call.client.session());
     found.into_iter().fold(own, Option::or).map(|session| (id, session)).ok_or(NO_SUCH_TARGET)
 }
 
@@ -165,8 +170,8 @@ fn add_prefixes(prefixes: &mut BTreeSet<Bytes>, new: Vec<Bytes>) -> CommandResul
 }
 
 /// CLIENT CACHING YES | NO
-pub fn caching(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let wishes = core.tracking.of_mut(call.client.index).ok_or(CACHING_WITHOUT_MODE)?;
+pub fn caching(host: &mut impl HasTracking, call: &mut Call<'_>) -> CommandResult {
+    let wishes = host.tracking_mut().of_mut(call.client.index()).ok_or(CACHING_WITHOUT_MODE)?;
     if call.args.is(2, "yes") {
         if wishes.mode != Mode::OptIn {
             return Err(CACHING_YES);
@@ -179,27 +184,28 @@ pub fn caching(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         return Err(error::SYNTAX);
     }
     wishes.caching = true;
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
 /// CLIENT GETREDIR
-pub fn getredir(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let id = core.tracking.redirection(call.client.index);
-    call.client.reply.integer(id);
+pub fn getredir(host: &mut impl HasTracking, call: &mut Call<'_>) -> CommandResult {
+    let id = host.tracking().redirection(call.client.index());
+    call.client.reply_mut().integer(id);
     Ok(())
 }
 
 /// CLIENT TRACKINGINFO
-pub fn trackinginfo(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let (wishes, reply) = (core.tracking.of(call.client.index), &mut call.client.reply);
+pub fn trackinginfo(host: &mut impl HasTracking, call: &mut Call<'_>) -> CommandResult {
+    let index = call.client.index();
+    let (wishes, reply) = (host.tracking().of(index), call.client.reply_mut());
     let flags = flags(wishes);
     reply.map(3);
     reply.bulk(b"flags");
     reply.set(flags.len());
     flags.iter().for_each(|flag| reply.bulk(flag.as_bytes()));
     reply.bulk(b"redirect");
-    reply.integer(core.tracking.redirection(call.client.index));
+    reply.integer(host.tracking().redirection(index));
     reply.bulk(b"prefixes");
     reply.array(wishes.map_or(0, |wishes| wishes.prefixes.len()));
     wishes.iter().flat_map(|wishes| &wishes.prefixes).for_each(|prefix| reply.bulk(prefix));

@@ -13,11 +13,12 @@ use commands::table::CommandRef;
 use resp::{Proto, Reply};
 use store::EntryRef;
 
-use crate::client::connection::{Client, Closing};
-use crate::core::Core;
+use crate::client::connection::Client;
+use crate::client::push::Pusher;
 use crate::mesh::frame::InvalidationKind;
+use crate::mesh::message::Message;
 use crate::process::session::SessionId;
-use crate::tracking::{Invalidation, Mode, TrackingMode};
+use crate::tracking::{Invalidation, Invalidator, Mode, Track, TrackingMode};
 
 /// The channel for invalidations in RESP2.
 const CHANNEL: &[u8] = b"__redis__:invalidate";
@@ -25,51 +26,46 @@ const CHANNEL: &[u8] = b"__redis__:invalidate";
 /// The maximum number of keys that are removed at once if the table is full.
 const EVICTIONS: usize = 100;
 
-impl Core {
-    /// Starts tracking for a client of this core.
-    pub fn track(&mut self, session: SessionId, wishes: TrackingMode) {
-        if wishes.mode == Mode::Broadcast {
-            wishes.prefixes.iter().for_each(|p| self.tracking.prefixes.add(p, session, !wishes.no_loop));
-            if wishes.ingress {
-                self.request_broadcasts(session, &wishes);
-            }
+/// Starts tracking for a client of this core.
+pub(super) fn start_tracking(host: &mut impl Track, session: SessionId, wishes: TrackingMode) {
+    let mut invalidator = host.invalidator();
+    if wishes.is_broadcasting() {
+        wishes
+            .prefixes
+            .iter()
+            .for_each(|prefix| invalidator.tracking.prefixes.add(prefix, session, !wishes.no_loop));
+        if wishes.ingress {
+            invalidator.request_broadcasts(session, &wishes);
         }
-        self.tracking.add(session.index, wishes);
-        self.update_event_recording();
     }
+    invalidator.tracking.add(session.index, wishes);
+    host.update_event_recording();
+}
 
-    /// Ends tracking for a client of this core. The keys that it has read stay in the table until they change.
-    pub fn stop_tracking(&mut self, client: &mut Client) {
-        client.tracks_reads = false;
-        let Some(wishes) = self.tracking.remove(client.index) else { return };
-        let session = self.session(client);
-        if wishes.mode == Mode::Broadcast {
-            self.tracking.prefixes.forget(session);
-            if wishes.ingress {
-                self.end_broadcast_from_siblings(session);
-            }
+/// Ends tracking for a client of this core. The keys that it has read stay in the table until they change.
+pub fn stop_tracking(host: &mut impl Track, client: &mut Client) {
+    client.set_tracks_reads(false);
+    let (Invalidator { mesh, tracking, .. }, session) = (host.invalidator(), client.session());
+    let Some(wishes) = tracking.remove(session.index) else { return };
+    if wishes.is_broadcasting() {
+        tracking.prefixes.forget(session);
+        if wishes.ingress {
+            mesh.send_to_all(|| Message::EndBroadcast(session));
         }
-        self.update_event_recording();
     }
+    host.update_event_recording();
+}
 
-    /// Ends the effect of CLIENT CACHING after a command. It lasts for one command or one transaction; other
-    /// subcommands of CLIENT do not end it.
-    pub fn end_caching(&mut self, client: &Client, command: Option<CommandRef>) {
-        let lasts = client.in_multi()
-            || client.paused
-            || command
-                .and_then(|command| command.container)
-                .is_some_and(|container| container.name == "client");
-        if let Some(wishes) = self.tracking.of_mut(client.index).filter(|_| !lasts) {
-            wishes.caching = false;
-        }
+impl Invalidator<'_> {
+    fn push_to_client(&mut self, session: SessionId, write: impl FnOnce(&mut Reply)) {
+        Pusher::new(self.env, self.telemetry, self.clients).push_to_client(session, write);
     }
 
     /// Remembers that a client has read the keys of this command.
     pub fn remember_read(&mut self, command: CommandRef, args: &Args<'_>, session: SessionId) {
         let table = &mut self.tracking.table;
         let _ = command.each_key(args, &mut |i| table.remember(args[i], session));
-        self.data.effects.listening = true;
+        self.data.effects_mut().listening = true;
         self.limit_tracking();
     }
 
@@ -111,14 +107,14 @@ impl Core {
                     keys,
                     if own { InvalidationKind::Own } else { InvalidationKind::Read },
                 );
-            } else if self.clients.table.generation(session.index) == session.generation {
+            } else if self.clients.is_current(session) {
                 self.invalidate_reader(session, keys, own);
             }
         }
     }
 
     /// Notifies a client of this core that keys it has read have changed. `own`: it changed them itself.
-    pub fn invalidate_reader(&mut self, session: SessionId, keys: &[Bytes], own: bool) {
+    pub(super) fn invalidate_reader(&mut self, session: SessionId, keys: &[Bytes], own: bool) {
         let wishes = self.tracking.of(session.index);
         // If it has switched to broadcasting mode, what it read before does not matter.
         if wishes.is_some_and(|w| w.mode != Mode::Broadcast && !(own && w.no_loop)) {
@@ -143,7 +139,7 @@ impl Core {
     pub fn invalidate_all(&mut self) {
         let gone = self.tracking.table.clear();
         for client in self.tracking.all() {
-            self.send_invalidation(self.session_at(client), &Invalidation::All);
+            self.send_invalidation(self.clients.session_at(client), &Invalidation::All);
         }
         self.invalidate_all_remote();
         drop(gone);
@@ -154,7 +150,7 @@ impl Core {
         let mut gone = self.tracking.table.keys_where(|key| slots.contains(key_slot(key)));
         if !self.tracking.prefixes.is_empty() {
             let mut add = |entry: EntryRef<'_>| gone.push(Bytes::copy_from_slice(entry.key()));
-            for (_, keys) in self.data.keys.each() {
+            for (_, keys) in self.data.keys().each() {
                 slots.iter().for_each(|slot| keys.keys_in_slot(slot, usize::MAX, &mut add));
             }
         }
@@ -162,7 +158,7 @@ impl Core {
     }
 
     /// Sends an invalidation to a tracking client of this core, or to the connection it has named with REDIRECT.
-    pub fn send_invalidation(&mut self, session: SessionId, stale: &Invalidation<'_>) {
+    pub(super) fn send_invalidation(&mut self, session: SessionId, stale: &Invalidation<'_>) {
         let Some(wishes) = self.tracking.of_mut(session.index) else { return };
         let Some((_, target)) = wishes.redirect else {
             return self.push_to_client(session, |reply| write_invalidation(reply, stale, false));
@@ -175,12 +171,9 @@ impl Core {
     }
 
     /// Sends an invalidation to the target of a REDIRECT. Returns false if that connection is gone.
-    pub fn push_redirected(&mut self, target: SessionId, stale: &Invalidation<'_>) -> bool {
+    pub(super) fn push_redirected(&mut self, target: SessionId, stale: &Invalidation<'_>) -> bool {
         // After QUIT a connection receives no more messages, although it may stay open a moment longer.
-        let listens = |client: &mut Box<Client>| client.closing == Closing::No;
-        if self.clients.table.generation(target.index) == target.generation
-            && self.clients.table.get(target.index).is_none_or(listens)
-        {
+        if self.clients.is_current(target) && self.clients.get(target.index).is_none_or(Client::is_open) {
             let subscribed = self.pubsub.of(target.index).is_some();
             self.push_to_client(target, |reply| write_invalidation(reply, stale, subscribed));
             return true;

@@ -13,19 +13,56 @@
 pub mod broadcast;
 pub mod handlers;
 pub mod info;
-pub mod invalidate;
-pub mod prefixes;
-pub mod remote;
-pub mod table;
+mod invalidate;
+mod prefixes;
+mod remote;
+mod shims;
+mod table;
 
 use std::collections::{BTreeSet, HashMap};
 
+use base::Random;
 use bytes::Bytes;
+use commands::table::CommandRef;
 use resp::Reply;
 
+use crate::client::Clients;
+use crate::client::connection::Client;
+use crate::coordinator::Coordinator;
+use crate::keyspace::{Data, KeyEvents};
+use crate::mesh::Mesh;
+use crate::process::env::Env;
 use crate::process::session::SessionId;
+use crate::pubsub::PubSub;
+use crate::telemetry::Telemetry;
 use crate::tracking::prefixes::Prefixes;
 use crate::tracking::table::Table;
+
+pub use invalidate::stop_tracking;
+pub use remote::{add_remote_broadcast, end_remote_broadcast};
+
+part!(pub trait HasTracking { fn tracking / tracking_mut -> Tracking });
+
+view! {
+    /// Remembers what clients have read, and sends them invalidation messages.
+    pub struct Invalidator<'a> {
+        env: &'a Env,
+        random: &'a mut Random,
+        telemetry: &'a mut Telemetry,
+        mesh: &'a mut Mesh,
+        clients: &'a mut Clients,
+        data: &'a mut Data,
+        coordinator: &'a Coordinator,
+        pubsub: &'a PubSub,
+        tracking: &'a mut Tracking,
+    }
+    pub trait HasInvalidator { fn invalidator(&mut self); }
+}
+
+/// What it takes to begin or end tracking for a client.
+pub trait Track: HasTracking + HasInvalidator + KeyEvents {}
+
+impl<H: HasTracking + HasInvalidator + KeyEvents> Track for H {}
 
 /// Which reads of a client are remembered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -45,36 +82,51 @@ pub enum Mode {
 #[derive(Debug, Clone, Default)]
 pub struct TrackingMode {
     /// Which reads are remembered.
+    #[deprecated = "keys: is_broadcasting()"]
     pub mode: Mode,
     /// NOLOOP: it is not notified of its own writes.
-    pub no_loop: bool,
+    no_loop: bool,
     /// REDIRECT: the connection that receives the messages, by client ID and session.
-    pub redirect: Option<(u64, SessionId)>,
+    redirect: Option<(u64, SessionId)>,
     /// That connection has closed.
+    #[deprecated = "keys: has_broken_redirect()"]
     pub broken: bool,
     /// CLIENT CACHING was sent: it applies to the next command.
-    pub caching: bool,
+    caching: bool,
     /// The prefixes in broadcasting mode.
-    pub prefixes: BTreeSet<Bytes>,
+    prefixes: BTreeSet<Bytes>,
     /// It connected to the ingress port, and so reads keys of all cores.
-    pub ingress: bool,
+    ingress: bool,
+}
+
+impl TrackingMode {
+    /// Whether the client is in broadcasting mode (BCAST).
+    pub fn is_broadcasting(&self) -> bool {
+        self.mode == Mode::Broadcast
+    }
+
+    /// Whether the connection that it redirects to has closed.
+    pub fn has_broken_redirect(&self) -> bool {
+        self.broken
+    }
 }
 
 /// The tracking state of a core.
 #[derive(Default)]
 pub struct Tracking {
     /// At the last flush, a tracking client still awaited replies of siblings, which may have older values.
-    pub flushed_before_replies: bool,
+    flushed_before_replies: bool,
     /// The client of a sibling whose command runs here, and the frames of the invalidations that follow its reply.
-    pub behind_reply: Option<(SessionId, Vec<u8>)>,
+    behind_reply: Option<(SessionId, Vec<u8>)>,
     /// The tracking clients of this core, by index.
     clients: HashMap<u32, TrackingMode>,
+    #[deprecated = "keys: tracking.remember(key, session); tracking::HasTracking lends the part"]
     pub table: Table,
-    pub prefixes: Prefixes,
+    prefixes: Prefixes,
 }
 
 /// The content of an invalidation message.
-pub enum Invalidation<'a> {
+enum Invalidation<'a> {
     /// These keys.
     Keys(&'a [Bytes]),
     /// All keys.
@@ -83,7 +135,7 @@ pub enum Invalidation<'a> {
 
 impl Invalidation<'_> {
     /// Writes the last part of the message.
-    pub fn write(&self, reply: &mut Reply) {
+    fn write(&self, reply: &mut Reply) {
         match self {
             Invalidation::All => reply.null(),
             Invalidation::Keys(keys) => {
@@ -96,17 +148,17 @@ impl Invalidation<'_> {
 
 impl Tracking {
     /// Adds a tracking client of this core, or changes its settings.
-    pub fn add(&mut self, client: u32, wishes: TrackingMode) {
+    fn add(&mut self, client: u32, wishes: TrackingMode) {
         self.clients.insert(client, wishes);
     }
 
     /// Removes a tracking client. Returns its settings.
-    pub fn remove(&mut self, client: u32) -> Option<TrackingMode> {
+    fn remove(&mut self, client: u32) -> Option<TrackingMode> {
         self.clients.remove(&client)
     }
 
     /// All tracking clients of this core.
-    pub fn all(&self) -> Vec<u32> {
+    fn all(&self) -> Vec<u32> {
         self.clients.keys().copied().collect()
     }
 
@@ -123,7 +175,7 @@ impl Tracking {
     }
 
     /// See [`Tracking::of`].
-    pub fn of_mut(&mut self, client: u32) -> Option<&mut TrackingMode> {
+    fn of_mut(&mut self, client: u32) -> Option<&mut TrackingMode> {
         self.clients.get_mut(&client)
     }
 
@@ -147,8 +199,26 @@ impl Tracking {
         })
     }
 
+    /// Remembers that a client has read `key`. The caller must update the recording of key events.
+    pub fn remember(&mut self, key: &[u8], session: SessionId) {
+        self.table.remember(key, session);
+    }
+
+    /// Ends the effect of CLIENT CACHING after a command. It lasts for one command or one transaction; other
+    /// subcommands of CLIENT do not end it.
+    pub fn end_caching(&mut self, client: &Client, command: Option<CommandRef>) {
+        let lasts = client.in_multi()
+            || client.is_postponed()
+            || command
+                .and_then(|command| command.container)
+                .is_some_and(|container| container.name == "client");
+        if let Some(wishes) = self.of_mut(client.index()).filter(|_| !lasts) {
+            wishes.caching = false;
+        }
+    }
+
     /// The tracking clients that connected to the ingress port.
-    pub fn of_ingress(&self) -> Vec<u32> {
+    fn of_ingress(&self) -> Vec<u32> {
         self.clients.iter().filter(|(_, wishes)| wishes.ingress).map(|(client, _)| *client).collect()
     }
 

@@ -5,18 +5,31 @@
 
 use bytes::Bytes;
 
-use crate::core::Core;
 use crate::mesh::frame;
 use crate::mesh::frame::InvalidationKind;
 use crate::mesh::message::Message;
-use crate::mesh::sized_message::SizedMessage;
 use crate::process::session::SessionId;
 use crate::tracking::broadcast::Broadcast;
-use crate::tracking::{Invalidation, Mode, TrackingMode};
+use crate::tracking::{Invalidation, Invalidator, Mode, Track, TrackingMode};
 
-impl Core {
+/// Starts to notify a client of another core in broadcasting mode.
+pub fn add_remote_broadcast(host: &mut impl Track, broadcast: &Broadcast) {
+    let Broadcast { session, prefixes, own_too } = broadcast;
+    for prefix in prefixes {
+        host.tracking_mut().prefixes.add(&Bytes::copy_from_slice(prefix), *session, *own_too);
+    }
+    host.update_event_recording();
+}
+
+/// Stops notifying a client of another core.
+pub fn end_remote_broadcast(host: &mut impl Track, session: SessionId) {
+    host.tracking_mut().prefixes.forget(session);
+    host.update_event_recording();
+}
+
+impl Invalidator<'_> {
     /// Notifies a client of another core that keys have changed.
-    pub fn invalidate_remote(&mut self, session: SessionId, keys: &[Bytes], news: InvalidationKind) {
+    pub(super) fn invalidate_remote(&mut self, session: SessionId, keys: &[Bytes], news: InvalidationKind) {
         let held = self.tracking.behind_reply.as_mut().filter(|(running, _)| *running == session);
         if let Some(out) = held.map(|(_, frames)| frames).or(self.mesh.replies(session.core)) {
             frame::write_invalidation_frame(out, session, news, keys);
@@ -29,7 +42,7 @@ impl Core {
         self.tracking.behind_reply = Some((session, Vec::new()));
     }
 
-    /// Sends what [`Core::hold_invalidations`] has kept.
+    /// Sends what [`Invalidator::hold_invalidations`] has kept.
     pub fn release_invalidations(&mut self) {
         if let Some((session, frames)) = self.tracking.behind_reply.take()
             && let Some(out) = self.mesh.replies(session.core)
@@ -40,7 +53,7 @@ impl Core {
 
     /// Another core reports that keys have changed.
     pub fn on_invalidation(&mut self, session: SessionId, news: InvalidationKind, keys: &[Bytes]) {
-        if self.clients.table.generation(session.index) != session.generation {
+        if !self.clients.is_current(session) {
             return;
         }
         if news != InvalidationKind::Broadcast {
@@ -52,68 +65,43 @@ impl Core {
     }
 
     /// Passes an invalidation on to the core that has the `target` of a client's REDIRECT.
-    pub fn redirect_to_sibling(&mut self, session: SessionId, target: SessionId, stale: &Invalidation<'_>) {
+    pub(super) fn redirect_to_sibling(
+        &mut self,
+        session: SessionId,
+        target: SessionId,
+        stale: &Invalidation<'_>,
+    ) {
         let keys = || match stale {
             Invalidation::Keys(keys) => Some(keys.iter().map(|key| Bytes::copy_from_slice(key)).collect()),
             Invalidation::All => None,
         };
-        self.mesh
-            .send(target.core, SizedMessage::new(|| Message::Redirected { session, target, keys: keys() }));
+        self.mesh.send(target.core, || Message::Redirected { session, target, keys: keys() });
     }
 
     /// Another core has passed an invalidation on.
     pub fn on_redirected(&mut self, session: SessionId, target: SessionId, keys: Option<&[Bytes]>) {
         if !self.push_redirected(target, &keys.map_or(Invalidation::All, Invalidation::Keys)) {
-            self.mesh.send(session.core, SizedMessage::new(|| Message::RedirectBroken(session, target)));
+            self.mesh.send(session.core, || Message::RedirectBroken(session, target));
         }
     }
 
     /// Asks the other cores to notify an ingress client in broadcasting mode of their keys too.
-    pub fn request_broadcasts(&mut self, session: SessionId, wishes: &TrackingMode) {
-        for core in self.mesh.siblings() {
-            let broadcast = SizedMessage::new(|| {
-                let prefixes = wishes.prefixes.iter().map(|prefix| prefix[..].into()).collect();
-                Message::Broadcast(Box::new(Broadcast { session, prefixes, own_too: !wishes.no_loop }))
-            });
-            self.mesh.send(core, broadcast);
-        }
-    }
-
-    /// Tells the other cores to stop notifying this client.
-    pub fn end_broadcast_from_siblings(&mut self, session: SessionId) {
-        for core in self.mesh.siblings() {
-            self.mesh.send(core, SizedMessage::new(|| Message::EndBroadcast(session)));
-        }
-    }
-
-    /// Starts to notify a client of another core in broadcasting mode.
-    pub fn add_remote_broadcast(&mut self, broadcast: &Broadcast) {
-        let Broadcast { session, prefixes, own_too } = broadcast;
-        for prefix in prefixes {
-            self.tracking.prefixes.add(&Bytes::copy_from_slice(prefix), *session, *own_too);
-        }
-        self.update_event_recording();
-    }
-
-    /// Stops notifying a client of another core.
-    pub fn end_broadcast_to_sibling(&mut self, session: SessionId) {
-        self.tracking.prefixes.forget(session);
-        self.update_event_recording();
+    pub(super) fn request_broadcasts(&mut self, session: SessionId, wishes: &TrackingMode) {
+        self.mesh.send_to_all(|| {
+            let prefixes = wishes.prefixes.iter().map(|prefix| prefix[..].into()).collect();
+            Message::Broadcast(Box::new(Broadcast { session, prefixes, own_too: !wishes.no_loop }))
+        });
     }
 
     /// Tells the other cores that all keys of this core were deleted, because their clients may have some of them.
-    pub fn invalidate_all_remote(&mut self) {
-        if self.env.process().ingress_port != 0 {
-            let in_unit = self.coordinator.is_open || self.coordinator.is_held;
-            let tracking = &mut self.tracking;
-            tracking.flushed_before_replies = self
+    pub(super) fn invalidate_all_remote(&mut self) {
+        if self.env.process().has_ingress() {
+            let in_unit = self.coordinator.in_transaction();
+            self.tracking.flushed_before_replies = self
                 .clients
-                .table
                 .iter()
-                .any(|client| client.reply_queue.is_some() && tracking.of(client.index).is_some());
-            for core in self.mesh.siblings() {
-                self.mesh.send(core, SizedMessage::new(|| Message::AllInvalid { in_unit }));
-            }
+                .any(|client| client.has_reply_queue() && self.tracking.of(client.index()).is_some());
+            self.mesh.send_to_all(|| Message::AllInvalid { in_unit });
         }
     }
 
@@ -124,7 +112,7 @@ impl Core {
             return;
         }
         for client in self.tracking.of_ingress() {
-            self.send_invalidation(self.session_at(client), &Invalidation::All);
+            self.send_invalidation(self.clients.session_at(client), &Invalidation::All);
         }
     }
 }

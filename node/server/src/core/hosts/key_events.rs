@@ -1,62 +1,64 @@
 //! Passes changes of keys on: to WATCH, blocked clients, keyspace notifications, client-side caching and slot
 //! migrations.
-//!
-//! Commands, expiry and eviction all record their changes in `commands::Effects`. They record single keys only while
-//! something needs them. Otherwise all this costs one branch.
+
+use std::mem;
 
 use crate::core::Core;
-use crate::keyspace::KeyEvents;
+use crate::keyspace::{BulkChange, ChangeKeys, KeyEvents};
+use crate::migration;
 use crate::process::session::SessionId;
+use crate::propagation::Propagate;
+use crate::pubsub::HasPublisher;
+use crate::tracking::HasInvalidator;
 
-impl Core {
-    /// Passes the recorded changes on. `actor` is the client that made them, if any.
-    #[inline(always)]
-    pub fn notify_key_events(&mut self, actor: Option<SessionId>) {
-        if !self.data.effects.touched.is_empty() || !self.data.effects.expired.is_empty() {
-            self.pass_on_key_events(actor);
-        }
-    }
-
+impl KeyEvents for Core {
     fn pass_on_key_events(&mut self, actor: Option<SessionId>) {
-        let selected = self.data.keys.selected();
-        let expired = std::mem::take(&mut self.data.effects.expired);
+        let selected = self.data.keys().selected();
+        let expired = mem::take(&mut self.data.effects_mut().expired);
         for key in &expired {
             self.watch.expired(selected, key);
-            self.migration.exports.key_changed(selected, key);
-            self.invalidate(key, actor, true);
+            self.migration.key_changed(selected, key);
+            self.invalidator().invalidate(key, actor, true);
         }
-        self.data.effects.expired = expired;
-        let touched = std::mem::take(&mut self.data.effects.touched);
+        self.data.effects_mut().expired = expired;
+        let touched = mem::take(&mut self.data.effects_mut().touched);
         for touch in &touched {
             let db = touch.db.unwrap_or(selected);
             if touch.modified {
                 self.watch.written(db, &touch.key);
-                self.migration.exports.key_changed(db, &touch.key);
+                self.migration.key_changed(db, &touch.key);
                 self.blocked.written(&touch.key);
-                self.invalidate(&touch.key, actor, false);
+                self.invalidator().invalidate(&touch.key, actor, false);
             }
             if let Some((class, event)) = touch.event {
-                self.notify(class, event, db, &touch.key);
+                self.publisher().notify(class, event, db, &touch.key);
             }
         }
-        self.data.effects.touched = touched;
+        self.data.effects_mut().touched = touched;
     }
 
-    /// Updates whether changes of single keys must be recorded.
-    pub fn update_event_recording(&mut self) {
-        self.data.effects.listening = !self.watch.is_empty()
+    fn update_event_recording(&mut self) {
+        self.data.effects_mut().listening = !self.watch.is_empty()
             || !self.blocked.is_empty()
-            || !self.migration.exports.is_empty()
-            || self.wants_events()
+            || self.migration.has_exports()
+            || self.pubsub.wants_events(&self.env, &self.interests)
             || self.tracking.is_active();
     }
 }
 
-impl KeyEvents for Core {
-    fn notify_key_events(&mut self, actor: Option<SessionId>) {
-        Core::notify_key_events(self, actor)
+impl ChangeKeys for Core {
+    fn before_bulk_change(&mut self, change: BulkChange<'_>) {
+        match change {
+            BulkChange::Databases => {
+                self.invalidator().invalidate_all();
+                migration::fail_slot_migrations(self);
+                self.blocked.all_written();
+            }
+            BulkChange::Slots(slots) => self.invalidator().invalidate_slots(slots),
+        }
     }
-    fn update_event_recording(&mut self) {
-        Core::update_event_recording(self)
+
+    fn propagate_deletion(&mut self, words: &[&[u8]]) {
+        Propagate::propagate(self, words);
     }
 }

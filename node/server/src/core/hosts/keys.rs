@@ -1,35 +1,26 @@
 //! What the core does for the keyspace, and for the subjects that observe keys or propagate their changes.
 
+use base::Slot;
+use commands::Error;
+use resp::Reply;
+
+use crate::blocking::{HasWaiters, SlotTransfer, Unblock};
+use crate::client::exec_context::ExecContext;
 use crate::core::Core;
 use crate::eviction::EvictionHost;
 use crate::keyspace::expiry::ExpiryHost;
-use crate::keyspace::{BulkChange, ChangeKeys};
+use crate::migration;
+use crate::process::session::SessionId;
 use crate::propagation::Propagate;
-
-impl ChangeKeys for Core {
-    fn before_bulk_change(&mut self, change: BulkChange<'_>) {
-        match change {
-            BulkChange::Databases => {
-                self.invalidate_all();
-                self.fail_slot_migrations();
-                self.blocked.all_written();
-            }
-            BulkChange::Slots(slots) => self.invalidate_slots(slots),
-        }
-    }
-
-    fn propagate_deletion(&mut self, words: &[&[u8]]) {
-        Propagate::propagate(self, words);
-    }
-}
+use crate::replication;
 
 impl ExpiryHost for Core {
     fn is_keyspace_frozen(&self) -> bool {
-        self.loading.progress.is_some() || self.scripting.is_busy()
+        self.loading.is_loading() || self.scripting.is_busy()
     }
 
     fn is_key_in_transit(&self, key: &[u8]) -> bool {
-        self.migration.migrate.migrating_keys.holds_key(key)
+        self.migration.holds_key(key)
     }
 }
 
@@ -62,6 +53,34 @@ impl EvictionHost for Core {
     fn not_counted_for_eviction(&self) -> u64 {
         self.replication.excess_backlog(self.env.config().replication.repl_backlog_size)
             + self.aof.buffered()
-            + self.migration.exports.doubled_bytes
+            + self.migration.duplicated_bytes()
+    }
+}
+
+impl Unblock for Core {
+    fn send_blocked_reply(&mut self, context: ExecContext, reply: &Reply, counts: bool) {
+        let offset = self.replication.offset();
+        match context.reply_seq {
+            Some(reply_seq) => self.answer(context.session, reply_seq, reply),
+            None => self.waiters().resume_client(context.session, reply, counts, offset),
+        }
+    }
+
+    fn end_wait_for_replicas(&mut self, session: SessionId, error: Option<&Error>) -> bool {
+        match error {
+            Some(error) => replication::refuse_wait(self, session, error.clone()),
+            None => replication::answer_wait(self, session),
+        }
+    }
+
+    fn blocked_command_failed(&mut self, session: SessionId, error: &Error) {
+        migration::fail_import_of(self, session, error);
+    }
+
+    fn slot_transfer(&self, slot: Slot) -> SlotTransfer {
+        SlotTransfer {
+            is_sending: self.migration.holds_writes_in(slot),
+            is_importing: self.migration.is_importing(slot),
+        }
     }
 }

@@ -8,80 +8,108 @@
 //!
 //! Source: the command page of MONITOR.
 
-use bytes::Bytes;
 use commands::table::CommandRef;
 use commands::{Args, table};
 use store::DbIndex;
 
+use crate::client::Clients;
 use crate::client::connection::Client;
-use crate::core::Core;
+use crate::client::push::Pusher;
+use crate::mesh::Mesh;
 use crate::mesh::message::Message;
-use crate::mesh::sized_message::SizedMessage;
-use crate::pubsub::monitor::{line, sender};
+use crate::process::env::Env;
+use crate::pubsub::interests::{SiblingInterests, Subscribe, update_interests};
+use crate::pubsub::monitor::{HasMonitors, Monitors, line, sender};
+use crate::telemetry::Telemetry;
 
-impl Core {
-    /// Shows a client's command to the monitors. `core` is the one that runs it.
-    #[inline]
-    pub fn notify_monitors(&mut self, client: &Client, command: CommandRef, args: &Args<'_>, core: u16) {
-        if self.monitors.are_fed() && is_shown(command) {
-            self.feed_monitors(client.db, &sender(client), command, args, core);
-        }
+view! {
+    /// Sends lines to the monitors of all cores.
+    pub struct MonitorFeed<'a> {
+        env: &'a Env,
+        telemetry: &'a mut Telemetry,
+        mesh: &'a mut Mesh,
+        clients: &'a mut Clients,
+        interests: &'a SiblingInterests,
+        monitors: &'a Monitors,
     }
+    pub trait HasMonitorFeed { fn monitor_feed(&mut self); }
+}
 
-    /// Like [`Core::notify_monitors`], for a command that runs a script. It must be shown before the commands that the
-    /// script calls.
-    pub fn notify_monitors_of_script(
-        &mut self,
-        client: &Client,
-        command: CommandRef,
-        args: &Args<'_>,
-        core: u16,
-    ) {
-        if self.monitors.are_fed() {
-            self.feed_monitors(client.db, &sender(client), command, args, core);
-        }
+/// What it takes to show commands to the monitors.
+pub trait FeedMonitors: HasMonitors + HasMonitorFeed {}
+
+impl<H: HasMonitors + HasMonitorFeed> FeedMonitors for H {}
+
+/// Shows a client's command to the monitors. `core` is the one that runs it.
+#[inline]
+pub fn notify_monitors(
+    host: &mut impl FeedMonitors,
+    client: &Client,
+    command: CommandRef,
+    args: &Args<'_>,
+    core: u16,
+) {
+    if host.monitors().are_fed() && is_shown(command) {
+        host.monitor_feed().feed(client.db(), &sender(client), command, args, core);
     }
+}
 
-    /// Shows a command that a script has called.
-    pub fn notify_monitors_of_call(&mut self, db: DbIndex, command: CommandRef, args: &Args<'_>) {
-        if self.monitors.are_fed() && is_shown(command) {
-            self.feed_monitors(db, "lua", command, args, self.env.index());
-        }
+/// Like [`notify_monitors`], for a command that runs a script. It must be shown before the commands that the script
+/// calls.
+pub fn notify_monitors_of_script(
+    host: &mut impl FeedMonitors,
+    client: &Client,
+    command: CommandRef,
+    args: &Args<'_>,
+    core: u16,
+) {
+    if host.monitors().are_fed() {
+        host.monitor_feed().feed(client.db(), &sender(client), command, args, core);
     }
+}
 
+/// Shows a command that a script has called.
+pub fn notify_monitors_of_call(
+    host: &mut impl FeedMonitors,
+    db: DbIndex,
+    command: CommandRef,
+    args: &Args<'_>,
+) {
+    if host.monitors().are_fed() && is_shown(command) {
+        let mut feed = host.monitor_feed();
+        feed.feed(db, "lua", command, args, feed.env.index());
+    }
+}
+
+/// Removes a monitor.
+pub fn forget_monitor(host: &mut (impl Subscribe + HasMonitors), client: &mut Client) {
+    if client.is_monitor() {
+        client.set_monitor(false);
+        host.monitors_mut().remove(client.index());
+        update_interests(host);
+    }
+}
+
+impl MonitorFeed<'_> {
     /// Shows a command of `sender` to the monitors on all cores. `core` is the one that runs it.
-    fn feed_monitors(&mut self, db: DbIndex, sender: &str, command: CommandRef, args: &Args<'_>, core: u16) {
-        let line = Bytes::from(line(db, sender, command, args));
+    fn feed(&mut self, db: DbIndex, sender: &str, command: CommandRef, args: &Args<'_>, core: u16) {
+        let line = line(db, sender, command, args).into_bytes();
         self.send_to_monitors(&line, core == self.env.index());
         for sibling in self.mesh.siblings() {
-            let wants = self.interests.of_siblings[usize::from(sibling)];
-            if wants.all_commands || (wants.commands && sibling == core) {
-                let here = sibling == core;
-                self.mesh
-                    .send(sibling, SizedMessage::new(|| Message::Monitored { line: line[..].into(), here }));
+            let (wants, here) = (self.interests.of(sibling), sibling == core);
+            if wants.all_commands || (wants.commands && here) {
+                self.mesh.send(sibling, || Message::Monitored { line: line[..].into(), here });
             }
-        }
-    }
-
-    /// Removes a monitor.
-    pub fn forget_monitor(&mut self, client: &mut Client) {
-        if std::mem::take(&mut client.monitor) {
-            self.monitors.remove(client.index);
-            self.update_interests();
         }
     }
 
     /// Sends a line to this core's monitors. `here`: the command ran on this core.
     pub fn send_to_monitors(&mut self, line: &[u8], here: bool) {
         for client in self.monitors.receivers(here) {
-            self.push_to_client(self.session_at(client), |reply| reply.raw(line));
+            let session = self.clients.session_at(client);
+            Pusher::new(self.env, self.telemetry, self.clients)
+                .push_to_client(session, |reply| reply.raw(line));
         }
-    }
-
-    /// Updates whether lines must be made, after monitors were added or removed.
-    pub fn update_monitors(&mut self) {
-        let wanted = self.interests.of_siblings.iter().any(|wants| wants.commands || wants.all_commands);
-        self.monitors.update(wanted);
     }
 }
 

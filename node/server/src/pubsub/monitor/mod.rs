@@ -2,7 +2,7 @@
 //!
 //! Source: the command page of MONITOR.
 
-pub mod feed;
+mod feed;
 pub mod handlers;
 
 use std::borrow::Cow;
@@ -18,6 +18,13 @@ use crate::client::connection::Client;
 use crate::process::listeners::ListenerKind;
 use crate::telemetry::secrets::without_secrets;
 
+pub use feed::{
+    FeedMonitors, HasMonitorFeed, forget_monitor, notify_monitors, notify_monitors_of_call,
+    notify_monitors_of_script,
+};
+
+part!(pub trait HasMonitors { fn monitors / monitors_mut -> Monitors });
+
 /// The monitors of a core.
 #[derive(Default)]
 pub struct Monitors {
@@ -29,12 +36,12 @@ pub struct Monitors {
 
 impl Monitors {
     /// Adds a monitor.
-    pub fn add(&mut self, client: &Client) {
-        self.clients.insert(client.index, client.listener == ListenerKind::Ingress);
+    fn add(&mut self, client: &Client) {
+        self.clients.insert(client.index(), client.is_ingress());
     }
 
     /// Removes a monitor.
-    pub fn remove(&mut self, client: u32) {
+    fn remove(&mut self, client: u32) {
         self.clients.remove(&client);
     }
 
@@ -45,31 +52,31 @@ impl Monitors {
     }
 
     /// Updates whether lines must be made. `wanted`: monitors on other cores read them.
-    pub fn update(&mut self, wanted: bool) {
+    pub(super) fn update(&mut self, wanted: bool) {
         self.fed = wanted || !self.clients.is_empty();
     }
 
     /// The clients that receive a line. `here`: the command ran on this core.
-    pub fn receivers(&self, here: bool) -> Vec<u32> {
+    fn receivers(&self, here: bool) -> Vec<u32> {
         self.clients.iter().filter(|(_, ingress)| here || **ingress).map(|(client, _)| *client).collect()
     }
 
     /// Whether there are monitors at the ingress port, or else at the core's own port.
-    pub fn any(&self, ingress: bool) -> bool {
+    pub(super) fn any(&self, ingress: bool) -> bool {
         self.clients.values().any(|i| *i == ingress)
     }
 }
 
 /// A client's address as MONITOR shows it.
-pub fn sender(client: &Client) -> Cow<'_, str> {
-    match client.listener {
-        ListenerKind::Unix => format!("unix:{}", client.peer.trim_end_matches(":0")).into(),
-        ListenerKind::Node | ListenerKind::Ingress => (&*client.peer).into(),
+fn sender(client: &Client) -> Cow<'_, str> {
+    match client.listener() {
+        ListenerKind::Unix => format!("unix:{}", client.peer().trim_end_matches(":0")).into(),
+        ListenerKind::Node | ListenerKind::Ingress => client.peer().into(),
     }
 }
 
 /// Formats a line: `+TIME [DB SENDER] "word" ...`
-pub fn line(db: DbIndex, sender: &str, command: CommandRef, args: &Args<'_>) -> String {
+fn line(db: DbIndex, sender: &str, command: CommandRef, args: &Args<'_>) -> String {
     let us = clock::unix_us();
     let mut line = format!("+{}.{:06} [{db} {sender}]", us / 1_000_000, us % 1_000_000);
     for word in without_secrets(command, args) {

@@ -1,0 +1,107 @@
+//! Blocks a command, and runs it again when its keys are written.
+
+use base::key_slot;
+use commands::Args;
+use resp::Reply;
+use smallvec::SmallVec;
+
+use crate::blocking::moving::follow_migrated_keys;
+use crate::blocking::unblock::cancel_blocked;
+use crate::blocking::{Blocked, ServeBlocked, Unblock, WaitResult, Waiters, finish_blocked, offload_restore};
+use crate::client::permissions::permit_session;
+use crate::client::postponed::Postponed;
+use crate::command::{Admit, Demand};
+use crate::process::session::SessionId;
+
+/// Keeps a command that has found nothing, after it ran for `spent_ns`. A blocked client whose command has run again
+/// keeps its place in the queue.
+pub fn block_client(host: &mut impl ServeBlocked, mut wait: Blocked, spent_ns: u64) {
+    let (Waiters { telemetry, blocked, .. }, session) = (host.waiters(), wait.context.session);
+    if let Some(earlier) = blocked.get_mut(session) {
+        earlier.spent_ns += spent_ns;
+        return;
+    }
+    (wait.spent_ns, wait.bytes) = (spent_ns, telemetry.request_bytes());
+    blocked.add(session, wait);
+    host.update_event_recording();
+    offload_restore(host, session);
+}
+
+/// Serves blocked clients in their order. Returns true if it stopped at a cross-core wait, which takes a cross-core
+/// transaction.
+pub fn serve_local_waiters(host: &mut impl ServeBlocked) -> bool {
+    // A transaction or a suspended script may still change these keys.
+    if !host.blocked().has_due() || host.scripting().is_busy() || host.propagation().batch().is_open() {
+        return false;
+    }
+    // The command that wrote the key may have taken long, so the key may have expired by now.
+    host.env().update_clock();
+    while let Some((session, key)) = host.blocked_mut().next_due() {
+        let Some(key) = key else { return true };
+        let servable = host.blocked().get(session).filter(|wait| {
+            let entry = host.data().keys().get_in(wait.context.db, key_slot(&key), &key);
+            wait.accepts_type(entry.map(|entry| entry.value_type()))
+        });
+        if servable.is_some_and(Blocked::is_cross_core) {
+            return true;
+        }
+        let can_serve = servable.is_some();
+        host.blocked_mut().take_due();
+        if can_serve {
+            rerun_blocked(host, session);
+        }
+    }
+    false
+}
+
+/// Whether a blocked command must not run now: its slot is being migrated, it is paused, or a script is suspended.
+pub(super) fn is_held_back(host: &(impl Unblock + Admit), wait: &Blocked) -> bool {
+    host.check_owner(Demand::resumed(wait.command), host.slot_transfer(wait.slot).is_sending).is_err()
+}
+
+/// Runs the command of a blocked client again. The client gets its reply, or stays blocked and keeps its place.
+pub fn rerun_blocked(host: &mut impl ServeBlocked, session: SessionId) {
+    let Some(wait) = host.blocked().get(session).filter(|wait| !wait.is_cross_core()) else { return };
+    if is_held_back(host, wait) {
+        return host.postponed_mut().push(Postponed::Wait(session));
+    }
+    let Blocked { command, slot, proto, context, bytes: request_bytes, .. } = *wait;
+    let args = wait.args.clone();
+    let words: SmallVec<[&[u8]; 12]> = args.iter().map(|arg| &arg[..]).collect();
+    let args = Args::from_buffers(&words, &args);
+    if follow_migrated_keys(host, session, slot, &args) {
+        return;
+    }
+    let mut reply = Reply::new(proto);
+    let mark = reply.mark();
+    let Waiters { telemetry, clients, .. } = host.waiters();
+    let (interrupted, log_mark) = (telemetry.begin_request(request_bytes), telemetry.log_mark());
+    clients.begin_resumed(session);
+    host.invalidator().hold_invalidations(session);
+    let (outcome, end) = match permit_session(host, context, command, &args) {
+        Ok(()) => (host.run_data(&mut reply, command, &args, Some(slot), context), WaitResult::Ran),
+        Err(error) => (host.waiters().telemetry.reject_command(command, error), WaitResult::Refused),
+    };
+    if let Err(error) = outcome {
+        host.blocked_command_failed(session, &error);
+        host.waiters().telemetry.fail(&mut reply, mark, &error);
+    }
+    host.log_clients().set_log_client(session, log_mark);
+    if !reply.is_empty() {
+        finish_blocked(host, session, &reply, end);
+    }
+    host.invalidator().release_invalidations();
+    host.pusher().end_resumed();
+    host.waiters().telemetry.resume_request(interrupted);
+}
+
+/// Ends the waits that the passing of time ends: claims that became due, and timeouts.
+pub fn time_out_blocked(host: &mut impl ServeBlocked) {
+    if host.pause().until_ms(host.env().now_ms()).is_none() && !host.scripting().is_busy() {
+        let claimers: Vec<SessionId> = host.blocked().claimers().collect();
+        claimers.into_iter().for_each(|session| rerun_blocked(host, session));
+    }
+    for session in host.blocked().timed_out(host.env().now_ms()) {
+        cancel_blocked(host, session, None);
+    }
+}
