@@ -15,14 +15,12 @@ mod shims;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use base::Slot;
 use smallvec::SmallVec;
 
 use crate::mesh::Mesh;
 use crate::mesh::message::Message;
-use crate::mesh::sized_message::SizedMessage;
 use crate::process::Process;
 use crate::process::session::SessionId;
 
@@ -67,10 +65,7 @@ pub struct Coordinator {
     pub refuses: bool,
 }
 
-/// Lends the state for reading.
-pub trait HasCoordinator {
-    fn coordinator(&self) -> &Coordinator;
-}
+part!(pub trait HasCoordinator { fn coordinator / coordinator_mut -> Coordinator });
 
 impl Coordinator {
     /// Whether the commands that run now belong to a transaction that this core coordinates.
@@ -120,22 +115,18 @@ impl Coordinator {
     /// Tells the cores whose transactions this one has held back to try again.
     pub fn retry_postponed(&mut self, mesh: &mut Mesh) {
         for core in mem::take(&mut self.postponed) {
-            mesh.send(core, SizedMessage::new(|| Message::RetryUnits));
+            mesh.send(core, || Message::RetryUnits);
         }
     }
 
     /// Lets the process know whether this core holds back writes, and whether it refuses some commands.
     #[inline]
     pub fn publish_obstacles(&mut self, process: &Process, holds_writes: bool, refuses: bool) {
-        count_in(&process.cores_holding_writes, &mut self.holds_writes, holds_writes);
-        count_in(&process.cores_refusing, &mut self.refuses, refuses);
+        if mem::replace(&mut self.holds_writes, holds_writes) != holds_writes {
+            process.count_holding_core(holds_writes);
+        }
+        if mem::replace(&mut self.refuses, refuses) != refuses {
+            process.count_refusing_core(refuses);
+        }
     }
-}
-
-fn count_in(count: &AtomicUsize, is_counted: &mut bool, belongs: bool) {
-    match (mem::replace(is_counted, belongs), belongs) {
-        (false, true) => count.fetch_add(1, Ordering::Relaxed),
-        (true, false) => count.fetch_sub(1, Ordering::Relaxed),
-        _ => 0,
-    };
 }

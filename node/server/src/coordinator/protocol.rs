@@ -9,44 +9,17 @@ use commands::{Error, ExpiredKeys};
 use resp::Reply;
 use smallvec::SmallVec;
 
-use crate::coordinator::{Coordinator, Cores, HasCoordinator, distinct};
-use crate::keyspace::Data;
-use crate::mesh::Mesh;
-use crate::process::env::{Env, HasEnv};
+use crate::coordinator::{Cores, HasCoordinator, distinct};
+use crate::keyspace::{HasData, with_expired_keys};
+use crate::mesh::HasMesh;
+use crate::process::env::HasEnv;
 use crate::process::session::SessionId;
-use crate::propagation::Propagation;
+use crate::propagation::Propagate;
 
 const STOPPING: Error = Error::new("ERR The server is shutting down");
 
-view! {
-    /// What the protocol itself uses of a core. Only this module can reach the parts.
-    pub struct Participant<'a> {
-        env: &'a Env,
-        coordinator: &'a mut Coordinator,
-        mesh: &'a mut Mesh,
-        data: &'a mut Data,
-        propagation: &'a mut Propagation,
-    }
-    pub trait HasParticipant { fn participant(&mut self); }
-}
-
-impl Participant<'_> {
-    fn release_siblings(&mut self) {
-        self.coordinator.is_open = false;
-        self.coordinator.owners.clear();
-        self.coordinator.held.drain(..).for_each(|core| self.env.process().lead.release(core));
-    }
-
-    fn close(&mut self) {
-        self.release_siblings();
-        if mem::take(&mut self.coordinator.leads) {
-            self.env.process().lead.unlock(self.env.index());
-        }
-    }
-}
-
 /// Runs cross-core transactions. A job gets its core as `Self`, so it may touch there what its caller may touch here.
-pub trait Coordinate: HasEnv + HasCoordinator + HasParticipant + Sized + 'static {
+pub trait Coordinate: HasEnv + HasCoordinator + HasMesh + HasData + Propagate + Sized + 'static {
     /// The BUSY error, if a script keeps this core busy.
     fn busy_script_error(&self) -> Option<Error>;
 
@@ -60,12 +33,9 @@ pub trait Coordinate: HasEnv + HasCoordinator + HasParticipant + Sized + 'static
     /// Serves the client at which [`Coordinate::serve_local_waiters`] stopped on `core`.
     fn serve_cross_core_waiter(&mut self, core: u16);
 
-    #[doc(hidden)]
-    fn end_job_batch(&mut self);
-
     /// The numbers of all cores of the process.
     fn all_cores(&self) -> Cores {
-        (0..self.env().process().cores.len() as u16).collect()
+        (0..self.env().process().core_count() as u16).collect()
     }
 
     /// The numbers of the other cores.
@@ -85,24 +55,24 @@ pub trait Coordinate: HasEnv + HasCoordinator + HasParticipant + Sized + 'static
     fn begin_cross_core(&mut self, needs_siblings: bool) -> Result<(), Error> {
         self.busy_script_error().map_or(Ok(()), Err)?;
         if needs_siblings && has_siblings(self) {
-            self.participant().mesh.send_early();
+            self.mesh_mut().send_early();
             if !lock(self, |host| host.busy_script_error().is_some()) {
                 return Err(self.busy_script_error().expect("only a script ends the wait"));
             }
             if self.env().process().is_stopping() {
-                self.participant().close();
+                close(self);
                 return Err(STOPPING);
             }
             self.env().update_clock();
         }
-        self.participant().coordinator.is_open = true;
+        self.coordinator_mut().is_open = true;
         Ok(())
     }
 
     /// Ends a transaction. If it `serves_blocked`, the clients that wait for keys it wrote come before anything else.
     fn end_cross_core(&mut self, serves_blocked: bool) {
         if !self.coordinator().leads && has_siblings(self) {
-            self.participant().close();
+            close(self);
             if serves_blocked {
                 self.serve_waiters();
             }
@@ -111,13 +81,13 @@ pub trait Coordinate: HasEnv + HasCoordinator + HasParticipant + Sized + 'static
         loop {
             let cores = self.cores_of_transaction();
             let due = self.on_cores(&cores, |host| {
-                if mem::take(&mut host.participant().coordinator.has_batch) {
-                    host.end_job_batch();
+                if mem::take(&mut host.coordinator_mut().has_batch) {
+                    host.end_batch();
                 }
                 serves_blocked && host.serve_local_waiters()
             });
             let Some(place) = due.iter().position(|is_due| *is_due) else {
-                return self.participant().close();
+                return close(self);
             };
             self.serve_cross_core_waiter(cores[place]);
         }
@@ -158,28 +128,32 @@ pub trait Coordinate: HasEnv + HasCoordinator + HasParticipant + Sized + 'static
     fn request_commits(&mut self, session: SessionId, reply_seq: u32) -> usize {
         let mut cores = self.cores_of_transaction();
         cores.retain(|core| *core != session.core);
-        self.on_cores(&cores, |host| host.participant().mesh.reply(session, reply_seq, &Reply::default()))
-            .len()
+        self.on_cores(&cores, |host| host.mesh_mut().reply(session, reply_seq, &Reply::default())).len()
     }
 
     /// Requests the commits for the entry `reply_seq` of a client when the suspended script has ended.
     fn request_commits_later(&mut self, session: SessionId, reply_seq: u32) {
-        self.participant().coordinator.commit = Some((session, reply_seq));
+        self.coordinator_mut().commit = Some((session, reply_seq));
     }
 
     /// Lets the held cores run their event loops while a script is suspended. This core keeps the lock.
     fn suspend_cross_core(&mut self) {
-        self.participant().release_siblings();
+        let state = self.coordinator_mut();
+        state.is_open = false;
+        state.owners.clear();
+        for core in mem::take(&mut state.held) {
+            self.env().process().coordinator_lock().release(core);
+        }
     }
 
     /// Continues the transaction of a suspended script.
     fn resume_cross_core(&mut self) {
-        self.participant().coordinator.is_open = true;
+        self.coordinator_mut().is_open = true;
     }
 
     /// Ends a transaction whose script had been suspended.
     fn end_resumed_cross_core(&mut self) {
-        if let Some((session, reply_seq)) = self.participant().coordinator.commit.take() {
+        if let Some((session, reply_seq)) = self.coordinator_mut().commit.take() {
             self.request_commits(session, reply_seq);
         }
         self.end_cross_core(true);
@@ -189,16 +163,16 @@ pub trait Coordinate: HasEnv + HasCoordinator + HasParticipant + Sized + 'static
     #[inline]
     fn attend_to_coordinator(&mut self, handle_messages: impl FnOnce(&mut Self) -> bool) {
         let index = self.env().index();
-        if self.env().process().lead.is_wanted(index) {
+        if self.env().process().coordinator_lock().is_wanted(index) {
             // A worker that takes a job from a queue must find what was sent before the job, in the same pipeline.
             handle_messages(self);
-            self.participant().coordinator.is_held = true;
+            self.coordinator_mut().is_held = true;
             self.env()
                 .process()
                 .clone()
-                .lead
-                .attend(index, self, |host| !host.participant().mesh.has_incoming());
-            self.participant().coordinator.is_held = false;
+                .coordinator_lock()
+                .attend(index, self, |host| !host.mesh().has_incoming());
+            self.coordinator_mut().is_held = false;
             self.env().update_clock();
         }
     }
@@ -206,32 +180,40 @@ pub trait Coordinate: HasEnv + HasCoordinator + HasParticipant + Sized + 'static
     /// Waits, when the process stops, until no transaction can need this core any more.
     fn leave_transactions(&mut self) {
         if self.coordinator().leads || lock(self, |_| false) {
-            self.participant().close();
+            close(self);
         }
     }
 }
 
 fn has_siblings(host: &impl HasEnv) -> bool {
-    host.env().process().cores.len() > 1
+    host.env().process().core_count() > 1
 }
 
 /// Waits for the coordinator lock, and runs the jobs of earlier coordinators meanwhile.
 fn lock<H: Coordinate>(host: &mut H, gives_up: fn(&H) -> bool) -> bool {
-    host.participant().coordinator.is_held = true;
-    let has_lock = host.env().process().clone().lead.lock(host.env().index(), host, gives_up);
-    let state = host.participant().coordinator;
+    host.coordinator_mut().is_held = true;
+    let has_lock = host.env().process().clone().coordinator_lock().lock(host.env().index(), host, gives_up);
+    let state = host.coordinator_mut();
     (state.leads, state.is_held) = (has_lock, false);
     has_lock
 }
 
+/// Releases the siblings and the lock.
+fn close(host: &mut impl Coordinate) {
+    host.suspend_cross_core();
+    if mem::take(&mut host.coordinator_mut().leads) {
+        host.env().process().coordinator_lock().unlock(host.env().index());
+    }
+}
+
 /// Runs a job on siblings with the clock and the modes of this core.
 fn send_job<H: Coordinate>(host: &mut H, cores: &[u16], job: &(dyn Fn(&mut H) + Sync)) {
-    let Participant { env, coordinator, data, propagation, .. } = host.participant();
-    let (sender, now_ms, in_batch) = (env.index(), env.now_ms(), propagation.batch.is_open());
-    let (propagate_to, replays) = (propagation.propagate_to, data.settings.expired_keys == ExpiredKeys::Keep);
-    let before = coordinator.held.clone();
-    coordinator.held.extend(cores.iter().copied().filter(|core| *core != sender && !before.contains(core)));
-    env.process().clone().lead.run(sender, host, cores, &|state| {
+    let (sender, now_ms, in_batch) = (host.env().index(), host.env().now_ms(), host.in_batch());
+    let (targets, replays) = (host.propagation_targets(), host.data().is_replaying());
+    let held = &mut host.coordinator_mut().held;
+    let before = held.clone();
+    held.extend(cores.iter().copied().filter(|core| *core != sender && !before.contains(core)));
+    host.env().process().clone().coordinator_lock().run(sender, host, cores, &|state| {
         let host: &mut H = state.downcast_mut().expect("all cores are of one type");
         let index = host.env().index();
         if index == sender {
@@ -239,17 +221,15 @@ fn send_job<H: Coordinate>(host: &mut H, cores: &[u16], job: &(dyn Fn(&mut H) + 
         }
         host.env().set_clock(now_ms);
         let joins_batch = host.prepare_for_job(!before.contains(&index)) && in_batch;
-        let Participant { coordinator, data, propagation, .. } = host.participant();
-        if joins_batch && !mem::replace(&mut coordinator.has_batch, true) {
-            propagation.batch.begin();
+        if joins_batch && !mem::replace(&mut host.coordinator_mut().has_batch, true) {
+            host.begin_batch();
         }
-        let own_targets = mem::replace(&mut propagation.propagate_to, propagate_to);
-        let own_mode = replays.then(|| mem::replace(&mut data.settings.expired_keys, ExpiredKeys::Keep));
-        job(host);
-        let Participant { data, propagation, .. } = host.participant();
-        if let Some(mode) = own_mode {
-            data.settings.expired_keys = mode;
+        let own_targets = host.set_propagation_targets(targets);
+        if replays {
+            with_expired_keys(host, ExpiredKeys::Keep, job)
+        } else {
+            job(host)
         }
-        propagation.propagate_to = own_targets;
+        host.set_propagation_targets(own_targets);
     });
 }

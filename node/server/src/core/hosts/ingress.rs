@@ -2,15 +2,8 @@
 
 use commands::Error;
 
-use crate::coordinator::{Coordinate, Coordinator, HasCoordinator};
+use crate::coordinator::Coordinate;
 use crate::core::Core;
-
-impl HasCoordinator for Core {
-    #[inline(always)]
-    fn coordinator(&self) -> &Coordinator {
-        &self.coordinator
-    }
-}
 
 impl Coordinate for Core {
     fn busy_script_error(&self) -> Option<Error> {
@@ -36,9 +29,5 @@ impl Coordinate for Core {
         if let Some(session) = self.on_core(core, |core| core.blocked.take_due()) {
             self.rerun_spread_wait(session);
         }
-    }
-
-    fn end_job_batch(&mut self) {
-        self.end_batch();
     }
 }
