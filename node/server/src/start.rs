@@ -6,7 +6,6 @@
 
 use std::cell::RefCell;
 use std::os::fd::{AsRawFd, OwnedFd};
-use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
@@ -14,13 +13,12 @@ use std::{fs, io};
 
 use base::NodeId;
 use cluster::{BUS_PORT_OFFSET, Cluster};
-use config::{Config, Cores, Loaded, read_text};
+use config::{Config, Cores, Loaded};
 use runtime::log::{notice, warning};
 use runtime::ring::ClientRing;
-use runtime::{allocator, clock, executor, log, ring};
+use runtime::{allocator, executor, log, ring};
 
 use crate::cluster_node::bus;
-use crate::cluster_node::nodes_file_state::restore_lost;
 use crate::core::Core;
 use crate::core::cron;
 use crate::core::event_loop::EventLoop;
@@ -31,18 +29,16 @@ use crate::mesh::Mesh;
 use crate::metrics::probes;
 use crate::metrics::serve;
 use crate::process::descriptors;
-use crate::process::folders::cluster_file;
 use crate::process::host_warnings;
 use crate::process::listen;
 use crate::process::listeners::Listeners;
-use crate::process::own_address;
-use crate::process::settings;
 use crate::process::supervisor;
 use crate::process::users;
-use crate::process::{CoreLocation, Process, WAKE_MAIN_SIGNAL, configure_log, fatal, random_u64};
-use crate::shutdown::state::{Outcome, ShutdownRequest};
+use crate::process::{CoreLocation, Process, configure_log, fatal, random_u64};
+use crate::shutdown::signals;
 use crate::storage;
-use crate::storage::folders::{self, DataFiles, first_start, resize};
+use crate::storage::folders::cluster_state;
+use crate::storage::folders::{self, first_start, resize};
 use crate::tls;
 
 /// Runs the process until it shuts down.
@@ -73,18 +69,22 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     if config.general.disable_thp {
         disable_huge_pages();
     }
-    block_signals();
+    signals::block_signals();
     first_start::finish_interrupted(config.general.dir.as_ref())?;
     let gone = resize::fit_folders(&config, count)?;
     let places = assign_cores(&config, count, cpus)?;
-    let mut clusters = load_clusters(&config, &places)?;
+    let mut clusters = cluster_state::load_clusters(&config, &places)?;
     resize::forget(&mut clusters, &gone);
     let nodes = clusters.iter().map(|cluster| cluster.nodes().count()).max().unwrap_or(0);
     let config = descriptors::raise_limit(config, count, nodes);
     let listeners = Listeners::open(&config, count)?;
     let seeds = prepare_cores(&config, &places, clusters)?;
     folders::unread::review(&config, &places)?;
-    save_new_cores(&config, &places, &seeds)?;
+    cluster_state::save_new_cores(
+        &config,
+        &places,
+        &seeds.iter().map(|setup| &setup.cluster).collect::<Vec<_>>(),
+    )?;
     let ingress_port = config.ingress_port();
     let process =
         Arc::new(Process::new(random_id(), file, ingress_port, listeners, config.clone(), users, places));
@@ -95,7 +95,7 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     allocator::move_to_shared(allocator::held_bytes());
     process.listeners().begin();
     process.wake_cores();
-    wait_for_shutdown(&process);
+    signals::wait_for_shutdown(&process);
     // Not earlier: a shutdown can be called off, and this message cannot.
     supervisor::notify("STOPPING=1\n");
     // While it is still listened at. Afterwards the file may be that of the next process.
@@ -124,72 +124,6 @@ fn disable_huge_pages() {
 fn announce(count: usize) {
     notice!("Ringmaster is starting");
     notice!("Ringmaster version={}, cores={count}, PID: {}", env!("CARGO_PKG_VERSION"), std::process::id());
-}
-
-/// Blocks the signals that the main thread waits for. Threads started later inherit this, so only the main thread gets
-/// them.
-fn block_signals() {
-    // Neither a terminal that closes nor a file above `ulimit -f` may end the process. The write gets an error instead.
-    for signal in [libc::SIGHUP, libc::SIGXFSZ] {
-        // SAFETY: installs no handler.
-        unsafe { libc::signal(signal, libc::SIG_IGN) };
-    }
-    let set = own_signals();
-    // SAFETY: `set` is a live signal set; the old mask is not asked for.
-    unsafe { libc::pthread_sigmask(libc::SIG_BLOCK, &set, std::ptr::null_mut()) };
-}
-
-fn own_signals() -> libc::sigset_t {
-    // SAFETY: `sigset_t` is plain data; `sigemptyset` makes it valid before `sigaddset` reads it.
-    unsafe {
-        let mut set: libc::sigset_t = std::mem::zeroed();
-        libc::sigemptyset(&mut set);
-        libc::sigaddset(&mut set, libc::SIGTERM);
-        libc::sigaddset(&mut set, libc::SIGINT);
-        libc::sigaddset(&mut set, libc::SIGUSR1);
-        libc::sigaddset(&mut set, WAKE_MAIN_SIGNAL);
-        set
-    }
-}
-
-/// Waits until all cores are ready to shut down. Signals and [`Process::wake_main_thread`] wake it up.
-fn wait_for_shutdown(process: &Process) {
-    loop {
-        match next_signal() {
-            WAKE_MAIN_SIGNAL => {}
-            libc::SIGUSR1 => process.reload().request(),
-            libc::SIGINT if process.shutdown().is_asked() => {
-                fatal("You insist... exiting now.");
-            }
-            signal => {
-                let (name, wish) = match signal {
-                    libc::SIGINT => ("SIGINT", ShutdownRequest::Interrupt),
-                    _ => ("SIGTERM", ShutdownRequest::Terminate),
-                };
-                notice!("Received {name} scheduling shutdown...");
-                process.shutdown().request(wish);
-                process.wake_cores();
-            }
-        }
-        match process.shutdown().outcome() {
-            Outcome::Pending => {}
-            Outcome::Ready => return,
-            Outcome::Failed => {
-                warning!("Errors trying to shut down the server. Check the logs for more information.");
-                process.shutdown().abort();
-                process.wake_cores();
-            }
-        }
-    }
-}
-
-/// Waits for the next signal to this process.
-fn next_signal() -> libc::c_int {
-    let (set, mut signal) = (own_signals(), 0);
-    // SAFETY: both pointers are to live values. `sigwait` fails only for a set with invalid signals, and this set has
-    // none.
-    unsafe { libc::sigwait(&set, &mut signal) };
-    signal
 }
 
 /// Assigns each core its ports, its folder and its CPU.
@@ -260,72 +194,6 @@ fn prepare_cores(
         seeds.push(CoreSetup { cluster, mesh, bus, metrics });
     }
     Ok(seeds)
-}
-
-/// Loads the cluster state of each core from its `nodes.conf`. If no core has one and `bootstrap` is on, the cores form
-/// a new cluster. Otherwise a core without a file starts as a new node, and joins the cluster of the others if there is
-/// one.
-fn load_clusters(config: &Config, places: &[CoreLocation]) -> Result<Vec<Cluster>, String> {
-    let now = clock::unix_ms();
-    let configs = places.iter().enumerate().map(|(i, place)| settings::cluster_config(config, i, place));
-    let files: Vec<PathBuf> = places.iter().map(|place| cluster_file(config, place)).collect();
-    let fresh = |file: &PathBuf| has_no_state(file);
-    if config.ringmaster.bootstrap && files.iter().all(fresh) {
-        let ip = own_address::configured(config).unwrap_or("127.0.0.1").to_owned();
-        let siblings = configs.map(|config| (ip.clone(), config)).collect();
-        return Ok(cluster::bootstrap(siblings, &mut cluster_random(), now));
-    }
-    let loaded: Result<Vec<Cluster>, String> = configs
-        .zip(&files)
-        .map(|(config, file)| {
-            if fresh(file) {
-                return Ok(Cluster::new(config, cluster_random(), now));
-            }
-            let text = read_text(file).map_err(|e| format!("{} cannot be read: {e}", file.display()))?;
-            Cluster::load(&text, config, cluster_random(), now).map_err(|e| {
-                format!("Unrecoverable error: corrupted cluster config file {}: {e}", file.display())
-            })
-        })
-        .collect();
-    let mut loaded = loaded?;
-    restore_lost(config, places, &mut loaded, now)?;
-    own_address::forget_old(config, &mut loaded);
-    cluster::resolve_handovers(&mut loaded, now);
-    let is_new: Vec<bool> = files.iter().map(fresh).collect();
-    join_new_cores(&mut loaded, &is_new, now);
-    Ok(loaded)
-}
-
-fn has_no_state(file: &Path) -> bool {
-    !fs::metadata(file).is_ok_and(|meta| meta.is_file() && meta.len() > 0)
-}
-
-/// Saves the cluster state of all cores at once, if there are new ones that the others know.
-fn save_new_cores(config: &Config, places: &[CoreLocation], cores: &[CoreSetup]) -> Result<(), String> {
-    let files = places.iter().map(|place| cluster_file(config, place)).zip(cores);
-    if !files.clone().any(|(file, core)| has_no_state(&file) && core.cluster.nodes().count() > 1) {
-        return Ok(());
-    }
-    first_start::write_together(
-        config.general.dir.as_ref(),
-        files.map(|(file, core)| (file, core.cluster.nodes_conf())),
-    )
-}
-
-/// Joins new cores to the cluster of the first core that is in one. This happens if the process starts with more cores
-/// than before.
-fn join_new_cores(cores: &mut [Cluster], is_new: &[bool], now: u64) {
-    let in_cluster = |core: &Cluster| core.nodes().count() > 1 || !core.myself().slots.is_empty();
-    let Some(host) = cores.iter().position(in_cluster) else { return };
-    for (i, _) in is_new.iter().enumerate().filter(|(_, new)| **new) {
-        if let Ok([newcomer, host]) = cores.get_disjoint_mut([i, host]) {
-            cluster::join_siblings(newcomer, host, now);
-        }
-    }
-}
-
-fn cluster_random() -> cluster::Random {
-    cluster::Random::new(std::array::from_fn(|_| random_u64()))
 }
 
 fn random_id() -> String {

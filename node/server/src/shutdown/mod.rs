@@ -18,6 +18,7 @@
 //!      +--------------------- cancelled: ABORT, or a core failed <--------------------+
 //! ```
 
+pub mod signals;
 pub mod state;
 
 use base::NodeId;

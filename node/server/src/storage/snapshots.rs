@@ -6,9 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use base::{Slot, key_slot};
-use commands::table::CommandRef;
-use commands::{Args, table};
+use base::Slot;
 use config::MaxmemoryPolicy;
 use rdb::format::Family;
 use rdb::{File, Format, Snapshot, Usage};

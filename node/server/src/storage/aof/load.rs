@@ -17,7 +17,6 @@ use std::fs::File;
 use std::io;
 use std::io::Read;
 use std::path::Path;
-use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use ::aof::{Found, Reader};

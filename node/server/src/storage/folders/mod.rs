@@ -6,6 +6,7 @@
 //! - `files`: the data files in a folder, and their move.
 //! - `unread`: the files that a start does not load.
 
+pub mod cluster_state;
 mod files;
 pub mod first_start;
 pub mod resize;

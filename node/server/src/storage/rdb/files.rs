@@ -6,7 +6,6 @@
 use std::cell::RefCell;
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
@@ -17,7 +16,6 @@ use runtime::log::warning;
 
 use crate::keyspace::snapshots::{Pull, SnapshotId};
 use crate::process::env::Env;
-use crate::storage::load_options::debug_delay;
 use crate::storage::rdb::dumps;
 use crate::storage::snapshots::HasSnapshotter;
 use crate::storage::snapshots::Snapshotter;

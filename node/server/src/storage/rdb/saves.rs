@@ -28,7 +28,6 @@ use crate::storage::Saves;
 use crate::storage::Snapshotter;
 use crate::storage::aof::State;
 use crate::storage::folders::unread;
-use crate::storage::is_in_process;
 use crate::storage::rdb::dumps::{self, Holding};
 use crate::storage::rdb::files;
 use crate::storage::rdb::files::WriteError;

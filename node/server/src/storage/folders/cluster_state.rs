@@ -1,0 +1,82 @@
+//! Loads the `nodes.conf` of all cores at a start, and creates those of new cores.
+
+use crate::cluster_node::nodes_file_state::restore_lost;
+use crate::process::CoreLocation;
+use crate::process::folders::cluster_file;
+use crate::process::own_address;
+use crate::process::random_u64;
+use crate::process::settings;
+use crate::storage::folders::first_start;
+use cluster::Cluster;
+use config::Config;
+use config::read_text;
+use runtime::clock;
+use std::fs;
+use std::path::Path;
+use std::path::PathBuf;
+
+/// Loads the cluster state of each core from its `nodes.conf`. If no core has one and `bootstrap` is on, the cores form
+/// a new cluster. Otherwise a core without a file starts as a new node, and joins the cluster of the others if there is
+/// one.
+pub fn load_clusters(config: &Config, places: &[CoreLocation]) -> Result<Vec<Cluster>, String> {
+    let now = clock::unix_ms();
+    let configs = places.iter().enumerate().map(|(i, place)| settings::cluster_config(config, i, place));
+    let files: Vec<PathBuf> = places.iter().map(|place| cluster_file(config, place)).collect();
+    let fresh = |file: &PathBuf| has_no_state(file);
+    if config.ringmaster.bootstrap && files.iter().all(fresh) {
+        let ip = own_address::configured(config).unwrap_or("127.0.0.1").to_owned();
+        let siblings = configs.map(|config| (ip.clone(), config)).collect();
+        return Ok(cluster::bootstrap(siblings, &mut cluster_random(), now));
+    }
+    let loaded: Result<Vec<Cluster>, String> = configs
+        .zip(&files)
+        .map(|(config, file)| {
+            if fresh(file) {
+                return Ok(Cluster::new(config, cluster_random(), now));
+            }
+            let text = read_text(file).map_err(|e| format!("{} cannot be read: {e}", file.display()))?;
+            Cluster::load(&text, config, cluster_random(), now).map_err(|e| {
+                format!("Unrecoverable error: corrupted cluster config file {}: {e}", file.display())
+            })
+        })
+        .collect();
+    let mut loaded = loaded?;
+    restore_lost(config, places, &mut loaded, now)?;
+    own_address::forget_old(config, &mut loaded);
+    cluster::resolve_handovers(&mut loaded, now);
+    let is_new: Vec<bool> = files.iter().map(fresh).collect();
+    join_new_cores(&mut loaded, &is_new, now);
+    Ok(loaded)
+}
+
+fn has_no_state(file: &Path) -> bool {
+    !fs::metadata(file).is_ok_and(|meta| meta.is_file() && meta.len() > 0)
+}
+
+/// Saves the cluster state of all cores at once, if there are new ones that the others know.
+pub fn save_new_cores(config: &Config, places: &[CoreLocation], cores: &[&Cluster]) -> Result<(), String> {
+    let files = places.iter().map(|place| cluster_file(config, place)).zip(cores);
+    if !files.clone().any(|(file, core)| has_no_state(&file) && core.nodes().count() > 1) {
+        return Ok(());
+    }
+    first_start::write_together(
+        config.general.dir.as_ref(),
+        files.map(|(file, core)| (file, core.nodes_conf())),
+    )
+}
+
+/// Joins new cores to the cluster of the first core that is in one. This happens if the process starts with more cores
+/// than before.
+fn join_new_cores(cores: &mut [Cluster], is_new: &[bool], now: u64) {
+    let in_cluster = |core: &Cluster| core.nodes().count() > 1 || !core.myself().slots.is_empty();
+    let Some(host) = cores.iter().position(in_cluster) else { return };
+    for (i, _) in is_new.iter().enumerate().filter(|(_, new)| **new) {
+        if let Ok([newcomer, host]) = cores.get_disjoint_mut([i, host]) {
+            cluster::join_siblings(newcomer, host, now);
+        }
+    }
+}
+
+fn cluster_random() -> cluster::Random {
+    cluster::Random::new(std::array::from_fn(|_| random_u64()))
+}
