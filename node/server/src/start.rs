@@ -24,6 +24,7 @@ use crate::core::cron;
 use crate::core::event_loop::EventLoop;
 use crate::ingress::import::files::import_files;
 use crate::ingress::import::functions::share_functions;
+use crate::keyspace::HasKeyReader;
 use crate::mesh;
 use crate::mesh::Mesh;
 use crate::metrics::probes;
@@ -35,7 +36,9 @@ use crate::process::listeners::Listeners;
 use crate::process::supervisor;
 use crate::process::users;
 use crate::process::{CoreLocation, Process, configure_log, fatal, random_u64};
-use crate::shutdown::signals;
+use crate::propagation::Propagate;
+use crate::replication;
+use crate::shutdown;
 use crate::storage;
 use crate::storage::folders::cluster_state;
 use crate::storage::folders::{self, first_start, resize};
@@ -69,7 +72,7 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     if config.general.disable_thp {
         disable_huge_pages();
     }
-    signals::block_signals();
+    shutdown::block_signals();
     first_start::finish_interrupted(config.general.dir.as_ref())?;
     let gone = resize::fit_folders(&config, count)?;
     let places = assign_cores(&config, count, cpus)?;
@@ -95,7 +98,7 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     allocator::move_to_shared(allocator::held_bytes());
     process.listeners().begin();
     process.wake_cores();
-    signals::wait_for_shutdown(&process);
+    shutdown::wait_for_shutdown(&process);
     // Not earlier: a shutdown can be called off, and this message cannot.
     supervisor::notify("STOPPING=1\n");
     // While it is still listened at. Afterwards the file may be that of the next process.
@@ -185,7 +188,7 @@ fn prepare_cores(
         let options = listen::Options::new(config);
         let (mut bus, mut metrics) = (Vec::new(), Vec::new());
         if config.main_port() != 0 {
-            bus = listen::listen_tcp(place.bus_port, &options)?;
+            bus = listen::listen_tcp(place.bus_port(), &options)?;
         }
         if i == 0 && config.ringmaster.metrics_port != 0 {
             let options = listen::Options { bind: &config.ringmaster.metrics_bind, ..options };
@@ -222,7 +225,7 @@ fn start_cores(
     let mut running = Vec::new();
     for (i, setup) in seeds.into_iter().enumerate() {
         let (process, config, ids, report) = (process.clone(), config.clone(), ids.clone(), report.clone());
-        let cpu = process.cores()[i].cpu;
+        let cpu = process.cores()[i].cpu();
         let main = move || core_main(i as u16, process, config, ids, setup, report);
         let core = executor::spawn(&format!("core-{i}"), cpu, main);
         running.push(core.map_err(|e| format!("core-{i} did not start: {e}"))?);
@@ -258,7 +261,8 @@ fn core_main(
     serve::open(&core, setup.metrics);
     // Must be set before the cluster state machine can name a master: the master's data must not mix with the data that
     // is being loaded from files.
-    core.borrow_mut().begin_loading(0);
+    let now_ms = core.borrow().env.now_ms();
+    core.borrow_mut().loading.begin(now_ms, 0);
     core.borrow_mut().announce_siblings();
     core.borrow_mut().run_cluster_timers();
     executor::spawn_local(cron::run(core.clone()));
@@ -280,24 +284,23 @@ fn core_main(
 async fn read_data(core: Rc<RefCell<Core>>) {
     let had_files = storage::load_data(&core).await;
     let (is_last, imports) = {
-        let mut core = core.borrow_mut();
-        core.check_loaded_databases().unwrap_or_else(|sentence| fatal(&sentence));
-        core.update_recording();
-        let imports =
-            folders::unfinished_import_mark(core.env.config(), &core.env.process().cores()).exists();
+        let core = &mut *core.borrow_mut();
+        core.key_reader().check_loaded_databases().unwrap_or_else(|sentence| fatal(&sentence));
+        Propagate::update_recording(core);
+        let imports = folders::unfinished_import_mark(core.env.config(), core.env.process().cores()).exists();
         if imports || core.awaits_functions(had_files) {
-            core.begin_loading(0)
+            core.loading.begin(core.env.now_ms(), 0)
         } else {
-            core.end_loading()
+            core.loading.end()
         }
         // A log may hold writes that no replica has got.
         if !imports && !core.env.config().persistence.appendonly {
-            let (offset, now) = (core.replication_facts().offset, core.env.bus_now());
+            let (offset, now) = (core.replication.facts().offset, core.env.bus_now());
             core.cluster.snapshot_loaded(offset, now);
         }
-        storage::reconcile_slots(&mut *core);
+        storage::reconcile_slots(core);
         // The link to the master waited for this, because the files hold the replication offset to resume from.
-        core.reconnect();
+        replication::reconnect(core);
         (core.env.process().core_is_ready(), imports)
     };
     if is_last && imports {
@@ -314,6 +317,6 @@ async fn read_data(core: Rc<RefCell<Core>>) {
 fn build(place: &CoreLocation, mesh: &Mesh) -> io::Result<ClientRing> {
     let ring = ring::retry_enomem(ClientRing::new)?;
     mesh.open(&ring);
-    executor::init(&place.event_fd)?;
+    executor::init(place.event_fd())?;
     Ok(ring)
 }

@@ -37,7 +37,7 @@ fn check_host(
     found.into_iter().flatten().map(|text| format!("{text} ({MORE})")).collect()
 }
 
-type Read<'a> = &'a dyn Fn(&str) -> Option<String>;
+type ReadFile<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 fn too_few_cpus(cores: usize, cpus: &[usize]) -> Option<String> {
     let count = cpus.len();
@@ -45,7 +45,7 @@ fn too_few_cpus(cores: usize, cpus: &[usize]) -> Option<String> {
         .then(|| format!("{cores} cores share {count} CPUs: none is pinned, and they wait for each other"))
 }
 
-fn locked_memory(read: Read, cores: usize) -> Option<String> {
+fn locked_memory(read: ReadFile, cores: usize) -> Option<String> {
     let limits = read("/proc/self/limits")?;
     let line = limits.lines().find_map(|line| line.strip_prefix("Max locked memory"))?;
     let soft: u64 = line.split_whitespace().next()?.parse().ok()?;
@@ -64,25 +64,25 @@ fn locked_memory(read: Read, cores: usize) -> Option<String> {
     })
 }
 
-fn governor(read: Read, cpus: &[usize]) -> Option<String> {
+fn governor(read: ReadFile, cpus: &[usize]) -> Option<String> {
     let path = |cpu| format!("/sys/devices/system/cpu/cpu{cpu}/cpufreq/scaling_governor");
     let governors = cpus.iter().filter_map(|cpu| read(&path(*cpu)));
     let slow = governors.map(|text| text.trim().to_owned()).find(|governor| governor != "performance")?;
     Some(format!("The CPUs' governor is {slow}: it raises the clock only after work has waited"))
 }
 
-fn backlog(read: Read, backlog: u64) -> Option<String> {
+fn backlog(read: ReadFile, backlog: u64) -> Option<String> {
     let most: u64 = read("/proc/sys/net/core/somaxconn")?.trim().parse().ok()?;
     (most < backlog).then(|| format!("net.core.somaxconn is {most}: it cuts tcp-backlog, which is {backlog}"))
 }
 
-fn overcommit(read: Read) -> Option<String> {
+fn overcommit(read: ReadFile) -> Option<String> {
     let mode = read("/proc/sys/vm/overcommit_memory")?;
     let text = "vm.overcommit_memory is 2: memory that is only reserved counts as used, and the server may end for it";
     (mode.trim() == "2").then(|| text.to_owned())
 }
 
-fn huge_pages(read: Read) -> Option<String> {
+fn huge_pages(read: ReadFile) -> Option<String> {
     let mode = read("/sys/kernel/mm/transparent_hugepage/enabled")?;
     let text = "Transparent huge pages are always on, and disable-thp is no: latency will be uneven";
     mode.contains("[always]").then(|| text.to_owned())
@@ -90,7 +90,7 @@ fn huge_pages(read: Read) -> Option<String> {
 
 /// Checks the interrupts of the network cards. If the CPU of one core handles more than its share of the cards' queues,
 /// that core also processes the packets of the others.
-fn interrupts(read: Read, cores: usize, cpus: &[usize]) -> Option<String> {
+fn interrupts(read: ReadFile, cores: usize, cpus: &[usize]) -> Option<String> {
     let names = read("/proc/net/dev")?;
     let interfaces: Vec<&str> =
         names.lines().filter_map(|line| Some(line.split_once(':')?.0.trim())).collect();

@@ -60,7 +60,7 @@ use crate::process::import::Import;
 use crate::process::listeners::Listeners;
 use crate::process::reload::Reload;
 use crate::process::users::SharedUsers;
-use crate::shutdown::state::Shutdown;
+use crate::shutdown::Shutdown;
 use crate::storage::rdb::dumps::Dumps;
 use crate::telemetry::commandlog::LogReason;
 

@@ -17,245 +17,134 @@
 //!      ^                                                                              |
 //!      +--------------------- cancelled: ABORT, or a core failed <--------------------+
 //! ```
+//!
+//! - `state`: what the cores share about a shutdown, and each core's step.
+//! - `steps`: when a core goes from one step to the next. It returns what other subjects must do for that.
+//! - `signals`: the main thread, which turns signals into requests and ends the wait.
+//!
+//! This file has the other subjects act: it cancels imports, pauses writes and stores the data. It calls nothing higher.
 
-pub mod signals;
+mod signals;
 pub mod state;
+mod steps;
 
 use base::NodeId;
 use commands::Error;
 use config::shutdown as flag;
 use runtime::log::{notice, warning};
 
-use crate::client::pause::{PauseReason, PauseScope};
-use crate::core::Core;
-use crate::migration::log::{Direction, Migration};
-use crate::shutdown::state::{ShutdownRequest, Step};
-use crate::storage::HasRewriter;
-use crate::storage::HasSaver;
-use crate::storage::aof::State as LogState;
+use crate::client::HasClients;
+use crate::client::pause::{HasPause, PauseReason, PauseScope, Resume};
+use crate::mesh::HasMesh;
+use crate::migration::{AbortHost, cancel_migration};
+use crate::process::env::HasEnv;
+use crate::scheduler::HasScheduler;
+use crate::storage::{AofState, HasAof, HasRewriter, SaveHost, save_despite_running};
+use state::{HasShutdown, Plan, Step};
+use steps::{Action, HasSteps};
+
+pub use signals::{block_signals, wait_for_shutdown};
+pub use state::{CoreShutdown, Shutdown, abort};
 
 /// The reply to clients that requested a shutdown that failed or was cancelled.
 const FAILED: Error = Error::new("ERR Errors trying to SHUTDOWN. Check logs.");
 
-/// How long a replaced master goes on answering with MOVED, ms. Busy clients then need no broken connection to learn.
-const REDIRECT_MS: u64 = 200;
+/// What it takes to pause writes for a shutdown, and to serve again if it is cancelled.
+pub trait PauseHost: HasShutdown + HasSteps + HasAof + HasClients + HasPause + HasScheduler + Resume {}
 
-pub use state::{CoreShutdown, abort};
+impl<H: HasShutdown + HasSteps + HasAof + HasClients + HasPause + HasScheduler + Resume> PauseHost for H {}
+
+/// What it takes to store the data for the last time.
+pub trait StoreHost: HasSteps + HasAof + HasRewriter + SaveHost {}
+
+impl<H: HasSteps + HasAof + HasRewriter + SaveHost> StoreHost for H {}
 
 /// Takes the next step of a shutdown, or cancels it. Called in every event loop iteration.
 #[inline]
-pub fn advance(core: &mut Core) {
-    core.advance_shutdown()
+pub fn advance(host: &mut (impl PauseHost + StoreHost + AbortHost + HasMesh)) {
+    if host.shutdown().is_in_progress(host.env()) {
+        take_step(host);
+    }
 }
 
-impl Core {
-    /// Takes the next step of a shutdown, or cancels it. Called in every event loop iteration.
-    #[inline]
-    #[deprecated = "storage: use shutdown::advance(core)"]
-    pub fn advance_shutdown(&mut self) {
-        if self.is_shutting_down() {
-            self.advance_shutdown_now();
+fn take_step(host: &mut (impl PauseHost + StoreHost + AbortHost + HasMesh)) {
+    let requested = host.env().process().shutdown().asked();
+    if requested.is_some() {
+        cancel_imports(host);
+    }
+    match host.steps().advance(requested) {
+        None => {}
+        Some(Action::Cancel) => cancel(host),
+        Some(Action::PauseWrites(plan)) => pause_writes(host, plan),
+        Some(Action::Store(plan)) => {
+            let is_stored = host.steps().may_exit(plan) && store_data(host, plan);
+            host.steps().report_ready(plan, is_stored);
+        }
+        Some(Action::SaveAgain(plan)) => {
+            let has_snapshot = save_final_snapshot(host);
+            host.shutdown_mut().enter(Step::Ready { plan, has_snapshot });
         }
     }
+}
 
-    fn advance_shutdown_now(&mut self) {
-        let asked = self.env.process().shutdown().asked();
-        if asked.is_some() {
-            self.cancel_imports();
-        }
-        match (self.shutdown.step(), asked) {
-            (Step::None, None) => {}
-            (Step::None, Some((round, request))) => self.begin_shutdown(round, request),
-            (step, asked) if asked.map(|(round, _)| round) != step.round() => self.cancel_shutdown(),
-            (Step::EndingMoves { round, flags, until_ms, step_end_ms }, _) => {
-                let is_granted =
-                    |job: &Migration| job.direction == Direction::Export && job.state == "failover-granted";
-                if self.env.now_ms() >= step_end_ms || !self.migration.log.iter().any(is_granted) {
-                    self.leave_cluster(round, flags, until_ms);
-                }
-            }
-            (Step::FailingOver { round, flags, until_ms, step_end_ms }, _) => {
-                if self.cluster.myself().is_replica() {
-                    notice!("A replica has taken over.");
-                    let step_end_ms = until_ms.min(self.env.now_ms() + REDIRECT_MS);
-                    self.shutdown.enter(Step::Redirecting { round, flags, until_ms, step_end_ms });
-                } else if self.env.now_ms() >= step_end_ms || !self.cluster.awaits_successor() {
-                    warning!("No replica has taken over: shutting down as a master.");
-                    self.pause_writes(round, flags, until_ms);
-                }
-            }
-            (Step::Redirecting { round, flags, until_ms, step_end_ms }, _) => {
-                if self.env.now_ms() >= step_end_ms {
-                    self.pause_writes(round, flags, until_ms);
-                }
-            }
-            (Step::Paused { round, flags, until_ms }, _) => {
-                // What other cores sent before they paused is processed in the next iteration.
-                if self.env.process().shutdown().all_paused(round) {
-                    self.shutdown.enter(Step::AllPaused { round, flags, until_ms });
-                    self.scheduler.keep_awake();
-                }
-            }
-            (Step::AllPaused { round, flags, until_ms }, _) => {
-                let waits = self.env.now_ms() < until_ms && self.lagging_replicas() > 0;
-                // A suspended script may have made only some of its changes, and these must not be saved.
-                let stands = self.scripting.is_busy() && self.saves_at_end(flags);
-                if !waits && !stands {
-                    self.prepare_shutdown(round, flags);
-                }
-            }
-            // What no pause holds back, such as slots that come too late, must not be lost either.
-            (Step::Ready { round, has_snapshot: true }, _)
-                if self.data.dirty() > 0 && !self.scripting.is_busy() =>
-            {
-                let has_snapshot = self.save_final_snapshot();
-                self.shutdown.enter(Step::Ready { round, has_snapshot });
-            }
-            (Step::Ready { .. }, _) => {}
-        }
+/// Cancels the imports, whose sources keep their slots then. A sibling ends its exports itself before it pauses.
+fn cancel_imports(host: &mut (impl AbortHost + HasMesh + HasShutdown)) {
+    let have_all_paused = host.shutdown().have_all_paused();
+    let imports = host.migration().running_imports();
+    let cancelled = imports.filter(|(_, source)| have_all_paused || host.mesh().core_of(*source).is_none());
+    for name in cancelled.map(|(name, _)| name).collect::<Vec<NodeId>>() {
+        cancel_migration(host, name);
     }
+}
 
-    /// Cancels the imports, whose sources keep their slots then. A sibling ends its exports itself before it pauses.
-    fn cancel_imports(&mut self) {
-        let have_all_paused = matches!(self.shutdown.step(), Step::AllPaused { .. } | Step::Ready { .. });
-        let imports = self.migration.log.iter().filter(|job| job.direction == Direction::Import);
-        let names: Vec<NodeId> = imports
-            .filter(|job| !job.has_ended() && (have_all_paused || !self.mesh.node_ids.contains(&job.source)))
-            .map(|job| job.name)
-            .collect();
-        for name in names {
-            self.cancel_migration(name);
-        }
-    }
+/// Pauses writes, and tells the other cores.
+fn pause_writes(host: &mut (impl PauseHost + HasEnv), plan: Plan) {
+    host.steps().ask_lagging_replicas(plan);
+    let now_ms = host.env().now_ms();
+    host.pause_mut().start(PauseReason::Shutdown, u64::MAX, PauseScope::Writes, now_ms);
+    host.update_expired_keys_mode();
+    host.steps().report_paused(plan);
+}
 
-    /// Cancels the exports.
-    fn begin_shutdown(&mut self, round: u64, request: ShutdownRequest) {
-        let mut flags = request.flags(self.env.config());
-        if self.loading.progress.is_some() {
-            flags = flags & !flag::SAVE | flag::NOSAVE | flag::NOW;
-        }
-        let timeout_ms = u64::from(self.env.config().general.shutdown_timeout) * 1000;
-        let until_ms = if flags & flag::NOW != 0 { 0 } else { self.env.now_ms() + timeout_ms };
-        let step_end_ms = self.env.now_ms() + self.env.config().cluster.manual_failover_timeout;
-        self.migration.exports.cancel_all();
-        self.shutdown.enter(Step::EndingMoves { round, flags, until_ms, step_end_ms });
-        self.scheduler.keep_awake();
+/// Cancels the shutdown: clients are served again.
+fn cancel(host: &mut impl PauseHost) {
+    host.steps().stay();
+    host.aof_mut().schedule_missing_base();
+    host.pause_mut().stop(PauseReason::Shutdown);
+    host.update_expired_keys_mode();
+    host.resume_paused();
+    for session in host.shutdown_mut().take_waiters() {
+        host.clients_mut().resume_waiter(session, |reply| reply.error(FAILED.as_str()));
     }
+    host.scheduler_mut().keep_awake();
+}
 
-    /// Asks a replica to take over, or else pauses writes at once.
-    fn leave_cluster(&mut self, round: u64, flags: u32, until_ms: u64) {
-        let is_ordered = flags & flag::FAILOVER != 0 && self.loading.progress.is_none();
-        let fails_over =
-            is_ordered || (self.env.config().ringmaster.shutdown_failover && self.env.now_ms() < until_ms);
-        self.cluster.leave(fails_over, self.env.bus_now());
-        self.scheduler.keep_awake();
-        self.scheduler.idle_sleep.wake();
-        if self.cluster.awaits_successor() {
-            let timeout_at = self.env.now_ms() + self.env.config().cluster.manual_failover_timeout;
-            let step_end_ms = if is_ordered { timeout_at } else { timeout_at.min(until_ms) };
-            self.shutdown.enter(Step::FailingOver { round, flags, until_ms, step_end_ms });
-        } else {
-            self.pause_writes(round, flags, until_ms);
-        }
+/// Syncs the AOF, and saves if that is asked for. Returns whether no write would be lost.
+fn store_data(host: &mut impl StoreHost, plan: Plan) -> bool {
+    if host.aof().state() == AofState::WaitingForBase && !plan.has(flag::FORCE) {
+        warning!("Writing initial AOF, can't exit.");
+        return false;
     }
+    if host.aof().needs_rewrite() && !plan.has(flag::FORCE) {
+        warning!("The AOF is not rewritten yet after a failed fsync, can't exit.");
+        return false;
+    }
+    host.rewriter().cancel();
+    // A save that is running is not needed any more.
+    let _ = host.saver().cancel();
+    host.aof_mut().finish();
+    if host.aof().error().is_some() && !plan.has(flag::FORCE) {
+        warning!("The AOF lacks writes that were acknowledged, can't exit.");
+        return false;
+    }
+    !host.steps().saves_at_end(plan) || save_final_snapshot(host)
+}
 
-    /// Pauses writes, and asks replicas that lag behind for their offsets.
-    fn pause_writes(&mut self, round: u64, flags: u32, until_ms: u64) {
-        if self.env.now_ms() < until_ms && self.lagging_replicas() > 0 {
-            notice!("Waiting for replicas before shutting down.");
-            self.replication.ask_for_acks();
-        }
-        self.pause.start(PauseReason::Shutdown, u64::MAX, PauseScope::Writes, self.env.now_ms());
-        self.update_expired_keys_mode();
-        self.shutdown.enter(Step::Paused { round, flags, until_ms });
-        let process = self.env.process().clone();
-        process.shutdown().report_paused(round);
-        process.wake_cores();
+fn save_final_snapshot(host: &mut impl SaveHost) -> bool {
+    notice!("Saving the final RDB snapshot before exiting.");
+    let saved = save_despite_running(host);
+    if saved.is_err() {
+        warning!("Error trying to save the DB, can't exit.");
     }
-
-    /// Cancels the shutdown: clients are served again.
-    fn cancel_shutdown(&mut self) {
-        self.shutdown.enter(Step::None);
-        self.cluster.stay();
-        let aof = &mut self.aof;
-        if aof.state() == LogState::WaitingForBase && aof.rewrites.running_s().is_none() {
-            aof.rewrites.schedule();
-        }
-        self.pause.stop(PauseReason::Shutdown);
-        self.update_expired_keys_mode();
-        self.resume_paused();
-        for session in self.shutdown.take_waiters() {
-            self.resume_waiter(session, |reply| reply.error(FAILED.as_str()));
-        }
-        self.scheduler.keep_awake();
-    }
-
-    fn saves_at_end(&self, flags: u32) -> bool {
-        let points = !self.env.config().persistence.save.is_empty() && flags & flag::NOSAVE == 0;
-        self.loading.progress.is_none() && (points || flags & flag::SAVE != 0)
-    }
-
-    /// Saves the data and reports whether that worked.
-    fn prepare_shutdown(&mut self, round: u64, flags: u32) {
-        self.log_lagging_replicas();
-        let is_needed = flags & flag::SAFE != 0 && self.cluster.myself().is_voter();
-        if is_needed {
-            warning!("This master still has slots: it is not SAFE to exit.");
-        }
-        let kept = (!is_needed || flags & flag::FORCE != 0) && self.save_data(flags);
-        if !kept && flags & flag::FORCE != 0 {
-            warning!("Exiting nevertheless: FORCE was said.");
-        }
-        self.shutdown.enter(Step::Ready { round, has_snapshot: kept && self.saves_at_end(flags) });
-        self.env.process().shutdown().report_ready(round, kept || flags & flag::FORCE != 0);
-        self.env.process().wake_main_thread();
-    }
-
-    fn save_data(&mut self, flags: u32) -> bool {
-        if self.aof.state() == LogState::WaitingForBase && flags & flag::FORCE == 0 {
-            warning!("Writing initial AOF, can't exit.");
-            return false;
-        }
-        if self.aof.needs_rewrite() && flags & flag::FORCE == 0 {
-            warning!("The AOF is not rewritten yet after a failed fsync, can't exit.");
-            return false;
-        }
-        self.rewriter().cancel();
-        // A save that is running is not needed any more.
-        let _ = self.saver().cancel();
-        self.finish_aof();
-        if self.aof_error().is_some() && flags & flag::FORCE == 0 {
-            warning!("The AOF lacks writes that were acknowledged, can't exit.");
-            return false;
-        }
-        !self.saves_at_end(flags) || self.save_final_snapshot()
-    }
-
-    fn save_final_snapshot(&mut self) -> bool {
-        notice!("Saving the final RDB snapshot before exiting.");
-        let saved = self.save_despite_running();
-        if saved.is_err() {
-            warning!("Error trying to save the DB, can't exit.");
-        }
-        saved.is_ok()
-    }
-
-    fn log_lagging_replicas(&self) {
-        let (all, lagging) = (self.replication.replicas.len(), self.lagging_replicas());
-        let offset = self.replication.offset();
-        for replica in self.replication.replicas.iter().filter(|replica| !replica.has_acked(offset)) {
-            let (name, behind) = (replica.name(), offset.saturating_sub(replica.acked()));
-            let (lag, state) = (replica.lag_s(self.env.now_ms()), replica.state());
-            warning!(
-                "Lagging replica {name} reported offset {behind} behind master, lag={lag}, state={state}."
-            );
-        }
-        if all > 0 {
-            notice!("{} of {all} replicas are in sync when shutting down.", all - lagging);
-        }
-    }
-
-    fn lagging_replicas(&self) -> usize {
-        self.replication.replicas.len() - self.replication.replicas.acked(self.replication.offset())
-    }
+    saved.is_ok()
 }

@@ -1,4 +1,4 @@
-//! The shared state of a shutdown, with which the cores take its steps together. `shutdown` has the steps.
+//! The shared state of a shutdown, with which the cores take its steps together.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
@@ -26,7 +26,7 @@ pub enum ShutdownRequest {
 }
 
 impl ShutdownRequest {
-    pub fn flags(self, config: &Config) -> u32 {
+    pub(super) fn flags(self, config: &Config) -> u32 {
         match self {
             ShutdownRequest::Terminate => config.general.shutdown_on_sigterm,
             ShutdownRequest::Interrupt => config.general.shutdown_on_sigint,
@@ -101,24 +101,24 @@ impl Shutdown {
         state.request.take().is_some()
     }
 
-    pub fn asked(&self) -> Option<(u64, ShutdownRequest)> {
+    pub(super) fn asked(&self) -> Option<(u64, ShutdownRequest)> {
         let state = self.state();
         Some((state.round, state.request?))
     }
 
     /// Notes that a core has paused its writes.
-    pub fn report_paused(&self, round: u64) {
+    pub(super) fn report_paused(&self, round: u64) {
         let mut state = self.state();
         state.paused += usize::from(state.round == round);
     }
 
-    pub fn all_paused(&self, round: u64) -> bool {
+    pub(super) fn all_paused(&self, round: u64) -> bool {
         let state = self.state();
         state.round == round && state.paused == state.cores
     }
 
     /// Notes that a core is ready to stop, or that it cannot save its data.
-    pub fn report_ready(&self, round: u64, may_go: bool) {
+    pub(super) fn report_ready(&self, round: u64, may_go: bool) {
         let mut state = self.state();
         if state.round == round {
             state.ready += 1;
@@ -127,7 +127,7 @@ impl Shutdown {
     }
 
     /// The progress of the shutdown.
-    pub fn outcome(&self) -> Outcome {
+    pub(super) fn outcome(&self) -> Outcome {
         let state = self.state();
         match state.request {
             Some(_) if state.failed => Outcome::Failed,
@@ -144,6 +144,8 @@ pub struct CoreShutdown {
     /// Clients that sent SHUTDOWN. They get a reply only if it fails or is cancelled.
     waiting: Vec<SessionId>,
 }
+
+part!(pub trait HasShutdown { fn shutdown / shutdown_mut -> CoreShutdown });
 
 /// SHUTDOWN ABORT: cancels the shutdown.
 ///
@@ -174,6 +176,7 @@ impl CoreShutdown {
 
     /// The last step that this core has taken.
     #[inline]
+    #[deprecated = "storage: use is_ready() or is_in_progress(env)"]
     pub fn step(&self) -> Step {
         self.step
     }
@@ -183,21 +186,19 @@ impl CoreShutdown {
         matches!(self.step, Step::Ready { .. })
     }
 
+    /// Whether this core has seen that all cores have paused their writes.
+    pub(super) fn have_all_paused(&self) -> bool {
+        matches!(self.step, Step::AllPaused(_) | Step::Ready { .. })
+    }
+
     /// Notes that this core has taken `step`.
-    pub fn enter(&mut self, step: Step) {
+    pub(super) fn enter(&mut self, step: Step) {
         self.step = step;
     }
 
     /// How long this core will still wait for its replicas at most, in milliseconds; `None` if it does not wait.
     pub fn remaining_ms(&self, now_ms: u64) -> Option<u64> {
-        match self.step {
-            Step::EndingMoves { until_ms, .. }
-            | Step::FailingOver { until_ms, .. }
-            | Step::Redirecting { until_ms, .. }
-            | Step::Paused { until_ms, .. }
-            | Step::AllPaused { until_ms, .. } => Some(until_ms.saturating_sub(now_ms)),
-            Step::None | Step::Ready { .. } => None,
-        }
+        self.step.plan().filter(|_| !self.is_ready()).map(|plan| plan.until_ms.saturating_sub(now_ms))
     }
 
     /// The number of clients that wait.
@@ -206,7 +207,7 @@ impl CoreShutdown {
     }
 
     /// Removes and returns the clients that wait.
-    pub fn take_waiters(&mut self) -> Vec<SessionId> {
+    pub(super) fn take_waiters(&mut self) -> Vec<SessionId> {
         std::mem::take(&mut self.waiting)
     }
 
@@ -216,35 +217,52 @@ impl CoreShutdown {
     }
 }
 
-#[derive(Default, Clone, Copy, PartialEq, Eq)]
+/// What a core knows about a shutdown from its first step on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Plan {
+    /// The number of this shutdown.
+    pub(super) round: u64,
+    pub(super) flags: u32,
+    /// The core waits for its replicas until then; Unix time in ms.
+    pub(super) until_ms: u64,
+}
+
+impl Plan {
+    pub(super) fn has(self, flag: u32) -> bool {
+        self.flags & flag != 0
+    }
+}
+
+/// The last step that a core has taken.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
     /// No shutdown is in progress.
     #[default]
     None,
     /// This core waits until `step_end_ms` at most for the new owners of slots that it has given away.
-    EndingMoves { round: u64, flags: u32, until_ms: u64, step_end_ms: u64 },
+    EndingMoves { plan: Plan, step_end_ms: u64 },
     /// This master waits until `step_end_ms` at most for a replica to take over.
-    FailingOver { round: u64, flags: u32, until_ms: u64, step_end_ms: u64 },
+    FailingOver { plan: Plan, step_end_ms: u64 },
     /// A replica has taken over. This core sends its clients there until `step_end_ms`.
-    Redirecting { round: u64, flags: u32, until_ms: u64, step_end_ms: u64 },
-    /// This core has paused its writes. It waits for its replicas until `until_ms`, unix ms.
-    Paused { round: u64, flags: u32, until_ms: u64 },
-    /// All cores have paused their writes.
-    AllPaused { round: u64, flags: u32, until_ms: u64 },
+    Redirecting { plan: Plan, step_end_ms: u64 },
+    /// This core has paused its writes.
+    Paused(Plan),
+    /// All cores have paused their writes. This one waits for its replicas.
+    AllPaused(Plan),
     /// This core has saved its data and reported the result.
-    Ready { round: u64, has_snapshot: bool },
+    Ready { plan: Plan, has_snapshot: bool },
 }
 
 impl Step {
-    pub fn round(self) -> Option<u64> {
+    pub(super) fn plan(self) -> Option<Plan> {
         match self {
             Step::None => None,
-            Step::EndingMoves { round, .. }
-            | Step::FailingOver { round, .. }
-            | Step::Redirecting { round, .. }
-            | Step::Paused { round, .. }
-            | Step::AllPaused { round, .. }
-            | Step::Ready { round, .. } => Some(round),
+            Step::EndingMoves { plan, .. }
+            | Step::FailingOver { plan, .. }
+            | Step::Redirecting { plan, .. }
+            | Step::Paused(plan)
+            | Step::AllPaused(plan)
+            | Step::Ready { plan, .. } => Some(plan),
         }
     }
 }

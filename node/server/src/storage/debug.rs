@@ -6,10 +6,16 @@ use commands::{CommandResult, Error};
 use runtime::log::{notice, warning};
 
 use crate::client::call::Call;
-use crate::core::Core;
+use crate::migration::AbortHost;
+use crate::migration::fail_slot_migrations;
+use crate::propagation::Propagate;
 use crate::storage::HasAof;
+use crate::storage::InstallHost;
+use crate::storage::SaveHost;
+use crate::storage::aof::load::AofLoadHost;
 use crate::storage::aof::load::reload_aof;
 use crate::storage::load_options::ExistingKeys;
+use crate::storage::rdb::load::HasRdbReader;
 use crate::storage::rdb::load::reload_rdb_file;
 use crate::storage::save_despite_running;
 
@@ -20,7 +26,10 @@ const NOT_RELOADED: Error = Error::new("ERR Error trying to load the RDB dump, c
 const BAD_OPTION: Error = Error::new("ERR DEBUG RELOAD only supports the MERGE, NOFLUSH and NOSAVE options.");
 
 /// DEBUG RELOAD [MERGE] [NOFLUSH] [NOSAVE]
-pub fn reload(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn reload(
+    host: &mut (impl InstallHost + HasRdbReader + SaveHost + AbortHost),
+    call: &mut Call<'_>,
+) -> CommandResult {
     let (mut save, mut flush, mut merge) = (true, true, false);
     for index in 2..call.args.len() {
         match () {
@@ -35,28 +44,28 @@ pub fn reload(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         (false, true) => ExistingKeys::Merged,
         (false, false) => ExistingKeys::Kept,
     };
-    core.fail_slot_migrations();
+    fail_slot_migrations(host);
     if save {
-        save_despite_running(core)?;
+        save_despite_running(host)?;
     }
-    reload_rdb_file(core, present).map_err(|sentence| {
+    reload_rdb_file(host, present).map_err(|sentence| {
         warning!("{sentence}");
         NOT_RELOADED
     })?;
     warning!("DB reloaded by DEBUG RELOAD");
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
 /// DEBUG LOADAOF
-pub fn load_aof(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    core.fail_slot_migrations();
-    reload_aof(core).map_err(|sentence| {
+pub fn load_aof(host: &mut (impl AofLoadHost + Propagate + AbortHost), call: &mut Call<'_>) -> CommandResult {
+    fail_slot_migrations(host);
+    reload_aof(host).map_err(|sentence| {
         warning!("{sentence}");
         NOT_LOADED
     })?;
     notice!("Append Only File loaded by DEBUG LOADAOF");
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
@@ -64,6 +73,6 @@ pub fn load_aof(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 pub fn flush_sleep(host: &mut impl HasAof, call: &mut Call<'_>) -> CommandResult {
     let us = call.args.integer(2)?;
     host.aof_mut().set_write_delay(Duration::from_micros(us.max(0).unsigned_abs()));
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
 }

@@ -15,7 +15,7 @@ use crate::storage::rdb::saves::save_now;
 /// SAVE
 pub fn save(host: &mut impl SaveHost, call: &mut Call<'_>) -> CommandResult {
     save_now(host)?;
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
@@ -24,7 +24,7 @@ pub fn save(host: &mut impl SaveHost, call: &mut Call<'_>) -> CommandResult {
 ///
 /// Inside a transaction or a script the keys are in an intermediate state, so the save starts after it.
 pub fn bgsave(host: &mut (impl SaveHost + HasSaves + Propagate), call: &mut Call<'_>) -> CommandResult {
-    let reply = &mut call.client.reply;
+    let reply = call.client.reply_mut();
     match call.args.len() {
         1 => {}
         2 if call.args.is(1, "schedule") => {}
@@ -49,12 +49,12 @@ pub fn bgsave(host: &mut (impl SaveHost + HasSaves + Propagate), call: &mut Call
 
 /// BGREWRITEAOF
 pub fn bgrewriteaof(host: &mut impl RewriteHost, call: &mut Call<'_>) -> CommandResult {
-    call.client.reply.simple(request_aof_rewrite(host)?);
+    call.client.reply_mut().simple(request_aof_rewrite(host)?);
     Ok(())
 }
 
 /// LASTSAVE: unix seconds.
 pub fn lastsave(host: &mut impl HasSaves, call: &mut Call<'_>) -> CommandResult {
-    call.client.reply.integer(host.saves().results().last_s as i64);
+    call.client.reply_mut().integer(host.saves().results().last_s as i64);
     Ok(())
 }

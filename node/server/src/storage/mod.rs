@@ -21,7 +21,6 @@ pub mod snapshots;
 pub mod staged_load;
 mod startup;
 
-pub use self::aof::load::AofLoadHost;
 pub use self::aof::rewrite::{HasRewriter, RewriteHost, begin_due_aof_rewrite, restart_aof, set_aof_enabled};
 pub use self::aof::{Aof, HasAof, State as AofState};
 pub use self::rdb::files::{pause_after_key, rdb_file, temporary_path, write_temporary};

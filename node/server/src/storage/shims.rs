@@ -19,6 +19,10 @@ use crate::storage::{self, HasSlotFiles, HasSnapshotter, Loading};
 use std::time::Duration;
 
 impl Core {
+    #[deprecated = "storage: use shutdown::advance(core)"]
+    pub fn advance_shutdown(&mut self) {
+        crate::shutdown::advance(self)
+    }
     #[deprecated = "storage: use loading.begin(env.now_ms(), total)"]
     pub fn begin_loading(&mut self, total: u64) {
         self.loading.begin(self.env.now_ms(), total)
@@ -33,7 +37,7 @@ impl Core {
     }
     #[deprecated = "storage: use loading.forbids(flags, is_replaying())"]
     pub fn loading_forbids(&self, flags: Flags) -> Option<Error> {
-        self.loading.forbids(flags, self.is_replaying())
+        self.loading.forbids(flags, self.data.is_replaying())
     }
     #[deprecated = "storage: use replication.incoming_snapshot(), which cluster provides"]
     pub fn incoming_snapshot(&self) -> Option<Loading> {

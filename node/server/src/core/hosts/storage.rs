@@ -5,6 +5,7 @@ use replication::Id;
 use store::DbIndex;
 
 use crate::core::Core;
+use crate::migration;
 use crate::propagation::Propagate;
 use crate::storage::{AutoSaveHost, GatherHost, SaveHost, StartupHost};
 
@@ -14,11 +15,11 @@ impl SaveHost for Core {
     }
 
     fn is_slot_copied_in(&self, slot: Slot) -> bool {
-        self.migration.imports.contains(slot)
+        self.migration.is_importing(slot)
     }
 
     fn is_slot_copied_out(&self, slot: Slot) -> bool {
-        self.migration.exports.holds_slot(slot)
+        self.migration.is_exporting(slot)
     }
 }
 
@@ -28,7 +29,7 @@ impl AutoSaveHost for Core {
     }
 
     fn settle_slots_for_save(&mut self, cores: &[u16]) {
-        self.collect_moving_slots(cores);
+        migration::collect_moving_slots(self, cores);
     }
 }
 
@@ -43,7 +44,7 @@ impl StartupHost for Core {
         self.replication.set_stream_db(db);
         if let Some((id, offset)) = position {
             self.replication.restore_position(id, offset, &self.cluster, self.env.now_ms());
-            self.update_recording();
+            Propagate::update_recording(self);
         }
     }
 }

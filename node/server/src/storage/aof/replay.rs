@@ -7,32 +7,20 @@ use resp::Reply;
 use runtime::log::warning;
 use store::DbIndex;
 
-use crate::client::access::Access;
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
-use crate::client::permissions::AccessControl;
+use crate::client::permissions::HasAccess;
 use crate::cluster_node::route;
 use crate::cluster_node::route::KeySlots;
 use crate::command::Execute;
 use crate::keyspace::HasData;
-use crate::process::env::Env;
 use crate::process::env::HasEnv;
-use crate::process::listeners::ListenerKind;
 use crate::propagation::batch::is_empty_hdel;
 
-view! {
-    /// Creates the clients that replay server commands.
-    pub struct ReplayClients<'a> {
-        env: &'a Env,
-        access: &'a AccessControl,
-    }
-    pub trait HasReplayClients { fn replay_clients(&self); }
-}
-
 /// What it takes to run the commands of a file.
-pub trait ReplayHost: HasEnv + HasData + HasReplayClients + Execute {}
+pub trait ReplayHost: HasEnv + HasData + HasAccess + Execute {}
 
-impl<H: HasEnv + HasData + HasReplayClients + Execute> ReplayHost for H {}
+impl<H: HasEnv + HasData + HasAccess + Execute> ReplayHost for H {}
 
 /// Runs the commands of one file in order.
 #[derive(Default)]
@@ -123,27 +111,15 @@ impl Replay {
     }
 }
 
-/// Runs a server command with a temporary client.
+/// Runs a server command with a temporary client that has no connection.
 fn run_server_command(
     host: &mut impl ReplayHost,
     command: CommandRef,
     args: &Args<'_>,
     slot: Option<base::Slot>,
 ) -> Result<(), Error> {
-    let mut client = host.replay_clients().create()?;
+    let user = host.access().users().default_user().clone();
+    let mut client = Client::for_replay(host.env(), user).map_err(|e| Error::text(format!("ERR {e}")))?;
     let context = ExecContext::replay(host.env().index(), 0);
     host.call_once(&mut client, command, args, slot, context)
-}
-
-impl ReplayClients<'_> {
-    /// A client that has no connection and may do everything.
-    fn create(&self) -> Result<Client, Error> {
-        let nowhere = std::fs::File::open("/dev/null").map_err(|e| Error::text(format!("ERR {e}")))?;
-        let user = self.access.users.default_user().clone();
-        let mut client =
-            Client::new(nowhere.into(), ListenerKind::Unix, "".into(), "".into(), user, self.env.now_ms());
-        client.access = Access::Everything;
-        client.authenticated = true;
-        Ok(client)
-    }
 }

@@ -1,0 +1,178 @@
+//! When a core goes from one step of a shutdown to the next.
+
+use cluster::Cluster;
+use config::shutdown as flag;
+use runtime::log::{notice, warning};
+
+use crate::keyspace::Data;
+use crate::migration::Migration;
+use crate::process::env::Env;
+use crate::replication::Replication;
+use crate::scheduler::Scheduler;
+use crate::scripts::Scripting;
+use crate::shutdown::state::{CoreShutdown, Plan, ShutdownRequest, Step};
+use crate::storage::LoadState;
+
+/// How long a replaced master goes on answering with MOVED, ms. Busy clients then need no broken connection to learn.
+const REDIRECT_MS: u64 = 200;
+
+view! {
+    /// Takes the steps of a shutdown.
+    pub struct Steps<'a> {
+        env: &'a Env,
+        scheduler: &'a mut Scheduler,
+        cluster: &'a mut Cluster,
+        data: &'a Data,
+        scripting: &'a Scripting,
+        loading: &'a LoadState,
+        replication: &'a mut Replication,
+        migration: &'a mut Migration,
+        shutdown: &'a mut CoreShutdown,
+    }
+    pub trait HasSteps { fn steps(&mut self); }
+}
+
+/// What must be done for the next step.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Action {
+    /// The shutdown was cancelled: undo its steps.
+    Cancel,
+    /// Pause writes, then call [`Steps::report_paused`].
+    PauseWrites(Plan),
+    /// Store the data, then call [`Steps::report_ready`].
+    Store(Plan),
+    /// Keys have changed since the final snapshot.
+    SaveAgain(Plan),
+}
+
+impl Steps<'_> {
+    /// Goes to the next step of the `requested` shutdown if it is time, or returns what must be done for that.
+    pub fn advance(&mut self, requested: Option<(u64, ShutdownRequest)>) -> Option<Action> {
+        let (step, now_ms) = (self.shutdown.step(), self.env.now_ms());
+        match step {
+            Step::None => self.begin(requested?),
+            _ if requested.map(|(round, _)| round) != step.plan().map(|plan| plan.round) => {
+                return Some(Action::Cancel);
+            }
+            Step::EndingMoves { plan, step_end_ms } => {
+                if now_ms >= step_end_ms || !self.migration.has_granted_export() {
+                    return self.leave_cluster(plan);
+                }
+            }
+            Step::FailingOver { plan, step_end_ms } => {
+                if self.cluster.myself().is_replica() {
+                    notice!("A replica has taken over.");
+                    let step_end_ms = plan.until_ms.min(now_ms + REDIRECT_MS);
+                    self.shutdown.enter(Step::Redirecting { plan, step_end_ms });
+                } else if now_ms >= step_end_ms || !self.cluster.awaits_successor() {
+                    warning!("No replica has taken over: shutting down as a master.");
+                    return Some(Action::PauseWrites(plan));
+                }
+            }
+            Step::Redirecting { plan, step_end_ms } => {
+                return (now_ms >= step_end_ms).then_some(Action::PauseWrites(plan));
+            }
+            Step::Paused(plan) => {
+                // What other cores sent before they paused is processed in the next iteration.
+                if self.env.process().shutdown().all_paused(plan.round) {
+                    self.shutdown.enter(Step::AllPaused(plan));
+                    self.scheduler.keep_awake();
+                }
+            }
+            Step::AllPaused(plan) => {
+                // A suspended script may have made only some of its changes, and these must not be saved.
+                let waits_for_script = self.scripting.is_busy() && self.saves_at_end(plan);
+                return (!self.waits_for_replicas(plan) && !waits_for_script).then_some(Action::Store(plan));
+            }
+            // What no pause holds back, such as slots that come too late, must not be lost either.
+            Step::Ready { plan, has_snapshot } => {
+                let is_outdated = has_snapshot && self.data.dirty() > 0 && !self.scripting.is_busy();
+                return is_outdated.then_some(Action::SaveAgain(plan));
+            }
+        }
+        None
+    }
+
+    /// Cancels the exports.
+    fn begin(&mut self, (round, request): (u64, ShutdownRequest)) {
+        let (config, now_ms) = (self.env.config(), self.env.now_ms());
+        let mut flags = request.flags(config);
+        if self.loading.is_loading() {
+            flags = flags & !flag::SAVE | flag::NOSAVE | flag::NOW;
+        }
+        let timeout_ms = u64::from(config.general.shutdown_timeout) * 1000;
+        let until_ms = if flags & flag::NOW != 0 { 0 } else { now_ms + timeout_ms };
+        let step_end_ms = now_ms + config.cluster.manual_failover_timeout;
+        self.migration.cancel_exports();
+        self.shutdown.enter(Step::EndingMoves { plan: Plan { round, flags, until_ms }, step_end_ms });
+        self.scheduler.keep_awake();
+    }
+
+    /// Asks a replica to take over, or else has writes paused at once.
+    fn leave_cluster(&mut self, plan: Plan) -> Option<Action> {
+        let (config, now_ms) = (self.env.config(), self.env.now_ms());
+        let is_requested = plan.has(flag::FAILOVER) && !self.loading.is_loading();
+        let fails_over = is_requested || (config.ringmaster.shutdown_failover && now_ms < plan.until_ms);
+        self.cluster.leave(fails_over, self.env.bus_now());
+        self.scheduler.keep_awake();
+        self.scheduler.wake_cron();
+        if !self.cluster.awaits_successor() {
+            return Some(Action::PauseWrites(plan));
+        }
+        let timeout_at = now_ms + config.cluster.manual_failover_timeout;
+        let step_end_ms = if is_requested { timeout_at } else { timeout_at.min(plan.until_ms) };
+        self.shutdown.enter(Step::FailingOver { plan, step_end_ms });
+        None
+    }
+
+    /// Stays in the cluster after a cancelled shutdown.
+    pub fn stay(&mut self) {
+        self.shutdown.enter(Step::None);
+        self.cluster.stay();
+    }
+
+    fn waits_for_replicas(&self, plan: Plan) -> bool {
+        self.env.now_ms() < plan.until_ms && self.replication.lagging_replicas() > 0
+    }
+
+    /// Asks the replicas for their offsets, if the core is going to wait for any.
+    pub fn ask_lagging_replicas(&mut self, plan: Plan) {
+        if self.waits_for_replicas(plan) {
+            notice!("Waiting for replicas before shutting down.");
+            self.replication.ask_for_acks();
+        }
+    }
+
+    /// Tells the other cores that this one has paused its writes.
+    pub fn report_paused(&mut self, plan: Plan) {
+        self.shutdown.enter(Step::Paused(plan));
+        self.env.process().shutdown().report_paused(plan.round);
+        self.env.process().wake_cores();
+    }
+
+    /// Whether the core writes an RDB file before it exits.
+    pub fn saves_at_end(&self, plan: Plan) -> bool {
+        let points = !self.env.config().persistence.save.is_empty() && !plan.has(flag::NOSAVE);
+        !self.loading.is_loading() && (points || plan.has(flag::SAVE))
+    }
+
+    /// Logs the replicas that lag behind. Returns false if SAFE forbids this core to exit.
+    pub fn may_exit(&self, plan: Plan) -> bool {
+        self.replication.log_lagging_replicas(self.env.now_ms());
+        let is_needed = plan.has(flag::SAFE) && self.cluster.myself().is_voter();
+        if is_needed {
+            warning!("This master still has slots: it is not SAFE to exit.");
+        }
+        !is_needed || plan.has(flag::FORCE)
+    }
+
+    /// Tells the main thread whether this core can exit.
+    pub fn report_ready(&mut self, plan: Plan, is_stored: bool) {
+        if !is_stored && plan.has(flag::FORCE) {
+            warning!("Exiting nevertheless: FORCE was said.");
+        }
+        self.shutdown.enter(Step::Ready { plan, has_snapshot: is_stored && self.saves_at_end(plan) });
+        self.env.process().shutdown().report_ready(plan.round, is_stored || plan.has(flag::FORCE));
+        self.env.process().wake_main_thread();
+    }
+}
