@@ -1,6 +1,6 @@
 //! Replies that are written in parts while other commands run (`commands::LongReply`).
 //!
-//! Such a reply shows the value as it was when its command ran. So it is a snapshot of one key, and hears of changes
+//! Such a reply shows the value as it was when its command ran. So it is a snapshot of one key, and learns of changes
 //! through `keyspace::snapshots`. Before its key changes, the rest is written at once.
 
 use base::{Slot, key_slot};

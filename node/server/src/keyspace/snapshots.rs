@@ -4,7 +4,7 @@
 //! moments can be in progress. `storage::snapshots` begins them and produces their bytes.
 //!
 //! A snapshot must save the old value of a key before the key changes. Data commands do that by themselves. All other
-//! code that changes keys must call one of these:
+//! code that changes keys must call one of these, or the method of `Data` that does:
 //!
 //! - [`Snapshots::before_change`] before it changes one key;
 //! - [`Snapshots::before_slot_change`] before it adds or removes a whole slot;

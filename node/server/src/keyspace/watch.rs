@@ -102,10 +102,10 @@ impl Watch {
         }
     }
 
-    /// Every watched key for which `gone` returns true has changed (FLUSHALL).
-    pub fn written_if(&mut self, gone: impl Fn(&WatchedKey) -> bool) {
+    /// Every watched key for which `has_changed` returns true has changed (FLUSHALL).
+    pub fn written_if(&mut self, has_changed: impl Fn(&WatchedKey) -> bool) {
         for watched in self.by_session.values_mut() {
-            watched.dirty |= watched.keys.iter().any(&gone);
+            watched.dirty |= watched.keys.iter().any(&has_changed);
         }
     }
 

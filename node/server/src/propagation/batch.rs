@@ -77,12 +77,12 @@ impl PropagationBatch {
         self.independent = self.depth == 1 && unrelated;
     }
 
-    /// Adds a command in database `db` for the targets that `spread` names.
+    /// Adds a command in database `db` for `targets`.
     pub fn add<'a>(
         &mut self,
         db: DbIndex,
         words: impl ExactSizeIterator<Item = Segment<'a>>,
-        spread: PropagateTo,
+        targets: PropagateTo,
     ) {
         if self.commands == 0 {
             self.span.first = db;
@@ -99,22 +99,22 @@ impl PropagationBatch {
             }
         }
         self.commands += 1;
-        if spread != PropagateTo::default() {
-            self.restricted.push((start..self.bytes.mark(), spread));
+        if targets != PropagateTo::default() {
+            self.restricted.push((start..self.bytes.mark(), targets));
         }
     }
 
-    /// The parts to send to one target, which gets the commands that `hears` accepts. MULTI and EXEC enclose them if
+    /// The parts to send to one target, which gets the commands that `is_for_target` accepts. MULTI and EXEC enclose them if
     /// needed. If commands are left out, `own` holds the others.
     pub fn commands_for<'a>(
         &'a self,
-        hears: impl Fn(&PropagateTo) -> bool,
+        is_for_target: impl Fn(&PropagateTo) -> bool,
         own: &'a mut Option<Reply>,
     ) -> SmallVec<[Segment<'a>; 3]> {
         let (mut bytes, mut commands) = (&self.bytes, self.commands);
-        if self.restricted.iter().any(|(_, spread)| !hears(spread)) {
+        if self.restricted.iter().any(|(_, targets)| !is_for_target(targets)) {
             let (own, mut from) = (own.insert(Reply::default()), (0, 0));
-            for (place, _) in self.restricted.iter().filter(|(_, spread)| !hears(spread)) {
+            for (place, _) in self.restricted.iter().filter(|(_, targets)| !is_for_target(targets)) {
                 own.append_part(&self.bytes, from, place.start);
                 from = place.end;
                 commands -= 1;

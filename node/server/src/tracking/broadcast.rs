@@ -7,5 +7,5 @@ pub struct Broadcast {
     pub(super) session: SessionId,
     pub(super) prefixes: Vec<Box<[u8]>>,
     /// Also of its own writes (no NOLOOP).
-    pub(super) own_too: bool,
+    pub(super) notify_own: bool,
 }

@@ -58,9 +58,10 @@ pub fn tracking(host: &mut (impl Track + Coordinate + HasClients), call: &mut Ca
     let options = parse(host, call)?;
     if call.args.is(2, "on") {
         let ingress = call.client.is_ingress();
-        let wishes = TrackingMode { ingress, ..new_mode(options, host.tracking().of(call.client.index()))? };
-        call.client.set_tracks_reads(!wishes.is_broadcasting());
-        start_tracking(host, call.client.session(), wishes);
+        let settings =
+            TrackingMode { ingress, ..new_mode(options, host.tracking().of(call.client.index()))? };
+        call.client.set_tracks_reads(!settings.is_broadcasting());
+        start_tracking(host, call.client.session(), settings);
     } else if call.args.is(2, "off") {
         stop_tracking(host, call.client);
     } else {
@@ -171,19 +172,19 @@ fn add_prefixes(prefixes: &mut BTreeSet<Bytes>, new: Vec<Bytes>) -> CommandResul
 
 /// CLIENT CACHING YES | NO
 pub fn caching(host: &mut impl HasTracking, call: &mut Call<'_>) -> CommandResult {
-    let wishes = host.tracking_mut().of_mut(call.client.index()).ok_or(CACHING_WITHOUT_MODE)?;
+    let settings = host.tracking_mut().of_mut(call.client.index()).ok_or(CACHING_WITHOUT_MODE)?;
     if call.args.is(2, "yes") {
-        if wishes.mode != Mode::OptIn {
+        if settings.mode != Mode::OptIn {
             return Err(CACHING_YES);
         }
     } else if call.args.is(2, "no") {
-        if wishes.mode != Mode::OptOut {
+        if settings.mode != Mode::OptOut {
             return Err(CACHING_NO);
         }
     } else {
         return Err(error::SYNTAX);
     }
-    wishes.caching = true;
+    settings.caching = true;
     call.client.reply_mut().ok();
     Ok(())
 }
@@ -198,8 +199,8 @@ pub fn getredir(host: &mut impl HasTracking, call: &mut Call<'_>) -> CommandResu
 /// CLIENT TRACKINGINFO
 pub fn trackinginfo(host: &mut impl HasTracking, call: &mut Call<'_>) -> CommandResult {
     let index = call.client.index();
-    let (wishes, reply) = (host.tracking().of(index), call.client.reply_mut());
-    let flags = flags(wishes);
+    let (settings, reply) = (host.tracking().of(index), call.client.reply_mut());
+    let flags = flags(settings);
     reply.map(3);
     reply.bulk(b"flags");
     reply.set(flags.len());
@@ -207,26 +208,26 @@ pub fn trackinginfo(host: &mut impl HasTracking, call: &mut Call<'_>) -> Command
     reply.bulk(b"redirect");
     reply.integer(host.tracking().redirection(index));
     reply.bulk(b"prefixes");
-    reply.array(wishes.map_or(0, |wishes| wishes.prefixes.len()));
-    wishes.iter().flat_map(|wishes| &wishes.prefixes).for_each(|prefix| reply.bulk(prefix));
+    reply.array(settings.map_or(0, |settings| settings.prefixes.len()));
+    settings.iter().flat_map(|settings| &settings.prefixes).for_each(|prefix| reply.bulk(prefix));
     Ok(())
 }
 
-fn flags(wishes: Option<&TrackingMode>) -> Vec<&'static str> {
-    let Some(wishes) = wishes else { return vec!["off"] };
+fn flags(settings: Option<&TrackingMode>) -> Vec<&'static str> {
+    let Some(settings) = settings else { return vec!["off"] };
     let mut flags = vec!["on"];
-    flags.extend(match wishes.mode {
+    flags.extend(match settings.mode {
         Mode::All => None,
         Mode::Broadcast => Some("bcast"),
         Mode::OptIn => Some("optin"),
         Mode::OptOut => Some("optout"),
     });
-    flags.extend(match wishes.mode {
-        Mode::OptIn if wishes.caching => Some("caching-yes"),
-        Mode::OptOut if wishes.caching => Some("caching-no"),
+    flags.extend(match settings.mode {
+        Mode::OptIn if settings.caching => Some("caching-yes"),
+        Mode::OptOut if settings.caching => Some("caching-no"),
         _ => None,
     });
-    flags.extend(wishes.no_loop.then_some("noloop"));
-    flags.extend(wishes.broken.then_some("broken_redirect"));
+    flags.extend(settings.no_loop.then_some("noloop"));
+    flags.extend(settings.broken.then_some("broken_redirect"));
     flags
 }

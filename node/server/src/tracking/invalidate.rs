@@ -27,18 +27,18 @@ const CHANNEL: &[u8] = b"__redis__:invalidate";
 const EVICTIONS: usize = 100;
 
 /// Starts tracking for a client of this core.
-pub(super) fn start_tracking(host: &mut impl Track, session: SessionId, wishes: TrackingMode) {
+pub(super) fn start_tracking(host: &mut impl Track, session: SessionId, settings: TrackingMode) {
     let mut invalidator = host.invalidator();
-    if wishes.is_broadcasting() {
-        wishes
+    if settings.is_broadcasting() {
+        settings
             .prefixes
             .iter()
-            .for_each(|prefix| invalidator.tracking.prefixes.add(prefix, session, !wishes.no_loop));
-        if wishes.ingress {
-            invalidator.request_broadcasts(session, &wishes);
+            .for_each(|prefix| invalidator.tracking.prefixes.add(prefix, session, !settings.no_loop));
+        if settings.ingress {
+            invalidator.request_broadcasts(session, &settings);
         }
     }
-    invalidator.tracking.add(session.index, wishes);
+    invalidator.tracking.add(session.index, settings);
     host.update_event_recording();
 }
 
@@ -46,10 +46,10 @@ pub(super) fn start_tracking(host: &mut impl Track, session: SessionId, wishes: 
 pub fn stop_tracking(host: &mut impl Track, client: &mut Client) {
     client.set_tracks_reads(false);
     let (Invalidator { mesh, tracking, .. }, session) = (host.invalidator(), client.session());
-    let Some(wishes) = tracking.remove(session.index) else { return };
-    if wishes.is_broadcasting() {
+    let Some(settings) = tracking.remove(session.index) else { return };
+    if settings.is_broadcasting() {
         tracking.prefixes.forget(session);
-        if wishes.ingress {
+        if settings.ingress {
             mesh.send_to_all(|| Message::EndBroadcast(session));
         }
     }
@@ -72,10 +72,10 @@ impl Invalidator<'_> {
     /// Removes random keys from the table while there are more than `tracking-table-max-keys`, and notifies their
     /// readers. One call removes a limited number.
     pub fn limit_tracking(&mut self) {
-        let most = self.env.config().limits.tracking_table_max_keys as usize;
+        let max_keys = self.env.config().limits.tracking_table_max_keys as usize;
         for _ in 0..EVICTIONS {
             let keys = self.tracking.table.len();
-            if most == 0 || keys <= most {
+            if max_keys == 0 || keys <= max_keys {
                 return;
             }
             let place = self.random.below(keys as u64) as usize;
@@ -85,11 +85,11 @@ impl Invalidator<'_> {
         }
     }
 
-    /// Notifies clients that `key` has changed. `writer` is the client that changed it. `of_itself`: the key has
+    /// Notifies clients that `key` has changed. `writer` is the client that changed it. `is_implicit`: the key has
     /// expired or moves away, so in broadcasting mode the writer is notified too, even with NOLOOP.
-    pub fn invalidate(&mut self, key: &Bytes, writer: Option<SessionId>, of_itself: bool) {
+    pub fn invalidate(&mut self, key: &Bytes, writer: Option<SessionId>, is_implicit: bool) {
         if !self.tracking.prefixes.is_empty() {
-            self.tracking.prefixes.written(key, writer.filter(|_| !of_itself));
+            self.tracking.prefixes.written(key, writer.filter(|_| !is_implicit));
         }
         if !self.tracking.table.is_empty() {
             self.invalidate_readers(key, writer);
@@ -115,9 +115,9 @@ impl Invalidator<'_> {
 
     /// Notifies a client of this core that keys it has read have changed. `own`: it changed them itself.
     pub(super) fn invalidate_reader(&mut self, session: SessionId, keys: &[Bytes], own: bool) {
-        let wishes = self.tracking.of(session.index);
+        let settings = self.tracking.of(session.index);
         // If it has switched to broadcasting mode, what it read before does not matter.
-        if wishes.is_some_and(|w| w.mode != Mode::Broadcast && !(own && w.no_loop)) {
+        if settings.is_some_and(|w| w.mode != Mode::Broadcast && !(own && w.no_loop)) {
             self.send_invalidation(session, &Invalidation::Keys(keys));
         }
     }
@@ -158,24 +158,24 @@ impl Invalidator<'_> {
     }
 
     /// Sends an invalidation to a tracking client of this core, or to the connection it has named with REDIRECT.
-    pub(super) fn send_invalidation(&mut self, session: SessionId, stale: &Invalidation<'_>) {
-        let Some(wishes) = self.tracking.of_mut(session.index) else { return };
-        let Some((_, target)) = wishes.redirect else {
-            return self.push_to_client(session, |reply| write_invalidation(reply, stale, false));
+    pub(super) fn send_invalidation(&mut self, session: SessionId, invalidation: &Invalidation<'_>) {
+        let Some(settings) = self.tracking.of_mut(session.index) else { return };
+        let Some((_, target)) = settings.redirect else {
+            return self.push_to_client(session, |reply| write_invalidation(reply, invalidation, false));
         };
         if target.core != self.env.index() {
-            self.redirect_to_sibling(session, target, stale);
-        } else if !self.push_redirected(target, stale) {
+            self.redirect_to_sibling(session, target, invalidation);
+        } else if !self.push_redirected(target, invalidation) {
             self.break_redirect(session, target);
         }
     }
 
     /// Sends an invalidation to the target of a REDIRECT. Returns false if that connection is gone.
-    pub(super) fn push_redirected(&mut self, target: SessionId, stale: &Invalidation<'_>) -> bool {
+    pub(super) fn push_redirected(&mut self, target: SessionId, invalidation: &Invalidation<'_>) -> bool {
         // After QUIT a connection receives no more messages, although it may stay open a moment longer.
         if self.clients.is_current(target) && self.clients.get(target.index).is_none_or(Client::is_open) {
             let subscribed = self.pubsub.of(target.index).is_some();
-            self.push_to_client(target, |reply| write_invalidation(reply, stale, subscribed));
+            self.push_to_client(target, |reply| write_invalidation(reply, invalidation, subscribed));
             return true;
         }
         false
@@ -183,9 +183,9 @@ impl Invalidator<'_> {
 
     /// Tells a client that the `target` of its REDIRECT is gone.
     pub fn break_redirect(&mut self, session: SessionId, target: SessionId) {
-        let Some(wishes) = self.tracking.of_mut(session.index) else { return };
-        let Some((id, _)) = wishes.redirect.filter(|(_, own)| *own == target) else { return };
-        wishes.broken = true;
+        let Some(settings) = self.tracking.of_mut(session.index) else { return };
+        let Some((id, _)) = settings.redirect.filter(|(_, own)| *own == target) else { return };
+        settings.broken = true;
         self.push_to_client(session, |reply| {
             if reply.proto == Proto::Resp3 {
                 reply.push(2);
@@ -197,7 +197,7 @@ impl Invalidator<'_> {
 }
 
 /// Writes an invalidation. In RESP2 nothing is written unless the client is `subscribed`.
-fn write_invalidation(reply: &mut Reply, stale: &Invalidation<'_>, subscribed: bool) {
+fn write_invalidation(reply: &mut Reply, invalidation: &Invalidation<'_>, subscribed: bool) {
     if reply.proto == Proto::Resp3 {
         reply.push(2);
         reply.bulk(b"invalidate");
@@ -208,5 +208,5 @@ fn write_invalidation(reply: &mut Reply, stale: &Invalidation<'_>, subscribed: b
     } else {
         return;
     }
-    stale.write(reply);
+    invalidation.write(reply);
 }

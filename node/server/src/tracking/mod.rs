@@ -1,4 +1,4 @@
-//! The state of client-side caching: which clients must be told when a key changes.
+//! Client-side caching: which clients must be told when a key changes.
 //!
 //! In the default mode a core remembers which keys each tracking client reads (`table`), and notifies it once when such
 //! a key changes, expires, is evicted or moves away. In broadcasting mode it notifies a client of all keys with a
@@ -6,7 +6,11 @@
 //!
 //! The settings of a client are kept here and not in the client, because a client cannot be reached while its own
 //! command runs. A client of the ingress port reads keys of all cores. The core that has a key remembers the client,
-//! and notifies the core that holds the connection, which knows the client's settings (`broadcast`, `tracking::invalidate`).
+//! and notifies the core that holds the connection, which knows the client's settings.
+//!
+//! - `invalidate`: sends the messages, through [`Invalidator`].
+//! - `remote`, `broadcast`: the same for clients of other cores.
+//! - `handlers`: the commands.
 //!
 //! Source: the page "Client-side caching reference" and the command pages of CLIENT TRACKING and CLIENT CACHING.
 
@@ -117,7 +121,7 @@ pub struct Tracking {
     /// At the last flush, a tracking client still awaited replies of siblings, which may have older values.
     flushed_before_replies: bool,
     /// The client of a sibling whose command runs here, and the frames of the invalidations that follow its reply.
-    behind_reply: Option<(SessionId, Vec<u8>)>,
+    held_invalidations: Option<(SessionId, Vec<u8>)>,
     /// The tracking clients of this core, by index.
     clients: HashMap<u32, TrackingMode>,
     #[deprecated = "keys: tracking.remember(key, session); tracking::HasTracking lends the part"]
@@ -148,8 +152,8 @@ impl Invalidation<'_> {
 
 impl Tracking {
     /// Adds a tracking client of this core, or changes its settings.
-    fn add(&mut self, client: u32, wishes: TrackingMode) {
-        self.clients.insert(client, wishes);
+    fn add(&mut self, client: u32, settings: TrackingMode) {
+        self.clients.insert(client, settings);
     }
 
     /// Removes a tracking client. Returns its settings.
@@ -171,7 +175,7 @@ impl Tracking {
     /// core.
     pub fn bytes_of(&self, client: u32) -> usize {
         let bytes = |prefix: &Bytes| prefix.len() + 2 * size_of::<Bytes>() + size_of::<SessionId>();
-        self.of(client).map_or(0, |wishes| wishes.prefixes.iter().map(bytes).sum())
+        self.of(client).map_or(0, |settings| settings.prefixes.iter().map(bytes).sum())
     }
 
     /// See [`Tracking::of`].
@@ -181,7 +185,7 @@ impl Tracking {
 
     /// The ID of the client that receives this client's messages; 0 for itself, -1 if it does not track.
     pub fn redirection(&self, client: u32) -> i64 {
-        self.of(client).map_or(-1, |wishes| wishes.redirect.map_or(0, |(id, _)| id as i64))
+        self.of(client).map_or(-1, |settings| settings.redirect.map_or(0, |(id, _)| id as i64))
     }
 
     /// Whether any client may have to be notified of changes.
@@ -191,10 +195,10 @@ impl Tracking {
 
     /// Whether a client's present reads must be remembered.
     pub fn remembers(&self, client: u32) -> bool {
-        self.of(client).is_some_and(|wishes| match wishes.mode {
+        self.of(client).is_some_and(|settings| match settings.mode {
             Mode::All => true,
-            Mode::OptIn => wishes.caching,
-            Mode::OptOut => !wishes.caching,
+            Mode::OptIn => settings.caching,
+            Mode::OptOut => !settings.caching,
             Mode::Broadcast => false,
         })
     }
@@ -212,19 +216,24 @@ impl Tracking {
             || command
                 .and_then(|command| command.container)
                 .is_some_and(|container| container.name == "client");
-        if let Some(wishes) = self.of_mut(client.index()).filter(|_| !lasts) {
-            wishes.caching = false;
+        if let Some(settings) = self.of_mut(client.index()).filter(|_| !lasts) {
+            settings.caching = false;
         }
     }
 
     /// The tracking clients that connected to the ingress port.
     fn of_ingress(&self) -> Vec<u32> {
-        self.clients.iter().filter(|(_, wishes)| wishes.ingress).map(|(client, _)| *client).collect()
+        self.clients.iter().filter(|(_, settings)| settings.ingress).map(|(client, _)| *client).collect()
     }
 
     /// Whether there are changes to broadcast.
+    pub fn has_pending_broadcasts(&self) -> bool {
+        self.prefixes.has_pending()
+    }
+
+    #[deprecated = "keys: tracking.has_pending_broadcasts()"]
     pub fn has_news(&self) -> bool {
-        self.prefixes.has_news()
+        self.prefixes.has_pending()
     }
 
     /// The number of tracking clients.

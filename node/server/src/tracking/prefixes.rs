@@ -41,13 +41,13 @@ impl Prefixes {
     }
 
     /// Whether keys were written since the last messages.
-    pub fn has_news(&self) -> bool {
+    pub fn has_pending(&self) -> bool {
         self.pending
     }
 
-    /// Adds a client to a prefix. `own_too` is false with NOLOOP.
-    pub fn add(&mut self, prefix: &Bytes, session: SessionId, own_too: bool) {
-        self.prefixes.entry(prefix.clone()).or_default().clients.insert(session, own_too);
+    /// Adds a client to a prefix. `notify_own` is false with NOLOOP.
+    pub fn add(&mut self, prefix: &Bytes, session: SessionId, notify_own: bool) {
+        self.prefixes.entry(prefix.clone()).or_default().clients.insert(session, notify_own);
     }
 
     /// Removes a client from all prefixes.
@@ -72,21 +72,22 @@ impl Prefixes {
     /// keys.
     pub fn take(&mut self) -> Vec<(Vec<SessionId>, Vec<Bytes>)> {
         self.pending = false;
-        let mut news: Vec<(Vec<SessionId>, Vec<Bytes>)> = Vec::new();
+        let mut messages: Vec<(Vec<SessionId>, Vec<Bytes>)> = Vec::new();
         for broadcast in self.prefixes.values_mut() {
             let written = mem::take(&mut broadcast.written);
             if written.is_empty() {
                 continue;
             }
-            let all = broadcast.clients.iter().filter(|(_, own_too)| **own_too).map(|(session, _)| *session);
-            news.push((all.collect(), written.keys().cloned().collect()));
-            for (session, _) in broadcast.clients.iter().filter(|(_, own_too)| !**own_too) {
+            let all =
+                broadcast.clients.iter().filter(|(_, notify_own)| **notify_own).map(|(session, _)| *session);
+            messages.push((all.collect(), written.keys().cloned().collect()));
+            for (session, _) in broadcast.clients.iter().filter(|(_, notify_own)| !**notify_own) {
                 let others = written.iter().filter(|(_, writer)| **writer != Some(*session));
-                news.push((vec![*session], others.map(|(key, _)| key.clone()).collect()));
+                messages.push((vec![*session], others.map(|(key, _)| key.clone()).collect()));
             }
         }
-        news.retain(|(sessions, keys)| !sessions.is_empty() && !keys.is_empty());
-        news
+        messages.retain(|(sessions, keys)| !sessions.is_empty() && !keys.is_empty());
+        messages
     }
 }
 

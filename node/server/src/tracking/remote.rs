@@ -14,9 +14,9 @@ use crate::tracking::{Invalidation, Invalidator, Mode, Track, TrackingMode};
 
 /// Starts to notify a client of another core in broadcasting mode.
 pub fn add_remote_broadcast(host: &mut impl Track, broadcast: &Broadcast) {
-    let Broadcast { session, prefixes, own_too } = broadcast;
+    let Broadcast { session, prefixes, notify_own } = broadcast;
     for prefix in prefixes {
-        host.tracking_mut().prefixes.add(&Bytes::copy_from_slice(prefix), *session, *own_too);
+        host.tracking_mut().prefixes.add(&Bytes::copy_from_slice(prefix), *session, *notify_own);
     }
     host.update_event_recording();
 }
@@ -29,22 +29,22 @@ pub fn end_remote_broadcast(host: &mut impl Track, session: SessionId) {
 
 impl Invalidator<'_> {
     /// Notifies a client of another core that keys have changed.
-    pub(super) fn invalidate_remote(&mut self, session: SessionId, keys: &[Bytes], news: InvalidationKind) {
-        let held = self.tracking.behind_reply.as_mut().filter(|(running, _)| *running == session);
+    pub(super) fn invalidate_remote(&mut self, session: SessionId, keys: &[Bytes], kind: InvalidationKind) {
+        let held = self.tracking.held_invalidations.as_mut().filter(|(running, _)| *running == session);
         if let Some(out) = held.map(|(_, frames)| frames).or(self.mesh.replies(session.core)) {
-            frame::write_invalidation_frame(out, session, news, keys);
+            frame::write_invalidation_frame(out, session, kind, keys);
         }
     }
 
     /// Keeps the invalidations for a client of a sibling until its running command has been answered.
     pub fn hold_invalidations(&mut self, session: SessionId) {
         self.release_invalidations();
-        self.tracking.behind_reply = Some((session, Vec::new()));
+        self.tracking.held_invalidations = Some((session, Vec::new()));
     }
 
     /// Sends what [`Invalidator::hold_invalidations`] has kept.
     pub fn release_invalidations(&mut self) {
-        if let Some((session, frames)) = self.tracking.behind_reply.take()
+        if let Some((session, frames)) = self.tracking.held_invalidations.take()
             && let Some(out) = self.mesh.replies(session.core)
         {
             out.extend(frames);
@@ -52,14 +52,14 @@ impl Invalidator<'_> {
     }
 
     /// Another core reports that keys have changed.
-    pub fn on_invalidation(&mut self, session: SessionId, news: InvalidationKind, keys: &[Bytes]) {
+    pub fn on_invalidation(&mut self, session: SessionId, kind: InvalidationKind, keys: &[Bytes]) {
         if !self.clients.is_current(session) {
             return;
         }
-        if news != InvalidationKind::Broadcast {
-            return self.invalidate_reader(session, keys, news == InvalidationKind::Own);
+        if kind != InvalidationKind::Broadcast {
+            return self.invalidate_reader(session, keys, kind == InvalidationKind::Own);
         }
-        if self.tracking.of(session.index).is_some_and(|wishes| wishes.mode == Mode::Broadcast) {
+        if self.tracking.of(session.index).is_some_and(|settings| settings.mode == Mode::Broadcast) {
             self.send_invalidation(session, &Invalidation::Keys(keys));
         }
     }
@@ -69,9 +69,9 @@ impl Invalidator<'_> {
         &mut self,
         session: SessionId,
         target: SessionId,
-        stale: &Invalidation<'_>,
+        invalidation: &Invalidation<'_>,
     ) {
-        let keys = || match stale {
+        let keys = || match invalidation {
             Invalidation::Keys(keys) => Some(keys.iter().map(|key| Bytes::copy_from_slice(key)).collect()),
             Invalidation::All => None,
         };
@@ -86,10 +86,10 @@ impl Invalidator<'_> {
     }
 
     /// Asks the other cores to notify an ingress client in broadcasting mode of their keys too.
-    pub(super) fn request_broadcasts(&mut self, session: SessionId, wishes: &TrackingMode) {
+    pub(super) fn request_broadcasts(&mut self, session: SessionId, settings: &TrackingMode) {
         self.mesh.send_to_all(|| {
-            let prefixes = wishes.prefixes.iter().map(|prefix| prefix[..].into()).collect();
-            Message::Broadcast(Box::new(Broadcast { session, prefixes, own_too: !wishes.no_loop }))
+            let prefixes = settings.prefixes.iter().map(|prefix| prefix[..].into()).collect();
+            Message::Broadcast(Box::new(Broadcast { session, prefixes, notify_own: !settings.no_loop }))
         });
     }
 
