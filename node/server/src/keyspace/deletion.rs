@@ -121,7 +121,7 @@ pub fn delete_unowned_keys(host: &mut impl ChangeKeys, since: u64, importing: &S
     let unowned = cluster.unowned_slots(&with_keys, since);
     if !unowned.confirmed.is_empty() {
         let count = unowned.confirmed.len();
-        notice!("Deleting keys of {count} slots that were coming in to the old primary when it failed.");
+        notice!("Deleting the keys of {count} slots that the old primary was importing when it failed.");
     }
     delete_slots(host, &unowned.confirmed.into_iter().collect());
     !unowned.has_unconfirmed
