@@ -149,12 +149,12 @@ impl Blocked {
     /// one leave the command blocked, and so does a missing key. Only XREADGROUP runs again then, to reply with an
     /// error.
     pub fn accepts_type(&self, kind: Option<Type>) -> bool {
+        // A group of commands is named after its type, except that of sorted sets.
         let wanted = match self.command.group {
-            Group::SortedSet => Type::Zset,
-            Group::Stream => Type::Stream,
-            _ => Type::List,
+            Group::SortedSet => Type::Zset.name(),
+            group => group.name(),
         };
-        self.is_xreadgroup() || kind == Some(wanted)
+        self.is_xreadgroup() || kind.map(Type::name) == Some(wanted)
     }
 
     /// Whether it is the copy of a wait on another core.
