@@ -20,6 +20,8 @@ mod moving;
 pub mod restore_offload;
 mod serve;
 mod shims;
+#[cfg(test)]
+mod tests;
 pub mod unblock;
 
 use base::Slot;

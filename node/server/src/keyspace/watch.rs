@@ -165,3 +165,45 @@ pub fn end_watches(host: &mut impl KeyEvents, session: SessionId) -> bool {
 fn is_over(entry: Option<EntryRef<'_>>, now_ms: u64) -> bool {
     entry.and_then(|entry| entry.expire_at()).is_some_and(|at_ms| at_ms <= now_ms)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn session(index: u32) -> SessionId {
+        SessionId { core: 0, index, generation: 0 }
+    }
+
+    fn key(db: DbIndex, was_expired: bool) -> WatchedKey {
+        WatchedKey { key: Bytes::from_static(b"k"), db, slot: Slot::ZERO, was_expired }
+    }
+
+    #[test]
+    fn a_write_concerns_the_watchers_in_its_database() {
+        let mut watch = Watch::default();
+        watch.add(session(1), key(0, false));
+        watch.add(session(2), key(1, false));
+        watch.written(1, b"k");
+        assert!(!watch.is_dirty(session(1)) && watch.is_dirty(session(2)));
+    }
+
+    #[test]
+    fn deleting_a_key_that_had_expired_before_the_watch_is_no_change() {
+        let mut watch = Watch::default();
+        watch.add(session(1), key(0, true));
+        watch.add(session(2), key(0, false));
+        watch.expired(0, b"k");
+        assert!(!watch.is_dirty(session(1)) && watch.is_dirty(session(2)));
+    }
+
+    #[test]
+    fn a_key_is_watched_once_and_until_its_last_watcher_is_gone() {
+        let mut watch = Watch::default();
+        [1, 1, 2].into_iter().for_each(|index| watch.add(session(index), key(0, false)));
+        assert_eq!(watch.count_of(session(1)), 1);
+        watch.forget(session(1));
+        assert!(!watch.is_empty());
+        watch.forget(session(2));
+        assert!(watch.is_empty());
+    }
+}

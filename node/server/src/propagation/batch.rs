@@ -163,3 +163,67 @@ impl PropagationBatch {
         self.depth > 0
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ONLY_AOF: PropagateTo = PropagateTo { replicas: false, aof: true };
+
+    fn add(batch: &mut PropagationBatch, db: DbIndex, command: &str, targets: PropagateTo) {
+        let words: Vec<_> = command.split(' ').map(|word| Segment::Bytes(word.as_bytes())).collect();
+        batch.add(db, words.into_iter(), targets);
+    }
+
+    /// The words that a target gets, without their RESP framing.
+    fn words(batch: &PropagationBatch, is_for_target: impl Fn(&PropagateTo) -> bool) -> String {
+        let mut own = None;
+        let parts = batch.commands_for(is_for_target, &mut own);
+        let resp: String = parts.iter().map(|part| String::from_utf8_lossy(part.bytes())).collect();
+        resp.lines().filter(|line| !line.starts_with(['*', '$'])).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn only_the_outermost_batch_is_delivered() {
+        let mut batch = PropagationBatch::default();
+        batch.begin();
+        assert!(!batch.end(), "an empty batch is not delivered");
+        batch.begin();
+        batch.begin();
+        add(&mut batch, 0, "DEL a", PropagateTo::default());
+        assert!(!batch.end());
+        assert!(batch.end());
+    }
+
+    #[test]
+    fn several_commands_are_a_transaction_that_selects_its_later_databases() {
+        let mut batch = PropagationBatch::default();
+        add(&mut batch, 3, "DEL a", PropagateTo::default());
+        assert_eq!(words(&batch, |_| true), "DEL a");
+        add(&mut batch, 5, "DEL b", PropagateTo::default());
+        assert_eq!(words(&batch, |_| true), "MULTI DEL a SELECT 5 DEL b EXEC");
+        assert_eq!((batch.span().first, batch.span().last), (3, 5));
+    }
+
+    #[test]
+    fn unrelated_commands_need_a_transaction_only_within_another_batch() {
+        for (depth, expected) in [(1, "DEL a DEL b"), (2, "MULTI DEL a DEL b EXEC")] {
+            let mut batch = PropagationBatch::default();
+            (0..depth).for_each(|_| batch.begin());
+            batch.note_unrelated(true);
+            add(&mut batch, 0, "DEL a", PropagateTo::default());
+            add(&mut batch, 0, "DEL b", PropagateTo::default());
+            assert_eq!(words(&batch, |_| true), expected);
+        }
+    }
+
+    #[test]
+    fn a_target_gets_only_its_own_commands() {
+        let mut batch = PropagationBatch::default();
+        add(&mut batch, 0, "DEL a", ONLY_AOF);
+        assert_eq!(words(&batch, |targets| targets.replicas), "");
+        add(&mut batch, 0, "DEL b", PropagateTo::default());
+        assert_eq!(words(&batch, |targets| targets.replicas), "DEL b");
+        assert_eq!(words(&batch, |targets| targets.aof), "MULTI DEL a DEL b EXEC");
+    }
+}

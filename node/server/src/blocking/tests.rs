@@ -1,0 +1,75 @@
+//! Tests of the order in which blocked clients are served.
+
+use base::Slot;
+use bytes::Bytes;
+use commands::table::CommandRef;
+use commands::{Args, Block, TimeoutReply};
+use resp::Proto;
+use store::Type;
+
+use crate::blocking::{Blocked, BlockedClients};
+use crate::client::exec_context::ExecContext;
+use crate::process::session::SessionId;
+
+fn session(index: u32) -> SessionId {
+    SessionId { core: 0, index, generation: 0 }
+}
+
+fn wait(name: &str, keys: &[&'static str], deadline_ms: Option<u64>) -> Blocked {
+    let mut words = vec![name.as_bytes()];
+    words.resize(7, b"x");
+    let command = CommandRef::resolve(&Args::new(&words)).unwrap();
+    let keys = keys.iter().map(|key| Bytes::from(*key)).collect();
+    let block = Block { keys, deadline_ms, on_timeout: TimeoutReply::NullArray, resume: None };
+    Blocked::new(command, Vec::new(), Slot::ZERO, block, Proto::Resp2, ExecContext::replay(0, 0))
+}
+
+/// Takes the clients that must run again, in their order.
+fn take_due(blocked: &mut BlockedClients) -> Vec<u32> {
+    std::iter::from_fn(|| blocked.next_due().and_then(|_| blocked.take_due())).map(|due| due.index).collect()
+}
+
+#[test]
+fn keys_are_served_as_they_were_written_and_clients_as_they_blocked() {
+    let mut blocked = BlockedClients::default();
+    blocked.add(session(3), wait("blpop", &["a", "a"], None));
+    blocked.add(session(1), wait("blpop", &["a"], None));
+    blocked.add(session(2), wait("blpop", &["b"], None));
+    ["b", "other", "a", "b"].into_iter().for_each(|key| blocked.written(&key.into()));
+    assert_eq!(take_due(&mut blocked), [2, 3, 1]);
+    assert!(!blocked.has_due());
+}
+
+#[test]
+fn a_command_runs_again_only_for_its_own_type() {
+    for (name, wanted) in [("blpop", Type::List), ("bzpopmin", Type::Zset), ("xread", Type::Stream)] {
+        let wait = wait(name, &["a"], None);
+        assert!(Type::ALL.iter().all(|kind| wait.accepts_type(Some(*kind)) == (*kind == wanted)), "{name}");
+        assert!(!wait.accepts_type(None));
+    }
+    assert!(wait("xreadgroup", &["a"], None).accepts_type(None), "it must report that the stream is gone");
+}
+
+#[test]
+fn a_cross_core_wait_that_blocks_again_keeps_its_place_and_its_timeout() {
+    let mut blocked = BlockedClients::default();
+    let number = blocked.cross_core_wait(session(1)).0;
+    blocked.add_cross_core(session(1), wait("blpop", &["a"], Some(100)).at_home(number, vec![0, 1]));
+    blocked.add(session(2), wait("blpop", &["a"], None));
+    assert_eq!(blocked.cross_core_wait(session(1)), (number, &[0, 1][..]));
+    blocked.add_cross_core(session(1), wait("blpop", &["a"], Some(900)).at_home(number, vec![0, 1]));
+    blocked.written(&"a".into());
+    assert_eq!(take_due(&mut blocked), [1, 2]);
+    assert_eq!((blocked.timed_out(99), blocked.timed_out(100)), (vec![], vec![session(1)]));
+}
+
+#[test]
+fn the_end_of_an_earlier_wait_leaves_the_copy_of_a_later_one() {
+    let mut blocked = BlockedClients::default();
+    blocked.add_cross_core(session(1), wait("blpop", &["a"], None).into_copy(2));
+    assert!(!blocked.can_unblock(session(1)), "only the core of its client ends it");
+    blocked.remove_copy(session(1), 1);
+    assert!(!blocked.is_empty());
+    blocked.remove_copy(session(1), 2);
+    assert!(blocked.is_empty());
+}
