@@ -11,15 +11,19 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{ConnectFailure, LinkId};
+use cluster::{Cluster, ConnectFailure, LinkId};
 use futures_lite::future;
 use runtime::executor;
 use runtime::executor::Listener;
 use runtime::log::{verbose, warning};
 use rustls::ClientConfig;
 
-use crate::core::Core;
+use crate::cluster_node::{ClusterEvents, ClusterNode};
+use crate::process::env::Env;
 use crate::process::settings;
+use crate::scheduler::Scheduler;
+use crate::scheduler::tasks::Spawn;
+use crate::tls;
 use crate::tls::channel::Channel;
 use bytes::Bytes;
 use std::cell::Cell;
@@ -137,27 +141,61 @@ impl Bus {
     }
 }
 
-/// Accepts bus connections on `listeners`.
-pub fn open(core: &Rc<RefCell<Core>>, listeners: Vec<OwnedFd>) {
-    for listener in listeners {
-        executor::spawn_local(accept(core.clone(), Listener::new(listener)));
+view! {
+    /// Passes the events of the links to the cluster state machine.
+    pub struct BusDriver<'a> {
+        env: &'a Env,
+        scheduler: &'a mut Scheduler,
+        tls: &'a tls::Settings,
+        cluster: &'a mut Cluster,
+        node: &'a mut ClusterNode,
+    }
+    pub trait HasBusDriver { fn bus_driver(&mut self); }
+}
+
+impl BusDriver<'_> {
+    /// Ends the sleep of an idle core if the state machine has a deadline before its end.
+    fn wake_cron(&mut self) {
+        self.scheduler.wake_cron_before(self.cluster.next_deadline());
     }
 }
 
-async fn accept(core: Rc<RefCell<Core>>, listener: Listener) {
+/// What the tasks of the bus need.
+pub trait BusHost: Spawn + HasBusDriver + ClusterEvents {}
+
+impl<H: Spawn + HasBusDriver + ClusterEvents> BusHost for H {}
+
+/// Connects `link` to the bus port of another node, and reports the outcome to the cluster state machine.
+pub fn connect_link(host: &mut impl BusHost, link: LinkId, ip: String, port: u16) {
+    let bus = host.bus_driver();
+    bus.node.bus.add(link);
+    let (limit, tls) =
+        (Duration::from_millis(bus.env.config().cluster.node_timeout.max(1)), bus.tls.to_nodes());
+    host.spawn(move |host| connect(host, link, (ip, port), limit, tls));
+}
+
+/// Accepts bus connections on `listeners`.
+pub fn open(host: &Rc<RefCell<impl BusHost>>, listeners: Vec<OwnedFd>) {
+    for listener in listeners {
+        executor::spawn_local(accept(host.clone(), Listener::new(listener)));
+    }
+}
+
+async fn accept(host: Rc<RefCell<impl BusHost>>, listener: Listener) {
     loop {
         match listener.accept().await {
             Ok(stream) => {
                 let (peer, local) = stream.ips();
-                let mut borrowed = core.borrow_mut();
-                let now = borrowed.env.bus_now();
-                let Ok(stream) = Channel::accepted(stream, borrowed.tls.links.clone()) else {
+                let mut borrowed = host.borrow_mut();
+                let mut bus = borrowed.bus_driver();
+                let now = bus.env.bus_now();
+                let Ok(stream) = Channel::accepted(stream, bus.tls.for_links()) else {
                     continue;
                 };
-                if let Some(link) = borrowed.cluster.link_accepted(&peer, &local, now) {
-                    start_link(&core, &mut borrowed, link, stream);
+                if let Some(link) = bus.cluster.link_accepted(&peer, &local, now) {
+                    start_link(&host, bus.node, link, stream);
                 }
-                borrowed.wake_for_cluster();
+                bus.wake_cron();
             }
             Err(e) => {
                 warning!("Error accepting cluster node: {e}");
@@ -168,27 +206,28 @@ async fn accept(core: Rc<RefCell<Core>>, listener: Listener) {
 }
 
 async fn connect(
-    core: Rc<RefCell<Core>>,
+    host: Rc<RefCell<impl BusHost>>,
     link: LinkId,
     (ip, port): (String, u16),
     limit: Duration,
     tls: Option<Arc<ClientConfig>>,
 ) {
-    let source = settings::source_address(core.borrow().env.config());
+    let source = settings::source_address(host.borrow_mut().bus_driver().env.config());
     let connected = match executor::resolve(&ip, port).await {
         Ok(address) => Channel::connect(address, source, limit, tls).await,
         Err(e) => Err(e),
     };
-    let mut borrowed = core.borrow_mut();
-    if !borrowed.node.bus.end_attempt(link) {
+    let mut borrowed = host.borrow_mut();
+    let mut bus = borrowed.bus_driver();
+    if !bus.node.bus.end_attempt(link) {
         return; // The cluster state machine closed the link meanwhile.
     }
-    let now = borrowed.env.bus_now();
+    let now = bus.env.bus_now();
     match connected {
         Ok(stream) => {
             let (_, local) = stream.socket().ips();
-            start_link(&core, &mut borrowed, link, stream);
-            borrowed.cluster.link_connected(link, &local, now);
+            start_link(&host, bus.node, link, stream);
+            bus.cluster.link_connected(link, &local, now);
         }
         Err(e) => {
             if e.kind() == io::ErrorKind::InvalidData {
@@ -196,25 +235,25 @@ async fn connect(
             }
             let refused = e.kind() == io::ErrorKind::ConnectionRefused;
             let failure = if refused { ConnectFailure::Refused } else { ConnectFailure::Unreachable };
-            borrowed.cluster.link_failed(link, failure, now);
+            bus.cluster.link_failed(link, failure, now);
         }
     }
-    borrowed.wake_for_cluster();
+    bus.wake_cron();
 }
 
 /// Registers an open link and starts its two tasks.
-fn start_link(core: &Rc<RefCell<Core>>, borrowed: &mut Core, link: LinkId, stream: Channel) {
-    let outgoing = borrowed.node.bus.add(link);
-    executor::spawn_local(write(core.clone(), link, outgoing, stream.duplicate()));
-    executor::spawn_local(read(core.clone(), link, stream));
+fn start_link(host: &Rc<RefCell<impl BusHost>>, node: &mut ClusterNode, link: LinkId, stream: Channel) {
+    let outgoing = node.bus.add(link);
+    executor::spawn_local(write(host.clone(), link, outgoing, stream.duplicate()));
+    executor::spawn_local(read(host.clone(), link, stream));
 }
 
-async fn read(core: Rc<RefCell<Core>>, link: LinkId, mut stream: Channel) {
+async fn read(host: Rc<RefCell<impl BusHost>>, link: LinkId, mut stream: Channel) {
     let mut buffer = vec![0; READ_BYTES];
     loop {
         // A read error ends the link like a regular close.
         let len = stream.read(&mut buffer).await.unwrap_or(0);
-        if !on_received(&mut core.borrow_mut(), link, &buffer[..len]) {
+        if !on_received(&mut *host.borrow_mut(), link, &buffer[..len]) {
             return; // The cluster state machine closed the link.
         }
         if len == 0 {
@@ -228,47 +267,32 @@ async fn read(core: Rc<RefCell<Core>>, link: LinkId, mut stream: Channel) {
 ///
 /// The resulting effects are applied in the next event loop iteration, for all links together. So `nodes.conf` is saved
 /// once, not once per link.
-fn on_received(core: &mut Core, link: LinkId, data: &[u8]) -> bool {
-    if !core.node.bus.has(link) {
+fn on_received(host: &mut impl BusHost, link: LinkId, data: &[u8]) -> bool {
+    if !host.bus_driver().node.bus.has(link) {
         return false;
     }
-    let now = core.env.bus_now();
-    core.update_cluster_facts();
+    host.update_cluster_facts();
+    let mut bus = host.bus_driver();
+    let now = bus.env.bus_now();
     if data.is_empty() {
-        core.node.bus.close(link);
-        core.cluster.link_closed(link, now);
+        bus.node.bus.close(link);
+        bus.cluster.link_closed(link, now);
     } else {
-        core.cluster.handle_data(link, data, now);
+        bus.cluster.handle_data(link, data, now);
     }
-    core.wake_for_cluster();
+    bus.wake_cron();
     true
 }
 
-async fn write(core: Rc<RefCell<Core>>, link: LinkId, outgoing: Rc<Outgoing>, mut stream: Channel) {
+async fn write(host: Rc<RefCell<impl BusHost>>, link: LinkId, outgoing: Rc<Outgoing>, mut stream: Channel) {
     while let Some(bytes) = outgoing.next().await {
         let written = future::or(outgoing.closing(), stream.write_all(&bytes)).await;
         if written.is_err() {
             break;
         }
         let backlog = outgoing.sent(bytes.len());
-        core.borrow_mut().cluster.set_link_backlog(link, backlog);
+        host.borrow_mut().bus_driver().cluster.set_link_backlog(link, backlog);
     }
     // This ends the read task, too. It reports the end of the link, unless the link was closed on this side.
     stream.shut();
-}
-
-impl Core {
-    /// Connects `link` to the bus port `to`, encrypted with `tls`, and reports the outcome to the cluster state
-    /// machine.
-    #[deprecated = "cluster: use cluster_node::connect_link(core, link, ip, port)"]
-    pub fn connect_link(
-        &mut self,
-        link: LinkId,
-        to: (String, u16),
-        limit: Duration,
-        tls: Option<Arc<ClientConfig>>,
-    ) {
-        self.node.bus.add(link);
-        self.spawn(move |core| connect(core, link, to, limit, tls));
-    }
 }

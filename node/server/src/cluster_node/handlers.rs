@@ -1,24 +1,25 @@
 //! CLUSTER: passes subcommands to the cluster state machine and writes its results as RESP.
 //!
 //! Replies to commands that change the cluster wait until `nodes.conf` is saved. Some changes also have effects on this
-//! core's clients, slots and siblings: see [`Core::cluster_changed`].
+//! core's clients, slots and siblings: see [`ClusterEvents::cluster_changed`].
 
 use base::{NodeId, Slot, key_slot};
-use cluster::{Keys, Owner};
+use cluster::{Cluster, Keys, Owner};
 use commands::table::{Run, ServerCommand};
-use commands::{CommandResult, Error, error, table};
+use commands::{CommandResult, Error, error};
 use resp::{Reply, parse_integer};
 use store::{Databases, Keyspace};
 
+use crate::client::Clients;
 use crate::client::call::Call;
-use crate::client::connection::Role;
-use crate::cluster_node::route;
-use crate::core::Core;
-use crate::migration::Migration;
-use crate::process::listeners::ListenerKind;
+use crate::cluster_node::{ClusterEvents, ClusterNode, HasCluster, HasClusterNode};
+use crate::keyspace::{Data, HasData};
+use crate::mesh::Mesh;
+use crate::migration::{HasStepDetector, Migration, note_listed_keys};
+use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::propagation::batch::DatabaseSpan;
-use crate::replication::waits::{Wait, WaitKind};
+use crate::replication::{Replication, Wait, WaitKind};
 
 /// Default time that SETSLOT waits for replicas, in milliseconds.
 const SET_SLOT_TIMEOUT_MS: u64 = 2000;
@@ -43,39 +44,67 @@ impl Keys for CoreKeys<'_> {
     }
 }
 
+view! {
+    /// Checks commands that change the cluster, and passes them to the state machine.
+    pub struct ClusterAdmin<'a> {
+        env: &'a Env,
+        mesh: &'a Mesh,
+        clients: &'a mut Clients,
+        cluster: &'a mut Cluster,
+        node: &'a ClusterNode,
+        data: &'a Data,
+        replication: &'a mut Replication,
+        migration: &'a Migration,
+    }
+    pub trait HasClusterAdmin { fn cluster_admin(&mut self); }
+}
+
+/// What a change of the cluster needs from other subjects.
+pub trait ChangeHost: HasClusterAdmin + ClusterEvents {
+    /// Gives `slot` with its keys to the sibling `to`.
+    fn hand_over_slot(&mut self, slot: Slot, to: u16) -> CommandResult;
+
+    /// Connects to the master again, after replication was stopped.
+    fn restart_replication(&mut self);
+}
+
 /// The subcommands that change the cluster, and COUNT-FAILURE-REPORTS. The cluster state machine parses their
 /// arguments. The reply waits until the changes are saved in `nodes.conf`, so a confirmed change survives a crash.
-pub fn change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn change(host: &mut impl ChangeHost, call: &mut Call<'_>) -> CommandResult {
     const REFUSED: Error =
         Error::new("MISCONF Errors writing the cluster config file. Nothing was changed. Check server logs.");
     const NOT_SAVED: Error = Error::new(
         "MISCONF Errors writing the cluster config file. The change is made, but not saved yet. Check server logs.",
     );
     if matches!(call.kind, ServerCommand::ClusterCountFailureReports) {
-        return run_change(core, call);
+        return run_change(host, call);
     }
     // What the master sends must be applied.
-    let may_fail = call.client.role != Role::Master;
-    if may_fail && core.node.nodes_file.is_failing() {
+    let may_fail = !call.client.is_master();
+    if may_fail && host.cluster_admin().node.nodes_file.is_failing() {
         return Err(REFUSED);
     }
-    let mark = call.client.reply.mark();
-    let outcome = run_change(core, call);
+    let mark = call.client.reply_mut().mark();
+    let outcome = run_change(host, call);
     if outcome.is_ok()
         && matches!(call.kind, ServerCommand::ClusterReplicate)
-        && core.is_replication_stopped()
+        && host.cluster_admin().replication.is_stopped()
     {
-        core.reconnect();
+        host.restart_replication();
     }
-    if may_fail && core.node.nodes_file.is_failing() && outcome.is_ok() && !call.client.blocked {
-        call.client.reply.truncate(mark);
+    if may_fail
+        && host.cluster_admin().node.nodes_file.is_failing()
+        && outcome.is_ok()
+        && !call.client.is_blocked()
+    {
+        call.client.reply_mut().truncate(mark);
         return Err(NOT_SAVED);
     }
-    call.client.awaited_save = core.node.nodes_file.save_to_await();
+    call.client.await_save(host.cluster_admin().node.nodes_file.save_to_await());
     outcome
 }
 
-fn run_change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+fn run_change(host: &mut impl ChangeHost, call: &mut Call<'_>) -> CommandResult {
     // On the ingress port any core may have accepted the connection. A command such as RESET or FORGET must not hit a
     // random core, so only commands that may run on any core are allowed.
     let of_any = matches!(
@@ -84,36 +113,36 @@ fn run_change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
             | ServerCommand::ClusterMeet
             | ServerCommand::ClusterSaveconfig
     );
-    if call.client.listener == ListenerKind::Ingress && core.mesh.cores() > 1 && !of_any {
+    let mut admin = host.cluster_admin();
+    if call.client.is_ingress() && admin.mesh.cores() > 1 && !of_any {
         return Err(NOT_ON_INGRESS);
     }
     let words: Vec<_> = call.args[1..].iter().map(|word| String::from_utf8_lossy(word)).collect();
     let words: Vec<&str> = words.iter().map(|word| &**word).collect();
-    let description = call.client.peer.to_string();
-    let is_master = call.client.role == Role::Master;
+    let description = call.client.peer().to_string();
+    let is_master = call.client.is_master();
     let client = cluster::Client { description: &description, is_master };
     if matches!(call.kind, ServerCommand::ClusterSetslot)
         && let Ok(slot) = slot_argument(call, 2)
     {
-        check_not_migrating(&core.migration, slot)?;
+        check_not_migrating(admin.migration, slot)?;
         if call.args.is(3, "migrating") && !is_master {
-            check_reachable(&core.data.keys, slot, core.env.config().general.cluster_databases)?;
+            check_reachable(admin.data.keys(), slot, admin.env.config().general.cluster_databases)?;
         }
     }
-    if let Some((slot, to)) = handover_target(core, call) {
-        core.hand_over(&[slot], to)?;
-        call.client.reply.ok();
+    if let Some((slot, to)) = admin.handover_target(call) {
+        host.hand_over_slot(slot, to)?;
+        call.client.reply_mut().ok();
         return Ok(());
     }
     if matches!(call.command.run, Run::Server(ServerCommand::ClusterSetslot))
-        && replicate_set_slot(core, call, &words)?
+        && admin.replicate_set_slot(call, &words)?
     {
         return Ok(());
     }
-    let answer =
-        core.cluster.command(&words, &CoreKeys(&core.data.keys), client, core.env.process().clock.now_ms());
-    core.cluster_changed();
-    let reply = &mut call.client.reply;
+    let answer = admin.run(&words, client);
+    host.cluster_changed();
+    let reply = call.client.reply_mut();
     match answer {
         Some(Ok(cluster::Reply::Ok)) => reply.ok(),
         Some(Ok(cluster::Reply::Simple(text))) => reply.simple(&text),
@@ -127,10 +156,10 @@ fn run_change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 /// Refuses SETSLOT for a slot that is being migrated as a whole. The target would serve a part of its keys, or delete
 /// those that MIGRATE has brought.
 fn check_not_migrating(migration: &Migration, slot: Slot) -> CommandResult {
-    if migration.imports.contains(slot) {
+    if migration.is_importing(slot) {
         return Err(Error::new("ERR Slot import in progress."));
     }
-    if migration.exports.holds_slot(slot) { Err(Error::new("ERR Slot export in progress.")) } else { Ok(()) }
+    if migration.is_exporting(slot) { Err(Error::new("ERR Slot export in progress.")) } else { Ok(()) }
 }
 
 /// Refuses to move a slot key by key if it has keys in a database that only the ingress can select. MIGRATE would not
@@ -145,92 +174,131 @@ fn check_reachable(keys: &Databases, slot: Slot, cluster_databases: u32) -> Comm
     }
 }
 
-/// Sends SETSLOT to the replicas first, so that the change is not lost if this master fails right after it. Returns
-/// whether the client now waits for their acknowledgements.
-fn replicate_set_slot(core: &mut Core, call: &mut Call<'_>, words: &[&str]) -> Result<bool, Error> {
-    let replicas = core.replication.replicas.applying_set_slot();
-    if core.cluster.myself().is_replica() || replicas == 0 {
-        return Ok(false);
+impl ClusterAdmin<'_> {
+    /// Has the state machine run a subcommand; `None` if it does not know these words.
+    fn run(
+        &mut self,
+        words: &[&str],
+        client: cluster::Client<'_>,
+    ) -> Option<Result<cluster::Reply, cluster::CommandError>> {
+        self.cluster.command(words, &CoreKeys(self.data.keys()), client, self.env.bus_now())
     }
-    let refused = |e: cluster::CommandError| Error::text(e.to_string());
-    let (slot, action) = core.cluster.read_set_slot(&words[1..], false).map_err(refused)?;
-    let keys = core.data.keys.total_in_slot(slot) as u64;
-    core.cluster.check_set_slot(slot, action, keys, false).map_err(refused)?;
-    let mut command = Vec::new();
-    resp::write_command(&mut command, call.args.iter().copied());
-    core.replication.feed(&[resp::Segment::Bytes(&command)], DatabaseSpan::default());
-    if !call.may_block {
-        // A transaction cannot wait.
-        return Ok(false);
+
+    /// Sends SETSLOT to the replicas first, so that the change is not lost if this master fails right after it. Returns
+    /// whether the client now waits for their acknowledgements.
+    fn replicate_set_slot(&mut self, call: &mut Call<'_>, words: &[&str]) -> Result<bool, Error> {
+        let replicas = self.replication.replicas().applying_set_slot();
+        if self.cluster.myself().is_replica() || replicas == 0 {
+            return Ok(false);
+        }
+        let refused = |e: cluster::CommandError| Error::text(e.to_string());
+        let (slot, action) = self.cluster.read_set_slot(&words[1..], false).map_err(refused)?;
+        let keys = self.data.keys().total_in_slot(slot) as u64;
+        self.cluster.check_set_slot(slot, action, keys, false).map_err(refused)?;
+        let mut command = Vec::new();
+        resp::write_command(&mut command, call.args.iter().copied());
+        self.replication.feed(&[resp::Segment::Bytes(&command)], DatabaseSpan::default());
+        if !call.may_block {
+            // A transaction cannot wait.
+            return Ok(false);
+        }
+        let timeout = words.iter().position(|word| word.eq_ignore_ascii_case("timeout"));
+        let timeout_ms =
+            timeout.and_then(|at| words.get(at + 1)?.parse().ok()).unwrap_or(SET_SLOT_TIMEOUT_MS);
+        let wait = Wait {
+            session: call.client.session(),
+            reply_seq: None,
+            offset: self.replication.offset(),
+            replicas,
+            deadline_ms: Some(self.env.now_ms().saturating_add(timeout_ms)),
+            kind: WaitKind::SetSlot(words.iter().map(|word| (*word).to_owned()).collect()),
+        };
+        self.replication.begin_wait(wait);
+        call.client.block();
+        Ok(true)
     }
-    let timeout = words.iter().position(|word| word.eq_ignore_ascii_case("timeout"));
-    let timeout_ms = timeout.and_then(|at| words.get(at + 1)?.parse().ok()).unwrap_or(SET_SLOT_TIMEOUT_MS);
-    let wait = Wait {
-        session: core.session(call.client),
-        reply_seq: None,
-        offset: core.replication.offset(),
-        replicas,
-        deadline_ms: Some(core.env.now_ms().saturating_add(timeout_ms)),
-        kind: WaitKind::SetSlot(words.iter().map(|word| (*word).to_owned()).collect()),
-    };
-    core.begin_wait(wait);
-    call.client.blocked = true;
-    Ok(true)
+
+    /// The slot and the sibling, if this is SETSLOT NODE for a slot that this core serves and has keys in. The slot is then
+    /// handed over with its keys, so no MIGRATE is needed before.
+    fn handover_target(&self, call: &Call<'_>) -> Option<(Slot, u16)> {
+        let words = call.args;
+        if words.len() != 5 || !words.is(1, "setslot") || !words.is(3, "node") {
+            return None;
+        }
+        let slot = slot_argument(call, 2).ok()?;
+        let to = NodeId::from_bytes(words[4]).ok()?;
+        let sibling = self.mesh.core_of(to)?;
+        let cluster = &*self.cluster;
+        let mine = sibling != self.env.index() && cluster.owner(slot) == Owner::Me;
+        (mine && self.data.keys().total_in_slot(slot) > 0 && cluster.check_handover(&[slot], to).is_ok())
+            .then_some((slot, sibling))
+    }
 }
 
-/// The slot and the sibling, if this is SETSLOT NODE for a slot that this core serves and has keys in. The slot is then
-/// handed over with its keys, so no MIGRATE is needed before.
-fn handover_target(core: &Core, call: &Call<'_>) -> Option<(Slot, u16)> {
-    let words = call.args;
-    if words.len() != 5 || !words.is(1, "setslot") || !words.is(3, "node") {
-        return None;
+/// Executes SETSLOT for `session` after the replicas have acknowledged it.
+///
+/// # Errors
+/// The cluster has changed meanwhile and does not allow it any more.
+pub fn finish_set_slot(
+    host: &mut (impl HasClusterAdmin + ClusterEvents),
+    words: &[String],
+    session: SessionId,
+) -> Result<(), Error> {
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    if let Some(slot) = words.get(1).and_then(|word| word.parse().ok()).and_then(Slot::new) {
+        check_not_migrating(host.cluster_admin().migration, slot)?;
     }
-    let slot = slot_argument(call, 2).ok()?;
-    let to = NodeId::from_bytes(words[4]).ok()?;
-    let sibling = core.mesh.node_ids.iter().position(|id| *id == to)?;
-    let cluster = &core.cluster;
-    let mine = sibling != usize::from(core.env.index()) && cluster.owner(slot) == Owner::Me;
-    (mine && core.data.keys.total_in_slot(slot) > 0 && cluster.check_handover(&[slot], to).is_ok())
-        .then_some((slot, sibling as u16))
+    let client = cluster::Client { description: "", is_master: false };
+    let answer = host.cluster_admin().run(&words, client);
+    host.cluster_changed();
+    let ClusterAdmin { clients, node, .. } = host.cluster_admin();
+    if let Some(client) = clients.of_mut(session) {
+        client.await_save(node.nodes_file.save_to_await());
+    }
+    match answer {
+        Some(Err(error)) => Err(Error::text(error.to_string())),
+        _ => Ok(()),
+    }
 }
 
 /// CLUSTER INFO
-pub fn info(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    call.client.reply.verbatim("txt", &core.cluster.info_text());
+pub fn info(host: &impl HasCluster, call: &mut Call<'_>) -> CommandResult {
+    call.client.reply_mut().verbatim("txt", &host.cluster().info_text());
     Ok(())
 }
 
 /// CLUSTER NODES
-pub fn nodes(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    call.client.reply.verbatim("txt", &core.cluster.nodes_text(call.client.transport()));
+pub fn nodes(host: &impl HasCluster, call: &mut Call<'_>) -> CommandResult {
+    let text = host.cluster().nodes_text(call.client.transport());
+    call.client.reply_mut().verbatim("txt", &text);
     Ok(())
 }
 
 /// CLUSTER MYID
-pub fn myid(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    call.client.reply.bulk(core.cluster.my_id().as_bytes());
+pub fn myid(host: &impl HasCluster, call: &mut Call<'_>) -> CommandResult {
+    call.client.reply_mut().bulk(host.cluster().my_id().as_bytes());
     Ok(())
 }
 
 /// CLUSTER MYSHARDID
-pub fn myshardid(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    call.client.reply.bulk(core.cluster.my_shard_id().as_bytes());
+pub fn myshardid(host: &impl HasCluster, call: &mut Call<'_>) -> CommandResult {
+    call.client.reply_mut().bulk(host.cluster().my_shard_id().as_bytes());
     Ok(())
 }
 
 /// CLUSTER REPLICAS | SLAVES node
-pub fn replicas(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn replicas(host: &impl HasCluster, call: &mut Call<'_>) -> CommandResult {
     let id = String::from_utf8_lossy(call.args[2]);
-    let lines = core.cluster.replicas_of(&id, call.client.transport());
+    let lines = host.cluster().replicas_of(&id, call.client.transport());
     let lines = lines.map_err(|e| Error::text(e.to_string()))?;
-    call.client.reply.array(lines.len());
-    lines.iter().for_each(|line| call.client.reply.bulk(line.as_bytes()));
+    call.client.reply_mut().array(lines.len());
+    lines.iter().for_each(|line| call.client.reply_mut().bulk(line.as_bytes()));
     Ok(())
 }
 
 /// CLUSTER KEYSLOT key
 pub fn keyslot(call: &mut Call<'_>) -> CommandResult {
-    call.client.reply.integer(i64::from(key_slot(call.args[2]).number()));
+    call.client.reply_mut().integer(i64::from(key_slot(call.args[2]).number()));
     Ok(())
 }
 
@@ -242,45 +310,44 @@ pub fn slot_argument(call: &Call<'_>, index: usize) -> Result<Slot, Error> {
 
 /// The number of keys of `slot` that the client may see. As in Valkey, a node's own port shows how far an import has
 /// got. For the ingress these keys are still at the source.
-fn visible_keys(core: &Core, call: &Call<'_>, slot: Slot) -> usize {
-    let (keys, for_ingress) =
-        (&core.data.keys, call.part.is_some() || call.client.listener == ListenerKind::Ingress);
+fn visible_keys(keys: &Databases, call: &Call<'_>, slot: Slot) -> usize {
+    let for_ingress = call.part.is_some() || call.client.is_ingress();
     if for_ingress && keys.is_hidden(slot) { 0 } else { keys.slot_len(slot) }
 }
 
 /// CLUSTER COUNTKEYSINSLOT slot
-pub fn countkeysinslot(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn countkeysinslot(host: &impl HasData, call: &mut Call<'_>) -> CommandResult {
     let slot = slot_argument(call, 2).map_err(|_| Error::new("ERR Invalid slot"))?;
-    let count = visible_keys(core, call, slot);
-    call.client.reply.integer(count as i64);
+    let count = visible_keys(host.data().keys(), call, slot);
+    call.client.reply_mut().integer(count as i64);
     Ok(())
 }
 
 /// CLUSTER GETKEYSINSLOT slot count
-pub fn getkeysinslot(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn getkeysinslot(host: &mut (impl HasData + HasStepDetector), call: &mut Call<'_>) -> CommandResult {
     let invalid = Error::new("ERR Invalid slot or number of keys");
     let slot = slot_argument(call, 2).map_err(|_| invalid.clone())?;
     let count = parse_integer(call.args[3]).and_then(|n| usize::try_from(n).ok()).ok_or(invalid)?;
-    let listed = count.min(visible_keys(core, call, slot));
-    call.client.reply.array(listed);
-    let reply = &mut call.client.reply;
-    core.data.keys.keys_in_slot(slot, listed, |entry| reply.bulk(entry.key()));
-    let session = call.part.map_or_else(|| core.session(call.client), |(session, _)| session);
-    core.note_listed_keys(session, slot, count);
+    let listed = count.min(visible_keys(host.data().keys(), call, slot));
+    call.client.reply_mut().array(listed);
+    let reply = call.client.reply_mut();
+    host.data().keys().keys_in_slot(slot, listed, |entry| reply.bulk(entry.key()));
+    let session = call.part.map_or(call.client.session(), |(session, _)| session);
+    note_listed_keys(host, session, slot, count);
     Ok(())
 }
 
 /// CLUSTER SLOTS
-pub fn slots(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let shards = core.cluster.slots_view(call.client.transport());
-    core.node.slots_reply.write(shards, &mut call.client.reply);
+pub fn slots(host: &mut (impl HasCluster + HasClusterNode), call: &mut Call<'_>) -> CommandResult {
+    let shards = host.cluster().slots_view(call.client.transport());
+    host.node_mut().slots_reply.write(shards, call.client.reply_mut());
     Ok(())
 }
 
 /// CLUSTER SHARDS
-pub fn shards(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let shards = core.cluster.shards_view(call.client.transport());
-    let reply = &mut call.client.reply;
+pub fn shards(host: &impl HasCluster, call: &mut Call<'_>) -> CommandResult {
+    let shards = host.cluster().shards_view(call.client.transport());
+    let reply = call.client.reply_mut();
     reply.array(shards.len());
     for shard in &shards {
         reply.map(2);
@@ -330,9 +397,9 @@ fn shard_node(reply: &mut Reply, node: &cluster::ShardNode) {
 }
 
 /// CLUSTER LINKS
-pub fn links(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let links = core.cluster.links_view();
-    let reply = &mut call.client.reply;
+pub fn links(host: &impl HasCluster, call: &mut Call<'_>) -> CommandResult {
+    let links = host.cluster().links_view();
+    let reply = call.client.reply_mut();
     reply.array(links.len());
     for link in &links {
         reply.map(6);
@@ -350,75 +417,4 @@ pub fn links(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         }
     }
     Ok(())
-}
-
-impl Core {
-    /// Executes SETSLOT for `session` after the replicas have acknowledged it.
-    ///
-    /// # Errors
-    /// The cluster has changed meanwhile and does not allow it any more.
-    pub fn set_slot(&mut self, words: &[String], session: SessionId) -> Result<(), Error> {
-        let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        if let Some(slot) = words.get(1).and_then(|word| word.parse().ok()).and_then(Slot::new) {
-            check_not_migrating(&self.migration, slot)?;
-        }
-        let client = cluster::Client { description: "", is_master: false };
-        let now = self.env.process().clock.now_ms();
-        let answer = self.cluster.command(&words, &CoreKeys(&self.data.keys), client, now);
-        self.cluster_changed();
-        let promised = self.node.nodes_file.save_to_await();
-        let client = self.clients.table.get(session.index).filter(|c| c.generation == session.generation);
-        if let Some(client) = client {
-            client.awaited_save = promised;
-        }
-        match answer {
-            Some(Err(error)) => Err(Error::text(error.to_string())),
-            _ => Ok(()),
-        }
-    }
-
-    /// Ends blocked clients whose wait can never succeed, because the cluster is down or this core no longer serves the
-    /// slot.
-    #[deprecated = "cluster: moves to blocking/ (keys), with route::blocked_client_error"]
-    pub fn end_hopeless_waits(&mut self) {
-        let cluster = &self.cluster;
-        let doubtful = |slot| !cluster.is_ok() || cluster.owner(slot) != Owner::Me;
-        for (session, slot) in self.blocked.in_slots(doubtful) {
-            self.end_wait_if_hopeless(session, slot);
-        }
-    }
-
-    /// The same for one wait, unless it can go on at a sibling.
-    #[deprecated = "cluster: moves to blocking/ (keys), with route::blocked_client_error"]
-    pub fn end_wait_if_hopeless(&mut self, session: SessionId, slot: Slot) {
-        let Some(error) = self.hopeless_wait_error(session, slot) else { return };
-        match self.cluster.owner(slot) {
-            Owner::Node(node) if self.cluster.is_ok() && self.pass_wait(session, node) => {}
-            _ => self.cancel_blocked(session, Some(&error)),
-        }
-    }
-
-    fn hopeless_wait_error(&self, session: SessionId, slot: Slot) -> Option<Error> {
-        let (cluster, waiting) = (&self.cluster, &self.blocked);
-        let is_master = cluster.myself().is_master();
-        if is_master && self.migration.imports.contains(slot) {
-            // Only the client that sends the slot can wait here, and it must finish.
-            return None;
-        }
-        if !cluster.is_ok() {
-            return Some(route::DOWN);
-        }
-        let client = self.client_of(session);
-        let reads = client.is_some_and(|client| client.readonly)
-            && waiting.get(session).is_some_and(|blocked| !blocked.command.has(table::WRITE));
-        let imports = is_master && cluster.importing_from(slot).is_some();
-        let stays = imports || reads && cluster.is_mine_or_my_masters(slot);
-        let transport = client.map(|client| client.transport()).unwrap_or_default();
-        match cluster.owner(slot) {
-            _ if stays => None,
-            Owner::Me => None,
-            Owner::Node(node) => Some(route::redirection("MOVED", cluster, slot, node, transport)),
-            Owner::None => Some(route::NOT_SERVED),
-        }
-    }
 }

@@ -21,7 +21,11 @@ pub mod seeds;
 mod shims;
 pub mod slots_reply;
 
+pub use bus::connect_link;
+pub use seeds::meet_seeds;
 pub use shims::*;
+
+use cluster::Cluster;
 
 use crate::cluster_node::bus::Bus;
 use crate::cluster_node::nodes_file_state::NodesFile;
@@ -40,9 +44,9 @@ pub struct ClusterNode {
     #[deprecated = "cluster: use node.promoted_at(), note_promotion(now), forget_promotion()"]
     pub replaced_at: Option<u64>,
     /// When `cluster-seeds` may be looked up next, in bus time (ms); 0 before the first lookup.
-    pub seeds_due: u64,
+    seeds_due: u64,
     /// The last reply to CLUSTER SLOTS.
-    pub slots_reply: SlotsReply,
+    slots_reply: SlotsReply,
 }
 
 impl ClusterNode {
@@ -66,6 +70,9 @@ impl ClusterNode {
         self.replaced_at = None;
     }
 }
+
+part!(pub trait HasCluster { fn cluster / cluster_mut -> Cluster });
+part!(pub trait HasClusterNode { fn node / node_mut -> ClusterNode });
 
 /// What the core does when the cluster state machine has decided something, or needs to know something.
 pub trait ClusterEvents {

@@ -7,23 +7,36 @@
 //! The replication offset is the end of the last command that ran. A transaction counts as one command: if the link
 //! breaks before EXEC, none of it ran, and the stream resumes before its MULTI.
 
+use std::mem;
+
+use cluster::Cluster;
 use commands::table::{CommandRef, Run, ServerCommand, WRITE};
 use commands::{Args, ExpiredKeys};
 use config::PropagationError;
 use resp::Limits;
-use runtime::log::{notice, warning};
+use runtime::log::warning;
 use smallvec::SmallVec;
 
+use crate::client::Clients;
 use crate::client::connection::{Client, Closing};
 use crate::client::exec_context::ExecContext;
 use crate::client::input::{Input, Next};
 use crate::client::transaction::Queued;
 use crate::cluster_node::route;
 use crate::cluster_node::route::KeySlots;
-use crate::core::Core;
+use crate::command::Execute;
+use crate::keyspace::HasData;
+use crate::prefetch::HasPrefetcher;
+use crate::process::env::Env;
 use crate::process::fatal;
+use crate::propagation::Propagate;
 use crate::propagation::batch::is_empty_hdel;
+use crate::replication::Replication;
 use crate::replication::upstream::Link;
+use crate::scheduler::Scheduler;
+use crate::scripts::HasScripts;
+use crate::storage::{Aof, Saves};
+use crate::telemetry::Telemetry;
 use resp::Reply;
 
 /// The master's own limits have already been applied, so this node sets none.
@@ -33,13 +46,13 @@ const LIMITS: Limits = Limits { bulk_max: i64::MAX, authenticated: true };
 #[derive(Default)]
 pub struct Inbound {
     /// What is not parsed yet.
-    pub input: Input,
+    input: Input,
     /// The commands of a transaction whose EXEC has not arrived.
-    pub queue: Option<Vec<Queued>>,
+    queue: Option<Vec<Queued>>,
     /// That transaction as it was sent.
-    pub queued_bytes: Reply,
+    queued_bytes: Reply,
     /// The master asked for an acknowledgement.
-    pub ack_asked: bool,
+    ack_asked: bool,
 }
 
 impl Inbound {
@@ -66,189 +79,189 @@ fn is_not_understood(command: CommandRef, error: &commands::Error) -> bool {
         || SIGNS.iter().any(|sign| error.as_str().starts_with(sign))
 }
 
-impl Core {
-    /// Applies the bytes that `client`, the master, sent. While a script is suspended they are only kept: neither its
-    /// keys nor its code may change under it.
-    #[deprecated = "cluster: use crate::replication::receive_stream(core, client, data), from core/, exec/ or an up-call in your core/hosts file"]
-    pub fn receive_stream(&mut self, client: &mut Client, data: &[u8]) {
-        client.active_ms = self.env.now_ms();
-        client.bytes_in += data.len() as u64;
-        self.telemetry.stats.net_input_bytes += data.len() as u64;
-        self.telemetry.stats.net_repl_input_bytes += data.len() as u64;
-        let now = self.env.bus_now();
-        if let Some(upstream) = &mut self.replication.upstream {
-            upstream.heard_ms = now;
-        }
-        let mut inbound = std::mem::take(&mut self.replication.inbound);
-        let mut input = std::mem::take(&mut inbound.input);
-        input.append(data);
-        self.run_stream(client, &mut inbound, &mut input);
-        if !input.is_empty() {
-            inbound.input = input;
-        }
-        let ack_asked = std::mem::take(&mut inbound.ack_asked);
-        if client.closing == Closing::No {
-            self.replication.inbound = inbound;
-        }
-        if ack_asked || client.closing == Closing::AfterReply {
-            self.send_ack(client);
-        }
-        self.serve_blocked();
-        if self.cluster.is_failing_over() {
-            // The master's clients wait until this replica has caught up.
-            self.cluster.stream_processed(self.replication_facts(), now);
-            self.scheduler.has_background_work |= self.cluster.has_effects();
-        }
+view! {
+    /// The parts that take note of the master's stream, around the commands in it.
+    pub struct StreamReader<'a> {
+        env: &'a Env,
+        scheduler: &'a mut Scheduler,
+        telemetry: &'a mut Telemetry,
+        clients: &'a mut Clients,
+        cluster: &'a mut Cluster,
+        saves: &'a Saves,
+        aof: &'a Aof,
+        replication: &'a mut Replication,
     }
+    pub trait HasStreamReader { fn stream_reader(&mut self); }
+}
 
-    /// Applies what the master sent while a script was suspended.
-    #[deprecated = "cluster: use crate::replication::apply_kept_stream(core, ), from core/, exec/ or an up-call in your core/hosts file"]
-    pub fn apply_kept_stream(&mut self) {
-        let link = self.replication.upstream.as_ref().map(|upstream| upstream.link);
-        if let Some(Link::Streaming(index, generation)) = link
-            && !self.replication.inbound.input.is_empty()
-            && let Some(mut client) = self.clients.table.take(index, generation)
-        {
-            // It counts even if the master has disconnected since.
-            let closing = std::mem::take(&mut client.closing);
-            self.receive_stream(&mut client, &[]);
-            client.closing = client.closing.max(closing);
-            self.clients.table.put(client);
-            self.queue_flush(index);
-        }
+/// What applying the stream needs: it runs commands.
+pub trait ApplyHost: HasStreamReader + HasPrefetcher + HasScripts + HasData + Execute + Propagate {
+    /// Runs a suspended script that was killed until it has ended.
+    fn finish_killed_script(&mut self);
+}
+
+/// Applies the bytes that `client`, the master, sent. While a script is suspended they are only kept: neither its keys
+/// nor its code may change under it.
+pub fn receive_stream(host: &mut impl ApplyHost, client: &mut Client, data: &[u8]) {
+    let reader = host.stream_reader();
+    client.count_input(data.len(), reader.env.now_ms());
+    reader.telemetry.count_replication_input(data.len());
+    let now = reader.env.bus_now();
+    if let Some(upstream) = &mut reader.replication.upstream {
+        upstream.heard_ms = now;
     }
-
-    /// Applies the kept stream before the link ends, since the master may be gone for good. That kills the script.
-    #[deprecated = "cluster: use crate::replication::finish_kept_stream(core, ), from core/, exec/ or an up-call in your core/hosts file"]
-    pub fn finish_kept_stream(&mut self) {
-        while !self.replication.inbound.input.is_empty() && self.scripting.abort() {
-            warning!(
-                "The link with the primary ends: killing the script that keeps its last writes from being applied."
-            );
-            self.end_killed_script();
-            self.apply_kept_stream();
-        }
+    let mut inbound = mem::take(&mut reader.replication.inbound);
+    let mut input = mem::take(&mut inbound.input);
+    input.append(data);
+    run_stream(host, client, &mut inbound, &mut input);
+    if !input.is_empty() {
+        inbound.input = input;
     }
+    host.stream_reader().end_read(client, inbound);
+    host.serve_blocked();
+    host.stream_reader().report_progress(now);
+}
 
-    /// Runs the complete commands in `input`.
-    fn run_stream(&mut self, client: &mut Client, inbound: &mut Inbound, input: &mut Input) {
-        let mut prefetched = 0;
-        while client.closing == Closing::No && !self.scripting.is_suspended() {
-            if prefetched == 0 {
-                prefetched = self.prefetch_stream(input.unparsed().unwrap_or_default(), &LIMITS);
-            }
-            prefetched -= 1;
-            match input.next(&LIMITS) {
-                Ok(Next::Request) => {
-                    let (bytes, parser) = input.request();
-                    let words: SmallVec<[&[u8]; 6]> = parser.args(bytes).collect();
-                    self.telemetry.slot_stats.begin(inbound.queued_bytes.len() + input.request_len());
-                    self.apply_command(client, inbound, &Args::from_parser(&words, parser));
-                    if self.is_replication_stopped() {
-                        // The offset stays before this command, so WAIT on the master does not count this replica.
-                        return client.shut();
-                    }
-                    self.leave_old_master(client);
-                    if inbound.queue.is_none() {
-                        self.telemetry.slot_stats.finish_request(0);
-                    }
-                }
-                // An empty line is a keep-alive. It counts as part of the stream.
-                Ok(Next::Empty) => {}
-                Ok(Next::Incomplete) => return,
-                Err(error) => {
-                    warning!("Protocol error ({error}) from the master: the link is closed");
+/// Applies what the master sent while a script was suspended.
+pub fn apply_kept_stream(host: &mut impl ApplyHost) {
+    let StreamReader { clients, replication, .. } = host.stream_reader();
+    if let Some(Link::Streaming(session)) = replication.upstream.as_ref().map(|upstream| upstream.link)
+        && !replication.inbound.input.is_empty()
+        && let Some(mut client) = clients.take(session)
+    {
+        // It counts even if the master has disconnected since.
+        let closing = client.reopen();
+        receive_stream(host, &mut client, &[]);
+        client.close(closing);
+        let clients = host.stream_reader().clients;
+        clients.put(client);
+        clients.queue_flush(session.index);
+    }
+}
+
+/// Applies the kept stream before the link ends, since the master may be gone for good. That kills the script.
+pub fn finish_kept_stream(host: &mut impl ApplyHost) {
+    while !host.stream_reader().replication.inbound.input.is_empty() && host.scripting_mut().abort() {
+        warning!(
+            "The link with the primary ends: killing the script that keeps its last writes from being applied."
+        );
+        host.finish_killed_script();
+        apply_kept_stream(host);
+    }
+}
+
+/// Runs the complete commands in `input`.
+fn run_stream(host: &mut impl ApplyHost, client: &mut Client, inbound: &mut Inbound, input: &mut Input) {
+    let mut prefetched = 0;
+    while client.is_open() && !host.scripting().is_suspended() {
+        if prefetched == 0 {
+            prefetched = host.prefetcher().prefetch_stream(input.unparsed().unwrap_or_default(), &LIMITS);
+        }
+        prefetched -= 1;
+        match input.next(&LIMITS) {
+            Ok(Next::Request) => {
+                let (bytes, parser) = input.request();
+                let words: SmallVec<[&[u8]; 6]> = parser.args(bytes).collect();
+                host.stream_reader()
+                    .telemetry
+                    .begin_request(inbound.queued_bytes.len() + input.request_len());
+                apply_command(host, client, inbound, &Args::from_parser(&words, parser));
+                let reader = host.stream_reader();
+                if reader.replication.is_stopped() {
+                    // The offset stays before this command, so WAIT on the master does not count this replica.
                     return client.shut();
                 }
-            }
-            self.continue_stream(inbound, input);
-            input.advance();
-        }
-    }
-
-    /// Appends the request of `input` to this node's own stream; a transaction only when it is complete.
-    fn continue_stream(&mut self, inbound: &mut Inbound, input: &Input) {
-        if inbound.queue.is_some() {
-            return input.each_part(|part| inbound.queued_bytes.append_segment(part));
-        }
-        let replication = &mut self.replication;
-        if !inbound.queued_bytes.is_empty() {
-            std::mem::take(&mut inbound.queued_bytes)
-                .segments()
-                .for_each(|part| replication.feed_stream(part));
-        }
-        input.each_part(|part| replication.feed_stream(part));
-    }
-
-    /// Closes this link if a command made this node follow another master: a SETSLOT that took its master's last slot.
-    /// The old master waits for the acknowledgement, so that is still sent.
-    fn leave_old_master(&self, client: &mut Client) {
-        if self.replication.upstream.as_ref().is_none_or(|upstream| !upstream.is_client(client)) {
-            client.closing = Closing::AfterReply;
-        }
-    }
-
-    fn apply_command(&mut self, client: &mut Client, inbound: &mut Inbound, args: &Args<'_>) {
-        let command = match CommandRef::resolve_trusted(args) {
-            Ok(command) => command,
-            Err(_) if is_empty_hdel(args) => return,
-            Err(error) => {
-                self.log_apply_error(args, &error);
-                return self.stop_replication(args[0]);
-            }
-        };
-        match (command.run, &mut inbound.queue) {
-            (Run::Server(ServerCommand::Multi), _) => inbound.queue = Some(Vec::new()),
-            (Run::Server(ServerCommand::Exec), queue) => {
-                let queue = queue.take().unwrap_or_default();
-                self.begin_batch();
-                for queued in &queue {
-                    self.apply_one(
-                        client,
-                        queued.command,
-                        &Args::from_buffers(&queued.words(), &queued.args),
-                    );
+                reader.replication.leave_old_master(client);
+                if inbound.queue.is_none() {
+                    reader.telemetry.finish_request(0);
                 }
-                self.end_batch();
             }
-            // A master tells its replicas how its imports go on. Their keys come, and go again, by other commands.
-            (Run::Server(ServerCommand::ClusterSyncslots), _) => {}
-            (_, Some(queue)) => queue.push(Queued::new(command, command.flags, args)),
-            (Run::Server(ServerCommand::Replconf), None) => inbound.ack_asked |= args.is(1, "getack"),
-            (Run::Server(ServerCommand::Ping), None) => {}
-            (_, None) => self.apply_one(client, command, args),
+            // An empty line is a keep-alive. It counts as part of the stream.
+            Ok(Next::Empty) => {}
+            Ok(Next::Incomplete) => return,
+            Err(error) => {
+                warning!("Protocol error ({error}) from the master: the link is closed");
+                return client.shut();
+            }
+        }
+        host.stream_reader().replication.relay(inbound, input);
+        input.advance();
+    }
+}
+
+fn apply_command(host: &mut impl ApplyHost, client: &mut Client, inbound: &mut Inbound, args: &Args<'_>) {
+    let command = match CommandRef::resolve_trusted(args) {
+        Ok(command) => command,
+        Err(_) if is_empty_hdel(args) => return,
+        Err(error) => return host.stream_reader().fail_command(args, &error, true),
+    };
+    match (command.run, &mut inbound.queue) {
+        (Run::Server(ServerCommand::Multi), _) => inbound.queue = Some(Vec::new()),
+        (Run::Server(ServerCommand::Exec), queue) => {
+            let queue = queue.take().unwrap_or_default();
+            host.begin_batch();
+            for queued in &queue {
+                apply_one(host, client, queued.command, &Args::from_buffers(&queued.words(), &queued.args));
+            }
+            host.end_batch();
+        }
+        // A master tells its replicas how its imports go on. Their keys come, and go again, by other commands.
+        (Run::Server(ServerCommand::ClusterSyncslots), _) => {}
+        (_, Some(queue)) => queue.push(Queued::new(command, command.flags, args)),
+        (Run::Server(ServerCommand::Replconf), None) => inbound.ack_asked |= args.is(1, "getack"),
+        (Run::Server(ServerCommand::Ping), None) => {}
+        (_, None) => apply_one(host, client, command, args),
+    }
+}
+
+fn apply_one(host: &mut impl ApplyHost, client: &mut Client, command: CommandRef, args: &Args<'_>) {
+    let slot = match route::keys_of(&command, args) {
+        KeySlots::None | KeySlots::Across => None,
+        KeySlots::In(slot) => Some(slot),
+    };
+    if command.has(WRITE) {
+        host.stream_reader().check_disk();
+    }
+    client.set_last_command(Some(command));
+    client.count_commands(1);
+    let mark = client.reply_mut().mark();
+    client.select(host.stream_reader().replication.master_db);
+    let context = ExecContext { may_block: false, ..host.exec_context(client) };
+    host.data_mut().set_expired_keys(ExpiredKeys::Keep);
+    let outcome = host.call_once(client, command, args, slot, context);
+    host.data_mut().set_expired_keys(ExpiredKeys::Hide);
+    host.stream_reader().replication.master_db = client.db();
+    client.reply_mut().truncate(mark);
+    if let Err(error) = outcome {
+        host.stream_reader().fail_command(args, &error, is_not_understood(command, &error));
+    }
+}
+
+impl StreamReader<'_> {
+    /// Keeps what could not be applied yet, and acknowledges the rest if the master waits for that.
+    fn end_read(&mut self, client: &mut Client, mut inbound: Inbound) {
+        let ack_asked = mem::take(&mut inbound.ack_asked);
+        if client.is_open() {
+            self.replication.inbound = inbound;
+        }
+        if ack_asked || client.closing() == Closing::AfterReply {
+            self.replication.send_ack(self.aof, client);
         }
     }
 
-    fn apply_one(&mut self, client: &mut Client, command: CommandRef, args: &Args<'_>) {
-        let slot = match route::keys_of(&command, args) {
-            KeySlots::None | KeySlots::Across => None,
-            KeySlots::In(slot) => Some(slot),
-        };
-        if command.has(WRITE) {
-            self.check_disk();
-        }
-        client.last_row = Some(command.id);
-        client.commands += 1;
-        let mark = client.reply.mark();
-        client.db = self.replication.master_db;
-        let context = ExecContext { may_block: false, ..self.exec_context(client) };
-        self.data.settings.expired_keys = ExpiredKeys::Keep;
-        let outcome = self.call_once(client, command, args, slot, context);
-        self.data.settings.expired_keys = ExpiredKeys::Hide;
-        self.replication.master_db = client.db;
-        client.reply.truncate(mark);
-        if let Err(error) = outcome {
-            self.log_apply_error(args, &error);
-            if is_not_understood(command, &error) {
-                self.stop_replication(args[0]);
+    /// Reports the offset during a manual failover: the master's clients wait until this replica has caught up.
+    fn report_progress(&mut self, now: u64) {
+        if self.cluster.is_failing_over() {
+            self.cluster.stream_processed(self.replication.facts(), now);
+            if self.cluster.has_effects() {
+                self.scheduler.keep_awake();
             }
         }
     }
 
     /// Logs a command that ran on the master and fails here: the data of the two may now differ. Ends the process
-    /// unless `propagation-error-behavior` is `ignore`.
-    fn log_apply_error(&self, args: &Args<'_>, error: &commands::Error) {
+    /// unless `propagation-error-behavior` is `ignore`. Replication stops if the command, or its form, `is_unknown`.
+    fn fail_command(&mut self, args: &Args<'_>, error: &commands::Error, is_unknown: bool) {
         let command = String::from_utf8_lossy(args[0]);
         warning!(
             "== CRITICAL == This replica is sending an error to its primary: '{error}' after processing the command \
@@ -259,12 +272,16 @@ impl Core {
                 "This replica panicked sending an error to its primary after processing the command '{command}'"
             ));
         }
+        if is_unknown {
+            self.replication.stop(self.clients, args[0]);
+            self.cluster.set_replication(self.replication.facts());
+        }
     }
 
     /// Ends the process if it cannot write to disk, unless configured otherwise: a replica must not acknowledge data
     /// that it does not store.
     fn check_disk(&mut self) {
-        if self.aof_error().is_none() && !self.save_error_blocks_writes() {
+        if self.aof.error().is_none() && !self.saves.blocks_writes(self.env.config()) {
             return;
         }
         if !self.env.config().replication.replica_ignore_disk_write_errors {
@@ -274,24 +291,35 @@ impl Core {
             warning!("Replica is applying a command even though it is unable to write to disk.");
         }
     }
+}
 
-    /// Sends the master this node's offset, and the offset up to which its append-only file is fsynced.
-    pub fn send_ack(&mut self, client: &mut Client) {
-        let offset = self.replication.offset().to_string();
-        let synced = self.aof_synced_offset().map(|offset| offset.to_string());
-        let mut words = vec!["REPLCONF", "ACK", &offset];
-        words.extend(synced.iter().flat_map(|synced| ["FACK", synced]));
-        client.reply.array(words.len());
-        words.iter().for_each(|word| client.reply.bulk(word.as_bytes()));
+impl Replication {
+    /// Appends the request of `input` to this node's own stream; a transaction only when it is complete.
+    fn relay(&mut self, inbound: &mut Inbound, input: &Input) {
+        if inbound.queue.is_some() {
+            return input.each_part(|part| inbound.queued_bytes.append_segment(part));
+        }
+        if !inbound.queued_bytes.is_empty() {
+            mem::take(&mut inbound.queued_bytes).segments().for_each(|part| self.feed_stream(part));
+        }
+        input.each_part(|part| self.feed_stream(part));
     }
 
-    /// Handles the loss of the master's connection. Commands received in part are discarded.
-    pub fn master_lost(&mut self, client: &Client) {
-        self.replication.inbound = Inbound::default();
-        let current = self.replication.upstream.as_ref().is_some_and(|upstream| upstream.is_client(client));
-        if current {
-            notice!("Connection with primary lost.");
-            self.reconnect();
+    /// Closes this link if a command made this node follow another master: a SETSLOT that took its master's last slot.
+    /// The old master waits for the acknowledgement, so that is still sent.
+    fn leave_old_master(&self, client: &mut Client) {
+        if self.upstream.as_ref().is_none_or(|upstream| !upstream.is_client(client)) {
+            client.close_after_reply();
         }
+    }
+
+    /// Sends the master this node's offset, and the offset up to which its append-only file is fsynced.
+    pub(super) fn send_ack(&self, aof: &Aof, client: &mut Client) {
+        let offset = self.offset().to_string();
+        let synced = aof.synced_offset(self.offset()).map(|offset| offset.to_string());
+        let mut words = vec!["REPLCONF", "ACK", &offset];
+        words.extend(synced.iter().flat_map(|synced| ["FACK", synced]));
+        client.reply_mut().array(words.len());
+        words.iter().for_each(|word| client.reply_mut().bulk(word.as_bytes()));
     }
 }

@@ -5,11 +5,13 @@ use replication::Chunk;
 use runtime::log::warning;
 
 use crate::client::Clients;
-use crate::client::connection::{Client, Role};
-use crate::core::Core;
+use crate::client::connection::Client;
+use crate::client::pause::Pause;
 use crate::process::env::Env;
 use crate::replication::Replication;
+use crate::replication::full_sync::{FullSyncHost, begin_requested_full_sync};
 use crate::replication::replicas::ReplicaState;
+use crate::scheduler::Scheduler;
 use config::Config;
 
 /// Maximum bytes of the stream handed to the ring at once for one replica.
@@ -19,7 +21,9 @@ view! {
     /// Writes the stream to the connections of replicas.
     pub struct ReplicaFeed<'a> {
         env: &'a Env,
+        scheduler: &'a mut Scheduler,
         clients: &'a mut Clients,
+        pause: &'a Pause,
         replication: &'a mut Replication,
     }
     pub trait HasReplicaFeed { fn replica_feed(&mut self); }
@@ -34,7 +38,51 @@ pub fn replica_output_limit(config: &Config) -> BufferLimit {
     BufferLimit { hard_bytes: at_least(limit.hard_bytes), soft_bytes: at_least(limit.soft_bytes), ..limit }
 }
 
+/// Queues the replicas if there is something to send, and trims the backlog. Called once per event loop iteration.
+#[inline]
+pub fn push_stream(host: &mut (impl FullSyncHost + HasReplicaFeed)) {
+    if host.replica_feed().replication.must_serve_replicas() {
+        begin_requested_full_sync(host);
+        host.replica_feed().queue_replicas();
+    }
+    host.replica_feed().copy_borrowed();
+}
+
+/// Appends bytes outside the stream to the output of the replica at `index`.
+pub(super) fn write_to_replica(clients: &mut Clients, index: u32, bytes: &[u8]) {
+    if let Some(client) = clients.get_mut(index) {
+        client.reply_mut().raw(bytes);
+    }
+    clients.queue_flush(index);
+}
+
 impl Replication {
+    /// Frees the part of the backlog that is no longer needed.
+    pub(super) fn trim_backlog(&mut self, env: &Env) {
+        let needed = self.replicas.min_cursor();
+        if let Some(backlog) = &mut self.backlog {
+            backlog.trim(env.config().replication.repl_backlog_size as usize, needed);
+        }
+    }
+
+    /// Removes what this node knows about `client` as a replica, after it has disconnected.
+    pub(super) fn forget_replica(&mut self, env: &Env, client: &Client) {
+        self.replicas.forget(client.index());
+        if client.is_replica() {
+            warning!("Connection with replica {} lost.", client.peer());
+            // The task that sends a snapshot stops when no receiver is left.
+            self.full_sync.wake();
+            self.count_idle_from(env.now_ms());
+            self.count_good_replicas(env);
+            self.trim_backlog(env);
+        }
+    }
+
+    /// Disconnects all replicas. They reconnect and learn the stream's new replication ID.
+    pub(super) fn disconnect_replicas(&self, clients: &mut Clients) {
+        self.replicas.iter().for_each(|replica| clients.close(replica.index));
+    }
+
     /// Bytes of the stream that the replica at `index` has not been sent. They count toward its output buffer limit.
     pub fn unsent_to_replica(&self, index: u32) -> u64 {
         let replica = self.replicas.iter().find(|replica| replica.index == index);
@@ -64,84 +112,38 @@ impl Replication {
 }
 
 impl ReplicaFeed<'_> {
+    /// Queues all replicas, so that the event loop sends them what is new.
+    fn queue_replicas(&mut self) {
+        // A failover compares offsets, so the stream must not grow during a pause.
+        self.replication.begin_serving(self.pause.until_ms(self.env.now_ms()).is_some());
+        self.replication.trim_backlog(self.env);
+        self.replication.replicas.iter().for_each(|replica| self.clients.queue_flush(replica.index));
+    }
+
+    /// Copies a slice of the large values that the backlog only refers to.
+    #[inline]
+    fn copy_borrowed(&mut self) {
+        if let Some(backlog) = self.replication.backlog.as_mut().filter(|backlog| backlog.has_borrowed()) {
+            backlog.copy_borrowed();
+            self.replication.trim_backlog(self.env);
+            self.scheduler.keep_awake();
+        }
+    }
+
     /// Puts the next part of the stream into the output of the replica at `index`, once everything before was sent.
     pub fn fill_replica(&mut self, index: u32) {
-        let Some(client) = self.clients.table.get(index) else { return };
+        let Some(client) = self.clients.get_mut(index) else { return };
         let Some(replica) = self.replication.replicas.get(index) else { return };
         let Some(backlog) = &self.replication.backlog else { return };
-        if replica.stage != ReplicaState::Online || client.sending.is_some() || !client.reply.is_empty() {
+        if replica.stage != ReplicaState::Online || client.is_sending() || !client.reply().is_empty() {
             return;
         }
         for piece in backlog.read(replica.cursor, SEND_BYTES) {
             replica.cursor += piece.bytes().len() as u64;
             match piece {
-                Chunk::Shared(bytes) => client.reply.shared(bytes),
-                Chunk::Passing(bytes) => client.reply.raw(bytes),
+                Chunk::Shared(bytes) => client.reply_mut().shared(bytes),
+                Chunk::Passing(bytes) => client.reply_mut().raw(bytes),
             }
-        }
-    }
-}
-
-impl Core {
-    /// Queues the replicas if there is something to send, and trims the backlog. Called once per event loop iteration.
-    #[inline]
-    #[deprecated = "cluster: use crate::replication::push_stream(core, ), from core/, exec/ or an up-call in your core/hosts file"]
-    pub fn push_stream(&mut self) {
-        if self.replication.must_serve_replicas() {
-            self.push_stream_now();
-        }
-        if let Some(backlog) = self.replication.backlog.as_mut().filter(|backlog| backlog.has_borrowed()) {
-            backlog.copy_borrowed();
-            self.trim_backlog();
-            self.scheduler.has_background_work = true;
-        }
-    }
-
-    fn push_stream_now(&mut self) {
-        self.begin_requested_full_sync();
-        let paused = self.pause.until_ms(self.env.now_ms()).is_some();
-        // A failover compares offsets, so the stream must not grow during a pause.
-        self.replication.begin_serving(paused);
-        self.trim_backlog();
-        let readers: Vec<u32> = self.replication.replicas.iter().map(|replica| replica.index).collect();
-        readers.into_iter().for_each(|index| self.queue_flush(index));
-    }
-
-    /// Frees the part of the backlog that is no longer needed.
-    pub fn trim_backlog(&mut self) {
-        let needed = self.replication.replicas.min_cursor();
-        if let Some(backlog) = &mut self.replication.backlog {
-            backlog.trim(self.env.config().replication.repl_backlog_size as usize, needed);
-        }
-    }
-
-    /// Removes the state of `client` after it disconnected, if it was a replica or the master.
-    #[deprecated = "cluster: use crate::replication::forget_client(core, client), from core/, exec/ or an up-call in your core/hosts file"]
-    pub fn forget_replica(&mut self, client: &Client) {
-        match client.role {
-            Role::Client => {}
-            Role::Replica => {
-                warning!("Connection with replica {} lost.", client.peer);
-                self.end_full_sync_for(client.index);
-            }
-            Role::Master => self.master_lost(client),
-        }
-        self.replication.replicas.forget(client.index);
-        if client.role == Role::Replica {
-            self.replication.count_idle_from(self.env.now_ms());
-            self.count_good_replicas();
-            self.trim_backlog();
-        }
-    }
-
-    /// Disconnects all replicas. They reconnect and learn the stream's new replication ID.
-    pub fn disconnect_replicas(&mut self) {
-        let indexes: Vec<u32> = self.replication.replicas.iter().map(|replica| replica.index).collect();
-        for index in indexes {
-            if let Some(client) = self.clients.table.get(index) {
-                client.shut();
-            }
-            self.queue_flush(index);
         }
     }
 }

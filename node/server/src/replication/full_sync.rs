@@ -10,7 +10,7 @@
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::task::Poll;
 
@@ -22,13 +22,21 @@ use runtime::executor::File;
 use runtime::log::{notice, warning};
 use store::SlotSet;
 
-use crate::client::connection::Closing;
-use crate::core::Core;
+use crate::client::Clients;
+use crate::keyspace::Data;
 use crate::keyspace::snapshots::{OnFlush, Pull, SnapshotId, SnapshotOptions};
+use crate::process::env::Env;
+use crate::replication::Replication;
+use crate::replication::feed::write_to_replica;
 use crate::replication::random_id;
-use crate::replication::replicas::{Filter, Replica, ReplicaState};
-use crate::storage::load_options::OPEN_SLOTS;
-use crate::storage::rdb::files::pause_after_key;
+use crate::replication::replicas::{Filter, Replica, ReplicaState, Replicas};
+use crate::scheduler::Scheduler;
+use crate::scheduler::tasks::Spawn;
+use crate::scripts::Scripting;
+use crate::storage::OPEN_SLOTS;
+use crate::storage::pause_after_key;
+use crate::storage::{HasSnapshotter, Snapshotter, temporary_path};
+use cluster::Cluster;
 use std::task::Waker;
 
 /// Maximum unsent bytes of a snapshot per replica before production pauses.
@@ -144,55 +152,98 @@ impl From<io::Error> for SendError {
     }
 }
 
-impl Core {
-    /// Begins a snapshot at once if that was asked for.
-    pub fn begin_requested_full_sync(&mut self) {
-        if self.replication.full_sync.take_request() {
-            self.begin_due_full_sync(true);
-        }
+view! {
+    /// Begins snapshots for replicas, and writes them to their connections.
+    pub struct FullSyncSender<'a> {
+        env: &'a Env,
+        scheduler: &'a mut Scheduler,
+        clients: &'a mut Clients,
+        cluster: &'a Cluster,
+        data: &'a mut Data,
+        scripting: &'a Scripting,
+        replication: &'a mut Replication,
+    }
+    pub trait HasFullSyncSender { fn full_sync_sender(&mut self); }
+}
+
+/// What a full synchronization needs: it runs as a task.
+pub trait FullSyncHost: Spawn + HasFullSyncSender + HasSnapshotter {}
+
+impl<H: Spawn + HasFullSyncSender + HasSnapshotter> FullSyncHost for H {}
+
+/// Begins a snapshot at once if that was asked for.
+pub(super) fn begin_requested_full_sync(host: &mut impl FullSyncHost) {
+    if host.full_sync_sender().replication.full_sync.take_request() {
+        begin_due_full_sync(host, true);
+    }
+}
+
+/// Begins a snapshot if replicas wait for one and the delay is over, or without delay if `at_once`.
+pub(super) fn begin_due_full_sync(host: &mut impl FullSyncHost, at_once: bool) {
+    let mut sender = host.full_sync_sender();
+    // The writes of a suspended script would be in the snapshot, and again in the stream behind it.
+    if sender.replication.full_sync.is_busy() || sender.scripting.is_busy() {
+        return;
+    }
+    let file_family = sender.data.settings().family;
+    if let Some(group) = due_group(sender.env, &sender.replication.replicas, file_family, at_once) {
+        let (number, source) = sender.start_full_sync(group);
+        host.spawn(move |host| send_snapshot(host, number, source));
+    }
+}
+
+/// Replicas that share a snapshot.
+struct Group {
+    /// The indexes of their clients.
+    receivers: Vec<u32>,
+    filter: Filter,
+    family: Family,
+    /// The snapshot needs no file.
+    to_sockets: bool,
+}
+
+/// The replicas that get the next snapshot, if it is due: the one that arrived first, and all that need the same.
+fn due_group(env: &Env, replicas: &Replicas, file_family: Family, at_once: bool) -> Option<Group> {
+    let config = &env.config().replication;
+    let (diskless, delay_s) = (config.repl_diskless_sync, config.repl_diskless_sync_delay);
+    let enough = config.repl_diskless_sync_max_replicas as usize;
+    let waiting = |replica: &&Replica| matches!(replica.stage, ReplicaState::Waiting(_));
+    let needs = |replica: &Replica| (replica.filter, family_of(replica, file_family));
+    let (filter, family) = replicas.iter().find(waiting).map(needs)?;
+    let group: Vec<&Replica> =
+        replicas.iter().filter(waiting).filter(|r| needs(r) == (filter, family)).collect();
+    let waited = |replica: &&Replica| match replica.stage {
+        ReplicaState::Waiting(since_ms) => env.now_ms().saturating_sub(since_ms) / 1000,
+        _ => 0,
+    };
+    let longest_s = group.iter().map(waited).max().unwrap_or(0);
+    let gathered = !diskless || (enough > 0 && group.len() >= enough) || longest_s >= u64::from(delay_s);
+    if !gathered && !at_once {
+        return None;
+    }
+    let marks = group.iter().all(|replica| replica.supports_eof_marker);
+    let receivers = group.iter().map(|replica| replica.index).collect();
+    Some(Group { receivers, filter, family, to_sockets: marks && (diskless || filter != Filter::default()) })
+}
+
+/// Whose snapshots a replica reads. Only Valkey and Ringmaster announce a version; a tool that fetches a snapshot gets
+/// what a file would have.
+fn family_of(replica: &Replica, file_family: Family) -> Family {
+    match (replica.applies_set_slot, replica.acknowledges) {
+        (true, _) => Family::Valkey,
+        (false, true) => Family::Redis,
+        (false, false) => file_family,
+    }
+}
+
+impl FullSyncSender<'_> {
+    fn snapshotter(&mut self) -> Snapshotter<'_> {
+        Snapshotter::new(self.env, self.data, self.scheduler)
     }
 
-    /// Begins a snapshot if replicas wait for one and the delay is over, or without delay if `at_once`.
-    pub fn begin_due_full_sync(&mut self, at_once: bool) {
-        let config = &self.env.config().replication;
-        let (diskless, delay_s) = (config.repl_diskless_sync, config.repl_diskless_sync_delay);
-        let enough = config.repl_diskless_sync_max_replicas as usize;
-        // The writes of a suspended script would be in the snapshot, and again in the stream behind it.
-        if self.replication.full_sync.is_busy() || self.scripting.is_busy() {
-            return;
-        }
-        let waiting = |replica: &&Replica| matches!(replica.stage, ReplicaState::Waiting(_));
-        let replicas = &self.replication.replicas;
-        let needs = |replica: &Replica| (replica.filter, self.family_of(replica));
-        let Some((filter, family)) = replicas.iter().find(waiting).map(needs) else { return };
-        let group: Vec<&Replica> =
-            replicas.iter().filter(waiting).filter(|r| needs(r) == (filter, family)).collect();
-        let waited = |replica: &&Replica| match replica.stage {
-            ReplicaState::Waiting(since_ms) => self.env.now_ms().saturating_sub(since_ms) / 1000,
-            _ => 0,
-        };
-        let longest_s = group.iter().map(waited).max().unwrap_or(0);
-        let gathered = !diskless || (enough > 0 && group.len() >= enough) || longest_s >= u64::from(delay_s);
-        if !gathered && !at_once {
-            return;
-        }
-        let marks = group.iter().all(|replica| replica.supports_eof_marker);
-        let indexes = group.iter().map(|replica| replica.index).collect();
-        let to_sockets = marks && (diskless || filter != Filter::default());
-        self.start_full_sync(indexes, filter, family, to_sockets);
-    }
-
-    /// Whose snapshots a replica reads. Only Valkey and Ringmaster announce a version; a tool that fetches a snapshot gets
-    /// what a file would have.
-    fn family_of(&self, replica: &Replica) -> Family {
-        match (replica.applies_set_slot, replica.acknowledges) {
-            (true, _) => Family::Valkey,
-            (false, true) => Family::Redis,
-            (false, false) => self.data.settings.family,
-        }
-    }
-
-    fn start_full_sync(&mut self, receivers: Vec<u32>, filter: Filter, family: Family, to_sockets: bool) {
+    /// Begins the snapshot for `group`. Returns its number, and how to send it.
+    fn start_full_sync(&mut self, group: Group) -> (u64, Source) {
+        let Group { receivers, filter, family, to_sockets } = group;
         let target = if to_sockets { "replicas sockets" } else { "disk" };
         notice!("Starting BGSAVE for SYNC with target: {target} using: normal sync");
         let snapshot = self.begin_replica_snapshot(filter, family);
@@ -207,26 +258,25 @@ impl Core {
             replica.note_seen(self.env.now_ms());
             if replica.acknowledges {
                 let answer = format!("+FULLRESYNC {} {offset}\r\n", self.replication.history.id);
-                self.write_to_replica(index, answer.as_bytes());
+                write_to_replica(self.clients, index, answer.as_bytes());
             }
         }
         let source = if to_sockets {
             Source::Keys(snapshot, random_mark())
         } else {
-            Source::File(snapshot, self.temporary_path("temp-repl", snapshot, "rdb"))
+            Source::File(snapshot, temporary_path(self.env, self.cluster, "temp-repl", snapshot, "rdb"))
         };
-        self.spawn(move |core| send_image(core, number, source));
+        (number, source)
     }
 
     fn begin_replica_snapshot(&mut self, filter: Filter, family: Family) -> SnapshotId {
-        let mut aux = self.replication_aux_fields();
+        let mut aux = self.replication.aux_fields(self.cluster);
         aux.push(("aof-base", b"0".to_vec()));
         if self.cluster.has_open_slots() {
             aux.push((OPEN_SLOTS, self.cluster.open_slots_text().into_bytes()));
         }
-        let libraries = self.scripting.engine.libraries().filter(|_| !filter.no_functions);
-        let functions = libraries.map(|library| library.code.clone()).collect();
-        self.begin_snapshot_for(
+        let functions = self.scripting.library_codes().filter(|_| !filter.no_functions).cloned().collect();
+        self.snapshotter().begin_for(
             family,
             SnapshotOptions {
                 slots: filter.no_keys.then(SlotSet::new),
@@ -235,14 +285,6 @@ impl Core {
                 on_flush: OnFlush::Truncate,
             },
         )
-    }
-
-    /// Appends bytes outside the stream to the output of the replica at `index`.
-    pub fn write_to_replica(&mut self, index: u32, bytes: &[u8]) {
-        if let Some(client) = self.clients.table.get(index) {
-            client.reply.raw(bytes);
-        }
-        self.queue_flush(index);
     }
 
     fn receivers(&self, number: u64) -> Vec<u32> {
@@ -254,22 +296,22 @@ impl Core {
     fn send_snapshot_bytes(&mut self, number: u64, bytes: &Bytes) {
         self.replication.full_sync.note_started();
         for index in self.receivers(number) {
-            if let Some(client) = self.clients.table.get(index) {
-                client.reply.shared(bytes.clone());
+            if let Some(client) = self.clients.get_mut(index) {
+                client.reply_mut().shared(bytes.clone());
             }
-            self.queue_flush(index);
+            self.clients.queue_flush(index);
         }
     }
 
     /// Whether all receivers have room for more bytes; `None` if there are no receivers left.
-    fn has_room(&mut self, number: u64) -> Option<bool> {
+    fn has_room(&self, number: u64) -> Option<bool> {
         let receivers = self.receivers(number);
-        let full = |index: &u32| self.clients.table.get(*index).is_some_and(|c| c.unsent() >= WINDOW_BYTES);
+        let full = |index: &u32| self.clients.get(*index).is_some_and(|c| c.unsent() >= WINDOW_BYTES);
         if receivers.is_empty() { None } else { Some(!receivers.iter().any(full)) }
     }
 
     /// Takes the replica at `index` out of its snapshot. The sending task stops when no receiver is left.
-    pub fn end_full_sync_for(&mut self, index: u32) {
+    fn end_full_sync_for(&mut self, index: u32) {
         if let Some(replica) = self.replication.replicas.get(index) {
             replica.stage = ReplicaState::Handshake;
         }
@@ -278,7 +320,7 @@ impl Core {
 
     fn end_full_sync(&mut self, number: u64, source: &Source, outcome: Result<(), SendError>) {
         let (Source::Keys(snapshot, _) | Source::File(snapshot, _)) = source;
-        self.end_snapshot(*snapshot);
+        self.snapshotter().end(*snapshot);
         self.replication.full_sync.end();
         match outcome {
             Ok(()) => self.receivers(number).into_iter().for_each(|index| self.snapshot_sent(index, source)),
@@ -291,15 +333,10 @@ impl Core {
                 }
                 for index in self.receivers(number) {
                     self.end_full_sync_for(index);
-                    if let Some(client) = self.clients.table.get(index) {
-                        client.shut();
-                    }
-                    self.queue_flush(index);
+                    self.clients.close(index);
                 }
             }
         }
-        // Serve replicas that arrived meanwhile.
-        self.begin_due_full_sync(false);
     }
 
     /// All bytes of the snapshot were queued for the replica at `index`: the next state begins.
@@ -311,10 +348,10 @@ impl Core {
         if replica.snapshot_only {
             replica.stage = ReplicaState::SnapshotSent;
             notice!("RDB transfer completed, rdb only replica ({name}) should be disconnected asap");
-            if let Some(client) = self.clients.table.get(index) {
-                client.closing = Closing::AfterReply;
+            if let Some(client) = self.clients.get_mut(index) {
+                client.close_after_reply();
             }
-            return self.queue_flush(index);
+            return self.clients.queue_flush(index);
         }
         if let Source::Keys(..) = source {
             // The replica looks for the marker at the end of what it reads, so nothing may follow until its first
@@ -328,7 +365,7 @@ impl Core {
             replica.stage = ReplicaState::Online;
             notice!("Synchronization with replica {name} succeeded");
         }
-        self.queue_flush(index);
+        self.clients.queue_flush(index);
     }
 }
 
@@ -338,14 +375,15 @@ fn random_mark() -> [u8; MARK_LEN] {
 }
 
 /// Waits until all receivers have room; an error if none is left.
-async fn wait_for_room(core: &Rc<RefCell<Core>>, number: u64) -> Result<(), SendError> {
+async fn wait_for_room(host: &RefCell<impl FullSyncHost>, number: u64) -> Result<(), SendError> {
     poll_fn(|context| {
-        let mut core = core.borrow_mut();
-        match core.has_room(number) {
+        let mut host = host.borrow_mut();
+        let sender = host.full_sync_sender();
+        match sender.has_room(number) {
             None => Poll::Ready(Err(SendError::Unwanted)),
             Some(true) => Poll::Ready(Ok(())),
             Some(false) => {
-                core.replication.full_sync.wait(context.waker());
+                sender.replication.full_sync.wait(context.waker());
                 Poll::Pending
             }
         }
@@ -353,68 +391,73 @@ async fn wait_for_room(core: &Rc<RefCell<Core>>, number: u64) -> Result<(), Send
     .await
 }
 
-async fn send_image(core: Rc<RefCell<Core>>, number: u64, source: Source) {
+async fn send_snapshot(host: Rc<RefCell<impl FullSyncHost>>, number: u64, source: Source) {
     let outcome = match &source {
-        Source::Keys(snapshot, mark) => send_from_keys(&core, number, *snapshot, *mark).await,
+        Source::Keys(snapshot, mark) => send_from_keys(&host, number, *snapshot, *mark).await,
         Source::File(snapshot, path) => {
-            let sent = send_from_file(&core, number, *snapshot, path).await;
+            let sent = send_from_file(&host, number, *snapshot, path).await;
             // The file may not exist.
             let _ = executor::remove(path).await;
             sent
         }
     };
-    core.borrow_mut().end_full_sync(number, &source, outcome);
+    let host = &mut *host.borrow_mut();
+    host.full_sync_sender().end_full_sync(number, &source, outcome);
+    // Serve replicas that arrived meanwhile.
+    begin_due_full_sync(host, false);
 }
 
 async fn send_from_keys(
-    core: &Rc<RefCell<Core>>,
+    host: &RefCell<impl FullSyncHost>,
     number: u64,
     snapshot: SnapshotId,
     mark: [u8; MARK_LEN],
 ) -> Result<(), SendError> {
-    core.borrow_mut().send_snapshot_bytes(number, &Framing::Marker(mark).header().into());
+    host.borrow_mut().full_sync_sender().send_snapshot_bytes(number, &Framing::Marker(mark).header().into());
     loop {
-        wait_for_room(core, number).await?;
+        wait_for_room(host, number).await?;
         let mut bytes = Vec::new();
-        let state = core.borrow_mut().pull_snapshot(snapshot, &mut bytes);
-        core.borrow_mut().send_snapshot_bytes(number, &bytes.into());
+        let state = host.borrow_mut().snapshotter().pull(snapshot, &mut bytes);
+        host.borrow_mut().full_sync_sender().send_snapshot_bytes(number, &bytes.into());
         match state {
-            Pull::More => pause_after_key(core, snapshot).await,
+            Pull::More => pause_after_key(host, snapshot).await,
             Pull::Cancelled => return Err(SendError::Cancelled),
             Pull::Done => break,
         }
     }
-    core.borrow_mut().send_snapshot_bytes(number, &mark.to_vec().into());
+    host.borrow_mut().full_sync_sender().send_snapshot_bytes(number, &mark.to_vec().into());
     Ok(())
 }
 
 async fn send_from_file(
-    core: &Rc<RefCell<Core>>,
+    host: &RefCell<impl FullSyncHost>,
     number: u64,
     snapshot: SnapshotId,
-    path: &std::path::Path,
+    path: &Path,
 ) -> Result<(), SendError> {
     let mut file = File::create(path)?;
     loop {
         let mut bytes = Vec::new();
-        let state = core.borrow_mut().pull_snapshot(snapshot, &mut bytes);
+        let state = host.borrow_mut().snapshotter().pull(snapshot, &mut bytes);
         file.write(bytes).await?;
         match state {
-            Pull::More => pause_after_key(core, snapshot).await,
+            Pull::More => pause_after_key(host, snapshot).await,
             Pull::Cancelled => return Err(SendError::Cancelled),
             Pull::Done => break,
         }
     }
     let length = file.position();
     let mut file = File::open(path)?;
-    core.borrow_mut().send_snapshot_bytes(number, &Framing::Length(length).header().into());
+    host.borrow_mut()
+        .full_sync_sender()
+        .send_snapshot_bytes(number, &Framing::Length(length).header().into());
     while file.position() < length {
-        wait_for_room(core, number).await?;
+        wait_for_room(host, number).await?;
         let bytes = file.read(READ_BYTES).await?;
         if bytes.is_empty() {
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
-        core.borrow_mut().send_snapshot_bytes(number, &bytes.into());
+        host.borrow_mut().full_sync_sender().send_snapshot_bytes(number, &bytes.into());
     }
     Ok(())
 }

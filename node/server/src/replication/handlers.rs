@@ -1,16 +1,20 @@
 //! SYNC, PSYNC, REPLCONF, ROLE, WAIT and WAITAOF; also REPLICAOF and FAILOVER, which a cluster node refuses.
 
+use cluster::Cluster;
 use commands::{CommandResult, Error, Origin, error};
 use replication::FullSyncReason;
 use resp::{parse_integer, split_line};
 use runtime::log::{notice, warning};
 
 use crate::client::call::Call;
-use crate::client::connection::Role;
-use crate::core::Core;
+use crate::coordinator::HasCoordinator;
+use crate::mesh::Mesh;
+use crate::process::env::{Env, HasEnv};
 use crate::process::import::SourceLink;
+use crate::propagation::Propagate;
 use crate::replication::replicas::{Filter, Replica, ReplicaState};
-use crate::replication::waits::{Wait, WaitKind};
+use crate::replication::waits::{HasWaiter, WaitHost, WaitKind, answer_waits};
+use crate::replication::{HasReplication, Replication};
 
 /// Replicas up to this version do not execute a SETSLOT that their master sends.
 const LAST_WITHOUT_SET_SLOT: [u8; 3] = [7, 2, u8::MAX];
@@ -52,9 +56,26 @@ const LOCAL_OUT_OF_RANGE: Error = Error::new("ERR value is out of range, value m
 /// Maximum length of the address that a replica announces, in bytes.
 const ADDRESS_MAX: usize = 256;
 
+view! {
+    /// Answers the handshake and the acknowledgements of replicas.
+    pub struct SyncAcceptor<'a> {
+        env: &'a Env,
+        mesh: &'a Mesh,
+        cluster: &'a Cluster,
+        replication: &'a mut Replication,
+    }
+    pub trait HasSyncAcceptor { fn sync_acceptor(&mut self); }
+}
+
+/// What REPLICAOF needs from the ingress.
+pub trait ReplicaofHost: HasEnv + HasCoordinator {
+    /// Has the process follow the standalone server at `address`, or none.
+    fn follow_standalone(&mut self, address: Option<(String, u16)>) -> CommandResult;
+}
+
 /// REPLICAOF host port | NO ONE: on the ingress only. A node of a cluster is told CLUSTER REPLICATE instead.
-pub fn replicaof(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    if !core.coordinator.is_open {
+pub fn replicaof(host: &mut impl ReplicaofHost, call: &mut Call<'_>) -> CommandResult {
+    if !host.coordinator().is_open() {
         return Err(NO_REPLICAOF);
     }
     let mut address = None;
@@ -65,13 +86,14 @@ pub fn replicaof(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
             port.ok_or(Error::new("ERR Invalid master port"))?,
         ));
     }
-    let linked = core.env.process().import.source().clone().filter(|source| source.link != SourceLink::Down);
+    let linked =
+        host.env().process().import().source().clone().filter(|source| source.link != SourceLink::Down);
     if linked.is_some_and(|source| address == Some((source.host, source.port))) {
-        call.client.reply.simple("OK Already connected to specified master");
+        call.client.reply_mut().simple("OK Already connected to specified master");
         return Ok(());
     }
-    core.set_source(address)?;
-    call.client.reply.ok();
+    host.follow_standalone(address)?;
+    call.client.reply_mut().ok();
     Ok(())
 }
 
@@ -81,186 +103,193 @@ pub fn failover(_call: &mut Call<'_>) -> CommandResult {
 }
 
 /// SYNC
-pub fn sync(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    if call.client.role == Role::Replica {
+pub fn sync(host: &mut (impl HasSyncAcceptor + Propagate), call: &mut Call<'_>) -> CommandResult {
+    if call.client.is_replica() {
         return Ok(());
     }
-    check_sync(core, call)?;
-    begin_full_sync(core, call, false);
+    let mut acceptor = host.sync_acceptor();
+    acceptor.check_sync(call)?;
+    acceptor.begin_full_sync(call, false);
+    host.update_recording();
     Ok(())
 }
 
 /// PSYNC id offset
-pub fn psync(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    if call.client.role == Role::Replica {
+pub fn psync(host: &mut (impl HasSyncAcceptor + Propagate), call: &mut Call<'_>) -> CommandResult {
+    if call.client.is_replica() {
         return Ok(());
     }
-    check_sync(core, call)?;
+    let mut acceptor = host.sync_acceptor();
+    acceptor.check_sync(call)?;
     let (id, wanted) = (call.args[1], parse_integer(call.args[2]));
     let Some(wanted) = wanted else {
-        warning!("Replica {} asks for synchronization but with a wrong offset", call.client.peer);
+        warning!("Replica {} asks for synchronization but with a wrong offset", call.client.peer());
         return Err(error::NOT_INTEGER);
     };
-    let replication = &core.replication;
+    let replication = &acceptor.replication;
     match replication.history.resume_offset(replication.backlog.as_ref(), id, wanted) {
         Ok(cursor) => {
-            continue_stream(core, call, cursor);
+            acceptor.continue_stream(call, cursor);
             Ok(())
         }
         Err(refusal) => {
-            log_refusal(core, call, &refusal, id, wanted);
-            core.replication.refused_syncs += u64::from(refusal != FullSyncReason::Requested);
-            begin_full_sync(core, call, true);
+            acceptor.log_refusal(call, &refusal, id, wanted);
+            acceptor.replication.refused_syncs += u64::from(refusal != FullSyncReason::Requested);
+            acceptor.begin_full_sync(call, true);
+            host.update_recording();
             Ok(())
         }
     }
 }
 
-fn check_sync(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    // Each core has all functions, but only its own keys.
-    let known = core.replication.replicas.get(call.client.index);
-    let wants_keys = !known.is_some_and(|replica| replica.filter.no_keys && replica.snapshot_only);
-    if wants_keys && call.client.origin() == Origin::Ingress && core.mesh.cores() > 1 {
-        return Err(ONE_CORE_ONLY);
+impl SyncAcceptor<'_> {
+    fn check_sync(&mut self, call: &mut Call<'_>) -> CommandResult {
+        // Each core has all functions, but only its own keys.
+        let known = self.replication.replicas.get(call.client.index());
+        let wants_keys = !known.is_some_and(|replica| replica.filter.no_keys && replica.snapshot_only);
+        if wants_keys && call.client.origin() == Origin::Ingress && self.mesh.cores() > 1 {
+            return Err(ONE_CORE_ONLY);
+        }
+        if self.replication.upstream.as_ref().is_some_and(|upstream| !upstream.is_up()) {
+            return Err(NO_MASTER_LINK);
+        }
+        if self.cluster.may_be_stale() {
+            return Err(MAY_BE_STALE);
+        }
+        if call.client.unsent() > 0 {
+            return Err(PENDING_OUTPUT);
+        }
+        let now_ms = self.env.now_ms();
+        let replica = self.replication.replicas.entry_of(call.client, now_ms);
+        if replica.filter != Filter::default() && !replica.supports_eof_marker {
+            return Err(FILTER_NEEDS_EOF);
+        }
+        notice!("Replica {} asks for synchronization", replica.name());
+        Ok(())
     }
-    if core.replication.upstream.as_ref().is_some_and(|upstream| !upstream.is_up()) {
-        return Err(NO_MASTER_LINK);
-    }
-    if core.cluster.may_be_stale() {
-        return Err(MAY_BE_STALE);
-    }
-    if call.client.unsent() > 0 {
-        return Err(PENDING_OUTPUT);
-    }
-    let now_ms = core.env.now_ms();
-    let replica = core.replication.replicas.entry_of(call.client, now_ms);
-    if replica.filter != Filter::default() && !replica.supports_eof_marker {
-        return Err(FILTER_NEEDS_EOF);
-    }
-    notice!("Replica {} asks for synchronization", replica.name());
-    Ok(())
-}
 
-fn log_refusal(core: &mut Core, call: &mut Call<'_>, refusal: &FullSyncReason, id: &[u8], wanted: i64) {
-    let (history, offset) = (&core.replication.history, core.replication.offset());
-    let second = core.replication.second_id();
-    let peer = &call.client.peer;
-    let asked = String::from_utf8_lossy(id);
-    match refusal {
-        FullSyncReason::Requested => notice!("Full resync requested by replica {peer}"),
-        FullSyncReason::OtherStream => notice!(
-            "Partial resynchronization not accepted: Replication ID mismatch (Replica asked for '{asked}', my \
+    fn log_refusal(&self, call: &Call<'_>, refusal: &FullSyncReason, id: &[u8], wanted: i64) {
+        let (history, offset) = (&self.replication.history, self.replication.offset());
+        let second = self.replication.second_id();
+        let peer = call.client.peer();
+        let asked = String::from_utf8_lossy(id);
+        match refusal {
+            FullSyncReason::Requested => notice!("Full resync requested by replica {peer}"),
+            FullSyncReason::OtherStream => notice!(
+                "Partial resynchronization not accepted: Replication ID mismatch (Replica asked for '{asked}', my \
              replication IDs are '{}' and '{second}')",
-            history.id
-        ),
-        FullSyncReason::Diverged { last } => notice!(
-            "Partial resynchronization not accepted: Requested offset for second ID was {wanted}, but I can reply up \
+                history.id
+            ),
+            FullSyncReason::Diverged { last } => notice!(
+                "Partial resynchronization not accepted: Requested offset for second ID was {wanted}, but I can reply up \
              to {last}"
-        ),
-        FullSyncReason::NotInBacklog => {
-            notice!(
-                "Unable to partial resync with replica {peer} for lack of backlog (Replica request was: {wanted})."
-            );
-            if u64::try_from(wanted).is_ok_and(|wanted| wanted > offset) {
-                warning!(
-                    "Warning: replica {peer} tried to PSYNC with an offset that is greater than the primary replication \
-                     offset."
+            ),
+            FullSyncReason::NotInBacklog => {
+                notice!(
+                    "Unable to partial resync with replica {peer} for lack of backlog (Replica request was: {wanted})."
                 );
+                if u64::try_from(wanted).is_ok_and(|wanted| wanted > offset) {
+                    warning!(
+                        "Warning: replica {peer} tried to PSYNC with an offset that is greater than the primary replication \
+                     offset."
+                    );
+                }
             }
         }
     }
-}
 
-/// Partial resync: the replica has the stream up to `cursor` and continues from there.
-fn continue_stream(core: &mut Core, call: &mut Call<'_>, cursor: u64) {
-    let (now_ms, id) = (core.env.now_ms(), core.replication.history.id);
-    let behind = core.replication.offset() - cursor;
-    let replica = core.replication.replicas.entry_of(call.client, now_ms);
-    replica.stage = ReplicaState::Online;
-    replica.acknowledges = true;
-    replica.cursor = cursor;
-    replica.note_seen(now_ms);
-    let (name, from) = (replica.name(), cursor + 1);
-    call.client.reply.raw(
-        if replica.supports_new_id { format!("+CONTINUE {id}\r\n") } else { "+CONTINUE\r\n".into() }
-            .as_bytes(),
-    );
-    call.client.role = Role::Replica;
-    core.replication.partial_syncs += 1;
-    notice!(
-        "Partial resynchronization request from {name} accepted. Sending {behind} bytes of backlog starting from offset \
+    /// Partial resync: the replica has the stream up to `cursor` and continues from there.
+    fn continue_stream(&mut self, call: &mut Call<'_>, cursor: u64) {
+        let (now_ms, id) = (self.env.now_ms(), self.replication.history.id);
+        let behind = self.replication.offset() - cursor;
+        let replica = self.replication.replicas.entry_of(call.client, now_ms);
+        replica.stage = ReplicaState::Online;
+        replica.acknowledges = true;
+        replica.cursor = cursor;
+        replica.note_seen(now_ms);
+        let (name, from) = (replica.name(), cursor + 1);
+        call.client.reply_mut().raw(
+            if replica.supports_new_id { format!("+CONTINUE {id}\r\n") } else { "+CONTINUE\r\n".into() }
+                .as_bytes(),
+        );
+        call.client.become_replica();
+        self.replication.partial_syncs += 1;
+        notice!(
+            "Partial resynchronization request from {name} accepted. Sending {behind} bytes of backlog starting from offset \
          {from}."
-    );
-}
-
-fn begin_full_sync(core: &mut Core, call: &mut Call<'_>, acknowledges: bool) {
-    core.replication.full_sync_count += 1;
-    let now_ms = core.env.now_ms();
-    let replica = core.replication.replicas.entry_of(call.client, now_ms);
-    replica.stage = ReplicaState::Waiting(now_ms);
-    replica.acknowledges = acknowledges;
-    let marks = replica.supports_eof_marker;
-    call.client.role = Role::Replica;
-    core.start_stream();
-    if core.env.config().replication.repl_disable_tcp_nodelay {
-        call.client.set_nodelay(false);
+        );
     }
-    if core.replication.is_sending_snapshot() {
-        notice!("Current BGSAVE has socket target. Waiting for next BGSAVE for SYNC");
-    } else if core.env.config().replication.repl_diskless_sync
-        && marks
-        && core.env.config().replication.repl_diskless_sync_delay > 0
-    {
-        notice!("Delay next BGSAVE for diskless SYNC");
-    } else {
-        core.replication.request_full_sync();
+
+    fn begin_full_sync(&mut self, call: &mut Call<'_>, acknowledges: bool) {
+        self.replication.full_sync_count += 1;
+        let now_ms = self.env.now_ms();
+        let replica = self.replication.replicas.entry_of(call.client, now_ms);
+        replica.stage = ReplicaState::Waiting(now_ms);
+        replica.acknowledges = acknowledges;
+        let marks = replica.supports_eof_marker;
+        call.client.become_replica();
+        self.replication.ensure_backlog();
+        if self.env.config().replication.repl_disable_tcp_nodelay {
+            call.client.set_nodelay(false);
+        }
+        if self.replication.is_sending_snapshot() {
+            notice!("Current BGSAVE has socket target. Waiting for next BGSAVE for SYNC");
+        } else if self.env.config().replication.repl_diskless_sync
+            && marks
+            && self.env.config().replication.repl_diskless_sync_delay > 0
+        {
+            notice!("Delay next BGSAVE for diskless SYNC");
+        } else {
+            self.replication.request_full_sync();
+        }
+    }
+
+    /// REPLCONF ACK offset [FACK offset]. Returns whether it was a valid acknowledgement of a replica.
+    fn acknowledge(&mut self, call: &Call<'_>, at: usize) -> bool {
+        if !call.client.is_replica() {
+            return false;
+        }
+        let args = call.args;
+        let offset =
+            |at: usize| args.get(at).and_then(|text| parse_integer(text)).and_then(|n| u64::try_from(n).ok());
+        let Some(acked) = offset(at + 1) else { return false };
+        let now_ms = self.env.now_ms();
+        let Some(replica) = self.replication.replicas.get(call.client.index()) else { return false };
+        let synced = if args.is(at + 2, "fack") { offset(at + 3).unwrap_or(0) } else { 0 };
+        if replica.acknowledge(acked, synced, now_ms) {
+            notice!("Synchronization with replica {} succeeded", replica.name());
+            self.replication.count_good_replicas(self.env);
+        }
+        true
     }
 }
 
 /// REPLCONF option value [option value ...]
-pub fn replconf(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn replconf(host: &mut (impl HasSyncAcceptor + WaitHost), call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     if args.len().is_multiple_of(2) {
         return Err(error::SYNTAX);
     }
-    let now_ms = core.env.now_ms();
     for at in (1..args.len()).step_by(2) {
         let (option, value) = (args[at].to_ascii_lowercase(), args[at + 1]);
         match &option[..] {
             b"ack" => {
-                acknowledge(core, call, at);
+                if host.sync_acceptor().acknowledge(call, at) {
+                    answer_waits(host);
+                }
                 return Ok(());
             }
             // Only a master sends GETACK, and the stream of a master is executed in `replication::apply`, not
             // here.
             b"getack" => return Ok(()),
             option => {
-                let replica = core.replication.replicas.entry_of(call.client, now_ms);
-                configure(replica, option, value)?;
+                let SyncAcceptor { env, replication, .. } = host.sync_acceptor();
+                configure(replication.replicas.entry_of(call.client, env.now_ms()), option, value)?;
             }
         }
     }
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
-}
-
-/// REPLCONF ACK offset [FACK offset]
-fn acknowledge(core: &mut Core, call: &mut Call<'_>, at: usize) {
-    if call.client.role != Role::Replica {
-        return;
-    }
-    let args = call.args;
-    let offset =
-        |at: usize| args.get(at).and_then(|text| parse_integer(text)).and_then(|n| u64::try_from(n).ok());
-    let Some(acked) = offset(at + 1) else { return };
-    let now_ms = core.env.now_ms();
-    let Some(replica) = core.replication.replicas.get(call.client.index) else { return };
-    let synced = if args.is(at + 2, "fack") { offset(at + 3).unwrap_or(0) } else { 0 };
-    if replica.acknowledge(acked, synced, now_ms) {
-        notice!("Synchronization with replica {} succeeded", replica.name());
-        core.count_good_replicas();
-    }
-    core.answer_waits();
 }
 
 fn flag(value: &[u8]) -> Result<bool, Error> {
@@ -321,17 +350,17 @@ fn read_version(value: &[u8]) -> Result<[u8; 3], Error> {
 }
 
 /// ROLE
-pub fn role(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let replication = &core.replication;
+pub fn role(host: &(impl HasEnv + HasReplication), call: &mut Call<'_>) -> CommandResult {
+    let replication = host.replication();
     let offset = replication.offset() as i64;
     let source =
-        core.env.process().import.source().clone().filter(|_| call.client.origin() == Origin::Ingress);
+        host.env().process().import().source().clone().filter(|_| call.client.origin() == Origin::Ingress);
     let source = source.map(|source| (source.host, source.port, source.link.name(), source.offset as i64));
     let upstream = replication
         .upstream
         .as_ref()
         .map(|upstream| (upstream.host.clone(), upstream.port, upstream.state(), offset));
-    let reply = &mut call.client.reply;
+    let reply = call.client.reply_mut();
     if let Some((host, port, state, offset)) = source.or(upstream) {
         reply.array(5);
         reply.bulk(b"slave");
@@ -356,19 +385,22 @@ pub fn role(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 }
 
 /// WAIT replicas timeout: replies how many replicas have processed all writes of this client.
-pub fn wait(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    if core.replication.is_replica() {
+pub fn wait(host: &mut (impl HasReplication + HasWaiter + Propagate), call: &mut Call<'_>) -> CommandResult {
+    if host.replication().is_replica() {
         return Err(WAIT_ON_REPLICA);
     }
     let replicas = call.args.integer(1)?;
     let timeout_ms = timeout_ms(call, 2)?;
-    wait_for(core, call, usize::try_from(replicas).unwrap_or(0), WaitKind::Acked, timeout_ms);
+    wait_for(host, call, usize::try_from(replicas).unwrap_or(0), WaitKind::Acked, timeout_ms);
     Ok(())
 }
 
 /// WAITAOF local replicas timeout: replies whether the writes of this client are synced to the local append-only file,
 /// and on how many replicas.
-pub fn waitaof(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn waitaof(
+    host: &mut (impl HasEnv + HasReplication + HasWaiter + Propagate),
+    call: &mut Call<'_>,
+) -> CommandResult {
     let local = call.args.integer(1)?;
     if !(0..=1).contains(&local) {
         return Err(LOCAL_OUT_OF_RANGE);
@@ -376,34 +408,26 @@ pub fn waitaof(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let replicas = call.args.integer(2)?;
     let replicas = usize::try_from(replicas).map_err(|_| error::NOT_POSITIVE)?;
     let timeout_ms = timeout_ms(call, 3)?;
-    if core.replication.is_replica() {
+    if host.replication().is_replica() {
         return Err(WAITAOF_ON_REPLICA);
     }
-    if local > 0 && !core.env.config().persistence.appendonly {
+    if local > 0 && !host.env().config().persistence.appendonly {
         return Err(WAITAOF_WITHOUT_LOG);
     }
-    wait_for(core, call, replicas, WaitKind::Synced { local: local == 1 }, timeout_ms);
+    wait_for(host, call, replicas, WaitKind::Synced { local: local == 1 }, timeout_ms);
     Ok(())
 }
 
-/// Replies at once if enough replicas have the client's writes, otherwise blocks the client. A write of an ingress
-/// client may have come to this core through any other, or with its slot, so it waits for all writes of this core so far.
-fn wait_for(core: &mut Core, call: &mut Call<'_>, replicas: usize, then: WaitKind, timeout_ms: u64) {
-    let own = (core.session(call.client), None);
-    let (session, reply_seq) = call.part.map_or(own, |(session, reply_seq)| (session, Some(reply_seq)));
-    let offset = match call.client.is_internal() || call.client.origin() == Origin::Ingress {
-        true => core.replication.offset(),
-        false => call.client.write_offset,
-    };
-    let deadline_ms = (timeout_ms > 0).then(|| core.env.now_ms().saturating_add(timeout_ms));
-    let wait = Wait { session, reply_seq, offset, replicas, deadline_ms, kind: then };
-    let reached = core.reached(&wait);
-    // Nothing may block inside a transaction or a script.
-    if reached.satisfies(&wait) || core.in_batch() {
-        return reached.write(&wait.kind, &mut call.client.reply);
-    }
-    core.begin_wait(wait);
-    call.client.blocked = call.part.is_none();
+/// Waits for replicas, except inside a transaction or a script, where nothing may block.
+fn wait_for(
+    host: &mut (impl HasWaiter + Propagate),
+    call: &mut Call<'_>,
+    replicas: usize,
+    kind: WaitKind,
+    timeout_ms: u64,
+) {
+    let may_block = !host.in_batch();
+    host.replica_waiter().wait_for(call, replicas, kind, timeout_ms, may_block);
 }
 
 /// Parses argument `index` as a timeout in milliseconds; 0 means no limit.

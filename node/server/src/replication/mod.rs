@@ -36,13 +36,18 @@ use crate::replication::full_sync::FullSyncs;
 use crate::replication::replicas::Replicas;
 use crate::replication::upstream::Link;
 use crate::replication::waits::Waits;
-use crate::storage::load_progress::Loading;
+use crate::storage::Loading;
 
+pub use apply::{ApplyHost, apply_kept_stream, finish_kept_stream, receive_stream};
+pub use connect::{LinkHost, forget_client, reconnect};
+pub use cron::{abort_lost_full_sync, cron};
+pub use feed::push_stream;
 pub use feed::{HasReplicaFeed, replica_output_limit};
 pub use replicas::Replica;
-pub use shims::*;
+pub use role::{follow, unfollow};
 pub use upstream as upstream_state;
 pub use upstream::{READ_BYTES, Upstream};
+pub use waits::{Wait, WaitHost, WaitKind, answer_wait, answer_waits, refuse_wait};
 
 /// Asks replicas to acknowledge their offset.
 const GET_ACK: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
@@ -78,15 +83,15 @@ pub struct Replication {
     #[deprecated = "cluster: use replication.replicas(); for shutdown lagging_replicas() and log_lagging_replicas(now_ms)"]
     pub replicas: Replicas,
     /// Full synchronizations.
-    pub full_sync: FullSyncs,
+    full_sync: FullSyncs,
     /// The master this node follows; `None` on a master.
     #[deprecated = "cluster: use replication.upstream(), incoming_snapshot() or has_been_in_sync()"]
     pub upstream: Option<Upstream>,
     /// The number of the last attempt to connect to a former master. Numbers are never used again, so that a task of an
     /// earlier link cannot take itself for the current one.
-    pub last_attempt: u64,
+    last_attempt: u64,
     /// Bytes from the master that are not applied yet.
-    pub inbound: Inbound,
+    inbound: Inbound,
     /// Clients blocked by WAIT, WAITAOF or a replicated SETSLOT.
     #[deprecated = "cluster: use replication.waits(), or forget_wait(session)"]
     pub waits: Waits,
@@ -106,6 +111,8 @@ pub struct Replication {
     #[deprecated = "cluster: use replication.sync_counts().partial_err"]
     pub refused_syncs: u64,
 }
+
+part!(pub trait HasReplication { fn replication / replication_mut -> Replication });
 
 /// How many synchronizations replicas have asked for, as INFO reports them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

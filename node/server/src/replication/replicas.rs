@@ -65,10 +65,10 @@ pub struct Replica {
 
 impl Replica {
     fn new(client: &Client, now_ms: u64) -> Replica {
-        let ip = client.peer.rsplit_once(':').map_or("", |(ip, _)| ip);
+        let ip = client.peer().rsplit_once(':').map_or("", |(ip, _)| ip);
         Replica {
-            index: client.index,
-            id: client.id,
+            index: client.index(),
+            id: client.id(),
             stage: ReplicaState::Handshake,
             port: 0,
             ip: ip.trim_matches(['[', ']']).to_owned(),
@@ -177,7 +177,7 @@ impl Replicas {
 
     /// The replica of `client`; creates it if necessary.
     pub fn entry_of(&mut self, client: &Client, now_ms: u64) -> &mut Replica {
-        let known = self.all.iter().position(|replica| replica.index == client.index);
+        let known = self.all.iter().position(|replica| replica.index == client.index());
         let at = known.unwrap_or_else(|| {
             self.all.push(Replica::new(client, now_ms));
             self.all.len() - 1

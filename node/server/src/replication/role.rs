@@ -16,10 +16,15 @@ use std::fmt;
 use commands::table::Flags;
 use commands::{Error, table};
 use replication::{History, Id};
+use runtime::log::notice;
 
-use crate::core::Core;
+use crate::client::Clients;
+use crate::client::pause::Resume;
 use crate::process::env::Env;
+use crate::propagation::Propagate;
+use crate::replication::connect::{LinkHost, reconnect};
 use crate::replication::upstream::Upstream;
+use crate::replication::waits::{WaitHost, answer_wait};
 use crate::replication::{Replication, random_id};
 use cluster::Cluster;
 
@@ -31,15 +36,91 @@ const READ_ONLY: Error = Error::new("READONLY You can't write against a read onl
 const MASTER_DOWN: Error =
     Error::new("MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.");
 
-impl Core {
-    /// Creates the backlog if there is none, and records commands from now on.
-    pub fn start_stream(&mut self) {
-        self.replication.ensure_backlog();
-        self.update_recording();
+view! {
+    /// Changes the role of this node.
+    pub struct RoleSwitch<'a> {
+        env: &'a Env,
+        clients: &'a mut Clients,
+        cluster: &'a mut Cluster,
+        replication: &'a mut Replication,
+    }
+    pub trait HasRoleSwitch { fn role_switch(&mut self); }
+}
+
+impl RoleSwitch<'_> {
+    /// Disconnects all replicas, so that they synchronize again.
+    pub(super) fn disconnect_replicas(&mut self) {
+        self.replication.disconnect_replicas(self.clients);
     }
 }
 
+/// What a change of role needs: it decides whether commands are recorded and whether expired keys are deleted.
+pub trait RoleHost: HasRoleSwitch + Propagate + Resume {}
+
+impl<H: HasRoleSwitch + Propagate + Resume> RoleHost for H {}
+
+/// Starts to follow the master at `ip` and `port`. `foreign` means that this node's data belong to another history, so
+/// only a full synchronization is possible.
+pub fn follow(host: &mut (impl LinkHost + WaitHost), ip: String, port: u16, foreign: bool) {
+    let replication = host.replication();
+    let old = replication.upstream.as_ref().map(|old| (old.attempt, old.can_resume));
+    if old.is_none() {
+        // The offsets that WAIT counts mean nothing in the stream of another master. Clients that are blocked on keys
+        // are redirected by `cluster_changed`.
+        let waiting: Vec<_> = replication.waits.iter().map(|wait| wait.session).collect();
+        for session in waiting {
+            answer_wait(host, session);
+        }
+        if !foreign {
+            notice!(
+                "Before turning into a replica, using my own primary parameters to synthesize a cached primary: I may \
+                 be able to synchronize with the new primary with just a partial transfer."
+            );
+        }
+    }
+    let RoleSwitch { clients, replication, .. } = host.role_switch();
+    replication.close_link(clients);
+    let (attempt, resume) = old.unwrap_or((replication.last_attempt, true));
+    replication.upstream = Some(Upstream::new(ip, port, attempt, resume && !foreign));
+    role_changed(host);
+    reconnect(host);
+}
+
+/// Stops following a master. This node's stream continues under a new replication ID.
+pub fn unfollow(host: &mut impl RoleHost) {
+    let RoleSwitch { env, clients, replication, .. } = host.role_switch();
+    if replication.is_replica() {
+        replication.promote(clients, env.now_ms());
+        role_changed(host);
+    }
+}
+
+/// Updates everything that depends on being master or replica.
+pub(super) fn role_changed(host: &mut impl RoleHost) {
+    host.update_recording();
+    host.update_expired_keys_mode();
+    let RoleSwitch { cluster, replication, .. } = host.role_switch();
+    cluster.set_replication(replication.facts());
+}
+
 impl Replication {
+    /// Turns this replica into a master.
+    fn promote(&mut self, clients: &mut Clients, now_ms: u64) {
+        self.close_link(clients);
+        self.last_attempt = self.upstream.take().map_or(0, |upstream| upstream.attempt);
+        self.history.promote(random_id(), self.offset());
+        let History { id, second } = &self.history;
+        if let Some((old, last)) = second {
+            notice!(
+                "Setting secondary replication ID to {old}, valid up to offset: {last}. New replication ID is {id}"
+            );
+        }
+        // The replicas reconnect and learn the new ID.
+        self.disconnect_replicas(clients);
+        self.select_again();
+        self.count_idle_from(now_ms);
+    }
+
     /// The fields of a snapshot that tell its position in the replication stream; none if there is no stream.
     pub fn aux_fields(&self, cluster: &Cluster) -> Vec<(&'static str, Vec<u8>)> {
         // Without them, a replica that has been away for `repl-backlog-ttl` would seem newer than the snapshot.

@@ -47,62 +47,66 @@ impl Core {
     }
     #[deprecated = "cluster: use replication.replica_send_done(index, now_ms)"]
     pub fn replica_send_done(&mut self, client: &Client) {
-        self.replication.replica_send_done(client.index, self.env.now_ms())
+        self.replication.replica_send_done(client.index(), self.env.now_ms())
     }
     #[deprecated = "cluster: use replication.count_good_replicas(env)"]
     pub fn count_good_replicas(&mut self) {
         self.replication.count_good_replicas(&self.env)
     }
-}
-
-pub fn push_stream(core: &mut Core) {
-    core.push_stream()
-}
-
-pub fn forget_client(core: &mut Core, client: &Client) {
-    core.forget_replica(client)
-}
-
-pub fn answer_waits(core: &mut Core) {
-    core.answer_waits()
-}
-
-pub fn answer_wait(core: &mut Core, session: SessionId) -> bool {
-    core.answer_wait(session)
-}
-
-pub fn refuse_wait(core: &mut Core, session: SessionId, error: Error) -> bool {
-    core.refuse_wait(session, error)
-}
-
-pub fn receive_stream(core: &mut Core, client: &mut Client, data: &[u8]) {
-    core.receive_stream(client, data)
-}
-
-pub fn apply_kept_stream(core: &mut Core) {
-    core.apply_kept_stream()
-}
-
-pub fn finish_kept_stream(core: &mut Core) {
-    core.finish_kept_stream()
-}
-
-pub fn cron(core: &mut Core) {
-    core.replication_cron()
-}
-
-pub fn abort_lost_full_sync(core: &mut Core) {
-    core.abort_lost_full_sync()
-}
-
-pub fn follow(core: &mut Core, host: String, port: u16, foreign: bool) {
-    core.follow(host, port, foreign)
-}
-
-pub fn unfollow(core: &mut Core) {
-    core.unfollow()
-}
-
-pub fn reconnect(core: &mut Core) {
-    core.reconnect()
+    #[deprecated = "cluster: use crate::replication::push_stream(core, ), from core/, exec/ or an up-call in your core/hosts file"]
+    pub fn push_stream(&mut self) {
+        super::push_stream(self)
+    }
+    #[deprecated = "cluster: use crate::replication::forget_client(core, client), from core/, exec/ or an up-call in your core/hosts file"]
+    pub fn forget_replica(&mut self, client: &Client) {
+        super::forget_client(self, client)
+    }
+    #[deprecated = "cluster: use crate::replication::answer_waits(core, ), from core/, exec/ or an up-call in your core/hosts file"]
+    pub fn answer_waits(&mut self) {
+        super::answer_waits(self)
+    }
+    #[deprecated = "cluster: use crate::replication::answer_wait(core, session), from core/, exec/ or an up-call in your core/hosts file"]
+    pub fn answer_wait(&mut self, session: SessionId) -> bool {
+        super::answer_wait(self, session)
+    }
+    #[deprecated = "cluster: use crate::replication::refuse_wait(core, session, error), from core/, exec/ or an up-call in your core/hosts file"]
+    pub fn refuse_wait(&mut self, session: SessionId, error: Error) -> bool {
+        super::refuse_wait(self, session, error)
+    }
+    #[deprecated = "cluster: use crate::replication::receive_stream(core, client, data), from core/, exec/ or an up-call in your core/hosts file"]
+    pub fn receive_stream(&mut self, client: &mut Client, data: &[u8]) {
+        super::receive_stream(self, client, data)
+    }
+    #[deprecated = "cluster: use crate::replication::apply_kept_stream(core, ), from core/, exec/ or an up-call in your core/hosts file"]
+    pub fn apply_kept_stream(&mut self) {
+        super::apply_kept_stream(self)
+    }
+    #[deprecated = "cluster: use crate::replication::finish_kept_stream(core, ), from core/, exec/ or an up-call in your core/hosts file"]
+    pub fn finish_kept_stream(&mut self) {
+        super::finish_kept_stream(self)
+    }
+    #[deprecated = "cluster: use crate::replication::cron(core, ), from core/, exec/ or an up-call in your core/hosts file"]
+    pub fn replication_cron(&mut self) {
+        super::cron(self)
+    }
+    #[deprecated = "cluster: use crate::replication::abort_lost_full_sync(core, ), from core/, exec/ or an up-call in your core/hosts file"]
+    pub fn abort_lost_full_sync(&mut self) {
+        super::abort_lost_full_sync(self)
+    }
+    #[deprecated = "cluster: use crate::replication::follow(core, host, port, foreign), from core/, exec/ or an up-call in your core/hosts file"]
+    pub fn follow(&mut self, host: String, port: u16, foreign: bool) {
+        super::follow(self, host, port, foreign)
+    }
+    #[deprecated = "cluster: use crate::replication::unfollow(core, ), from core/, exec/ or an up-call in your core/hosts file"]
+    pub fn unfollow(&mut self) {
+        super::unfollow(self)
+    }
+    #[deprecated = "cluster: use crate::replication::reconnect(core, ), from core/, exec/ or an up-call in your core/hosts file"]
+    pub fn reconnect(&mut self) {
+        super::reconnect(self)
+    }
+    #[deprecated = "cluster: use clients.resume_waiter"]
+    pub fn resume_waiter(&mut self, session: SessionId, write: impl FnOnce(&mut resp::Reply)) {
+        self.clients.resume_waiter(session, write)
+    }
 }

@@ -1,9 +1,14 @@
 //! The state of the link to the master that this node follows. `replication::upstream` maintains the link.
 
+use replication::{Backlog, Id};
 use runtime::executor::Stream;
+use runtime::log::{notice, warning};
 
+use crate::client::Clients;
 use crate::client::connection::Client;
-use crate::storage::load_progress::Loading;
+use crate::process::session::SessionId;
+use crate::replication::Replication;
+use crate::storage::Loading;
 
 /// Bytes per read during a synchronization.
 pub const READ_BYTES: usize = 256 * 1024;
@@ -19,8 +24,8 @@ pub enum Link {
     Handshake,
     /// The master's snapshot is being received.
     ReceivingSnapshot(Loading),
-    /// The stream is received by the client with this index and generation.
-    Streaming(u32, u32),
+    /// The stream is received by this client.
+    Streaming(SessionId),
 }
 
 /// The master this node follows.
@@ -35,17 +40,17 @@ pub struct Upstream {
     #[deprecated = "cluster: private soon; replication/info.rs may go on using it, others use replication.incoming_snapshot() or has_been_in_sync()"]
     pub link: Link,
     /// The number of the current connection task. A task with an older number must not touch the link any more.
-    pub attempt: u64,
+    pub(super) attempt: u64,
     /// This node's data are a prefix of the master's history as far as it knows, so it may ask for a partial
     /// resynchronization.
-    pub can_resume: bool,
+    pub(super) can_resume: bool,
     /// The master is known to have outlived the stream: it has answered on a later connection, or the stream was stopped.
-    pub left_behind: bool,
+    pub(super) left_behind: bool,
     /// Why this node follows the stream no longer, until CLUSTER REPLICATE or a new master.
     #[deprecated = "cluster: private soon; replication/info.rs may go on using it, others use replication.incoming_snapshot() or has_been_in_sync()"]
     pub stopped: Option<String>,
     /// The connection while a task uses it, kept here so that the task can be stopped.
-    pub socket: Option<Stream>,
+    pub(super) socket: Option<Stream>,
     /// When the master last sent something, on the clock of the cluster bus.
     #[deprecated = "cluster: private soon; replication/info.rs may go on using it, others use replication.incoming_snapshot() or has_been_in_sync()"]
     pub heard_ms: u64,
@@ -64,6 +69,22 @@ pub enum LinkError {
 }
 
 impl Upstream {
+    /// A link that is down. Its connection tasks are numbered from `attempt` on.
+    pub(super) fn new(host: String, port: u16, attempt: u64, can_resume: bool) -> Upstream {
+        Upstream {
+            host,
+            port,
+            link: Link::Down,
+            attempt,
+            can_resume,
+            left_behind: false,
+            stopped: None,
+            socket: None,
+            heard_ms: 0,
+            down_since_ms: 0,
+        }
+    }
+
     /// Whether the stream is being received.
     pub fn is_up(&self) -> bool {
         matches!(self.link, Link::Streaming(..))
@@ -71,7 +92,7 @@ impl Upstream {
 
     /// Whether `client` receives the stream.
     pub fn is_client(&self, client: &Client) -> bool {
-        self.link == Link::Streaming(client.index, client.generation)
+        self.link == Link::Streaming(client.session())
     }
 
     /// Whether this node's data count as the master's. They do not while a snapshot is about to replace them: then
@@ -94,5 +115,66 @@ impl Upstream {
             Link::ReceivingSnapshot(..) => "sync",
             Link::Streaming(..) => "connected",
         }
+    }
+}
+
+impl Replication {
+    /// Closes the link, or stops the attempt to connect.
+    pub(super) fn close_link(&mut self, clients: &mut Clients) {
+        let Some(upstream) = &mut self.upstream else { return };
+        upstream.attempt += 1;
+        if let Some(socket) = upstream.socket.take() {
+            socket.shut();
+        }
+        if let Link::Streaming(session) = std::mem::replace(&mut upstream.link, Link::Down) {
+            // A loss may be noticed late, so the age of the data counts from the last bytes received.
+            upstream.down_since_ms = upstream.heard_ms;
+            clients.close(session.index);
+        }
+        self.inbound = Default::default();
+    }
+
+    /// Closes the link for good, because the stream has a command that this server cannot repeat. Going on would leave
+    /// other data here than on the master, and a new attempt would meet the same command.
+    pub(super) fn stop(&mut self, clients: &mut Clients, command: &[u8]) {
+        self.close_link(clients);
+        let Some(upstream) = &mut self.upstream else { return };
+        let command = command[..command.len().min(64)].escape_ascii();
+        let why = format!("the primary sent '{command}' in a form that is not known here");
+        warning!("Replication is stopped: {why}. CLUSTER REPLICATE starts a full synchronization.");
+        (upstream.stopped, upstream.can_resume, upstream.left_behind) = (Some(why), false, true);
+        // The master goes on taking writes. Like a replica that never had a link, this one stands for no election.
+        upstream.down_since_ms = 0;
+    }
+
+    /// Whether this replica has stopped following the stream because of a command that it does not know.
+    pub fn is_stopped(&self) -> bool {
+        self.upstream.as_ref().is_some_and(|upstream| upstream.stopped.is_some())
+    }
+
+    /// The link's state, if task `attempt` is still the current one.
+    pub(super) fn upstream_of(&mut self, attempt: u64) -> Result<&mut Upstream, LinkError> {
+        let upstream = self.upstream.as_mut();
+        upstream.filter(|upstream| upstream.attempt == attempt).ok_or(LinkError::Replaced)
+    }
+
+    /// Handles the start of a full synchronization from the stream `id`. If this node's data belong to another stream,
+    /// they can no longer be resumed, even if the snapshot never arrives completely.
+    pub(super) fn drop_foreign_history(&mut self, attempt: u64, id: Option<Id>) -> Result<(), LinkError> {
+        let same = id == Some(self.history.id);
+        self.upstream_of(attempt)?.can_resume &= same;
+        Ok(())
+    }
+
+    /// Continues this node's stream after a partial resynchronization, perhaps under a new replication ID.
+    pub(super) fn resume_stream(&mut self, clients: &mut Clients, id: Option<Id>) {
+        let offset = self.offset();
+        if let Some(id) = id.filter(|id| *id != self.history.id) {
+            notice!("Primary replication ID changed to {id}");
+            self.history.promote(id, offset);
+            self.disconnect_replicas(clients);
+        }
+        self.backlog.get_or_insert_with(|| Backlog::new(offset));
+        notice!("PRIMARY <-> REPLICA sync: Primary accepted a Partial Resynchronization.");
     }
 }

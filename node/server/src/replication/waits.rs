@@ -2,10 +2,15 @@
 
 use resp::Reply;
 
-use crate::core::Core;
+use crate::client::Clients;
+use crate::client::call::Call;
+use crate::process::env::Env;
 use crate::process::session::SessionId;
+use crate::replication::Replication;
 use crate::replication::role::NO_REPLICAS;
-use commands::Error;
+use crate::storage::Aof;
+use crate::telemetry::Telemetry;
+use commands::{CommandResult, Error, Origin};
 
 /// What happens when a wait ends.
 pub enum WaitKind {
@@ -51,8 +56,8 @@ impl WaitProgress {
     }
 
     /// Writes the reply.
-    pub fn write(&self, then: &WaitKind, reply: &mut Reply) {
-        if let WaitKind::Synced { .. } = then {
+    pub fn write(&self, kind: &WaitKind, reply: &mut Reply) {
+        if let WaitKind::Synced { .. } = kind {
             reply.array(2);
             reply.integer(i64::from(self.local));
         }
@@ -101,90 +106,133 @@ impl Waits {
     }
 }
 
-impl Core {
+impl Replication {
     /// Begins a wait and asks the replicas for their offsets.
     pub fn begin_wait(&mut self, wait: Wait) {
-        self.replication.waits.add(wait);
-        self.replication.ask_for_acks();
+        self.waits.add(wait);
+        self.ask_for_acks();
     }
 
-    /// Ends the waits that are satisfied or timed out.
-    #[deprecated = "cluster: use crate::replication::answer_waits(core, ), from core/, exec/ or an up-call in your core/hosts file"]
-    pub fn answer_waits(&mut self) {
-        if self.replication.waits.is_empty() {
-            return;
-        }
-        let now_ms = self.env.now_ms();
-        let is_over = |wait: &&Wait| {
-            self.reached(wait).satisfies(wait) || wait.deadline_ms.is_some_and(|at| at <= now_ms)
-        };
-        let done: Vec<SessionId> =
-            self.replication.waits.iter().filter(is_over).map(|wait| wait.session).collect();
-        for session in done {
-            self.answer_wait(session);
-        }
-    }
-
-    /// Ends the wait of `session` with its present result. Returns whether there was one.
-    #[deprecated = "cluster: use crate::replication::answer_wait(core, session), from core/, exec/ or an up-call in your core/hosts file"]
-    pub fn answer_wait(&mut self, session: SessionId) -> bool {
-        let Some(wait) = self.replication.waits.remove(session) else { return false };
-        let reached = self.reached(&wait);
-        let answer = match &wait.kind {
-            WaitKind::SetSlot(_) if reached.replicas < wait.replicas => Err(NO_REPLICAS),
-            WaitKind::SetSlot(words) => self.set_slot(words, session),
-            WaitKind::Acked | WaitKind::Synced { .. } => Ok(()),
-        };
-        self.end_replica_wait(&wait, answer.map(|()| reached));
-        true
-    }
-
-    /// Ends the wait of `session` with an error. Returns whether there was one.
-    #[deprecated = "cluster: use crate::replication::refuse_wait(core, session, error), from core/, exec/ or an up-call in your core/hosts file"]
-    pub fn refuse_wait(&mut self, session: SessionId, error: Error) -> bool {
-        let wait = self.replication.waits.remove(session);
-        wait.map(|wait| self.end_replica_wait(&wait, Err(error))).is_some()
-    }
-
-    fn end_replica_wait(&mut self, wait: &Wait, answer: Result<WaitProgress, Error>) {
-        let mut reply = Reply::default();
-        match (answer, &wait.kind) {
-            (Err(error), _) => {
-                self.telemetry.stats.error(error.code());
-                reply.error(error.as_str());
-            }
-            (Ok(_), WaitKind::SetSlot(_)) => reply.ok(),
-            (Ok(reached), then) => reached.write(then, &mut reply),
-        }
-        match wait.reply_seq {
-            Some(reply_seq) => self.answer(wait.session, reply_seq, &reply),
-            None => self.resume_waiter(wait.session, |client| client.append(&reply)),
-        }
-    }
-
-    /// How many nodes have the write that `wait` is about.
-    pub fn reached(&self, wait: &Wait) -> WaitProgress {
-        let replicas = &self.replication.replicas;
+    /// How many nodes have the write that `wait` is about. `synced` is the offset up to which this node's append-only
+    /// file is fsynced.
+    pub(super) fn progress(&self, wait: &Wait, synced: Option<u64>) -> WaitProgress {
         match wait.kind {
             WaitKind::Acked | WaitKind::SetSlot(_) => {
-                WaitProgress { local: false, replicas: replicas.acked(wait.offset) }
+                WaitProgress { local: false, replicas: self.replicas.acked(wait.offset) }
             }
             WaitKind::Synced { .. } => WaitProgress {
-                local: self.aof_synced_offset().is_some_and(|offset| offset >= wait.offset),
-                replicas: replicas.count_synced(wait.offset),
+                local: synced.is_some_and(|offset| offset >= wait.offset),
+                replicas: self.replicas.count_synced(wait.offset),
             },
         }
     }
 
-    /// Unblocks a waiting client of this core and writes its reply.
-    #[deprecated = "cluster: moves to the subject client (ask `client` for Clients::resume_waiter)"]
-    pub fn resume_waiter(&mut self, session: SessionId, write: impl FnOnce(&mut resp::Reply)) {
-        let client = self.clients.table.get(session.index).filter(|c| c.generation == session.generation);
-        if let Some(client) = client {
-            if client.end_wait() {
-                write(&mut client.reply);
-            }
-            self.queue_flush(session.index);
+    /// The sessions whose waits are satisfied or timed out, oldest first.
+    fn finished_waits(&self, synced: Option<u64>, now_ms: u64) -> Vec<SessionId> {
+        let is_over = |wait: &&Wait| {
+            self.progress(wait, synced).satisfies(wait) || wait.deadline_ms.is_some_and(|at| at <= now_ms)
+        };
+        self.waits.iter().filter(is_over).map(|wait| wait.session).collect()
+    }
+}
+
+view! {
+    /// Begins and ends the waits of clients for replicas.
+    pub struct Waiter<'a> {
+        env: &'a Env,
+        telemetry: &'a mut Telemetry,
+        clients: &'a mut Clients,
+        aof: &'a Aof,
+        replication: &'a mut Replication,
+    }
+    pub trait HasWaiter { fn replica_waiter(&mut self); }
+}
+
+/// What the end of a wait needs from other subjects.
+pub trait WaitHost: HasWaiter {
+    /// Runs CLUSTER SETSLOT with these arguments for `session`, after the replicas have applied it.
+    fn finish_set_slot(&mut self, words: &[String], session: SessionId) -> CommandResult;
+
+    /// Sends this core's part of a reply to the core that has the client's connection.
+    fn answer_wait_part(&mut self, session: SessionId, reply_seq: u32, reply: &Reply);
+}
+
+impl Waiter<'_> {
+    /// The offset up to which this node's append-only file is fsynced; `None` without one.
+    fn synced_offset(&self) -> Option<u64> {
+        self.aof.synced_offset(self.replication.offset())
+    }
+
+    /// Replies at once if enough replicas have the client's writes or if it may not block; otherwise blocks the client.
+    pub(super) fn wait_for(
+        &mut self,
+        call: &mut Call<'_>,
+        replicas: usize,
+        kind: WaitKind,
+        timeout_ms: u64,
+        may_block: bool,
+    ) {
+        let own = (call.client.session(), None);
+        let (session, reply_seq) = call.part.map_or(own, |(session, reply_seq)| (session, Some(reply_seq)));
+        // A write of an ingress client may have come to this core through any other, or with its slot, so it waits for
+        // all writes of this core so far.
+        let offset = match call.client.is_internal() || call.client.origin() == Origin::Ingress {
+            true => self.replication.offset(),
+            false => call.client.write_offset(),
+        };
+        let deadline_ms = (timeout_ms > 0).then(|| self.env.now_ms().saturating_add(timeout_ms));
+        let wait = Wait { session, reply_seq, offset, replicas, deadline_ms, kind };
+        let progress = self.replication.progress(&wait, self.synced_offset());
+        if progress.satisfies(&wait) || !may_block {
+            return progress.write(&wait.kind, call.client.reply_mut());
         }
+        self.replication.begin_wait(wait);
+        if call.part.is_none() {
+            call.client.block();
+        }
+    }
+}
+
+/// Ends the waits that are satisfied or timed out.
+pub fn answer_waits(host: &mut impl WaitHost) {
+    let waiter = host.replica_waiter();
+    if waiter.replication.waits.is_empty() {
+        return;
+    }
+    for session in waiter.replication.finished_waits(waiter.synced_offset(), waiter.env.now_ms()) {
+        answer_wait(host, session);
+    }
+}
+
+/// Ends the wait of `session` with its present result. Returns whether there was one.
+pub fn answer_wait(host: &mut impl WaitHost, session: SessionId) -> bool {
+    let waiter = host.replica_waiter();
+    let Some(wait) = waiter.replication.waits.remove(session) else { return false };
+    let progress = waiter.replication.progress(&wait, waiter.synced_offset());
+    let answer = match &wait.kind {
+        WaitKind::SetSlot(_) if progress.replicas < wait.replicas => Err(NO_REPLICAS),
+        WaitKind::SetSlot(words) => host.finish_set_slot(words, session),
+        WaitKind::Acked | WaitKind::Synced { .. } => Ok(()),
+    };
+    end_wait(host, &wait, answer.map(|()| progress));
+    true
+}
+
+/// Ends the wait of `session` with an error. Returns whether there was one.
+pub fn refuse_wait(host: &mut impl WaitHost, session: SessionId, error: Error) -> bool {
+    let wait = host.replica_waiter().replication.waits.remove(session);
+    wait.map(|wait| end_wait(host, &wait, Err(error))).is_some()
+}
+
+fn end_wait(host: &mut impl WaitHost, wait: &Wait, answer: Result<WaitProgress, Error>) {
+    let (waiter, mut reply) = (host.replica_waiter(), Reply::default());
+    match (answer, &wait.kind) {
+        (Err(error), _) => waiter.telemetry.reply_error(&mut reply, &error),
+        (Ok(_), WaitKind::SetSlot(_)) => reply.ok(),
+        (Ok(progress), kind) => progress.write(kind, &mut reply),
+    }
+    match wait.reply_seq {
+        Some(reply_seq) => host.answer_wait_part(wait.session, reply_seq, &reply),
+        None => waiter.clients.resume_waiter(wait.session, |output| output.append(&reply)),
     }
 }

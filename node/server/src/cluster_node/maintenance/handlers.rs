@@ -4,8 +4,7 @@ use commands::{CommandResult, Error, error};
 use resp::Proto;
 
 use crate::client::call::Call;
-use crate::core::Core;
-use crate::process::listeners::ListenerKind;
+use crate::cluster_node::maintenance::HasMaintenanceNotifier;
 
 const NEEDS_RESP3: Error = Error::new("ERR Maintenance notifications require RESP3");
 
@@ -13,7 +12,7 @@ const NEEDS_RESP3: Error = Error::new("ERR Maintenance notifications require RES
 const ENDPOINT_TYPES: [&str; 5] = ["internal-ip", "internal-fqdn", "external-ip", "external-fqdn", "none"];
 
 /// CLIENT MAINT_NOTIFICATIONS ON | OFF [moving-endpoint-type type]
-pub fn notifications(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn notifications(host: &mut impl HasMaintenanceNotifier, call: &mut Call<'_>) -> CommandResult {
     let args = &call.args;
     let has_type =
         args.len() == 5 && args.is(3, "moving-endpoint-type") && ENDPOINT_TYPES.iter().any(|t| args.is(4, t));
@@ -21,16 +20,11 @@ pub fn notifications(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if !(on || args.is(2, "off")) || !(args.len() == 3 || has_type) {
         return Err(error::SYNTAX);
     }
-    if on && call.client.reply.proto != Proto::Resp3 {
+    if on && call.client.reply().proto != Proto::Resp3 {
         return Err(NEEDS_RESP3);
     }
-    let session = core.session(call.client);
     // A client of the ingress knows no slots and no nodes.
-    if on && call.client.listener != ListenerKind::Ingress {
-        core.start_maintenance_notifications(session);
-    } else {
-        core.maintenance.clients.remove(&session);
-    }
-    call.client.reply.ok();
+    host.maintenance_notifier().switch(call.client.session(), on && !call.client.is_ingress());
+    call.client.reply_mut().ok();
     Ok(())
 }

@@ -5,7 +5,9 @@ pub mod notify;
 
 use std::collections::HashSet;
 
-use cluster::SlotSet;
+use cluster::{Cluster, SlotSet};
+
+pub use notify::HasMaintenanceNotifier;
 
 use crate::process::session::SessionId;
 
@@ -15,17 +17,25 @@ pub struct Maintenance {
     /// The clients that get them.
     #[deprecated = "cluster: use maintenance.unsubscribe(session)"]
     pub clients: HashSet<SessionId>,
-    /// The slots of this node at the last look.
-    pub slots: SlotSet,
-    /// The time of the next look, in bus time (ms).
-    pub next_look: u64,
+    /// The slots of this node at the last check.
+    slots: SlotSet,
+    /// The time of the next check, in bus time (ms).
+    next_check: u64,
     /// Whether SMIGRATING was sent, and SMIGRATED not yet.
-    pub migrating: bool,
+    migrating: bool,
     /// Whether FAILING_OVER was sent, and FAILED_OVER not yet.
-    pub failing_over: bool,
+    failing_over: bool,
 }
 
 impl Maintenance {
+    /// Sends notifications to `session` from now on.
+    fn subscribe(&mut self, session: SessionId, cluster: &Cluster) {
+        if self.clients.is_empty() {
+            (self.slots, self.migrating) = (cluster.myself().slots.clone(), false);
+        }
+        self.clients.insert(session);
+    }
+
     /// Sends no more notifications to `session`.
     pub fn unsubscribe(&mut self, session: SessionId) {
         self.clients.remove(&session);

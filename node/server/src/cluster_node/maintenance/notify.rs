@@ -16,15 +16,20 @@
 
 use std::collections::BTreeMap;
 
-use cluster::{ClientTransport, Node, NodeIndex, Owner, SlotSet};
+use base::Slot;
+use cluster::{ClientTransport, Cluster, Node, NodeIndex, Owner, SlotSet};
 use resp::{Proto, Reply};
 
-use crate::core::Core;
+use crate::client::Clients;
+use crate::client::push::Pusher;
+use crate::cluster_node::maintenance::Maintenance;
+use crate::process::env::Env;
 use crate::process::random_u64;
 use crate::process::session::SessionId;
+use crate::telemetry::Telemetry;
 
-/// Time between looks at the slots, ms. A client may fetch the whole slot map for each SMIGRATED.
-const LOOK_MS: u64 = 1000;
+/// Time between checks of the slots, ms. A client may fetch the whole slot map for each SMIGRATED.
+const CHECK_MS: u64 = 1000;
 
 /// A notification for one client.
 struct Push {
@@ -42,111 +47,149 @@ impl Push {
     }
 }
 
-impl Core {
-    /// Sends maintenance notifications to `session` from now on.
-    pub fn start_maintenance_notifications(&mut self, session: SessionId) {
-        let maintenance = &mut self.maintenance;
-        if maintenance.clients.is_empty() {
-            (maintenance.slots, maintenance.migrating) = (self.cluster.myself().slots.clone(), false);
+/// What clients must be told about slots that leave this node.
+#[derive(Debug, PartialEq, Eq)]
+pub struct SlotMoves {
+    /// The ranges of slots that have begun to move.
+    begun: Option<String>,
+    /// A move has ended, and these nodes have got these ranges. The list is empty if the move failed.
+    ended: Option<Vec<(NodeIndex, String)>>,
+}
+
+impl Maintenance {
+    /// Finds the slots that have left for other shards since the last check, or are on their way. `has_exports` says
+    /// whether `is_exporting` holds for any slot.
+    pub fn check_slots(
+        &mut self,
+        cluster: &Cluster,
+        now: u64,
+        has_exports: bool,
+        is_exporting: impl Fn(Slot) -> bool,
+    ) -> Option<SlotMoves> {
+        if self.clients.is_empty() || now < self.next_check {
+            return None;
         }
-        maintenance.clients.insert(session);
+        self.next_check = now + CHECK_MS;
+        let myself = cluster.myself();
+        if self.slots == myself.slots && !has_exports && !self.migrating {
+            return None;
+        }
+        let (mut affected, mut moved) = (SlotSet::default(), BTreeMap::<NodeIndex, SlotSet>::new());
+        for slot in std::mem::replace(&mut self.slots, myself.slots.clone()).iter() {
+            match cluster.owner(slot) {
+                Owner::Node(to) if myself.master != Some(to) => _ = moved.entry(to).or_default().insert(slot),
+                Owner::Me if is_exporting(slot) => {}
+                _ => continue,
+            }
+            affected.insert(slot);
+        }
+        let begins = !self.migrating && !affected.is_empty();
+        let ends = !moved.is_empty() || (self.migrating && affected.is_empty());
+        self.migrating = moved.is_empty() && !affected.is_empty();
+        (begins || ends).then(|| SlotMoves {
+            begun: begins.then(|| ranges(&affected)),
+            ended: ends.then(|| moved.iter().map(|(to, slots)| (*to, ranges(slots))).collect()),
+        })
+    }
+}
+
+view! {
+    /// Sends maintenance notifications to the clients that asked for them.
+    pub struct MaintenanceNotifier<'a> {
+        env: &'a Env,
+        telemetry: &'a mut Telemetry,
+        clients: &'a mut Clients,
+        cluster: &'a Cluster,
+        maintenance: &'a mut Maintenance,
+    }
+    pub trait HasMaintenanceNotifier { fn maintenance_notifier(&mut self); }
+}
+
+impl MaintenanceNotifier<'_> {
+    /// Turns the notifications for `session` on or off.
+    pub(super) fn switch(&mut self, session: SessionId, on: bool) {
+        match on {
+            true => self.maintenance.subscribe(session, self.cluster),
+            false => self.maintenance.unsubscribe(session),
+        }
     }
 
     /// Tells that the pause of a manual failover begins or ends.
-    #[deprecated = "cluster: use cluster_node::notify_of_failover(core, begins)"]
     pub fn notify_of_failover(&mut self, begins: bool) {
         if std::mem::replace(&mut self.maintenance.failing_over, begins) == begins {
             return;
         }
         let seconds = self.env.config().cluster.manual_failover_timeout.div_ceil(1000) as i64;
-        self.notify_of_maintenance(|core, _, push| {
+        self.notify_of_maintenance(|cluster, _, push| {
             if begins {
                 push.begin("FAILING_OVER", 2).integer(seconds);
             } else {
                 push.begin("FAILED_OVER", 1);
             }
-            core.write_shards(&mut push.reply);
+            write_shards(cluster, &mut push.reply);
         });
     }
 
-    fn write_shards(&self, reply: &mut Reply) {
-        reply.bulk(format!("[\"{}\"]", self.cluster.myself().shard_id).as_bytes());
-    }
-
-    /// Tells of slots that have left for other shards since the last look, or are on their way.
-    #[deprecated = "cluster: use cluster_node::notify_of_slot_moves(core, now)"]
-    pub fn notify_of_slot_moves(&mut self, now: u64) {
-        let (maintenance, cluster) = (&mut self.maintenance, &self.cluster);
-        if maintenance.clients.is_empty() || now < maintenance.next_look {
-            return;
-        }
-        maintenance.next_look = now + LOOK_MS;
-        let (myself, exports) = (cluster.myself(), &self.migration.exports);
-        if maintenance.slots == myself.slots && exports.is_empty() && !maintenance.migrating {
-            return;
-        }
-        let (mut affected, mut moved) = (SlotSet::default(), BTreeMap::<NodeIndex, SlotSet>::new());
-        for slot in std::mem::replace(&mut maintenance.slots, myself.slots.clone()).iter() {
-            match cluster.owner(slot) {
-                Owner::Node(to) if myself.master != Some(to) => _ = moved.entry(to).or_default().insert(slot),
-                Owner::Me if exports.holds_slot(slot) => {}
-                _ => continue,
-            }
-            affected.insert(slot);
-        }
-        let begins = !maintenance.migrating && !affected.is_empty();
-        let ends = !moved.is_empty() || (maintenance.migrating && affected.is_empty());
-        maintenance.migrating = moved.is_empty() && !affected.is_empty();
-        if begins {
-            let slots = ranges(&affected);
+    /// Tells what [`Maintenance::check_slots`] has found.
+    pub fn notify_of_slot_moves(&mut self, moves: SlotMoves) {
+        if let Some(slots) = moves.begun {
             self.notify_of_maintenance(|_, _, push| push.begin("SMIGRATING", 1).bulk(slots.as_bytes()));
         }
-        if ends {
-            let moved: Vec<_> = moved.iter().map(|(to, slots)| (*to, ranges(slots))).collect();
-            self.notify_of_maintenance(|core, transport, push| core.write_moves(&moved, transport, push));
-        }
-    }
-
-    fn write_moves(&self, moved: &[(NodeIndex, String)], transport: ClientTransport, push: &mut Push) {
-        let cluster = &self.cluster;
-        let address = |node: &Node| {
-            let (host, port) = cluster.endpoint(node, transport);
-            (!host.is_empty() && !host.contains([':', '?'])).then(|| format!("{host}:{port}"))
-        };
-        let moves: Vec<[String; 3]> = moved
-            .iter()
-            .filter_map(|(to, slots)| {
-                Some([address(cluster.myself())?, address(cluster.node(*to)?)?, slots.clone()])
-            })
-            .collect();
-        if moves.is_empty() {
-            return self.write_shards(push.begin("MIGRATED", 1));
-        }
-        let reply = push.begin("SMIGRATED", 1);
-        reply.array(moves.len());
-        for words in moves {
-            reply.array(words.len());
-            words.iter().for_each(|word| reply.bulk(word.as_bytes()));
+        if let Some(moved) = moves.ended {
+            self.notify_of_maintenance(|cluster, transport, push| {
+                write_moves(cluster, &moved, transport, push)
+            });
         }
     }
 
     /// Pushes what `write` writes for each client.
-    fn notify_of_maintenance(&mut self, write: impl Fn(&Core, ClientTransport, &mut Push)) {
+    fn notify_of_maintenance(&mut self, write: impl Fn(&Cluster, ClientTransport, &mut Push)) {
         let id = (random_u64() >> 12) as i64; // JavaScript's numbers have 53 bits.
-        for session in self.maintenance.clients.clone() {
+        for session in self.maintenance.clients.iter().copied() {
             let mut push = Push { id, reply: Reply::new(Proto::Resp3) };
             write(
-                self,
-                self.client_of(session).map(|client| client.transport()).unwrap_or_default(),
+                self.cluster,
+                self.clients.of(session).map(|client| client.transport()).unwrap_or_default(),
                 &mut push,
             );
-            self.push_to_client(session, |reply| {
+            Pusher::new(self.env, self.telemetry, self.clients).push_to_client(session, |reply| {
                 // After HELLO 2 the client would take it for a reply.
                 if reply.proto == Proto::Resp3 {
                     reply.append(&push.reply);
                 }
             });
         }
+    }
+}
+
+fn write_shards(cluster: &Cluster, reply: &mut Reply) {
+    reply.bulk(format!("[\"{}\"]", cluster.myself().shard_id).as_bytes());
+}
+
+fn write_moves(
+    cluster: &Cluster,
+    moved: &[(NodeIndex, String)],
+    transport: ClientTransport,
+    push: &mut Push,
+) {
+    let address = |node: &Node| {
+        let (host, port) = cluster.endpoint(node, transport);
+        (!host.is_empty() && !host.contains([':', '?'])).then(|| format!("{host}:{port}"))
+    };
+    let moves: Vec<[String; 3]> = moved
+        .iter()
+        .filter_map(|(to, slots)| {
+            Some([address(cluster.myself())?, address(cluster.node(*to)?)?, slots.clone()])
+        })
+        .collect();
+    if moves.is_empty() {
+        return write_shards(cluster, push.begin("MIGRATED", 1));
+    }
+    let reply = push.begin("SMIGRATED", 1);
+    reply.array(moves.len());
+    for words in moves {
+        reply.array(words.len());
+        words.iter().for_each(|word| reply.bulk(word.as_bytes()));
     }
 }
 

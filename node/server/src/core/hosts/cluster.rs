@@ -1,12 +1,52 @@
 //! What the core does for the subjects around `cluster`.
 
-use base::NodeId;
-use commands::ExpiredKeys;
+use base::{NodeId, Slot};
+use commands::{CommandResult, ExpiredKeys};
+use resp::Reply;
 
+use crate::cluster_node::handlers::{ChangeHost, finish_set_slot};
 use crate::cluster_node::nodes_file_state::HeldMessage;
 use crate::core::Core;
 use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
+use crate::process::session::SessionId;
+use crate::replication::handlers::ReplicaofHost;
+use crate::replication::{ApplyHost, LinkHost, WaitHost};
+use crate::{migration, replication};
+
+impl ChangeHost for Core {
+    fn hand_over_slot(&mut self, slot: Slot, to: u16) -> CommandResult {
+        migration::hand_over(self, &[slot], to)
+    }
+
+    fn restart_replication(&mut self) {
+        replication::reconnect(self);
+    }
+}
+
+impl WaitHost for Core {
+    fn finish_set_slot(&mut self, words: &[String], session: SessionId) -> CommandResult {
+        finish_set_slot(self, words, session)
+    }
+
+    fn answer_wait_part(&mut self, session: SessionId, reply_seq: u32, reply: &Reply) {
+        self.answer(session, reply_seq, reply);
+    }
+}
+
+impl ApplyHost for Core {
+    fn finish_killed_script(&mut self) {
+        self.end_killed_script();
+    }
+}
+
+impl LinkHost for Core {}
+
+impl ReplicaofHost for Core {
+    fn follow_standalone(&mut self, address: Option<(String, u16)>) -> CommandResult {
+        self.set_source(address)
+    }
+}
 
 impl Core {
     /// Must be called after each change of the cluster state: applies its effects, ends waits that became hopeless, and
