@@ -5,7 +5,7 @@
 
 use base::{NodeId, Slot, key_slot};
 use cluster::{Cluster, Keys, Owner};
-use commands::table::{Run, ServerCommand};
+use commands::table::{CrossCore, Run, ServerCommand};
 use commands::{CommandResult, Error, error};
 use resp::{Reply, parse_integer};
 use store::{Databases, Keyspace};
@@ -107,14 +107,9 @@ pub fn change(host: &mut impl ChangeHost, call: &mut Call<'_>) -> CommandResult 
 fn run_change(host: &mut impl ChangeHost, call: &mut Call<'_>) -> CommandResult {
     // On the ingress port any core may have accepted the connection. A command such as RESET or FORGET must not hit a
     // random core, so only commands that may run on any core are allowed.
-    let of_any = matches!(
-        call.kind,
-        ServerCommand::ClusterCountFailureReports
-            | ServerCommand::ClusterMeet
-            | ServerCommand::ClusterSaveconfig
-    );
+    let is_for_one_node = call.command.cross_core == CrossCore::OwnPort;
     let mut admin = host.cluster_admin();
-    if call.client.is_ingress() && admin.mesh.cores() > 1 && !of_any {
+    if call.client.is_ingress() && admin.mesh.cores() > 1 && is_for_one_node {
         return Err(NOT_ON_INGRESS);
     }
     let words: Vec<_> = call.args[1..].iter().map(|word| String::from_utf8_lossy(word)).collect();

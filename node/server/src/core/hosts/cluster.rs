@@ -5,14 +5,13 @@ use commands::{CommandResult, ExpiredKeys};
 use resp::Reply;
 
 use crate::cluster_node::handlers::{ChangeHost, finish_set_slot};
-use crate::cluster_node::nodes_file_state::HeldMessage;
+use crate::cluster_node::nodes_file::HasNodesWriter;
 use crate::core::Core;
 use crate::mesh::message::Message;
-use crate::mesh::sized_message::SizedMessage;
 use crate::process::session::SessionId;
 use crate::replication::handlers::ReplicaofHost;
 use crate::replication::{ApplyHost, LinkHost, WaitHost};
-use crate::{migration, replication};
+use crate::{blocking, migration, replication};
 
 impl ChangeHost for Core {
     fn hand_over_slot(&mut self, slot: Slot, to: u16) -> CommandResult {
@@ -53,14 +52,12 @@ impl Core {
     /// tells siblings if this node has a new ID.
     pub fn cluster_changed(&mut self) {
         self.apply_cluster_effects();
-        self.end_hopeless_waits();
-        self.blocked.retry_spread(|slot| !self.cluster.is_ok() || !self.cluster.serves(slot));
+        blocking::end_hopeless_waits(self);
         let id: NodeId = self.cluster.my_id();
-        let own = usize::from(self.env.index());
-        if self.mesh.node_ids[own] != id {
-            self.mesh.node_ids[own] = id;
+        if self.mesh.node_id(self.env.index()) != id {
+            self.mesh.set_node_id(self.env.index(), id);
             for core in self.mesh.siblings() {
-                self.send_when_saved(HeldMessage::Message(core, SizedMessage::new(|| Message::Identity(id))));
+                self.nodes_writer().send_when_saved(core, || Message::Identity(id));
             }
             self.announce_siblings();
         }
@@ -68,10 +65,10 @@ impl Core {
 
     /// Updates how expired keys are treated, after a change of role or pause.
     pub fn update_expired_keys_mode(&mut self) {
-        let keeps = self.data.is_imported
+        let keeps = self.data.is_imported()
             || self.replication.is_replica()
             || self.pause.until_ms(self.env.now_ms()).is_some();
-        self.data.settings.expired_keys = if keeps { ExpiredKeys::Hide } else { ExpiredKeys::Delete };
+        self.data.set_expired_keys(if keeps { ExpiredKeys::Hide } else { ExpiredKeys::Delete });
     }
 
     /// Tells the cluster state machine how far replication has come.
