@@ -17,6 +17,8 @@
 //! - `session`: how cores refer to one another's clients.
 
 pub mod descriptors;
+mod location;
+mod logging;
 #[deprecated = "storage: use storage::rdb::dumps"]
 pub mod dumps {
     pub use crate::storage::rdb::dumps::{Holding, moved_name, sync_folder_of};
@@ -44,16 +46,15 @@ pub mod supervisor;
 pub mod users;
 
 use std::ops::Range;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 
 use acl::Users;
 use cluster::ProcessId;
-use config::{Config, LogFormat, LogLevel, LogTimestamp, SharedConfig};
+use config::{Config, SharedConfig};
 use runtime::clock::SteadyClock;
 use runtime::lead::{CoreThreads, Lead};
-use runtime::log::{self, Level, warning};
 use runtime::{clock, executor};
 
 use crate::process::import::Import;
@@ -63,6 +64,9 @@ use crate::process::users::SharedUsers;
 use crate::shutdown::Shutdown;
 use crate::storage::rdb::dumps::Dumps;
 use crate::telemetry::commandlog::LogReason;
+
+pub use location::CoreLocation;
+pub use logging::{configure_log, fatal};
 
 /// The signal with which a core wakes up the main thread.
 pub const WAKE_MAIN_SIGNAL: libc::c_int = libc::SIGUSR2;
@@ -126,59 +130,6 @@ pub struct Process {
     stopping: AtomicBool,
     /// The number of cores that are still loading their data.
     loading: AtomicUsize,
-}
-
-/// Where a core runs, and what other threads may read or change of it.
-pub struct CoreLocation {
-    /// Its bus port.
-    #[deprecated = "storage: use location.bus_port()"]
-    pub bus_port: u16,
-    /// Name of its folder in `dir`; `None` if the core uses `dir` itself.
-    #[deprecated = "storage: use location.folder_name()"]
-    pub folder: Option<String>,
-    /// The CPU it is pinned to, if any.
-    #[deprecated = "storage: use location.cpu()"]
-    pub cpu: Option<usize>,
-    /// Wakes the core up when written to.
-    #[deprecated = "storage: use location.event_fd()"]
-    pub event_fd: OwnedFd,
-    /// Bytes that it holds and that count towards `maxmemory`, as it last reported.
-    held_bytes: AtomicI64,
-    /// Whether HOTKEYS tracks its keys; see [`Process::claim_tracking`].
-    tracks_keys: AtomicBool,
-}
-
-impl CoreLocation {
-    /// The location of a core that has not started yet.
-    pub fn new(bus_port: u16, folder: Option<String>, cpu: Option<usize>, event_fd: OwnedFd) -> CoreLocation {
-        let (held_bytes, tracks_keys) = Default::default();
-        CoreLocation { bus_port, folder, cpu, event_fd, held_bytes, tracks_keys }
-    }
-
-    /// Its bus port.
-    pub fn bus_port(&self) -> u16 {
-        self.bus_port
-    }
-
-    /// The name of its folder in `dir`; `None` if the core uses `dir` itself.
-    pub fn folder_name(&self) -> Option<&String> {
-        self.folder.as_ref()
-    }
-
-    /// The CPU that it is pinned to, if any.
-    pub fn cpu(&self) -> Option<usize> {
-        self.cpu
-    }
-
-    /// The descriptor that wakes the core up when it is written to.
-    pub fn event_fd(&self) -> &OwnedFd {
-        &self.event_fd
-    }
-
-    /// Ends the claim of [`Process::claim_tracking`].
-    pub fn release_tracking(&self) {
-        self.tracks_keys.store(false, Ordering::Relaxed);
-    }
 }
 
 impl Process {
@@ -416,6 +367,19 @@ impl Process {
         self.cores.iter().any(|core| core.tracks_keys.load(Ordering::Relaxed))
     }
 
+    /// Publishes the bytes that `core` holds and that count towards `maxmemory`.
+    pub fn publish_memory(&self, core: u16, bytes: i64) {
+        let before = self.cores[usize::from(core)].held_bytes.swap(bytes, Ordering::Relaxed);
+        self.held_bytes.fetch_add(bytes - before, Ordering::Relaxed);
+    }
+
+    /// The sum of what the siblings of `core` last published.
+    #[inline]
+    pub fn memory_of_siblings(&self, core: u16) -> i64 {
+        self.held_bytes.load(Ordering::Relaxed)
+            - self.cores[usize::from(core)].held_bytes.load(Ordering::Relaxed)
+    }
+
     /// Wakes the main thread up, so that it sees a change in the shared state.
     pub fn wake_main_thread(&self) {
         // SAFETY: takes no pointers; the main thread waits for this signal, and all others block it.
@@ -429,38 +393,6 @@ fn count(counter: &AtomicUsize, is_added: bool) {
     } else {
         counter.fetch_sub(1, Ordering::Relaxed)
     };
-}
-
-/// Logs `text` and ends the process at once, for errors after which the server cannot continue.
-pub fn fatal(text: &str) -> ! {
-    warning!("{text}");
-    std::process::exit(1)
-}
-
-/// Applies the directives of the log.
-pub fn configure_log(config: &Config) {
-    let general = &config.general;
-    let format = match general.log_format {
-        LogFormat::Legacy => log::Format::Legacy,
-        LogFormat::Logfmt => log::Format::Logfmt,
-        LogFormat::Json => log::Format::Json,
-    };
-    let timestamp = match general.log_timestamp_format {
-        LogTimestamp::Legacy => log::Timestamp::Legacy,
-        LogTimestamp::Iso8601 => log::Timestamp::Iso8601,
-        LogTimestamp::Milliseconds => log::Timestamp::Milliseconds,
-    };
-    log::configure(level(general.loglevel), log::Output { file: general.logfile.clone(), format, timestamp });
-}
-
-/// The log level for a `loglevel` directive.
-fn level(level: LogLevel) -> Level {
-    match level {
-        LogLevel::Debug => Level::Debug,
-        LogLevel::Verbose => Level::Verbose,
-        LogLevel::Notice => Level::Notice,
-        LogLevel::Warning | LogLevel::Nothing => Level::Warning,
-    }
 }
 
 /// Returns 64 random bits from the kernel.
@@ -477,18 +409,3 @@ pub fn random_u64() -> u64 {
 /// wants 7.4 for its cache. Version 8 would promise the modules that Redis ships, and from 8.4 on `redis-cli` would move
 /// slots by a protocol between nodes that only Redis speaks.
 pub const REDIS_VERSION: &str = "7.4.0";
-
-impl Process {
-    /// Publishes the bytes that `core` holds and that count towards `maxmemory`.
-    pub fn publish_memory(&self, core: u16, bytes: i64) {
-        let before = self.cores[usize::from(core)].held_bytes.swap(bytes, Ordering::Relaxed);
-        self.held_bytes.fetch_add(bytes - before, Ordering::Relaxed);
-    }
-
-    /// The sum of what the siblings of `core` last published.
-    #[inline]
-    pub fn memory_of_siblings(&self, core: u16) -> i64 {
-        self.held_bytes.load(Ordering::Relaxed)
-            - self.cores[usize::from(core)].held_bytes.load(Ordering::Relaxed)
-    }
-}

@@ -1,0 +1,57 @@
+//! Where a core runs, and what other threads may read or change of it.
+
+use std::os::fd::OwnedFd;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+
+/// Where a core runs, and what other threads may read or change of it.
+pub struct CoreLocation {
+    /// Its bus port.
+    #[deprecated = "storage: use location.bus_port()"]
+    pub bus_port: u16,
+    /// Name of its folder in `dir`; `None` if the core uses `dir` itself.
+    #[deprecated = "storage: use location.folder_name()"]
+    pub folder: Option<String>,
+    /// The CPU it is pinned to, if any.
+    #[deprecated = "storage: use location.cpu()"]
+    pub cpu: Option<usize>,
+    /// Wakes the core up when written to.
+    #[deprecated = "storage: use location.event_fd()"]
+    pub event_fd: OwnedFd,
+    /// Bytes that it holds and that count towards `maxmemory`, as it last reported.
+    pub(super) held_bytes: AtomicI64,
+    /// Whether HOTKEYS tracks its keys; see [`Process::claim_tracking`](super::Process::claim_tracking).
+    pub(super) tracks_keys: AtomicBool,
+}
+
+impl CoreLocation {
+    /// The location of a core that has not started yet.
+    pub fn new(bus_port: u16, folder: Option<String>, cpu: Option<usize>, event_fd: OwnedFd) -> CoreLocation {
+        let (held_bytes, tracks_keys) = Default::default();
+        CoreLocation { bus_port, folder, cpu, event_fd, held_bytes, tracks_keys }
+    }
+
+    /// Its bus port.
+    pub fn bus_port(&self) -> u16 {
+        self.bus_port
+    }
+
+    /// The name of its folder in `dir`; `None` if the core uses `dir` itself.
+    pub fn folder_name(&self) -> Option<&String> {
+        self.folder.as_ref()
+    }
+
+    /// The CPU that it is pinned to, if any.
+    pub fn cpu(&self) -> Option<usize> {
+        self.cpu
+    }
+
+    /// The descriptor that wakes the core up when it is written to.
+    pub fn event_fd(&self) -> &OwnedFd {
+        &self.event_fd
+    }
+
+    /// Ends the claim of [`Process::claim_tracking`](super::Process::claim_tracking).
+    pub fn release_tracking(&self) {
+        self.tracks_keys.store(false, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,36 @@
+//! The settings of the log, and the last line before a fatal exit.
+
+use config::{Config, LogFormat, LogLevel, LogTimestamp};
+use runtime::log::{self, Level, warning};
+
+/// Logs `text` and ends the process at once, for errors after which the server cannot continue.
+pub fn fatal(text: &str) -> ! {
+    warning!("{text}");
+    std::process::exit(1)
+}
+
+/// Applies the directives of the log.
+pub fn configure_log(config: &Config) {
+    let general = &config.general;
+    let format = match general.log_format {
+        LogFormat::Legacy => log::Format::Legacy,
+        LogFormat::Logfmt => log::Format::Logfmt,
+        LogFormat::Json => log::Format::Json,
+    };
+    let timestamp = match general.log_timestamp_format {
+        LogTimestamp::Legacy => log::Timestamp::Legacy,
+        LogTimestamp::Iso8601 => log::Timestamp::Iso8601,
+        LogTimestamp::Milliseconds => log::Timestamp::Milliseconds,
+    };
+    log::configure(level(general.loglevel), log::Output { file: general.logfile.clone(), format, timestamp });
+}
+
+/// The log level for a `loglevel` directive.
+fn level(level: LogLevel) -> Level {
+    match level {
+        LogLevel::Debug => Level::Debug,
+        LogLevel::Verbose => Level::Verbose,
+        LogLevel::Notice => Level::Notice,
+        LogLevel::Warning | LogLevel::Nothing => Level::Warning,
+    }
+}
