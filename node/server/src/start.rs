@@ -59,10 +59,10 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
         Cores::Auto => executor::usable_cpus().max(resize::stored_cores(&config).min(cpus.len())),
         Cores::Count(count) => usize::from(count),
     };
-    announce(count);
+    log_version(count);
     supervisor::open(config.general.supervised);
-    let machine = host_warnings::warnings(&config, count, cpus);
-    warnings.iter().chain(&machine).for_each(|warning| warning!("{warning}"));
+    let host = host_warnings::warnings(&config, count, cpus);
+    warnings.iter().chain(&host).for_each(|warning| warning!("{warning}"));
     std::env::set_current_dir(&config.general.dir)
         .map_err(|e| format!("Can't chdir to '{}': {e}", config.general.dir))?;
     let users = users::at_start(&config, users, names_users)?;
@@ -75,25 +75,25 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     shutdown::block_signals();
     first_start::finish_interrupted(config.general.dir.as_ref())?;
     let gone = resize::fit_folders(&config, count)?;
-    let places = assign_cores(&config, count, cpus)?;
-    let mut clusters = cluster_state::load_clusters(&config, &places)?;
+    let locations = assign_cores(&config, count, cpus)?;
+    let mut clusters = cluster_state::load_clusters(&config, &locations)?;
     resize::forget(&mut clusters, &gone);
     let nodes = clusters.iter().map(|cluster| cluster.nodes().count()).max().unwrap_or(0);
     let config = descriptors::raise_limit(config, count, nodes);
     let listeners = Listeners::open(&config, count)?;
-    let seeds = prepare_cores(&config, &places, clusters)?;
-    folders::unread::review(&config, &places)?;
+    let setups = prepare_cores(&config, &locations, clusters)?;
+    folders::unread::review(&config, &locations)?;
     cluster_state::save_new_cores(
         &config,
-        &places,
-        &seeds.iter().map(|setup| &setup.cluster).collect::<Vec<_>>(),
+        &locations,
+        &setups.iter().map(|setup| &setup.cluster).collect::<Vec<_>>(),
     )?;
     let ingress_port = config.ingress_port();
     let process =
-        Arc::new(Process::new(random_id(), file, ingress_port, listeners, config.clone(), users, places));
+        Arc::new(Process::new(random_id(), file, ingress_port, listeners, config.clone(), users, locations));
     write_pid_file(&config)?;
     notice!("Server initialized");
-    let running = start_cores(&process, &config, seeds)?;
+    let running = start_cores(&process, &config, setups)?;
     // The main thread allocated this memory, but the cores use and free it.
     allocator::move_to_shared(allocator::held_bytes());
     process.listeners().begin();
@@ -124,7 +124,7 @@ fn disable_huge_pages() {
     }
 }
 
-fn announce(count: usize) {
+fn log_version(count: usize) {
     notice!("Ringmaster is starting");
     notice!("Ringmaster version={}, cores={count}, PID: {}", env!("CARGO_PKG_VERSION"), std::process::id());
 }
@@ -179,24 +179,24 @@ struct CoreSetup {
 /// Connects the cores with each other, and opens the ports of the cluster bus and of the metrics.
 fn prepare_cores(
     config: &Config,
-    places: &[CoreLocation],
+    locations: &[CoreLocation],
     clusters: Vec<Cluster>,
 ) -> Result<Vec<CoreSetup>, String> {
-    let meshes = mesh::connect_cores(places.len());
-    let mut seeds = Vec::new();
-    for ((i, (place, cluster)), mesh) in places.iter().zip(clusters).enumerate().zip(meshes) {
+    let meshes = mesh::connect_cores(locations.len());
+    let mut setups = Vec::new();
+    for ((i, (location, cluster)), mesh) in locations.iter().zip(clusters).enumerate().zip(meshes) {
         let options = listen::Options::new(config);
         let (mut bus, mut metrics) = (Vec::new(), Vec::new());
         if config.main_port() != 0 {
-            bus = listen::listen_tcp(place.bus_port(), &options)?;
+            bus = listen::listen_tcp(location.bus_port(), &options)?;
         }
         if i == 0 && config.ringmaster.metrics_port != 0 {
             let options = listen::Options { bind: &config.ringmaster.metrics_bind, ..options };
             metrics = listen::listen_tcp(config.ringmaster.metrics_port, &options)?;
         }
-        seeds.push(CoreSetup { cluster, mesh, bus, metrics });
+        setups.push(CoreSetup { cluster, mesh, bus, metrics });
     }
-    Ok(seeds)
+    Ok(setups)
 }
 
 fn random_id() -> String {
@@ -217,13 +217,13 @@ fn write_pid_file(config: &Config) -> Result<(), String> {
 fn start_cores(
     process: &Arc<Process>,
     config: &Config,
-    seeds: Vec<CoreSetup>,
+    setups: Vec<CoreSetup>,
 ) -> Result<Vec<executor::Running>, String> {
     store::hash::set_hash_seed(random_u64());
-    let ids: Vec<NodeId> = seeds.iter().map(|setup| setup.cluster.my_id()).collect();
+    let ids: Vec<NodeId> = setups.iter().map(|setup| setup.cluster.my_id()).collect();
     let (report, reports) = channel();
     let mut running = Vec::new();
-    for (i, setup) in seeds.into_iter().enumerate() {
+    for (i, setup) in setups.into_iter().enumerate() {
         let (process, config, ids, report) = (process.clone(), config.clone(), ids.clone(), report.clone());
         let cpu = process.cores()[i].cpu();
         let main = move || core_main(i as u16, process, config, ids, setup, report);
@@ -247,10 +247,9 @@ fn core_main(
     if process.core_count() > 1 {
         log::set_core(index);
     }
-    let place = &process.cores()[usize::from(index)];
-    let built = build(place, &setup.mesh);
-    let ring = match built {
-        Ok(built) => built,
+    let location = &process.cores()[usize::from(index)];
+    let ring = match open_ring(location, &setup.mesh) {
+        Ok(ring) => ring,
         Err(e) => return drop(report.send(Err(ring::explain(&e, process.core_count())))),
     };
     let core = Core::new(index, process.clone(), config, ids, setup.cluster, setup.mesh);
@@ -266,7 +265,7 @@ fn core_main(
     core.borrow_mut().announce_siblings();
     core.borrow_mut().run_cluster_timers();
     executor::spawn_local(cron::run(core.clone()));
-    executor::spawn_local(read_data(core.clone()));
+    executor::spawn_local(load_and_serve(core.clone()));
     if index == 0 {
         executor::spawn_local(probes::feed_watchdog(core.clone()));
     }
@@ -281,7 +280,7 @@ fn core_main(
 }
 
 /// Loads a core's data from its files. The last core to finish logs that the server is ready.
-async fn read_data(core: Rc<RefCell<Core>>) {
+async fn load_and_serve(core: Rc<RefCell<Core>>) {
     let had_files = storage::load_data(&core).await;
     let (is_last, imports) = {
         let core = &mut *core.borrow_mut();
@@ -293,7 +292,7 @@ async fn read_data(core: Rc<RefCell<Core>>) {
         } else {
             core.loading.end()
         }
-        // A log may hold writes that no replica has got.
+        // An AOF may hold writes that no replica has got.
         if !imports && !core.env.config().persistence.appendonly {
             let (offset, now) = (core.replication.facts().offset, core.env.bus_now());
             core.cluster.snapshot_loaded(offset, now);
@@ -314,9 +313,9 @@ async fn read_data(core: Rc<RefCell<Core>>) {
     }
 }
 
-fn build(place: &CoreLocation, mesh: &Mesh) -> io::Result<ClientRing> {
+fn open_ring(location: &CoreLocation, mesh: &Mesh) -> io::Result<ClientRing> {
     let ring = ring::retry_enomem(ClientRing::new)?;
     mesh.open(&ring);
-    executor::init(place.event_fd())?;
+    executor::init(location.event_fd())?;
     Ok(ring)
 }

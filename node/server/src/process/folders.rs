@@ -11,16 +11,17 @@ use crate::process::CoreLocation;
 /// Name of the cluster state file of a core that has its own folder.
 pub const OWN_FOLDER_CONFIG: &str = "nodes.conf";
 
-/// The folder of the core at `place`.
-pub fn folder(config: &Config, place: &CoreLocation) -> PathBuf {
+/// The folder of the core at `location`.
+pub fn folder(config: &Config, location: &CoreLocation) -> PathBuf {
     let dir = PathBuf::from(&config.general.dir);
-    place.folder.as_ref().map_or(dir.clone(), |name| dir.join(name))
+    location.folder.as_ref().map_or(dir.clone(), |name| dir.join(name))
 }
 
-/// The cluster state file of the core at `place`.
-pub fn cluster_file(config: &Config, place: &CoreLocation) -> PathBuf {
-    let name = if place.folder.is_none() { config.cluster.config_file.as_str() } else { OWN_FOLDER_CONFIG };
-    folder(config, place).join(name)
+/// The cluster state file of the core at `location`.
+pub fn cluster_file(config: &Config, location: &CoreLocation) -> PathBuf {
+    let name =
+        if location.folder.is_none() { config.cluster.config_file.as_str() } else { OWN_FOLDER_CONFIG };
+    folder(config, location).join(name)
 }
 
 /// Opens the folder `dir` and locks it until it is closed: several processes may share it, and start together.

@@ -122,11 +122,11 @@ fn listen_address(name: &str, port: u16, options: &Options<'_>) -> io::Result<So
     Ok(socket)
 }
 
-fn retry_while_in_use(patience: Duration, attempt: impl Fn() -> io::Result<()>) -> io::Result<()> {
+fn retry_while_in_use(retry_time: Duration, attempt: impl Fn() -> io::Result<()>) -> io::Result<()> {
     let start = Instant::now();
     loop {
         match attempt() {
-            Err(e) if e.kind() == io::ErrorKind::AddrInUse && start.elapsed() < patience => {
+            Err(e) if e.kind() == io::ErrorKind::AddrInUse && start.elapsed() < retry_time => {
                 std::thread::sleep(Duration::from_millis(20));
             }
             result => return result,
@@ -142,7 +142,7 @@ pub fn listen_unix(path: &Path, permissions: u32, backlog: i32) -> Result<OwnedF
     let listen = || -> io::Result<Socket> {
         let address = SockAddr::unix(path)?;
         // Two processes that start together must not both find the path unused.
-        let _turn = std::path::absolute(path)?.parent().map(folders::lock_briefly);
+        let _lock = std::path::absolute(path)?.parent().map(folders::lock_briefly);
         retry_while_in_use(PORT_RETRY_TIME, || check_unused(&address))?;
         let _ = std::fs::remove_file(path);
         let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;

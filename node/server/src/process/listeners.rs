@@ -183,7 +183,7 @@ fn listen(
     config: &Config,
     ports: &[&'static Port],
     cores: usize,
-    patience: Duration,
+    retry_time: Duration,
 ) -> Result<Vec<Vec<Listener>>, String> {
     let mut all = Vec::new();
     for core in 0..cores {
@@ -195,7 +195,7 @@ fn listen(
                 0 => Sharing::First,
                 _ => Sharing::Further,
             };
-            let options = Options { sharing, retry_time: patience, ..Options::new(config) };
+            let options = Options { sharing, retry_time, ..Options::new(config) };
             let sockets = listen_tcp(number, &options)?.into_iter();
             of_core.extend(sockets.map(|fd| Listener { port, listener: Arc::new(fd) }));
         }

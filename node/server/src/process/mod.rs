@@ -288,7 +288,7 @@ impl Process {
     /// Whether a shutdown was requested and not cancelled.
     #[inline]
     pub fn is_shutdown_requested(&self) -> bool {
-        self.shutdown.is_asked()
+        self.shutdown.is_requested()
     }
 
     /// Whether any core holds back writes or may do so soon.

@@ -82,13 +82,13 @@ pub fn nth_port(first: u16, core: usize) -> u16 {
     if first == 0 { 0 } else { first + core as u16 }
 }
 
-/// The settings of the cluster state machine, for core `core` at `place`.
-pub fn cluster_config(config: &Config, core: usize, place: &CoreLocation) -> cluster::Config {
+/// The settings of the cluster state machine, for core `core` at `location`.
+pub fn cluster_config(config: &Config, core: usize, location: &CoreLocation) -> cluster::Config {
     let c = &config.cluster;
     cluster::Config {
         port: nth_port(config.network.port, core),
         tls_port: nth_port(config.tls.port, core),
-        bus_port: place.bus_port,
+        bus_port: location.bus_port,
         tls_cluster: config.tls.cluster,
         tls_replication: config.tls.replication,
         announce_ip: (!c.announce_ip.is_empty()).then(|| c.announce_ip.clone()),

@@ -68,7 +68,7 @@ pub fn advance(host: &mut (impl PauseHost + StoreHost + AbortHost + HasMesh)) {
 }
 
 fn take_step(host: &mut (impl PauseHost + StoreHost + AbortHost + HasMesh)) {
-    let requested = host.env().process().shutdown().asked();
+    let requested = host.env().process().shutdown().requested();
     if requested.is_some() {
         cancel_imports(host);
     }

@@ -40,16 +40,16 @@ pub fn wait_for_shutdown(process: &Process) {
         match next_signal() {
             WAKE_MAIN_SIGNAL => {}
             libc::SIGUSR1 => process.reload().request(),
-            libc::SIGINT if process.shutdown().is_asked() => {
+            libc::SIGINT if process.shutdown().is_requested() => {
                 fatal("You insist... exiting now.");
             }
             signal => {
-                let (name, wish) = match signal {
+                let (name, request) = match signal {
                     libc::SIGINT => ("SIGINT", ShutdownRequest::Interrupt),
                     _ => ("SIGTERM", ShutdownRequest::Terminate),
                 };
                 notice!("Received {name} scheduling shutdown...");
-                process.shutdown().request(wish);
+                process.shutdown().request(request);
                 process.wake_cores();
             }
         }

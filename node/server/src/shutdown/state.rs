@@ -38,13 +38,13 @@ impl ShutdownRequest {
 /// The state of a shutdown that all cores share. Each event loop iteration reads only the atomic; the lock is taken
 /// while a shutdown is in progress.
 pub struct Shutdown {
-    is_asked: AtomicBool,
+    is_requested: AtomicBool,
     state: Mutex<State>,
 }
 
 struct State {
     /// The number of this shutdown. Reports for an earlier one are ignored.
-    round: u64,
+    attempt: u64,
     request: Option<ShutdownRequest>,
     cores: usize,
     paused: usize,
@@ -66,8 +66,8 @@ pub enum Outcome {
 impl Shutdown {
     /// The state of a process with `cores` cores, without a shutdown.
     pub fn new(cores: usize) -> Shutdown {
-        let state = State { round: 0, request: None, cores, paused: 0, ready: 0, failed: false };
-        Shutdown { is_asked: AtomicBool::new(false), state: Mutex::new(state) }
+        let state = State { attempt: 0, request: None, cores, paused: 0, ready: 0, failed: false };
+        Shutdown { is_requested: AtomicBool::new(false), state: Mutex::new(state) }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -76,17 +76,24 @@ impl Shutdown {
 
     /// Whether a shutdown was requested.
     #[inline]
+    #[deprecated = "storage: use process.is_shutdown_requested()"]
     pub fn is_asked(&self) -> bool {
-        self.is_asked.load(Ordering::Relaxed)
+        self.is_requested()
+    }
+
+    /// Whether a shutdown was requested.
+    #[inline]
+    pub fn is_requested(&self) -> bool {
+        self.is_requested.load(Ordering::Relaxed)
     }
 
     /// Requests a shutdown. If one is in progress, it continues unchanged.
     pub fn request(&self, request: ShutdownRequest) {
         let mut state = self.state();
         if state.request.is_none() {
-            let (round, cores) = (state.round + 1, state.cores);
-            *state = State { round, request: Some(request), cores, paused: 0, ready: 0, failed: false };
-            self.is_asked.store(true, Ordering::Relaxed);
+            let (attempt, cores) = (state.attempt + 1, state.cores);
+            *state = State { attempt, request: Some(request), cores, paused: 0, ready: 0, failed: false };
+            self.is_requested.store(true, Ordering::Relaxed);
         }
     }
 
@@ -97,32 +104,32 @@ impl Shutdown {
             return false;
         }
         // Under the lock: a request that comes next must stay noted.
-        self.is_asked.store(false, Ordering::Relaxed);
+        self.is_requested.store(false, Ordering::Relaxed);
         state.request.take().is_some()
     }
 
-    pub(super) fn asked(&self) -> Option<(u64, ShutdownRequest)> {
+    pub(super) fn requested(&self) -> Option<(u64, ShutdownRequest)> {
         let state = self.state();
-        Some((state.round, state.request?))
+        Some((state.attempt, state.request?))
     }
 
     /// Notes that a core has paused its writes.
-    pub(super) fn report_paused(&self, round: u64) {
+    pub(super) fn report_paused(&self, attempt: u64) {
         let mut state = self.state();
-        state.paused += usize::from(state.round == round);
+        state.paused += usize::from(state.attempt == attempt);
     }
 
-    pub(super) fn all_paused(&self, round: u64) -> bool {
+    pub(super) fn all_paused(&self, attempt: u64) -> bool {
         let state = self.state();
-        state.round == round && state.paused == state.cores
+        state.attempt == attempt && state.paused == state.cores
     }
 
     /// Notes that a core is ready to stop, or that it cannot save its data.
-    pub(super) fn report_ready(&self, round: u64, may_go: bool) {
+    pub(super) fn report_ready(&self, attempt: u64, can_exit: bool) {
         let mut state = self.state();
-        if state.round == round {
+        if state.attempt == attempt {
             state.ready += 1;
-            state.failed |= !may_go;
+            state.failed |= !can_exit;
         }
     }
 
@@ -221,7 +228,7 @@ impl CoreShutdown {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Plan {
     /// The number of this shutdown.
-    pub(super) round: u64,
+    pub(super) attempt: u64,
     pub(super) flags: u32,
     /// The core waits for its replicas until then; Unix time in ms.
     pub(super) until_ms: u64,
@@ -240,7 +247,7 @@ pub enum Step {
     #[default]
     None,
     /// This core waits until `step_end_ms` at most for the new owners of slots that it has given away.
-    EndingMoves { plan: Plan, step_end_ms: u64 },
+    EndingMigrations { plan: Plan, step_end_ms: u64 },
     /// This master waits until `step_end_ms` at most for a replica to take over.
     FailingOver { plan: Plan, step_end_ms: u64 },
     /// A replica has taken over. This core sends its clients there until `step_end_ms`.
@@ -257,7 +264,7 @@ impl Step {
     pub(super) fn plan(self) -> Option<Plan> {
         match self {
             Step::None => None,
-            Step::EndingMoves { plan, .. }
+            Step::EndingMigrations { plan, .. }
             | Step::FailingOver { plan, .. }
             | Step::Redirecting { plan, .. }
             | Step::Paused(plan)

@@ -51,10 +51,10 @@ impl Steps<'_> {
         let (step, now_ms) = (self.shutdown.step(), self.env.now_ms());
         match step {
             Step::None => self.begin(requested?),
-            _ if requested.map(|(round, _)| round) != step.plan().map(|plan| plan.round) => {
+            _ if requested.map(|(attempt, _)| attempt) != step.plan().map(|plan| plan.attempt) => {
                 return Some(Action::Cancel);
             }
-            Step::EndingMoves { plan, step_end_ms } => {
+            Step::EndingMigrations { plan, step_end_ms } => {
                 if now_ms >= step_end_ms || !self.migration.has_granted_export() {
                     return self.leave_cluster(plan);
                 }
@@ -74,7 +74,7 @@ impl Steps<'_> {
             }
             Step::Paused(plan) => {
                 // What other cores sent before they paused is processed in the next iteration.
-                if self.env.process().shutdown().all_paused(plan.round) {
+                if self.env.process().shutdown().all_paused(plan.attempt) {
                     self.shutdown.enter(Step::AllPaused(plan));
                     self.scheduler.keep_awake();
                 }
@@ -94,7 +94,7 @@ impl Steps<'_> {
     }
 
     /// Cancels the exports.
-    fn begin(&mut self, (round, request): (u64, ShutdownRequest)) {
+    fn begin(&mut self, (attempt, request): (u64, ShutdownRequest)) {
         let (config, now_ms) = (self.env.config(), self.env.now_ms());
         let mut flags = request.flags(config);
         if self.loading.is_loading() {
@@ -104,7 +104,7 @@ impl Steps<'_> {
         let until_ms = if flags & flag::NOW != 0 { 0 } else { now_ms + timeout_ms };
         let step_end_ms = now_ms + config.cluster.manual_failover_timeout;
         self.migration.cancel_exports();
-        self.shutdown.enter(Step::EndingMoves { plan: Plan { round, flags, until_ms }, step_end_ms });
+        self.shutdown.enter(Step::EndingMigrations { plan: Plan { attempt, flags, until_ms }, step_end_ms });
         self.scheduler.keep_awake();
     }
 
@@ -146,7 +146,7 @@ impl Steps<'_> {
     /// Tells the other cores that this one has paused its writes.
     pub fn report_paused(&mut self, plan: Plan) {
         self.shutdown.enter(Step::Paused(plan));
-        self.env.process().shutdown().report_paused(plan.round);
+        self.env.process().shutdown().report_paused(plan.attempt);
         self.env.process().wake_cores();
     }
 
@@ -172,7 +172,7 @@ impl Steps<'_> {
             warning!("Exiting nevertheless: FORCE was said.");
         }
         self.shutdown.enter(Step::Ready { plan, has_snapshot: is_stored && self.saves_at_end(plan) });
-        self.env.process().shutdown().report_ready(plan.round, is_stored || plan.has(flag::FORCE));
+        self.env.process().shutdown().report_ready(plan.attempt, is_stored || plan.has(flag::FORCE));
         self.env.process().wake_main_thread();
     }
 }

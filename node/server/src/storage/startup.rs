@@ -24,7 +24,7 @@ pub trait StartupHost: AofLoadHost + GatherHost {
 pub async fn load_data(host: &RefCell<impl StartupHost>) -> bool {
     let files = DataFiles::of(host.borrow().env().config(), &host.borrow().env().folder());
     let appendonly = host.borrow().env().config().persistence.appendonly;
-    let reads_aof = appendonly && files.log().is_some();
+    let reads_aof = appendonly && files.aof().is_some();
     if reads_aof {
         load_aof(host).await.unwrap_or_else(|sentence| fatal(&sentence));
     } else {

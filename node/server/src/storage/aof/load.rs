@@ -180,13 +180,13 @@ impl Loader {
     }
 
     fn open_next(&mut self) -> Result<bool, String> {
-        let Some((name, _, what)) = self.files.pop_front() else { return Ok(false) };
+        let Some((name, _, kind)) = self.files.pop_front() else { return Ok(false) };
         let file = File::open(self.folder.path(&name)).map_err(|e| {
             format!("Fatal error: can't open the append log file {name} for reading: {}", reason(&e))
         })?;
         self.current = Some(OpenFile {
             name,
-            kind: what,
+            kind,
             file,
             reader: Reader::default(),
             buffer: Vec::new(),
@@ -204,7 +204,7 @@ impl Loader {
     /// Checks at the end of the current file whether it was complete, and truncates it if not.
     fn end_file(&mut self, aof: &mut Aof) -> Result<(), String> {
         let Some(current) = self.current.take() else { return Ok(()) };
-        let OpenFile { name, kind: what, started, .. } = &current;
+        let OpenFile { name, kind, started, .. } = &current;
         let in_multi = current.replay.multi_offset();
         if in_multi.is_some() {
             warning!("Revert incomplete MULTI/EXEC transaction in AOF file {name}");
@@ -218,7 +218,7 @@ impl Loader {
             }
             aof.note_truncation(current.offset + current.buffer.len() as u64 - valid, self.files.is_empty());
         }
-        notice!("DB loaded from {what} file {name}: {:.3} seconds", started.elapsed().as_secs_f64());
+        notice!("DB loaded from {kind} file {name}: {:.3} seconds", started.elapsed().as_secs_f64());
         Ok(())
     }
 

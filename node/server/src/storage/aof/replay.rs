@@ -32,7 +32,7 @@ pub struct Replay {
     /// The selected database.
     db: DbIndex,
     /// An HDEL without a field was already logged.
-    void_noted: bool,
+    has_logged_empty_hdel: bool,
 }
 
 impl Replay {
@@ -65,7 +65,7 @@ impl Replay {
 
     fn run_one(&mut self, host: &mut impl ReplayHost, words: &[&[u8]]) -> Result<(), String> {
         if is_empty_hdel(words) {
-            if !std::mem::replace(&mut self.void_noted, true) {
+            if !std::mem::replace(&mut self.has_logged_empty_hdel, true) {
                 warning!("Skipping HDEL commands without a field, which earlier versions wrote");
             }
             return Ok(());

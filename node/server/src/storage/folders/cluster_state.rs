@@ -18,10 +18,11 @@ use std::path::PathBuf;
 /// Loads the cluster state of each core from its `nodes.conf`. If no core has one and `bootstrap` is on, the cores form
 /// a new cluster. Otherwise a core without a file starts as a new node, and joins the cluster of the others if there is
 /// one.
-pub fn load_clusters(config: &Config, places: &[CoreLocation]) -> Result<Vec<Cluster>, String> {
+pub fn load_clusters(config: &Config, locations: &[CoreLocation]) -> Result<Vec<Cluster>, String> {
     let now = clock::unix_ms();
-    let configs = places.iter().enumerate().map(|(i, place)| settings::cluster_config(config, i, place));
-    let files: Vec<PathBuf> = places.iter().map(|place| cluster_file(config, place)).collect();
+    let configs =
+        locations.iter().enumerate().map(|(i, location)| settings::cluster_config(config, i, location));
+    let files: Vec<PathBuf> = locations.iter().map(|location| cluster_file(config, location)).collect();
     let fresh = |file: &PathBuf| has_no_state(file);
     if config.ringmaster.bootstrap && files.iter().all(fresh) {
         let ip = own_address::configured(config).unwrap_or("127.0.0.1").to_owned();
@@ -41,7 +42,7 @@ pub fn load_clusters(config: &Config, places: &[CoreLocation]) -> Result<Vec<Clu
         })
         .collect();
     let mut loaded = loaded?;
-    restore_lost(config, places, &mut loaded, now)?;
+    restore_lost(config, locations, &mut loaded, now)?;
     own_address::forget_old(config, &mut loaded);
     cluster::resolve_handovers(&mut loaded, now);
     let is_new: Vec<bool> = files.iter().map(fresh).collect();
@@ -54,8 +55,8 @@ fn has_no_state(file: &Path) -> bool {
 }
 
 /// Saves the cluster state of all cores at once, if there are new ones that the others know.
-pub fn save_new_cores(config: &Config, places: &[CoreLocation], cores: &[&Cluster]) -> Result<(), String> {
-    let files = places.iter().map(|place| cluster_file(config, place)).zip(cores);
+pub fn save_new_cores(config: &Config, locations: &[CoreLocation], cores: &[&Cluster]) -> Result<(), String> {
+    let files = locations.iter().map(|location| cluster_file(config, location)).zip(cores);
     if !files.clone().any(|(file, core)| has_no_state(&file) && core.nodes().count() > 1) {
         return Ok(());
     }

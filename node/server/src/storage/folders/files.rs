@@ -17,31 +17,31 @@ use crate::storage::rdb::dumps::carry_over;
 pub struct DataFiles {
     pub dump: PathBuf,
     /// The folder of the append-only file, and the manifest in it.
-    pub log_folder: PathBuf,
+    pub aof_folder: PathBuf,
     pub manifest: PathBuf,
     /// The append-only file of servers before version 7.
-    pub old_log: PathBuf,
+    pub old_aof: PathBuf,
 }
 
 impl DataFiles {
     /// The paths in `home`.
     pub fn of(config: &Config, home: &Path) -> DataFiles {
         let names = &config.persistence;
-        let log_folder = home.join(&names.appenddirname);
+        let aof_folder = home.join(&names.appenddirname);
         DataFiles {
             dump: home.join(&names.dbfilename),
-            manifest: log_folder.join(format!("{}.manifest", names.appendfilename)),
-            log_folder,
-            old_log: home.join(&names.appendfilename),
+            manifest: aof_folder.join(format!("{}.manifest", names.appendfilename)),
+            aof_folder,
+            old_aof: home.join(&names.appendfilename),
         }
     }
 
     /// The append-only file that a start would load, if there is one.
-    pub fn log(&self) -> Option<&Path> {
+    pub fn aof(&self) -> Option<&Path> {
         if self.manifest.exists() {
-            return Some(&self.log_folder);
+            return Some(&self.aof_folder);
         }
-        self.old_log.is_file().then_some(&self.old_log)
+        self.old_aof.is_file().then_some(&self.old_aof)
     }
 
     /// Those that exist.
@@ -50,7 +50,7 @@ impl DataFiles {
     }
 
     fn all(&self) -> [&PathBuf; 3] {
-        [&self.dump, &self.log_folder, &self.old_log]
+        [&self.dump, &self.aof_folder, &self.old_aof]
     }
 
     /// Moves the files, except those whose place is taken.

@@ -97,9 +97,11 @@ fn remove_cores(config: &Config, first: usize, count: usize, held: usize) -> Res
         ));
     }
     let cores = (0..held).map(|i| load(&state(root, first + i))).collect::<Result<Vec<_>, _>>()?;
-    if let Some((i, duty)) = (count..held).find_map(|i| Some((i, duty(&cores[i], &cores[..count])?))) {
+    if let Some((i, reason)) =
+        (count..held).find_map(|i| Some((i, reason_to_keep(&cores[i], &cores[..count])?)))
+    {
         return Err(format!(
-            "The folder {} holds the state of {held} cores, but cores is {count}, and the core in {} {duty}. Start with \
+            "The folder {} holds the state of {held} cores, but cores is {count}, and the core in {} {reason}. Start with \
              cores {held} to do that",
             root.display(),
             first + i
@@ -122,7 +124,7 @@ fn load(file: &Path) -> Result<Cluster, String> {
 }
 
 /// Why `core` is needed, and what ends that. After a crash, only the cores that `stay` may know of slots it was given.
-fn duty(core: &Cluster, stay: &[Cluster]) -> Option<&'static str> {
+fn reason_to_keep(core: &Cluster, stay: &[Cluster]) -> Option<&'static str> {
     let mut views = stay.iter().chain([core]).filter_map(|view| view.find_node(core.my_id()));
     // The core that gives a slot away saves last, so its file may still claim it.
     let newer =

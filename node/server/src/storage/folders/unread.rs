@@ -52,39 +52,39 @@ fn is_of_idle_core(folder: &Path) -> bool {
 
 fn review_own(config: &Config, home: &Path) -> Result<(), String> {
     let files = DataFiles::of(config, home);
-    let (dump, log) = (files.dump.display(), files.log().map(Path::display));
+    let (dump, aof) = (files.dump.display(), files.aof().map(Path::display));
     if !files.manifest.exists() {
         set_parts_aside(config, &files)?;
-    } else if files.old_log.exists() && files.log_folder.read_dir().is_ok_and(|parts| parts.count() > 1) {
+    } else if files.old_aof.exists() && files.aof_folder.read_dir().is_ok_and(|parts| parts.count() > 1) {
         warning!(
             "{} is not read: {} has taken its place",
-            files.old_log.display(),
-            files.log_folder.display()
+            files.old_aof.display(),
+            files.aof_folder.display()
         );
     }
-    match (config.persistence.appendonly, log) {
-        (true, log) if files.dump.exists() && !is_replaceable(&files.dump) => {
+    match (config.persistence.appendonly, aof) {
+        (true, aof) if files.dump.exists() && !is_replaceable(&files.dump) => {
             let kept = keep(&files.dump)?;
             note_replaceable(&files.dump);
             let kept = kept.display();
-            match log {
+            match aof {
                 None => {
                     warning!("There is no append-only file yet, so {dump} is loaded. It is kept as {kept}")
                 }
-                Some(log) => warning!(
-                    "{dump} is not read, as appendonly is yes, and may have data that {log} lacks. It is kept as \
-                     {kept}. To load it instead, stop the server, move {log} away, rename the kept file to {dump}, \
+                Some(aof) => warning!(
+                    "{dump} is not read, as appendonly is yes, and may have data that {aof} lacks. It is kept as \
+                     {kept}. To load it instead, stop the server, move {aof} away, rename the kept file to {dump}, \
                      and start again"
                 ),
             }
         }
-        (false, Some(log)) => {
-            warning!("{log} is not read, as appendonly is no. To load it instead, start with appendonly yes");
+        (false, Some(aof)) => {
+            warning!("{aof} is not read, as appendonly is no. To load it instead, start with appendonly yes");
             // A rewrite replaces the manifest, so one with a second name belongs to files that are kept already.
             if fs::metadata(&files.manifest).is_ok_and(|manifest| manifest.nlink() == 1) {
                 warning!(
-                    "A rewrite would replace {log}, so it is kept as {}",
-                    keep(&files.log_folder)?.display()
+                    "A rewrite would replace {aof}, so it is kept as {}",
+                    keep(&files.aof_folder)?.display()
                 );
             }
         }
@@ -101,7 +101,7 @@ fn set_parts_aside(config: &Config, files: &DataFiles) -> Result<(), String> {
         name.strip_prefix(prefix)
             .is_some_and(|rest| rest.is_empty() || rest.contains(".base.") || rest.contains(".incr."))
     };
-    let (parts, kept) = (entries(&files.log_folder).filter(is_part), kept_name(&files.log_folder));
+    let (parts, kept) = (entries(&files.aof_folder).filter(is_part), kept_name(&files.aof_folder));
     for part in parts.collect::<Vec<_>>() {
         fs::create_dir_all(&kept)
             .and_then(|()| fs::rename(&part, kept.join(part.file_name().unwrap_or_default())))

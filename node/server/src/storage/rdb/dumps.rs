@@ -10,7 +10,7 @@
 //!
 //! A file goes only after a newer one was seen, so the newest file of a slot stays, whatever other cores do meanwhile.
 //!
-//! MIGRATE spreads a slot over two cores. The files of both then name the last MIGRATE before them. If the source's file
+//! MIGRATE splits a slot between two cores. The files of both then name the last MIGRATE before them. If the source's file
 //! names a later one than the target's, it has a gap ([`Holding::gap`]), and the files from before are still needed.
 
 use std::collections::BTreeMap;
@@ -305,8 +305,8 @@ mod tests {
     #[test]
     fn stamps_grow_when_the_clock_is_behind_the_files() {
         let dumps = Dumps::default();
-        let ahead = dumps.next_stamp() * 2;
-        dumps.note_stamp(ahead);
-        assert_eq!([dumps.next_stamp(), dumps.next_stamp()], [ahead + 1, ahead + 2]);
+        let future = dumps.next_stamp() * 2;
+        dumps.note_stamp(future);
+        assert_eq!([dumps.next_stamp(), dumps.next_stamp()], [future + 1, future + 2]);
     }
 }

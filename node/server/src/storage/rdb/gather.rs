@@ -73,7 +73,7 @@ async fn take_newer_slots(host: &RefCell<impl GatherHost>, own: Holding) -> bool
     let mut files = host.borrow().env().process().dumps().found().clone();
     files.sort_by_key(|file| Reverse(file.holding.stamp));
     let arrived = saved_arrivals(files.iter());
-    let mut must_store = resume_half_moves(&mut *host.borrow_mut(), own.stamp, &arrived);
+    let mut must_store = resume_key_migrations(&mut *host.borrow_mut(), own.stamp, &arrived);
     let slots = host.borrow_mut().gatherer().cluster.myself().slots.clone();
     let mut search = Search::new(slots, own, &arrived);
     for file in files {
@@ -92,7 +92,7 @@ async fn take_newer_slots(host: &RefCell<impl GatherHost>, own: Holding) -> bool
 
 /// Goes on from the MIGRATEs that the targets have saved, and removes their keys from those that were loaded from the
 /// file with `stamp`. Returns whether there were any.
-fn resume_half_moves(host: &mut impl GatherHost, stamp: u64, arrived: &Migrated) -> bool {
+fn resume_key_migrations(host: &mut impl GatherHost, stamp: u64, arrived: &Migrated) -> bool {
     host.env().process().dumps().migrated().extend(arrived);
     let left = host.ownership().slots_left_since(stamp, arrived);
     let Gatherer { env, data, .. } = host.gatherer();
@@ -194,14 +194,14 @@ impl Gatherer<'_> {
         let mut files: Vec<Dump> = stamped.iter().cloned().chain(Dump::replaced_at(&path)).collect();
         files.iter().for_each(|dump| process.dumps().note_stamp(dump.holding.stamp));
         self.saves.slots_at_start = self.cluster.shard_slots().clone();
-        let is_from_log = !self.saves.is_loaded;
-        if let Some(Dump { holding, .. }) = stamped.filter(|_| !is_from_log) {
+        let is_from_aof = !self.saves.is_loaded;
+        if let Some(Dump { holding, .. }) = stamped.filter(|_| !is_from_aof) {
             process.dumps().found().append(&mut files);
             return (holding.clone(), holding.slots);
         }
         let mut own =
             Holding::whole(0, Slot::all().filter(|slot| self.ownership().has_keys_in(*slot)).collect());
-        if is_from_log {
+        if is_from_aof {
             files.clear();
             // Even about empty slots: a sibling may have a part of a copy, with keys that were deleted since.
             if !own.slots.is_empty() || self.data.dirty() > 0 {

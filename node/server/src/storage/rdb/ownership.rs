@@ -43,7 +43,7 @@ impl Ownership<'_> {
         // A replica that lags must not count as newer than its master in the same process.
         let counts = |slot| cluster.serves(slot) || !self.is_in_process(slot);
         let slots = cluster.shard_slots().iter().filter(|slot| counts(*slot) && !is_copy(*slot)).collect();
-        let migrated = self.half_moves();
+        let migrated = self.last_migrates();
         (
             Holding { stamp: self.env.process().dumps().next_stamp(), slots, migrated },
             slots_where(|slot| !is_copy(slot)),
@@ -69,8 +69,8 @@ impl Ownership<'_> {
         if cluster.myself().is_master() { slots.collect() } else { SlotSet::default() }
     }
 
-    /// The last MIGRATE of each slot that is spread over this core and a sibling.
-    fn half_moves(&self) -> Migrated {
+    /// The last MIGRATE of each slot that is split between this core and a sibling.
+    fn last_migrates(&self) -> Migrated {
         let mut migrated = self.env.process().dumps().migrated().clone();
         migrated.retain(|slot, _| gives_to_sibling(self.cluster, *slot) || self.takes_from_sibling(*slot));
         migrated
