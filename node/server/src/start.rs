@@ -111,7 +111,7 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
         let _ = fs::remove_file(&config.general.pidfile);
     }
     notice!("Ringmaster is now ready to exit, bye bye...");
-    if clean { Ok(()) } else { Err("A core did not end cleanly".to_owned()) }
+    if clean { Ok(()) } else { Err("A core did not exit cleanly.".to_owned()) }
 }
 
 /// Stops the kernel from backing memory with huge pages. The allocator would ask for them, and a value of a few KiB
@@ -120,7 +120,7 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
 fn disable_huge_pages() {
     // SAFETY: takes numbers only.
     if unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, 1, 0, 0, 0) } != 0 {
-        warning!("Transparent huge pages stay as they are: {}", io::Error::last_os_error());
+        warning!("Failed to disable transparent huge pages: {}", io::Error::last_os_error());
     }
 }
 
@@ -148,7 +148,7 @@ fn assign_cores(config: &Config, count: usize, cpus: &[usize]) -> Result<Vec<Cor
         .enumerate()
         .map(|(i, folder)| {
             let event_fd =
-                executor::event_fd().map_err(|e| format!("No event descriptor can be had: {e}"))?;
+                executor::event_fd().map_err(|e| format!("Failed to create an event descriptor: {e}"))?;
             let bus_port = first_bus + i as u16;
             let cpu = executor::pins(count, cpus.len()).then(|| cpus[i]);
             Ok(CoreLocation::new(bus_port, folder, cpu, event_fd))

@@ -11,7 +11,7 @@ use runtime::executor;
 use runtime::ring::MEMLOCK_PER_CORE;
 
 /// The end of each warning.
-const MORE: &str = "'ringmaster-tune check' says more";
+const MORE: &str = "run 'ringmaster-tune check' for details";
 
 /// The warnings about this host, for `cores` cores on `cpus`.
 pub fn warnings(config: &Config, cores: usize, cpus: &[usize]) -> Vec<String> {
@@ -57,7 +57,7 @@ fn locked_memory(read: ReadFile, cores: usize) -> Option<String> {
     let want = MEMLOCK_PER_CORE * cores as u64;
     (!free && soft < want).then(|| {
         format!(
-            "Only {} KiB of memory may be locked: the rings of {cores} cores may need {} KiB",
+            "Only {} KiB of memory may be locked, but the io_uring instances of {cores} cores may need {} KiB",
             soft >> 10,
             want >> 10
         )
@@ -68,12 +68,13 @@ fn governor(read: ReadFile, cpus: &[usize]) -> Option<String> {
     let path = |cpu| format!("/sys/devices/system/cpu/cpu{cpu}/cpufreq/scaling_governor");
     let governors = cpus.iter().filter_map(|cpu| read(&path(*cpu)));
     let slow = governors.map(|text| text.trim().to_owned()).find(|governor| governor != "performance")?;
-    Some(format!("The CPUs' governor is {slow}: it raises the clock only after work has waited"))
+    Some(format!("The CPU frequency governor is {slow}, which raises the frequency only after a delay"))
 }
 
 fn backlog(read: ReadFile, backlog: u64) -> Option<String> {
     let most: u64 = read("/proc/sys/net/core/somaxconn")?.trim().parse().ok()?;
-    (most < backlog).then(|| format!("net.core.somaxconn is {most}: it cuts tcp-backlog, which is {backlog}"))
+    (most < backlog)
+        .then(|| format!("tcp-backlog {backlog} cannot be enforced, because net.core.somaxconn is {most}"))
 }
 
 fn overcommit(read: ReadFile) -> Option<String> {
@@ -84,7 +85,7 @@ fn overcommit(read: ReadFile) -> Option<String> {
 
 fn huge_pages(read: ReadFile) -> Option<String> {
     let mode = read("/sys/kernel/mm/transparent_hugepage/enabled")?;
-    let text = "Transparent huge pages are always on, and disable-thp is no: latency will be uneven";
+    let text = "Transparent huge pages are enabled and disable-thp is no, which causes latency spikes";
     mode.contains("[always]").then(|| text.to_owned())
 }
 

@@ -99,7 +99,7 @@ impl Listeners {
             ));
         }
         if ingress_port != 0 && config.requires_tls() {
-            notice!("The ingress port {ingress_port} speaks TLS, as port is 0");
+            notice!("The ingress port {ingress_port} requires TLS, because port is 0.");
         }
         let mut open = listen(config, &PORTS.iter().collect::<Vec<_>>(), cores, PORT_RETRY_TIME)?;
         let network = &config.network;
@@ -159,7 +159,7 @@ impl Listeners {
             if opened.is_err() {
                 match listen(old, ports, cores, PORT_RETRY_TIME) {
                     Ok(again) => self.replace(&mut open, ports, again),
-                    Err(e) => warning!("What was listened on cannot be had again: {e}"),
+                    Err(e) => warning!("Failed to listen on the previous addresses again: {e}"),
                 }
             }
         }

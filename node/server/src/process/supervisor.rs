@@ -19,7 +19,9 @@ static SYSTEMD: OnceLock<(UnixDatagram, SocketAddr)> = OnceLock::new();
 pub fn open(mode: Supervised) {
     match (mode, env::var_os("NOTIFY_SOCKET")) {
         (Supervised::No, _) | (Supervised::Auto, None) => {}
-        (Supervised::Upstart, _) => warning!("supervised upstart has no effect: only systemd is told"),
+        (Supervised::Upstart, _) => {
+            warning!("'supervised upstart' has no effect, because only systemd is supported.")
+        }
         (Supervised::Systemd, None) => warning!("systemd supervision error: NOTIFY_SOCKET not found!"),
         (Supervised::Systemd | Supervised::Auto, Some(name)) => match socket(&name) {
             Ok(socket) => {

@@ -161,7 +161,7 @@ impl Steps<'_> {
         self.replication.log_lagging_replicas(self.env.now_ms());
         let is_needed = plan.has(flag::SAFE) && self.cluster.myself().is_voter();
         if is_needed {
-            warning!("This master still has slots: it is not SAFE to exit.");
+            warning!("This master still has slots, so it is not SAFE to exit.");
         }
         !is_needed || plan.has(flag::FORCE)
     }
@@ -169,7 +169,7 @@ impl Steps<'_> {
     /// Tells the main thread whether this core can exit.
     pub fn report_ready(&mut self, plan: Plan, is_stored: bool) {
         if !is_stored && plan.has(flag::FORCE) {
-            warning!("Exiting nevertheless: FORCE was said.");
+            warning!("Exiting anyway, because FORCE was given.");
         }
         self.shutdown.enter(Step::Ready { plan, has_snapshot: is_stored && self.saves_at_end(plan) });
         self.env.process().shutdown().report_ready(plan.attempt, is_stored || plan.has(flag::FORCE));

@@ -32,7 +32,7 @@ pub async fn load_data(host: &RefCell<impl StartupHost>) -> bool {
     }
     // A new one begins with the keys of the RDB file.
     if appendonly && host.borrow_mut().rewriter().open_aof().is_err() {
-        fatal("The append-only file cannot be opened: see above");
+        fatal("Can't open the append-only file. See the errors above.");
     }
     let had_files = reads_aof || files.dump.exists();
     gather_slots(host).await;

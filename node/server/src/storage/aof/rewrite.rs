@@ -113,7 +113,7 @@ async fn rewrite_in_background(
     for path in history {
         notice!("Removing {} in the background", path.display());
         if let Err(e) = executor::remove(&path).await {
-            warning!("Fail to remove {}: {e}", path.display());
+            warning!("Failed to remove {}: {e}", path.display());
         }
     }
 }
@@ -140,7 +140,7 @@ pub fn restart_aof(host: &mut impl RewriteHost) {
     if host.aof().state() != State::Off {
         stop_aof(host);
         if start_aof(host).is_err() {
-            warning!("The AOF could not be begun anew: it is tried again");
+            warning!("Failed to restart the AOF. A rewrite is scheduled to try again.");
             host.aof_mut().wait_for_base();
             host.aof_mut().rewrites.schedule();
         }
@@ -232,7 +232,7 @@ impl Rewriter<'_> {
     fn begin(&mut self) -> Result<(SnapshotId, PathBuf), Error> {
         self.aof.rewrites.unschedule();
         if let Err(e) = self.aof.begin_next_file(&self.env.folder()) {
-            warning!("Can't begin to rewrite the AOF: {}", reason(&e));
+            warning!("Can't start the AOF rewrite: {}", reason(&e));
             self.aof.note_failed_rewrite();
             return Err(NOT_BEGUN);
         }
@@ -288,7 +288,7 @@ impl Rewriter<'_> {
     fn install_base(&mut self, format: Format, temporary: &Path) -> bool {
         let placed = self.aof.finish_rewrite(format, temporary);
         if let Err(e) = &placed {
-            warning!("Error trying to put the rewritten AOF in its place: {}", reason(e));
+            warning!("Error trying to install the rewritten AOF: {}", reason(e));
             // It may have been renamed already.
             let _ = fs::remove_file(temporary);
         }

@@ -58,7 +58,7 @@ pub fn forget(cores: &mut [Cluster], gone: &[NodeId]) {
             if core.find_node(*id).is_some()
                 && let Err(e) = core.forget(id.as_str(), clock::unix_ms())
             {
-                warning!("The removed core {id} stays in the cluster: {e}");
+                warning!("Failed to forget the removed core {id}: {e}");
             }
         }
     }

@@ -60,7 +60,9 @@ pub async fn read_slots(
     slots: SlotSet,
 ) -> StagedLoad {
     let reading = read_file(host, path, Some(slots)).await;
-    reading.unwrap_or_else(|| fatal(&format!("{} is gone. Exiting.", path.display()))).staged
+    reading
+        .unwrap_or_else(|| fatal(&format!("The file {} no longer exists. Exiting.", path.display())))
+        .staged
 }
 
 /// Reads the keys of `slots`, or all, from the file at `path` if there is one. Ends the process if it cannot be used.
