@@ -1,4 +1,4 @@
-//! The standalone server whose data the process takes over: a running one, or its files. `ingress::import` does it.
+//! The standalone server whose data the process takes over. `ingress::import` does that.
 
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -29,7 +29,7 @@ impl SourceLink {
 /// The server that REPLICAOF has named on the ingress.
 #[derive(Clone)]
 pub struct Source {
-    /// Tells this order from earlier ones, whose tasks may still run.
+    /// Tells this request from earlier ones, whose tasks may still run.
     pub id: u64,
     pub host: String,
     pub port: u16,

@@ -1,19 +1,17 @@
 //! What the cores of the process share. Nothing here is on the path of a request that needs one core.
 //!
-//! [`Process`] holds the few values that all cores read: the configuration, the users, the listeners, the state of a
-//! shutdown, and where each core runs. The files:
+//! [`Process`] holds the few values that all cores read: the configuration, the users, the listeners, and where each
+//! core runs. It also holds the shared parts of two higher subjects, the RDB files and the shutdown, but calls nothing
+//! above itself.
 //!
+//! - `env`: what every subject may read about its core.
+//! - `location`, `folders`: the ports, the CPU and the folder of each core.
 //! - `listeners`, `listen`, `own_address`: the ports for clients, and the address at which they are.
 //! - `users`, `settings`: the users, and the configuration in the form that each part needs.
-//! - `folders`, `descriptors`, `host_warnings`: folders of the cores, the limit of open files, warnings about host
-//!   settings.
-//! - `dumps`: the RDB files of all cores, and which is the newest for a slot.
-//! - `first_start`: the files of new cores, written all or none.
-//! - `shutdown`: the steps of a shutdown, which all cores take together.
-//! - `resize`: a start with another port or fewer cores.
+//! - `descriptors`, `host_warnings`: the limit of open files, and warnings about host settings.
+//! - `logging`: the settings of the log.
 //! - `supervisor`, `reload`: messages to systemd, and its request to read files again.
-//! - `supervisor`: messages to systemd.
-//! - `import`: the standalone server, or its files, whose data the process takes over.
+//! - `import`: the standalone server whose data the process takes over.
 //! - `session`: how cores refer to one another's clients.
 
 pub mod descriptors;
@@ -116,10 +114,10 @@ pub struct Process {
     /// The standalone server that the process follows.
     #[deprecated = "storage: use process.import()"]
     pub import: Import,
-    /// Which core may hold others, for a unit over several cores.
+    /// Which core may hold others, for a cross-core transaction.
     #[deprecated = "storage: use process.coordinator_lock()"]
     pub lead: Lead,
-    /// The number of cores that hold back writes or may do so soon; see `Core::publish_obstacles`.
+    /// The number of cores that hold back writes or may do so soon.
     #[deprecated = "storage: use process.any_core_holds_writes(), or process.count_holding_core(holds) when it changes"]
     pub cores_holding_writes: AtomicUsize,
     /// The number of cores with slots whose state forbids some commands.

@@ -1,4 +1,8 @@
 //! The progress of loading data: a file at startup, or a master's snapshot.
+//!
+//! At startup the core runs only commands that need no data, and answers all others with -LOADING. So clients and tools
+//! can wait for the data and follow the progress. A master's snapshot is loaded into a separate keyspace, so clients
+//! can read the old data meanwhile.
 
 use std::time::Instant;
 

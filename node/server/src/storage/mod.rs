@@ -1,12 +1,16 @@
-//! Saving keys to RDB files and loading them.
+//! Storage: the data folder, snapshots, the append-only file (AOF), and loading them.
 //!
-//! - `snapshots`: produces snapshots of the keys while commands change them.
-//! - `files`: writes a snapshot to a file.
-//! - `saves`: SAVE, BGSAVE and automatic saves.
-//! - `staged_load`: loads a snapshot into a separate keyspace.
-//! - `load`: loads the core's RDB file at startup.
-//! - `moved_slots`: the keys of slots that have changed cores since a file was written.
-//! - `half_moved`: slots that MIGRATE has spread over two cores.
+//! - `folders`: the folder of each core, and what a start does with the files that it finds.
+//! - `snapshots`: produces a snapshot of the keys while commands change them, for a file or a replica.
+//! - `staged_load`, `load_options`, `load_progress`: loads a snapshot into a separate keyspace, and reports the progress.
+//! - `rdb`: RDB files. [`Saves`] is their state on a core.
+//! - `aof`: the append-only file, [`Aof`].
+//! - `startup`: loads the data of a core at a start.
+//! - `handlers`, `debug`, `info`: the commands and the INFO fields.
+//!
+//! Storage borrows the keys, the function libraries and the cluster state. Its hosts ask higher subjects for the
+//! replication position, the slots that migrations are copying, and whether a shutdown has saved already:
+//! [`SaveHost`], [`AutoSaveHost`], [`GatherHost`] and [`StartupHost`].
 
 pub mod aof;
 pub mod debug;

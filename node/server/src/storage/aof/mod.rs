@@ -1,13 +1,15 @@
 //! The append-only file (AOF) of a core: every write, in files that outlive the process.
 //!
 //! Each core has its own AOF in its own folder. The format is that of Redis 7 and Valkey 8 and 9, so such a server can
-//! use the folder as it is. The functions that need the whole core (loading, committing, rewriting) are in `storage::aof::status`.
+//! use the folder as it is.
 //!
 //! - `files`: the folder and its manifest.
 //! - `writer`: the file that commands are appended to.
-//! - `replies`: replies that wait for an fsync.
-//! - `rewrites`: the state of AOF rewrites, and how a new base file takes its place.
+//! - `commit`: writes what was appended at the end of an event loop iteration, and starts fsyncs.
+//! - `rewrite`: replaces the files with a new base file, and turns the AOF on and off.
+//! - `rewrite_state`: the state of rewrites, and how a new base file takes its place.
 //! - `base`: a base file written as commands.
+//! - `load`, `replay`: run the commands in the files again.
 
 pub mod base;
 pub mod commit;

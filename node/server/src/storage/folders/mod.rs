@@ -4,6 +4,8 @@
 //! first such start moves the first core's files there. For fewer cores and another port, see `resize`.
 //!
 //! - `files`: the data files in a folder, and their move.
+//! - `resize`: a start with another port or fewer cores.
+//! - `cluster_state`, `first_start`: the `nodes.conf` of all cores. Those of new cores are written all or none.
 //! - `unread`: the files that a start does not load.
 
 pub mod cluster_state;
