@@ -407,3 +407,27 @@ pub fn random_u64() -> u64 {
 /// wants 7.4 for its cache. Version 8 would promise the modules that Redis ships, and from 8.4 on `redis-cli` would move
 /// slots by a protocol between nodes that only Redis speaks.
 pub const REDIS_VERSION: &str = "7.4.0";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_core_sees_the_latest_memory_of_its_siblings_and_not_its_own() {
+        let process = Process::for_test(Config::default(), 3);
+        for (core, bytes) in [(0, 1), (1, 50), (2, 300), (1, 20)] {
+            process.publish_memory(core, bytes);
+        }
+        assert_eq!([0, 1, 2].map(|core| process.memory_of_siblings(core)), [320, 301, 21]);
+    }
+
+    #[test]
+    fn key_tracking_is_claimed_on_all_cores_or_on_none() {
+        let process = Process::for_test(Config::default(), 3);
+        assert!(process.claim_tracking(2..3));
+        assert!(!process.claim_tracking(0..3));
+        assert!(process.claim_tracking(0..2), "the failed claim has left nothing behind");
+        process.cores().iter().for_each(CoreLocation::release_tracking);
+        assert!(!process.tracks_keys());
+    }
+}

@@ -43,3 +43,19 @@ impl Reload {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_core_that_has_not_begun_reloads_once_for_two_requests() {
+        let reload = Reload::new(2);
+        reload.request();
+        assert!(reload.begin(0));
+        reload.end();
+        reload.request();
+        assert_eq!([0, 0, 1, 1].map(|core| reload.begin(core)), [true, false, true, false]);
+        assert_eq!(reload.pending.load(Ordering::SeqCst), 2);
+    }
+}

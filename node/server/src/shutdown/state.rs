@@ -273,3 +273,52 @@ impl Step {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request(shutdown: &Shutdown) -> u64 {
+        shutdown.request(ShutdownRequest::Terminate);
+        shutdown.requested().unwrap().0
+    }
+
+    #[test]
+    fn the_process_stops_when_all_cores_are_ready_and_cannot_be_held_back_then() {
+        let shutdown = Shutdown::new(2);
+        let attempt = request(&shutdown);
+        shutdown.report_ready(attempt, true);
+        assert_eq!(shutdown.outcome(), Outcome::Pending);
+        shutdown.report_ready(attempt, true);
+        assert!(!shutdown.abort());
+        assert_eq!(shutdown.outcome(), Outcome::Ready);
+    }
+
+    #[test]
+    fn one_core_that_cannot_save_fails_the_shutdown() {
+        let shutdown = Shutdown::new(2);
+        shutdown.report_ready(request(&shutdown), false);
+        assert_eq!(shutdown.outcome(), Outcome::Failed);
+        assert!(shutdown.abort() && !shutdown.is_requested());
+    }
+
+    #[test]
+    fn reports_for_a_cancelled_attempt_do_not_count_for_the_next() {
+        let shutdown = Shutdown::new(1);
+        let first = request(&shutdown);
+        assert!(shutdown.abort());
+        let second = request(&shutdown);
+        shutdown.report_paused(first);
+        shutdown.report_ready(first, true);
+        assert!(!shutdown.all_paused(second));
+        assert_eq!(shutdown.outcome(), Outcome::Pending);
+    }
+
+    #[test]
+    fn a_second_request_does_not_change_the_first() {
+        let shutdown = Shutdown::new(1);
+        let attempt = request(&shutdown);
+        shutdown.request(ShutdownRequest::Command(config::shutdown::NOSAVE));
+        assert_eq!(shutdown.requested(), Some((attempt, ShutdownRequest::Terminate)));
+    }
+}

@@ -135,3 +135,19 @@ impl LoadState {
 pub fn shows_old_data(config: &Config) -> bool {
     config.replication.repl_diskless_load == DisklessLoad::SwapDb
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn loading_refuses_the_commands_of_clients_that_need_data() {
+        let mut state = LoadState::default();
+        state.begin(0, 100);
+        assert!(state.forbids(table::WRITE, false).is_some());
+        assert!(state.forbids(table::LOADING, false).is_none());
+        assert!(state.forbids(table::WRITE, true).is_none(), "the commands of the file itself run");
+        state.end();
+        assert!(state.forbids(table::WRITE, false).is_none());
+    }
+}

@@ -306,3 +306,20 @@ impl Rewriter<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_automatic_rewrite_needs_both_growth_and_size() {
+        let mut config = Config::default();
+        config.persistence.auto_aof_rewrite_min_size = 1000;
+        assert_eq!(due_growth(&config, 600, 1200), Some(100));
+        assert_eq!(due_growth(&config, 600, 1199), None);
+        assert_eq!(due_growth(&config, 100, 1000), None);
+        assert!(due_growth(&config, 0, u64::MAX).is_some(), "an empty base file is no reason to wait");
+        config.persistence.auto_aof_rewrite_percentage = 0;
+        assert_eq!(due_growth(&config, 600, 12_000), None);
+    }
+}

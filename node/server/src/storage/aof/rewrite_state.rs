@@ -283,3 +283,21 @@ impl Aof {
         paths
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeated_failures_delay_a_rewrite_unless_a_client_asks_for_it() {
+        let mut rewrites = Rewrites::default();
+        for _ in 0..FAILURES_MAX {
+            assert!(rewrites.may_begin());
+            rewrites.note_failure(false);
+        }
+        rewrites.schedule();
+        assert!(!rewrites.may_begin());
+        rewrites.schedule_without_delay();
+        assert!(rewrites.may_begin());
+    }
+}

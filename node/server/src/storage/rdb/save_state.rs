@@ -170,3 +170,31 @@ impl Saves {
         self.running.take().map(|running| running.id)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_save_blocks_writes_only_with_save_points_and_until_one_succeeds() {
+        let (mut saves, mut config) = (Saves::new(0), Config::default());
+        config.persistence.save = vec![SavePoint { seconds: 60, changes: 1 }];
+        saves.note_failure();
+        assert!(saves.blocks_writes(&config));
+        let mut without_points = config.clone();
+        without_points.persistence.save.clear();
+        assert!(!saves.blocks_writes(&without_points));
+        saves.note_success(1);
+        assert!(!saves.blocks_writes(&config));
+    }
+
+    #[test]
+    fn a_scheduled_save_is_due_at_once_but_not_right_after_a_failure() {
+        let mut saves = Saves::new(0);
+        assert!(!saves.is_due(100, &[SavePoint { seconds: 60, changes: 1 }]));
+        saves.schedule();
+        assert!(saves.is_due(0, &[]));
+        saves.note_failure();
+        assert!(!saves.is_due(0, &[]));
+    }
+}

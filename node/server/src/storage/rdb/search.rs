@@ -67,3 +67,54 @@ impl<'a> Search<'a> {
         self.open.iter().filter(|slot| file.slots.contains(*slot)).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn slots(numbers: &[u16]) -> SlotSet {
+        numbers.iter().map(|number| slot(*number)).collect()
+    }
+
+    fn slot(number: u16) -> Slot {
+        Slot::new(number).unwrap()
+    }
+
+    /// The slots that are read from each of `files`, of which none has any keys.
+    fn read_from(mut search: Search<'_>, files: &[&Holding]) -> Vec<SlotSet> {
+        let read = |file: &&Holding| {
+            let wanted = search.wanted(file);
+            search.advance(file, &wanted, |_| false);
+            wanted
+        };
+        files.iter().map(read).collect()
+    }
+
+    #[test]
+    fn each_slot_comes_from_the_newest_file_that_holds_it() {
+        let (newer, own) = (Holding::whole(30, slots(&[1, 9])), Holding::whole(20, slots(&[1, 2])));
+        let (older, arrived) = (Holding::whole(10, slots(&[1, 2, 3])), Migrated::new());
+        let search = Search::new(slots(&[1, 2, 3]), own.clone(), &arrived);
+        assert_eq!(search.outdated(&slots(&[1, 3])), slots(&[1]));
+        assert_eq!(read_from(search, &[&newer, &own, &older]), [slots(&[1]), slots(&[]), slots(&[3])]);
+    }
+
+    #[test]
+    fn migrated_keys_come_from_an_older_file_until_their_target_has_saved() {
+        let own = Holding { stamp: 20, slots: slots(&[1]), migrated: [(slot(1), 15)].into() };
+        let (after, before) = (Holding::whole(17, slots(&[1])), Holding::whole(10, slots(&[1])));
+        for (arrived, expected) in [(14, slots(&[1])), (15, slots(&[]))] {
+            let arrived = [(slot(1), arrived)].into();
+            let search = Search::new(slots(&[1]), own.clone(), &arrived);
+            assert_eq!(read_from(search, &[&own, &after, &before]), [slots(&[]), slots(&[]), expected]);
+        }
+    }
+
+    #[test]
+    fn a_file_without_a_stamp_settles_only_the_slots_in_which_it_has_keys() {
+        let (file, arrived) = (Holding::whole(0, slots(&[1, 2])), Migrated::new());
+        let mut search = Search::new(slots(&[1, 2]), Holding::default(), &arrived);
+        search.advance(&file, &search.wanted(&file), |one| one == slot(1));
+        assert_eq!(search.wanted(&file), slots(&[2]));
+    }
+}
