@@ -42,7 +42,7 @@ type ReadFile<'a> = &'a dyn Fn(&str) -> Option<String>;
 fn too_few_cpus(cores: usize, cpus: &[usize]) -> Option<String> {
     let count = cpus.len();
     (cores > count)
-        .then(|| format!("{cores} cores share {count} CPUs: none is pinned, and they wait for each other"))
+        .then(|| format!("{cores} cores share {count} CPUs, so they are not pinned and compete for CPU time"))
 }
 
 fn locked_memory(read: ReadFile, cores: usize) -> Option<String> {
@@ -79,7 +79,7 @@ fn backlog(read: ReadFile, backlog: u64) -> Option<String> {
 
 fn overcommit(read: ReadFile) -> Option<String> {
     let mode = read("/proc/sys/vm/overcommit_memory")?;
-    let text = "vm.overcommit_memory is 2: memory that is only reserved counts as used, and the server may end for it";
+    let text = "vm.overcommit_memory is 2, so reserved memory counts as used and allocations may fail";
     (mode.trim() == "2").then(|| text.to_owned())
 }
 
