@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use commands::glob::Case;
-use commands::table::{Argument, Begin, CommandRef, Find, Group, KeyFlags, KeySpec, Keyword};
+use commands::table::{Argument, Begin, CommandRef, Find, KeyFlags, KeySpec, Keyword};
 use commands::{Args, CommandResult, Error, error, glob, table};
 use resp::Reply;
 
@@ -20,7 +20,7 @@ const BAD_ARGUMENTS: Error = Error::new("ERR Invalid arguments specified for com
 
 /// COMMAND: all commands.
 pub fn all(call: &mut Call<'_>) -> CommandResult {
-    write_all(&mut call.client.reply);
+    write_all(call.client.reply_mut());
     Ok(())
 }
 
@@ -40,13 +40,13 @@ fn write_all(reply: &mut Reply) {
 
 /// COMMAND COUNT
 pub fn count(call: &mut Call<'_>) -> CommandResult {
-    call.client.reply.integer(table::all().count() as i64);
+    call.client.reply_mut().integer(table::all().count() as i64);
     Ok(())
 }
 
 /// COMMAND INFO [name ...]: null for an unknown name.
 pub fn info(call: &mut Call<'_>) -> CommandResult {
-    let (reply, names) = (&mut call.client.reply, &call.args[2..]);
+    let (reply, names) = (call.client.reply_mut(), &call.args[2..]);
     if names.is_empty() {
         write_all(reply);
         return Ok(());
@@ -164,7 +164,7 @@ pub fn docs(call: &mut Call<'_>) -> CommandResult {
         true => table::all().filter_map(|command| table::find(command.name.as_bytes())).collect(),
         false => names.iter().filter_map(|name| CommandRef::by_full_name(name)).collect(),
     };
-    write_docs(&mut call.client.reply, commands.into_iter());
+    write_docs(call.client.reply_mut(), commands.into_iter());
     Ok(())
 }
 
@@ -175,7 +175,7 @@ fn write_docs(reply: &mut Reply, commands: impl ExactSizeIterator<Item = Command
         reply.bulk(command.full_name().as_bytes());
         let arguments = row.arguments();
         reply.map(3 + usize::from(!arguments.is_empty()) + usize::from(!row.subcommands.is_empty()));
-        let texts = [("summary", row.summary), ("since", row.since), ("group", group_name(row.group))];
+        let texts = [("summary", row.summary), ("since", row.since), ("group", row.group.name())];
         for (name, text) in texts {
             reply.bulk(name.as_bytes());
             reply.bulk(text.as_bytes());
@@ -218,27 +218,6 @@ fn write_arguments(reply: &mut Reply, arguments: &[Argument], key_specs: &mut dy
     }
 }
 
-fn group_name(group: Group) -> &'static str {
-    match group {
-        Group::Bitmap => "bitmap",
-        Group::Cluster => "cluster",
-        Group::Connection => "connection",
-        Group::Generic => "generic",
-        Group::Geo => "geo",
-        Group::Hash => "hash",
-        Group::Hyperloglog => "hyperloglog",
-        Group::List => "list",
-        Group::Pubsub => "pubsub",
-        Group::Scripting => "scripting",
-        Group::Server => "server",
-        Group::Set => "set",
-        Group::SortedSet => "sorted-set",
-        Group::Stream => "stream",
-        Group::String => "string",
-        Group::Transactions => "transactions",
-    }
-}
-
 /// The filter of COMMAND LIST.
 enum Filter<'a> {
     All,
@@ -276,8 +255,8 @@ pub fn list(call: &mut Call<'_>) -> CommandResult {
     };
     let commands: Vec<_> =
         (0..).map_while(CommandRef::by_id).filter(|command| filter.admits(*command)).collect();
-    call.client.reply.array(commands.len());
-    commands.iter().for_each(|command| call.client.reply.bulk(command.full_name().as_bytes()));
+    call.client.reply_mut().array(commands.len());
+    commands.iter().for_each(|command| call.client.reply_mut().bulk(command.full_name().as_bytes()));
     Ok(())
 }
 
@@ -285,8 +264,8 @@ pub fn list(call: &mut Call<'_>) -> CommandResult {
 pub fn getkeys(call: &mut Call<'_>) -> CommandResult {
     let args = Args::new(&call.args[2..]);
     let keys = keys_in(&args)?;
-    call.client.reply.array(keys.len());
-    keys.iter().for_each(|(index, _)| call.client.reply.bulk(args[*index]));
+    call.client.reply_mut().array(keys.len());
+    keys.iter().for_each(|(index, _)| call.client.reply_mut().bulk(args[*index]));
     Ok(())
 }
 
@@ -294,7 +273,7 @@ pub fn getkeys(call: &mut Call<'_>) -> CommandResult {
 pub fn getkeysandflags(call: &mut Call<'_>) -> CommandResult {
     let args = Args::new(&call.args[2..]);
     let keys = keys_in(&args)?;
-    let reply = &mut call.client.reply;
+    let reply = call.client.reply_mut();
     reply.array(keys.len());
     for (index, flags) in keys {
         reply.array(2);

@@ -8,6 +8,7 @@
 
 use std::path::Path;
 
+use cluster::Cluster;
 use commands::{CommandResult, Error, Origin, error};
 use config;
 use config::{Change, Config, Disk, Files, SetContext, SetError, is_per_core_port, write_atomically};
@@ -16,86 +17,117 @@ use runtime::log::{notice, warning};
 
 use crate::client::call::Call;
 use crate::client::handlers::acl::set_default_password;
-use crate::core::Core;
+use crate::client::permissions::Authorize;
+use crate::keyspace::Data;
+use crate::mesh::HasMesh;
 use crate::mesh::message::Message;
-use crate::mesh::sized_message::SizedMessage;
 use crate::process;
-use crate::process::folders;
-use crate::process::listeners::ListenerKind;
+use crate::process::Process;
+use crate::process::env::{Env, HasEnv};
 use crate::process::settings::nth_port;
-use crate::telemetry::stats::Stats;
+use crate::scripts::Scripting;
+use crate::storage::{LoadState, folders};
+use crate::telemetry::Telemetry;
 use crate::tls;
 
+view! {
+    /// Reads the state on which a change of the configuration depends.
+    pub struct ConfigChecker<'a> {
+        env: &'a Env,
+        cluster: &'a Cluster,
+        loading: &'a LoadState,
+    }
+    pub trait HasConfigChecker { fn config_checker(&self); }
+}
+
+view! {
+    /// Resets the statistics that CONFIG RESETSTAT covers.
+    pub struct Statistics<'a> {
+        telemetry: &'a mut Telemetry,
+        cluster: &'a mut Cluster,
+        data: &'a mut Data,
+        scripting: &'a mut Scripting,
+    }
+    pub trait HasStatistics { fn statistics(&mut self); }
+}
+
+/// What it takes to change the configuration.
+pub trait Reconfigure: HasConfigChecker + HasMesh + Authorize {
+    /// Turns the append-only file of this core on or off. This can fail, so it comes before the change is committed.
+    fn switch_aof(&mut self, on: bool) -> Result<(), &'static str>;
+
+    /// Makes all subjects of this core follow a new configuration.
+    fn reconfigure(&mut self, version: u64, config: Config);
+}
+
 /// CONFIG GET pattern [pattern ...]
-pub fn get(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let mut found = core.env.config().get(&call.args[2..]);
-    let addressed = addressed_core(core, call);
-    for (_, value) in found.iter_mut().filter(|(name, _)| is_per_core_port(name.as_bytes())) {
+pub fn get(host: &impl HasEnv, call: &mut Call<'_>) -> CommandResult {
+    let mut directives = host.env().config().get(&call.args[2..]);
+    let addressed = addressed_core(host.env(), call);
+    for (_, value) in directives.iter_mut().filter(|(name, _)| is_per_core_port(name.as_bytes())) {
         if let Ok(first) = value.parse() {
             *value = nth_port(first, usize::from(addressed)).to_string();
         }
     }
     // Tools list the databases by this number, so it is that of the port.
-    for (_, value) in found.iter_mut().filter(|(name, _)| *name == "databases") {
+    for (_, value) in directives.iter_mut().filter(|(name, _)| *name == "databases") {
         if call.client.origin() != Origin::Ingress {
-            *value = core.env.config().general.cluster_databases.to_string();
+            *value = host.env().config().general.cluster_databases.to_string();
         }
     }
-    call.client.reply.map(found.len());
-    for (name, value) in &found {
-        call.client.reply.bulk(name.as_bytes());
-        call.client.reply.bulk(value.as_bytes());
+    call.client.reply_mut().map(directives.len());
+    for (name, value) in &directives {
+        call.client.reply_mut().bulk(name.as_bytes());
+        call.client.reply_mut().bulk(value.as_bytes());
     }
     Ok(())
 }
 
 /// CONFIG SET name value [name value ...]. On the ingress port every core runs a part of this command, but the siblings
 /// only confirm: the new configuration reaches them before the request does.
-pub fn set(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn set(host: &mut impl Reconfigure, call: &mut Call<'_>) -> CommandResult {
     if call.part.is_some() && call.client.is_internal() {
-        call.client.reply.ok();
+        call.client.reply_mut().ok();
         return Ok(());
     }
     let words = &call.args[2..];
     if !words.len().is_multiple_of(2) {
         return Err(error::wrong_arity("config|set"));
     }
-    let addressed = addressed_core(core, call);
+    let addressed = addressed_core(host.env(), call);
     let firsts: Vec<Option<Vec<u8>>> =
         words.chunks_exact(2).map(|pair| to_first_core_port(pair[0], pair[1], addressed)).collect();
     let pairs = words.chunks_exact(2).zip(&firsts);
     let settings: Vec<(&[u8], &[u8])> =
         pairs.map(|(pair, first)| (pair[0], first.as_deref().unwrap_or(pair[1]))).collect();
-    let protected = core.env.config().security.enable_protected_configs;
-    let protected_allowed = core.allows(call.client, protected);
-    let context = SetContext { protected_allowed, loading: core.loading.progress.is_some() };
-    let process = core.env.process().clone();
+    let protected = host.env().config().security.enable_protected_configs;
+    let protected_allowed = call.client.is_allowed(protected);
+    let context = SetContext { protected_allowed, loading: host.config_checker().loading.is_loading() };
+    let process = host.env().process().clone();
     let mut new_password = false;
-    let (version, config) = process.config.change(|newest| -> Result<Config, Error> {
+    let (version, config) = process.shared_config().change(|newest| -> Result<Config, Error> {
         let change = newest.set(&settings, context).map_err(refused)?;
         let switches_log = change.changed.contains(&"appendonly");
         new_password = change.changed.contains(&"requirepass");
-        let config = apply(core, newest, change).map_err(refused)?;
+        let config = apply(&host.config_checker(), newest, change).map_err(refused)?;
         if switches_log {
             let failed = |why: &str| refused(SetError::Failed("appendonly".to_owned(), why.to_owned()));
-            core.set_aof_enabled(config.persistence.appendonly).map_err(failed)?;
+            host.switch_aof(config.persistence.appendonly).map_err(failed)?;
         }
         Ok(config)
     })?;
-    for sibling in core.mesh.siblings() {
-        core.mesh.send(sibling, SizedMessage::new(|| Message::Config(version, Box::new(config.clone()))));
-    }
-    core.adopt_config(version, config);
+    host.mesh_mut().send_to_all(|| Message::Config(version, Box::new(config.clone())));
+    host.reconfigure(version, config);
     if new_password {
-        set_default_password(core, call)?;
+        set_default_password(host, call)?;
     }
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
 /// The core whose ports CONFIG GET and SET refer to: the client's core, or the first one on the ingress port.
-fn addressed_core(core: &Core, call: &Call<'_>) -> u16 {
-    if call.client.listener == ListenerKind::Ingress { 0 } else { core.env.index() }
+fn addressed_core(env: &Env, call: &Call<'_>) -> u16 {
+    if call.client.is_ingress() { 0 } else { env.index() }
 }
 
 /// Converts the port of `core` to that of the first core. Returns `None` for other directives and for ports that are
@@ -113,11 +145,12 @@ fn refused(error: SetError) -> Error {
 }
 
 /// Applies the changed directives that concern the whole process: TLS, working directory, logging, listeners.
-fn apply(core: &Core, old: &Config, change: Change) -> Result<Config, SetError> {
+fn apply(checker: &ConfigChecker<'_>, old: &Config, change: Change) -> Result<Config, SetError> {
+    let process = checker.env.process();
     let Change { mut config, changed, named } = change;
     if changed.iter().any(|name| is_per_core_port(name.as_bytes())) {
         config
-            .check_announced_ports(core.env.process().cores.len())
+            .check_announced_ports(process.core_count())
             .map_err(|(name, why)| SetError::Failed(name.to_owned(), why))?;
     }
     // Naming a TLS directive reloads the certificate files even if its value is the same: that is how certificates are
@@ -133,16 +166,12 @@ fn apply(core: &Core, old: &Config, change: Change) -> Result<Config, SetError> 
         let failed = |reason: String| SetError::Failed((*name).to_owned(), reason);
         match *name {
             "maxclients" => {
-                let nodes = core.cluster.nodes().count();
-                process::descriptors::make_room(
-                    config.limits.maxclients,
-                    core.env.process().cores.len(),
-                    nodes,
-                );
+                let nodes = checker.cluster.nodes().count();
+                process::descriptors::make_room(config.limits.maxclients, process.core_count(), nodes);
             }
             "dir" => {
                 let dir = Disk.resolve_dir(&config.general.dir).map_err(|e| failed(e.to_string()))?;
-                let names = core.env.process().cores.iter().filter_map(|place| place.folder.as_ref());
+                let names = process.cores().iter().filter_map(|place| place.folder_name());
                 folders::make(Path::new(&dir), names).map_err(failed)?;
                 std::env::set_current_dir(&dir).map_err(|e| failed(e.to_string()))?;
                 config.general.dir = dir;
@@ -151,13 +180,13 @@ fn apply(core: &Core, old: &Config, change: Change) -> Result<Config, SetError> 
             _ => {}
         }
     }
-    update_listeners(core, &changed, old, &config)?;
+    update_listeners(process, &changed, old, &config)?;
     Ok(config)
 }
 
 /// Reopens the listeners if a directive about them has changed.
 fn update_listeners(
-    core: &Core,
+    process: &Process,
     changed: &[&'static str],
     old: &Config,
     config: &Config,
@@ -169,12 +198,12 @@ fn update_listeners(
         "bind" => "Failed to bind to specified addresses.",
         _ => "Unable to listen on this port. Check server logs.",
     };
-    core.env.process().listeners.change(changed, old, config).map_err(|e| {
+    process.listeners().change(changed, old, config).map_err(|e| {
         warning!("{e}");
         SetError::Failed((*name).to_owned(), why.to_owned())
     })?;
-    core.env.process().wake_cores();
-    if changed.contains(&"port") && core.env.process().cores.len() > 1 {
+    process.wake_cores();
+    if changed.contains(&"port") && process.core_count() > 1 {
         warning!(
             "The cores' folders keep the names of the old ports: rename them before a start with the new ones"
         );
@@ -183,44 +212,43 @@ fn update_listeners(
 }
 
 /// CONFIG REWRITE
-pub fn rewrite(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    rewrite_file(core, call, false)
+pub fn rewrite(host: &impl HasEnv, call: &mut Call<'_>) -> CommandResult {
+    rewrite_file(host.env().process(), call, false)
 }
 
 /// DEBUG CONFIG-REWRITE-FORCE-ALL: writes every directive, including those at their default.
-pub fn rewrite_all(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    rewrite_file(core, call, true)
+pub fn rewrite_all(host: &impl HasEnv, call: &mut Call<'_>) -> CommandResult {
+    rewrite_file(host.env().process(), call, true)
 }
 
-fn rewrite_file(core: &mut Core, call: &mut Call<'_>, force_all: bool) -> CommandResult {
-    let Some(path) = &core.env.process().config_file else {
+fn rewrite_file(process: &Process, call: &mut Call<'_>, force_all: bool) -> CommandResult {
+    let Some(path) = process.config_file() else {
         return Err(Error::new("ERR The server is running without a config file"));
     };
-    let process = core.env.process();
-    let saved = process.config.save_in_turn(|newest| {
+    let saved = process.shared_config().save_in_turn(|newest| {
         let old = match Disk.read(&path.to_string_lossy()) {
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => Vec::new(),
             old => old?,
         };
         let users: Vec<Vec<u8>> = match newest.security.aclfile.is_empty() {
-            true => process.users.read(|users| users.iter().map(|user| user.describe()).collect()),
+            true => process.users().read(|users| users.iter().map(|user| user.describe()).collect()),
             false => Vec::new(),
         };
         write_atomically(path, &config::rewrite(&old, newest, &users, force_all))
     });
     saved.map_err(|e| Error::text(format!("ERR Rewriting config file: {e}")))?;
     notice!("CONFIG REWRITE executed with success.");
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
 /// CONFIG RESETSTAT
-pub fn resetstat(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    core.telemetry.stats = Stats::default();
-    core.data.garbage.reset_freed();
-    core.telemetry.slot_stats.reset();
-    core.cluster.reset_stats();
-    core.scripting.engine.reset_statistics();
-    call.client.reply.ok();
+pub fn resetstat(host: &mut impl HasStatistics, call: &mut Call<'_>) -> CommandResult {
+    let Statistics { telemetry, cluster, data, scripting } = host.statistics();
+    telemetry.reset_statistics();
+    data.garbage_mut().reset_freed();
+    cluster.reset_stats();
+    scripting.reset_statistics();
+    call.client.reply_mut().ok();
     Ok(())
 }

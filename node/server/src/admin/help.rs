@@ -13,7 +13,7 @@ pub fn help(call: &mut Call<'_>) -> CommandResult {
     let container = call.command.container.ok_or(error::SYNTAX)?;
     let others = container.subcommands.iter().filter(|sub| sub.name != "help");
     let lines = others.flat_map(|sub| usages(sub).into_iter().map(|usage| (usage, sub.summary)));
-    write(&mut call.client.reply, container.name, lines);
+    write(call.client.reply_mut(), container.name, lines);
     Ok(())
 }
 

@@ -5,74 +5,22 @@ use std::fmt::Write as _;
 
 use commands::CommandResult;
 use resp::Reply;
-use store::Keyspace;
 
-use crate::admin::info::snapshot::CoreSnapshot;
-use crate::admin::info::value::{Field, Figures};
+use crate::admin::info::memory::TABLES;
 use crate::client::call::Call;
-use crate::telemetry::value::MergeRule::Sum;
-use crate::telemetry::value::Value;
-
-/// The fields of MEMORY STATS, except the map `db.0`.
-const STATS: &[Field] = &[
-    ("peak.allocated", Sum, |g| g.memory.peak.into()),
-    ("total.allocated", Sum, |g| g.memory.used.into()),
-    ("startup.allocated", Sum, |g| g.memory.startup.into()),
-    ("replication.backlog", Sum, |g| g.memory.backlog.into()),
-    ("clients.slaves", Sum, |g| g.memory.replicas.into()),
-    ("clients.normal", Sum, |g| g.clients.memory.into()),
-    ("cluster.links", Sum, |g| g.memory.links.into()),
-    ("aof.buffer", Sum, |g| g.memory.aof.into()),
-    ("lua.caches", Sum, |g| (g.scripts.eval_bytes + g.scripts.script_bytes).into()),
-    ("functions.caches", Sum, |g| (g.scripts.function_bytes + g.scripts.library_bytes).into()),
-    (TABLES, Sum, |g| g.memory.tables.into()),
-    // Tables grow in place, one segment at a time, so there is never a second table.
-    ("overhead.db.hashtable.rehashing", Sum, |_| 0.into()),
-    ("overhead.total", Sum, |g| g.memory.overhead().into()),
-    ("db.dict.rehashing.count", Sum, |_| 0.into()),
-    ("keys.count", Sum, |g| g.core.data.keys.sum(Keyspace::len).into()),
-    ("keys.bytes-per-key", Sum, |g| {
-        Value::Ratio(g.memory.dataset as f64, g.core.data.keys.sum(Keyspace::len) as f64)
-    }),
-    ("dataset.bytes", Sum, |g| g.memory.dataset.into()),
-    ("dataset.percentage", Sum, |g| g.memory.dataset_percent()),
-    ("peak.percentage", Sum, |g| Value::Percent(g.memory.used as f64, g.memory.peak as f64)),
-    ("fragmentation", Sum, |g| g.fragmentation()),
-    ("fragmentation.bytes", Sum, |g| g.fragmentation_bytes()),
-];
-
-const TABLES: &str = "overhead.db.hashtable.lut";
-
-/// The figures that MEMORY DOCTOR checks.
-const DOCTOR_FIELDS: &[Field] = &[
-    ("used", Sum, |g| g.memory.used.into()),
-    ("peak", Sum, |g| g.memory.peak.into()),
-    ("fragmentation", Sum, |g| g.fragmentation()),
-    ("fragmentation.bytes", Sum, |g| g.fragmentation_bytes()),
-    ("bytes-per-client", Sum, |g| Value::Ratio(g.clients.memory as f64, g.clients.count as f64)),
-];
-
-/// The figures of MEMORY STATS.
-pub fn stats(snapshot: &CoreSnapshot<'_>) -> Figures {
-    Figures::collect(STATS, snapshot)
-}
-
-/// The figures of MEMORY DOCTOR.
-pub fn doctor_figures(snapshot: &CoreSnapshot<'_>) -> Figures {
-    Figures::collect(DOCTOR_FIELDS, snapshot)
-}
+use crate::telemetry::{Fields, Value};
 
 /// Writes the reply of MEMORY STATS.
-pub fn write_stats(figures: &Figures, reply: &mut Reply) {
-    reply.map(1 + figures.shown().count());
+pub fn write_stats(fields: &Fields, reply: &mut Reply) {
+    reply.map(1 + fields.shown().count());
     reply.bulk(b"db.0");
     reply.map(2);
     reply.bulk(b"overhead.hashtable.main");
-    reply.integer(figures.number(TABLES).unwrap_or(0.0) as i64);
+    reply.integer(fields.number(TABLES).unwrap_or(0.0) as i64);
     // Expiry times are stored in the entries of the keys.
     reply.bulk(b"overhead.hashtable.expires");
     reply.integer(0);
-    for (name, value) in figures.shown() {
+    for (name, value) in fields.shown() {
         reply.bulk(name.as_bytes());
         let number = value.number().unwrap_or(0.0);
         match value {
@@ -99,9 +47,9 @@ const DOCTOR_RESIDENT_BYTES: f64 = 10.0 * 1024.0 * 1024.0;
 const DOCTOR_CLIENT: f64 = 200.0 * 1024.0;
 
 /// MEMORY DOCTOR: describes unusual memory use in words.
-pub fn doctor_report(signs: &Figures) -> String {
-    let sign = |name| signs.number(name).unwrap_or(0.0);
-    let (used, peak, per_client) = (sign("used"), sign("peak"), sign("bytes-per-client"));
+pub fn doctor_report(symptoms: &Fields) -> String {
+    let value = |name| symptoms.number(name).unwrap_or(0.0);
+    let (used, peak, per_client) = (value("used"), value("peak"), value("bytes-per-client"));
     if used < DOCTOR_MIN {
         return "There is next to nothing held, so there is nothing to say about memory yet.\n".to_owned();
     }
@@ -113,8 +61,8 @@ pub fn doctor_report(signs: &Figures) -> String {
              memory is asked for; MEMORY PURGE gives it back to the system."
         );
     }
-    let ratio = sign("fragmentation");
-    if ratio > DOCTOR_RESIDENT && sign("fragmentation.bytes") > DOCTOR_RESIDENT_BYTES {
+    let ratio = value("fragmentation");
+    if ratio > DOCTOR_RESIDENT && value("fragmentation.bytes") > DOCTOR_RESIDENT_BYTES {
         let _ = writeln!(
             text,
             "- The process holds {ratio:.2} times the memory its data takes: it is fragmented, as after a peak or \
@@ -138,7 +86,7 @@ pub fn doctor_report(signs: &Figures) -> String {
 pub fn purge(call: &mut Call<'_>) -> CommandResult {
     // SAFETY: takes no pointers, and may be called at any time; it works on this thread's own heap.
     unsafe { libmimalloc_sys::mi_collect(true) };
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
@@ -147,7 +95,7 @@ pub fn malloc_stats(call: &mut Call<'_>) -> CommandResult {
     let mut text = String::new();
     // SAFETY: `take` gets `text`, which outlives the call, and C strings, which it only reads.
     unsafe { libmimalloc_sys::mi_stats_print_out(Some(take), (&raw mut text).cast()) };
-    call.client.reply.verbatim("txt", &text);
+    call.client.reply_mut().verbatim("txt", &text);
     Ok(())
 }
 

@@ -11,7 +11,7 @@ const NO_SUCH: Error = Error::new("ERR Error unloading module: no such module wi
 
 /// MODULE LIST
 pub fn list(call: &mut Call<'_>) -> CommandResult {
-    call.client.reply.array(0);
+    call.client.reply_mut().array(0);
     Ok(())
 }
 

@@ -11,30 +11,37 @@ use resp::Reply;
 use store::DbIndex;
 
 use crate::admin::debug;
-use crate::admin::debug::digest;
-use crate::admin::debug::digest::Digest;
-use crate::admin::info::Info;
-use crate::admin::info::lists::{ByCommand, merge_commands};
-use crate::admin::info::snapshot::CoreSnapshot;
-use crate::admin::info::value::Figures;
+use crate::admin::info::memory::Memory;
+use crate::admin::info::{Info, ReadInfo};
 use crate::admin::memory;
 use crate::client::call::Call;
 use crate::client::connection::Client;
 use crate::client::handlers::acl::{is_log_reset, log_entries, write_log};
 use crate::client::handlers::client;
-use crate::core::Core;
+use crate::keyspace::HasData;
+use crate::keyspace::debug::digest::{self, Digest};
+use crate::process::env::HasEnv;
 use crate::scripts::handlers::function::Functions;
 use crate::telemetry::commandlog::Entry;
 use crate::telemetry::hotkeys::report::Report;
 use crate::telemetry::latency::Latency;
+use crate::telemetry::slot_stats::handlers::HasSlotReader;
+use crate::telemetry::stats::{ByCommand, merge_commands};
+use crate::telemetry::{Fields, HasTelemetry};
 use crate::telemetry::{commandlog, latency, slot_stats};
+
+/// What it takes to collect the reports of a core.
+pub trait Reports: ReadInfo + HasTelemetry + HasSlotReader + HasData {
+    /// The data of FUNCTION STATS. It is refused while a script of EVAL is suspended.
+    fn function_stats(&self) -> Result<Functions, Error>;
+}
 
 /// What one core reports for a command.
 pub enum CoreReport {
     /// For INFO.
     Info(Info),
     /// For MEMORY STATS and DOCTOR.
-    Memory(Figures),
+    Memory(Fields),
     /// For CLIENT LIST: client IDs and lines.
     Clients(Vec<(u64, String)>),
     /// For CLUSTER SLOT-STATS.
@@ -102,44 +109,46 @@ pub fn is_report(command: ServerCommand, args: &Args<'_>) -> bool {
 }
 
 /// Replies with this core's report.
-pub fn show(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn show(host: &impl Reports, call: &mut Call<'_>) -> CommandResult {
     let (command, args) = (call.kind, call.args);
     let report = CoreReport::collect(
-        core,
-        ReportRequest { command, args, db: call.client.db, client: Some(call.client), of_process: false },
+        host,
+        ReportRequest { command, args, db: call.client.db(), client: Some(call.client), of_process: false },
     )?;
-    report.write(core, command, args, &mut call.client.reply)
+    report.write(host, command, args, call.client.reply_mut())
 }
 
 impl CoreReport {
-    /// Collects the report of `core`. The command must be one for which [`is_report`] holds.
+    /// Collects the report of this core. The command must be one for which [`is_report`] holds.
     ///
     /// # Errors
     /// The arguments are invalid.
-    pub fn collect(core: &Core, request: ReportRequest<'_>) -> Result<CoreReport, Error> {
+    pub fn collect(host: &impl Reports, request: ReportRequest<'_>) -> Result<CoreReport, Error> {
         let ReportRequest { command, args, db, client, of_process } = request;
-        let snapshot = || {
-            if of_process { CoreSnapshot::for_process(core, client) } else { CoreSnapshot::of(core, client) }
-        };
+        let (telemetry, memory) = (host.telemetry(), || Memory::measure(host, client, of_process));
         Ok(match command {
-            ServerCommand::AclLog => CoreReport::AclLog(log_entries(core, args)?),
-            ServerCommand::ClientList => CoreReport::Clients(client::lines(core, client, args)?),
-            ServerCommand::ClusterSlotStats => CoreReport::Slots(slot_stats::handlers::collect(core, args)?),
-            ServerCommand::Debug => CoreReport::Digests(digest::digests(core, db, args)),
-            ServerCommand::FunctionStats => CoreReport::Functions(Functions::collect(core)?),
-            ServerCommand::HotkeysGet => CoreReport::HotKeys(Report::collect(core)),
+            ServerCommand::AclLog => CoreReport::AclLog(log_entries(host, args)?),
+            ServerCommand::ClientList => CoreReport::Clients(client::lines(host, client, args)?),
+            ServerCommand::ClusterSlotStats => {
+                CoreReport::Slots(slot_stats::handlers::collect(&host.slot_reader(), args)?)
+            }
+            ServerCommand::Debug => CoreReport::Digests(digest::digests(host.data(), db, args)),
+            ServerCommand::FunctionStats => CoreReport::Functions(host.function_stats()?),
+            ServerCommand::HotkeysGet => CoreReport::HotKeys(host.slot_reader().hot_keys()),
             ServerCommand::HotkeysStart => CoreReport::Started,
-            ServerCommand::Info => CoreReport::Info(Info::collect(&snapshot(), args)),
-            ServerCommand::LatencyHistogram => CoreReport::RunTimes(latency::handlers::run_times(core, args)),
-            ServerCommand::MemoryDoctor => CoreReport::Memory(memory::doctor_figures(&snapshot())),
-            ServerCommand::MemoryStats => CoreReport::Memory(memory::stats(&snapshot())),
+            ServerCommand::Info => CoreReport::Info(Info::collect(host, args, client, of_process)),
+            ServerCommand::LatencyHistogram => {
+                CoreReport::RunTimes(latency::handlers::run_times(telemetry, args))
+            }
+            ServerCommand::MemoryDoctor => CoreReport::Memory(memory().symptoms()),
+            ServerCommand::MemoryStats => CoreReport::Memory(memory().stats(host.keyspace_info().keys())),
             ServerCommand::CommandlogGet | ServerCommand::SlowlogGet => {
-                CoreReport::CommandLog(commandlog::handlers::entries(core, command, args)?)
+                CoreReport::CommandLog(commandlog::handlers::entries(telemetry, command, args)?)
             }
             ServerCommand::CommandlogLen | ServerCommand::SlowlogLen => {
-                CoreReport::CommandLogLen(commandlog::handlers::len(core, command, args)?)
+                CoreReport::CommandLogLen(commandlog::handlers::len(telemetry, command, args)?)
             }
-            _ => CoreReport::Latency(core.telemetry.latency.clone()),
+            _ => CoreReport::Latency(latency::handlers::events(telemetry)),
         })
     }
 
@@ -165,34 +174,34 @@ impl CoreReport {
         }
     }
 
-    /// Writes the reply. `core` is the core of the calling client.
+    /// Writes the reply. `host` is the core of the calling client.
     pub fn write(
         &self,
-        core: &Core,
+        host: &(impl HasEnv + HasTelemetry),
         command: ServerCommand,
         args: &Args<'_>,
         reply: &mut Reply,
     ) -> CommandResult {
-        let insight = &core.env.config().insight;
+        let insight = &host.env().config().insight;
         match self {
             CoreReport::Info(info) => info.write(&insight.latency_tracking_info_percentiles, reply),
-            CoreReport::Memory(figures) if command == ServerCommand::MemoryStats => {
-                memory::write_stats(figures, reply)
+            CoreReport::Memory(fields) if command == ServerCommand::MemoryStats => {
+                memory::write_stats(fields, reply)
             }
-            CoreReport::Memory(figures) => reply.verbatim("txt", &memory::doctor_report(figures)),
+            CoreReport::Memory(fields) => reply.verbatim("txt", &memory::doctor_report(fields)),
             CoreReport::Clients(lines) => client::write_list(lines, reply),
-            CoreReport::Slots(rows) => slot_stats::handlers::write(rows, core, args, reply)?,
+            CoreReport::Slots(rows) => slot_stats::handlers::write(rows, host.env(), args, reply)?,
             CoreReport::CommandLog(entries) => commandlog::handlers::write(
                 entries,
-                commandlog::handlers::max(core, command, args)?,
+                commandlog::handlers::max(host.telemetry(), command, args)?,
                 args,
                 reply,
             )?,
             CoreReport::CommandLogLen(len) => {
-                reply.integer(commandlog::handlers::max(core, command, args)?.min(*len) as i64)
+                reply.integer(commandlog::handlers::max(host.telemetry(), command, args)?.min(*len) as i64)
             }
             CoreReport::Started => reply.ok(),
-            CoreReport::AclLog(entries) => write_log(entries, core, args, reply)?,
+            CoreReport::AclLog(entries) => write_log(entries, host, args, reply)?,
             CoreReport::RunTimes(commands) => latency::handlers::histogram(commands, reply),
             CoreReport::Functions(functions) => functions.write(reply),
             CoreReport::HotKeys(Some(report)) => report.write(reply),
@@ -203,7 +212,7 @@ impl CoreReport {
                     reply.verbatim("txt", &latency::handlers::doctor_report(latency, insight))
                 }
                 ServerCommand::LatencyGraph => {
-                    latency::handlers::graph(latency, args, core.env.now_ms(), reply)?
+                    latency::handlers::graph(latency, args, host.env().now_ms(), reply)?
                 }
                 ServerCommand::LatencyHistory => latency::handlers::history(latency, args, reply),
                 _ => latency::handlers::latest(latency, reply),

@@ -6,9 +6,11 @@ use runtime::clock;
 use runtime::log::notice;
 
 use crate::client::call::Call;
-use crate::core::Core;
+use crate::coordinator::Coordinator;
 use crate::process::REDIS_VERSION;
-use crate::process::shutdown::NONE_ASKED;
+use crate::process::env::{Env, HasEnv};
+use crate::scripts::{HasScripts, Scripting};
+use crate::shutdown::{self, CoreShutdown};
 
 /// The options of SHUTDOWN, except ABORT.
 const SHUTDOWN_WORDS: &[(&str, u32)] = &[
@@ -20,17 +22,29 @@ const SHUTDOWN_WORDS: &[(&str, u32)] = &[
     ("failover", FAILOVER),
 ];
 
+view! {
+    /// Asks for a shutdown, unless a suspended script forbids it.
+    pub struct ShutdownRequester<'a> {
+        env: &'a Env,
+        coordinator: &'a Coordinator,
+        scripting: &'a Scripting,
+        shutdown: &'a mut CoreShutdown,
+    }
+    pub trait HasShutdownRequester { fn shutdown_requester(&mut self); }
+}
+
 /// TIME: unix seconds and microseconds.
-pub fn time(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let now = core.scripting.time_us().unwrap_or_else(clock::unix_us);
-    call.client.reply.array(2);
-    call.client.reply.bulk_integer((now / 1_000_000) as i64);
-    call.client.reply.bulk_integer((now % 1_000_000) as i64);
+pub fn time(host: &impl HasScripts, call: &mut Call<'_>) -> CommandResult {
+    let now = host.scripting().time_us().unwrap_or_else(clock::unix_us);
+    call.client.reply_mut().array(2);
+    call.client.reply_mut().bulk_integer((now / 1_000_000) as i64);
+    call.client.reply_mut().bulk_integer((now % 1_000_000) as i64);
     Ok(())
 }
 
 /// SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [SAFE] [FAILOVER] [ABORT]
-pub fn shutdown(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn shutdown(host: &mut impl HasShutdownRequester, call: &mut Call<'_>) -> CommandResult {
+    let ShutdownRequester { env, coordinator, scripting, shutdown } = host.shutdown_requester();
     let words = &call.args[1..];
     let given = |name: &str| words.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
     let known = |word: &&[u8]| {
@@ -43,21 +57,16 @@ pub fn shutdown(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         return Err(error::SYNTAX);
     }
     if given("abort") {
-        if !core.env.process().shutdown.abort() {
-            return Err(NONE_ASKED);
-        }
-        notice!("Shutdown manually aborted.");
-        core.env.process().wake_cores();
-        call.client.reply.ok();
+        shutdown::abort(env.process())?;
+        call.client.reply_mut().ok();
         return Ok(());
     }
-    if let Some(busy) = core.busy_forbids(0).filter(|_| flags & NOSAVE == 0) {
+    if let Some(busy) = scripting.busy_forbids(0, coordinator.is_held()).filter(|_| flags & NOSAVE == 0) {
         return Err(busy);
     }
     notice!("User requested shutdown...");
-    let session = core.session(call.client);
-    call.client.blocked = true;
-    core.ask_shutdown(session, flags);
+    call.client.block();
+    shutdown.request(env, call.client.session(), flags);
     Ok(())
 }
 
@@ -66,8 +75,8 @@ fn is_abort(word: &[u8]) -> bool {
 }
 
 /// LOLWUT [VERSION n] [columns [rows]]: draws a ring with one segment per core. The arguments are ignored.
-pub fn lolwut(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let cores = core.mesh.cores();
+pub fn lolwut(host: &impl HasEnv, call: &mut Call<'_>) -> CommandResult {
+    let cores = host.env().process().core_count();
     let mut text = String::from("\n");
     let side = 21i32;
     for y in 0..side / 2 + 1 {
@@ -84,6 +93,6 @@ pub fn lolwut(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         text.push('\n');
     }
     text.push_str(&format!("\n{cores} masters, one ring. Redis ver. {REDIS_VERSION}\n"));
-    call.client.reply.verbatim("txt", &text);
+    call.client.reply_mut().verbatim("txt", &text);
     Ok(())
 }

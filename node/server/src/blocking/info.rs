@@ -1,1 +1,25 @@
-//! The INFO fields of this subject.
+//! Clients that are blocked on keys, in INFO.
+
+use crate::blocking::BlockedClients;
+use crate::telemetry::Fields;
+
+view! {
+    /// Reads the blocked clients.
+    pub struct BlockingInfo<'a> {
+        blocked: &'a BlockedClients,
+    }
+    pub trait HasBlockingInfo { fn blocking_info(&self); }
+}
+
+impl BlockingInfo<'_> {
+    /// The number of those with a timeout.
+    pub fn add_timeouts(&self, fields: &mut Fields) {
+        fields.sum("clients_in_timeout_table", self.blocked.timed_out(u64::MAX).len());
+    }
+
+    /// The numbers of keys that they wait for.
+    pub fn add_keys(&self, fields: &mut Fields) {
+        fields.sum("total_blocking_keys", self.blocked.keys());
+        fields.sum("total_blocking_keys_on_nokey", self.blocked.keys_unblocked_by_deletion());
+    }
+}

@@ -1,1 +1,77 @@
-//! The INFO fields of this subject.
+//! The connections in INFO and MEMORY STATS.
+
+use crate::blocking::BlockedClients;
+use crate::client::connection::Client;
+use crate::client::handlers::describe::Inspector;
+use crate::client::postponed::PostponedWork;
+use crate::process::env::Env;
+use crate::replication::Replication;
+use crate::shutdown::CoreShutdown;
+use crate::telemetry::Fields;
+
+/// Sums over the clients of a core.
+#[derive(Default)]
+pub struct ClientTotals {
+    /// Number of clients.
+    pub count: u64,
+    /// Number of replicas among them.
+    replicas: u64,
+    /// Number of clients that CLIENT PAUSE holds back.
+    paused: u64,
+    /// Memory of the clients, in bytes.
+    pub memory: u64,
+    /// Memory of spare reply buffers, in bytes.
+    pub spare_memory: u64,
+    /// Size of the largest unfinished request, in bytes.
+    longest_input: u64,
+    /// Size of the largest unsent output of a client, in bytes.
+    longest_output: u64,
+}
+
+impl ClientTotals {
+    /// Visits all clients. `running` is the calling client, which is not among the others while its command runs.
+    pub fn of(inspector: &Inspector<'_>, running: Option<&Client>) -> ClientTotals {
+        let clients = inspector.clients();
+        let mut totals = ClientTotals { spare_memory: clients.spare_memory(), ..ClientTotals::default() };
+        for client in clients.iter().chain(running) {
+            totals.count += 1;
+            totals.replicas += u64::from(client.is_replica());
+            totals.paused += u64::from(client.is_postponed());
+            totals.memory += inspector.memory(client) as u64;
+            totals.longest_input = totals.longest_input.max(client.input_len() as u64);
+            totals.longest_output = totals.longest_output.max(client.unsent() as u64);
+        }
+        totals
+    }
+}
+
+view! {
+    /// Reads the limit on clients, and everything that they may wait for.
+    pub struct ClientInfo<'a> {
+        env: &'a Env,
+        postponed: &'a PostponedWork,
+        blocked: &'a BlockedClients,
+        replication: &'a Replication,
+        shutdown: &'a CoreShutdown,
+    }
+    pub trait HasClientInfo { fn client_info(&self); }
+}
+
+impl ClientInfo<'_> {
+    /// The number of clients.
+    pub fn add_connected(&self, totals: &ClientTotals, fields: &mut Fields) {
+        fields.sum("connected_clients", totals.count - totals.replicas);
+    }
+
+    /// The limit, the largest buffers and the number of clients that wait.
+    pub fn add_usage(&self, totals: &ClientTotals, fields: &mut Fields) {
+        let waiting = self.blocked.len()
+            + self.replication.waits().len()
+            + self.shutdown.waiters()
+            + self.postponed.sessions();
+        fields.sum("maxclients", self.env.config().limits.maxclients);
+        fields.max("client_recent_max_input_buffer", totals.longest_input);
+        fields.max("client_recent_max_output_buffer", totals.longest_output);
+        fields.sum("blocked_clients", waiting as u64 + totals.paused);
+    }
+}

@@ -1,1 +1,42 @@
-//! The DEBUG subcommands of this subject.
+//! DEBUG subcommands that disturb the cluster bus.
+
+use cluster::Cluster;
+use commands::{CommandResult, Error};
+
+use crate::client::call::Call;
+use crate::cluster_node::ClusterEvents;
+use crate::process::env::Env;
+
+view! {
+    /// Drops packets and closes links.
+    pub struct BusDebugger<'a> {
+        env: &'a Env,
+        cluster: &'a mut Cluster,
+    }
+    pub trait HasBusDebugger { fn bus_debugger(&mut self); }
+}
+
+/// DEBUG DROP-CLUSTER-PACKET-FILTER packet-type
+pub fn drop_packets(host: &mut impl HasBusDebugger, call: &mut Call<'_>) -> CommandResult {
+    let kind = call.args.integer(2)?;
+    host.bus_debugger().cluster.debug_drop_packets(u16::try_from(kind).ok());
+    call.client.reply_mut().ok();
+    Ok(())
+}
+
+/// DEBUG CLOSE-CLUSTER-LINK-ON-PACKET-DROP 0|1
+pub fn close_link_on_drop(host: &mut impl HasBusDebugger, closes: bool) {
+    host.bus_debugger().cluster.debug_close_link_on_drop(closes);
+}
+
+/// DEBUG CLUSTERLINK KILL to|from|all node-id
+pub fn kill_link(host: &mut (impl HasBusDebugger + ClusterEvents), call: &mut Call<'_>) -> CommandResult {
+    let (direction, id) = (String::from_utf8_lossy(call.args[3]), String::from_utf8_lossy(call.args[4]));
+    let BusDebugger { env, cluster } = host.bus_debugger();
+    cluster
+        .debug_kill_links(&direction, &id, env.bus_now())
+        .map_err(|error| Error::text(error.to_string()))?;
+    host.apply_cluster_effects();
+    call.client.reply_mut().ok();
+    Ok(())
+}

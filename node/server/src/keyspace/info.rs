@@ -1,1 +1,210 @@
-//! The INFO fields of this subject.
+//! The keys in INFO: sections Keyspace and Keysizes, and the fields about WATCH and lazy freeing.
+//!
+//! Keysizes has a histogram of key sizes for each type. The size is the number of elements, or of bytes for
+//! strings; bins are powers of two.
+//!
+//! Redis 8 updates these counts with every write. Here they are computed on request, so writes pay nothing for them.
+//! With many keys they are estimated from a sample, so that the request does not block the core for long; the line
+//! `keysizes_sampled_keys` then tells the size of the sample.
+//!
+//! Source: the command page of INFO, for Redis 8.0, "Keysizes".
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use base::Random;
+use store::{DbIndex, Keyspace, Type};
+
+use crate::keyspace::Data;
+use crate::keyspace::watch::Watch;
+use crate::process::env::Env;
+use crate::telemetry::Fields;
+
+/// Maximum number of keys to examine. This takes about a millisecond.
+const SAMPLE_KEYS: usize = 8192;
+
+view! {
+    /// Reads the numbers of keys.
+    pub struct KeyspaceInfo<'a> {
+        env: &'a Env,
+        data: &'a Data,
+        watch: &'a Watch,
+    }
+    pub trait HasKeyspaceInfo { fn keyspace_info(&self); }
+}
+
+impl KeyspaceInfo<'_> {
+    /// The number of clients that watch keys.
+    pub fn add_watching_clients(&self, fields: &mut Fields) {
+        fields.sum("watching_clients", self.watch.sessions());
+    }
+
+    /// The number of watched keys.
+    pub fn add_watched_keys(&self, fields: &mut Fields) {
+        fields.sum("total_watched_keys", self.watch.len());
+    }
+
+    /// The progress of lazy freeing.
+    pub fn add_lazy_free(&self, fields: &mut Fields) {
+        fields.sum("lazyfree_pending_objects", self.data.garbage().len());
+        fields.sum("lazyfreed_objects", self.data.garbage().freed());
+    }
+
+    /// The number of keys in all databases.
+    pub fn keys(&self) -> u64 {
+        self.data.keys().sum(Keyspace::len) as u64
+    }
+
+    /// The number of those that have an expiry.
+    pub fn expiring_keys(&self) -> u64 {
+        self.data.keys().sum(Keyspace::expires_len) as u64
+    }
+
+    /// The memory of the hash tables, in bytes.
+    pub fn table_memory(&self) -> u64 {
+        self.data.keys().sum(Keyspace::table_bytes) as u64
+    }
+
+    /// Section Keyspace.
+    pub fn databases(&self) -> DatabaseSizes {
+        let in_use = self.data.keys().each().filter(|(_, keys)| !keys.is_empty());
+        DatabaseSizes(in_use.map(|(db, keys)| (db, Database::of(keys, self.env.now_ms()))).collect())
+    }
+
+    /// Section Keysizes.
+    pub fn key_sizes(&self) -> KeySizes {
+        let keys = self.data.keys();
+        let mut sizes = KeySizes::default();
+        if keys.len() <= SAMPLE_KEYS {
+            keys.iter()
+                .for_each(|(_, entry)| sizes.add(entry.value_type(), entry.value().element_count(), 1.0));
+        } else {
+            let mut random = Random::new(self.env.now_ms());
+            let each = keys.len() as f64 / SAMPLE_KEYS as f64;
+            for _ in 0..SAMPLE_KEYS {
+                if let Some((_, entry)) = keys.random_key(&mut || random.next_u64()) {
+                    sizes.add(entry.value_type(), entry.value().element_count(), each);
+                }
+            }
+            sizes.sampled = SAMPLE_KEYS;
+        }
+        sizes
+    }
+}
+
+/// The databases that have keys.
+#[derive(Debug)]
+pub struct DatabaseSizes(BTreeMap<DbIndex, Database>);
+
+/// The figures of a database.
+#[derive(Debug, Default)]
+struct Database {
+    keys: u64,
+    /// Number of keys with an expiry, and the estimated sum of their remaining times in milliseconds. A sum can be
+    /// merged across cores, an average cannot.
+    expires: u64,
+    ttl_ms: u128,
+}
+
+impl Database {
+    fn of(keys: &Keyspace, now_ms: u64) -> Database {
+        let average = u128::from(keys.average_ttl_ms(now_ms));
+        let expires = keys.expires_len() as u64;
+        Database { keys: keys.len() as u64, expires, ttl_ms: average * u128::from(expires) }
+    }
+}
+
+impl DatabaseSizes {
+    /// Adds the databases of another core.
+    pub fn merge(&mut self, other: DatabaseSizes) {
+        for (db, more) in other.0 {
+            let own = self.0.entry(db).or_default();
+            own.keys += more.keys;
+            own.expires += more.expires;
+            own.ttl_ms += more.ttl_ms;
+        }
+    }
+
+    /// Writes section Keyspace.
+    pub fn write(&self, text: &mut String) {
+        for (db, Database { keys, expires, ttl_ms }) in &self.0 {
+            let average = ttl_ms / u128::from(*expires).max(1);
+            let _ = write!(text, "db{db}:keys={keys},expires={expires},avg_ttl={average}\r\n");
+        }
+    }
+}
+
+/// The histograms of section Keysizes.
+#[derive(Debug, Default)]
+pub struct KeySizes {
+    /// For each type the number of keys per bin. The map's key is the lower bound of the bin.
+    counts: [BTreeMap<usize, f64>; Type::ALL.len()],
+    /// Number of sampled keys; 0 if all keys were counted.
+    sampled: usize,
+}
+
+impl KeySizes {
+    /// Counts a key of this size. A sampled key counts `times` times.
+    fn add(&mut self, kind: Type, size: usize, times: f64) {
+        let from = size.checked_ilog2().map_or(0, |power| 1 << power);
+        *self.counts[kind as usize].entry(from).or_default() += times;
+    }
+
+    /// Adds the counts of another core.
+    pub fn merge(&mut self, other: KeySizes) {
+        for (own, more) in self.counts.iter_mut().zip(other.counts) {
+            more.into_iter().for_each(|(from, count)| *own.entry(from).or_default() += count);
+        }
+        self.sampled += other.sampled;
+    }
+
+    pub fn write(&self, text: &mut String) {
+        for (kind, counts) in Type::ALL.iter().zip(&self.counts) {
+            if let Some(name) = kind.keysizes_name()
+                && !counts.is_empty()
+            {
+                let bins: Vec<String> =
+                    counts.iter().map(|(from, count)| format!("{}={count:.0}", label(*from))).collect();
+                let _ = write!(text, "db0_distrib_{name}:{}\r\n", bins.join(","));
+            }
+        }
+        if self.sampled > 0 {
+            let _ = write!(text, "keysizes_sampled_keys:{}\r\n", self.sampled);
+        }
+    }
+}
+
+/// A power of two as the section shows it: 512, 1K, 2K, ... 1M.
+fn label(size: usize) -> String {
+    const UNITS: [(u32, &str); 5] = [(40, "T"), (30, "G"), (20, "M"), (10, "K"), (0, "")];
+    let (shift, unit) = UNITS.into_iter().find(|(shift, _)| size >> shift > 0).unwrap_or((0, ""));
+    format!("{}{unit}", size >> shift)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_fall_between_powers_of_two() {
+        let mut sizes = KeySizes::default();
+        for len in [0, 1, 2, 3, 4, 1023, 1024, 2047, 2048] {
+            sizes.add(Type::String, len, 1.0);
+        }
+        let mut other = KeySizes::default();
+        other.add(Type::String, 6, 2.6);
+        other.add(Type::Stream, 6, 1.0);
+        sizes.merge(other);
+        let mut text = String::new();
+        sizes.write(&mut text);
+        assert_eq!(text, "db0_distrib_strings_sizes:0=1,1=1,2=2,4=4,512=1,1K=2,2K=1\r\n");
+    }
+
+    #[test]
+    fn labels() {
+        assert_eq!(
+            [0, 1, 512, 1 << 10, 1 << 19, 1 << 20, 1 << 31].map(label),
+            ["0", "1", "512", "1K", "512K", "1M", "2G"]
+        );
+    }
+}

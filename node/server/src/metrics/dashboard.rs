@@ -6,23 +6,24 @@
 use cluster::Node;
 use serde_json::{Map, Value, json};
 
-use crate::core::Core;
+use crate::metrics::Observer;
 use crate::metrics::questions::SlotRun;
-use crate::metrics::table::{BUCKETS_US, METRICS};
+use crate::metrics::table::METRICS;
 use crate::process::settings;
+use crate::telemetry::info::BUCKETS_US;
 use crate::telemetry::sample::{Report, Sample};
 
 /// The HTML page.
 pub const PAGE: &str = include_str!("dashboard.html");
 
 /// The state of the process, its cores and the cluster, as JSON.
-pub fn state(core: &Core, process: &Report, cores: &[Option<Report>]) -> String {
-    let places = core.env.process().cores.iter().zip(&core.mesh.node_ids).zip(cores).enumerate();
+pub fn state(core: &Observer<'_>, process: &Report, cores: &[Option<Report>]) -> String {
+    let places = core.env.process().cores().iter().zip(core.mesh.node_ids()).zip(cores).enumerate();
     let cores = places.map(|(index, ((place, id), report))| {
         json!({
             "core": index,
             "port": settings::nth_port(core.env.config().main_port(), index),
-            "cpu": place.cpu,
+            "cpu": place.cpu(),
             "id": id.as_str(),
             "figures": report.as_ref().map(figures),
             "durations": report.as_ref().map(durations),
@@ -33,7 +34,7 @@ pub fn state(core: &Core, process: &Report, cores: &[Option<Report>]) -> String 
         "time_ms": core.env.now_ms(),
         "pid": std::process::id(),
         "version": env!("CARGO_PKG_VERSION"),
-        "slot_stats": core.telemetry.slot_stats.is_on(),
+        "slot_stats": core.telemetry.counts_slots(),
         "buckets_us": BUCKETS_US,
         "process": figures(process),
         "cores": cores.collect::<Vec<_>>(),
@@ -84,14 +85,14 @@ fn replicas(report: &Report) -> Vec<Value> {
 }
 
 /// A cluster node, as seen by the core that serves the metrics port.
-fn describe(core: &Core, node: &Node) -> Value {
+fn describe(core: &Observer<'_>, node: &Node) -> Value {
     let master = node.master.and_then(|master| core.cluster.node(master));
     let ranges = node.slots.ranges();
     json!({
         "id": node.id.as_str(),
         "ip": node.address.ip,
         "port": if node.address.ports.tcp == 0 { node.address.ports.tls } else { node.address.ports.tcp },
-        "core": core.mesh.node_ids.iter().position(|id| *id == node.id),
+        "core": core.mesh.core_of(node.id),
         "process": node.process.map(|process| format!("{process:?}")),
         "role": if node.is_replica() { "replica" } else { "master" },
         "master": master.map(|master| master.id.as_str().to_owned()),

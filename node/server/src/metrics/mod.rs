@@ -1,21 +1,62 @@
-//! The metrics port: an HTTP server for Prometheus, and a dashboard with live figures and hot keys.
+//! The metrics port: an HTTP server for Prometheus, and a dashboard with live values and hot keys.
 //!
-//! One core serves the port and asks the others for their figures.
+//! One core serves the port and asks the others for their values. It only reads, through the INFO views of the subjects
+//! and through [`Observer`], and makes no calls upwards.
 //!
 //! - `serve`, `http`: accepts connections, checks permissions and answers; parses requests.
-//! - `collect`: asks all cores.
-//! - `table`, `sample`, `slots`: the list of all metrics, their values on a core, and the figures of its slots.
+//! - `collect`, `questions`: asks all cores; the questions and their answers.
+//! - `table`, `sample`, `slots`: the list of all metrics, their values on a core, and the values of its slots.
 //! - `exposition`, `dashboard`, `hot_keys`: the pages.
 //! - `probes`: health checks.
 
-pub mod collect;
-pub mod dashboard;
-pub mod exposition;
-pub mod hot_keys;
+mod collect;
+mod dashboard;
+mod exposition;
+mod hot_keys;
 pub mod http;
 pub mod probes;
 pub mod questions;
-pub mod sample;
+mod sample;
 pub mod serve;
-pub mod slots;
-pub mod table;
+mod slots;
+mod table;
+
+use cluster::Cluster;
+
+use crate::admin::info::ReadInfo;
+use crate::keyspace::Data;
+use crate::mesh::HasMesh;
+use crate::mesh::Mesh;
+use crate::metrics::questions::Questions;
+use crate::process::env::Env;
+use crate::replication::Replication;
+use crate::storage::LoadState;
+use crate::telemetry::Telemetry;
+
+pub use collect::answer_sibling;
+
+view! {
+    /// Reads what the health checks and the dashboard show besides the metrics.
+    pub struct Observer<'a> {
+        env: &'a Env,
+        telemetry: &'a Telemetry,
+        mesh: &'a Mesh,
+        cluster: &'a Cluster,
+        data: &'a Data,
+        loading: &'a LoadState,
+        replication: &'a Replication,
+    }
+    pub trait HasObserver { fn observer(&self); }
+}
+
+part!(pub trait HasQuestions { fn questions / questions_mut -> Questions });
+
+/// What it takes to answer a question about this core.
+pub trait ReadMetrics: ReadInfo + HasObserver {}
+
+impl<H: ReadInfo + HasObserver> ReadMetrics for H {}
+
+/// What it takes to ask all cores.
+pub trait AskCores: ReadMetrics + HasMesh + HasQuestions + 'static {}
+
+impl<H: ReadMetrics + HasMesh + HasQuestions + 'static> AskCores for H {}

@@ -7,10 +7,10 @@ use std::rc::Rc;
 
 use runtime::executor;
 
-use crate::core::Core;
 use crate::metrics::collect::ask;
 use crate::metrics::http::{Request, Response};
 use crate::metrics::questions::{Answer, Health, Question};
+use crate::metrics::{AskCores, Observer};
 use crate::process::supervisor;
 
 /// Something that keeps a core from serving.
@@ -31,22 +31,21 @@ const READY: &[Check] = &[
     Check { name: "replication", text: "waits for its master's data", fails: |core| core.awaits_sync },
 ];
 
-/// The state of `core`.
-pub fn health(core: &Core) -> Health {
-    let upstream = core.replication.upstream.as_ref();
-    // A replica that has lost its master stays ready: it is about to take over.
-    let was_in_step =
-        upstream.is_some_and(|up| up.is_up() || (up.down_since_ms != 0 && up.has_master_data()));
-    Health {
-        is_loading: core.loading.progress.is_some(),
-        is_stopping: core.env.process().shutdown.is_asked(),
-        is_cluster_down: !core.cluster.is_ok(),
-        awaits_sync: core.cluster.myself().is_replica() && !was_in_step,
+impl Observer<'_> {
+    /// What keeps this core from serving.
+    pub(super) fn health(&self) -> Health {
+        Health {
+            is_loading: self.loading.is_loading(),
+            is_stopping: self.env.process().is_shutdown_requested(),
+            is_cluster_down: !self.cluster.is_ok(),
+            // A replica that has lost its master stays ready: it is about to take over.
+            awaits_sync: self.cluster.myself().is_replica() && !self.replication.has_been_in_sync(),
+        }
     }
 }
 
 /// Answers `request` if it is a probe. Every probe fails while a core does not answer.
-pub async fn respond(core: &Rc<RefCell<Core>>, request: &Request) -> Option<Response> {
+pub(super) async fn respond(host: &RefCell<impl AskCores>, request: &Request) -> Option<Response> {
     let checks: &[Check] = match request.path.as_str() {
         "/livez" => &[],
         "/startupz" => &[LOADING],
@@ -64,18 +63,18 @@ pub async fn respond(core: &Rc<RefCell<Core>>, request: &Request) -> Option<Resp
         Some(format!("core {index} {text}\n"))
     };
     let faults: String =
-        ask(core, Question::Health).await.into_iter().enumerate().filter_map(fault).collect();
+        ask(host, Question::Health).await.into_iter().enumerate().filter_map(fault).collect();
     Some(match faults.is_empty() {
         true => Response::page("text/plain; charset=utf-8", "ok\n"),
         false => Response { body: faults.into_bytes(), ..Response::refusal("503 Service Unavailable") },
     })
 }
 
-/// Tells systemd that the process is alive as long as all cores answer, if the unit has a watchdog.
-pub async fn feed_watchdog(core: Rc<RefCell<Core>>) {
+/// Tells systemd that the process is alive as long as all cores answer, if its service has a watchdog.
+pub async fn feed_watchdog(host: Rc<RefCell<impl AskCores>>) {
     let Some(interval) = supervisor::watchdog_interval() else { return };
     loop {
-        if ask(&core, Question::Health).await.iter().all(Option::is_some) {
+        if ask(&host, Question::Health).await.iter().all(Option::is_some) {
             supervisor::notify("WATCHDOG=1\n");
         }
         executor::sleep(interval).await;

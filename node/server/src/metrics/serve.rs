@@ -12,8 +12,8 @@ use runtime::executor;
 use runtime::executor::{Listener, Stream};
 use runtime::log::warning;
 
-use crate::admin::info::snapshot::CoreSnapshot;
-use crate::core::Core;
+use crate::client::permissions::{Authorize, HasAuthorizer, update_users};
+use crate::metrics::AskCores;
 use crate::metrics::collect::ask;
 use crate::metrics::dashboard;
 use crate::metrics::exposition;
@@ -52,22 +52,26 @@ const CONTENT_SECURITY_POLICY: &str = "Content-Security-Policy: default-src 'non
                       'unsafe-inline'; connect-src 'self'; img-src data:; base-uri 'none'; frame-ancestors 'none'\r\n";
 
 /// Serves requests on `listeners`.
-pub fn open(core: &Rc<RefCell<Core>>, listeners: Vec<OwnedFd>) {
+pub fn open(host: &Rc<RefCell<impl AskCores + Authorize>>, listeners: Vec<OwnedFd>) {
     let connections = Rc::new(Cell::new(0));
     for listener in listeners {
-        executor::spawn_local(accept(core.clone(), Listener::new(listener), connections.clone()));
+        executor::spawn_local(accept(host.clone(), Listener::new(listener), connections.clone()));
     }
 }
 
-async fn accept(core: Rc<RefCell<Core>>, listener: Listener, connections: Rc<Cell<u32>>) {
+async fn accept(
+    host: Rc<RefCell<impl AskCores + Authorize>>,
+    listener: Listener,
+    connections: Rc<Cell<u32>>,
+) {
     loop {
         match listener.accept().await {
             Ok(_) if connections.get() >= CONNECTIONS_MAX => {}
             Ok(mut stream) => {
                 connections.set(connections.get() + 1);
-                let (core, connections) = (core.clone(), connections.clone());
+                let (host, connections) = (host.clone(), connections.clone());
                 executor::spawn_local(async move {
-                    serve(&core, &mut stream).await;
+                    serve(&host, &mut stream).await;
                     connections.set(connections.get() - 1);
                 });
             }
@@ -80,12 +84,12 @@ async fn accept(core: Rc<RefCell<Core>>, listener: Listener, connections: Rc<Cel
 }
 
 /// Answers one request.
-async fn serve(core: &Rc<RefCell<Core>>, stream: &mut Stream) {
+async fn serve(host: &RefCell<impl AskCores + Authorize>, stream: &mut Stream) {
     let late = Err(Response::refusal("408 Request Timeout"));
     let (response, head_only) =
         match executor::with_timeout(REQUEST_TIMEOUT, read_head(stream)).await.unwrap_or(late) {
             Ok(None) => return,
-            Ok(Some(request)) => (respond(core, stream, &request).await, request.head_only),
+            Ok(Some(request)) => (respond(host, stream, &request).await, request.head_only),
             Err(response) => (response, false),
         };
     let bytes = response.encode(head_only);
@@ -114,28 +118,28 @@ async fn read_rest(stream: &mut Stream) {
     while let Ok(1..) = stream.read(&mut buffer).await {}
 }
 
-async fn respond(core: &Rc<RefCell<Core>>, stream: &Stream, request: &Request) -> Response {
-    if let Some(response) = probes::respond(core, request).await {
+async fn respond(host: &RefCell<impl AskCores + Authorize>, stream: &Stream, request: &Request) -> Response {
+    if let Some(response) = probes::respond(host, request).await {
         return response;
     }
-    if let Err(refusal) = check_permission(&mut core.borrow_mut(), stream, request) {
+    if let Err(refusal) = check_permission(&mut *host.borrow_mut(), stream, request) {
         return refusal;
     }
     match request.path.as_str() {
         "/" => Response::page("text/html; charset=utf-8", dashboard::PAGE).with(CONTENT_SECURITY_POLICY),
         "/metrics" => {
-            let (process, cores) = reports(core).await;
+            let (process, cores) = reports(host).await;
             Response::page(exposition::MEDIA_TYPE, exposition::write(&process, &cores))
         }
         "/api/state" => {
-            let (process, cores) = reports(core).await;
-            Response::page(JSON, dashboard::state(&core.borrow(), &process, &cores))
+            let (process, cores) = reports(host).await;
+            Response::page(JSON, dashboard::state(&host.borrow().observer(), &process, &cores))
         }
         "/api/slots" => {
-            let Some(figure) = request.query.strip_prefix("by=").and_then(SlotMetric::named) else {
+            let Some(metric) = request.query.strip_prefix("by=").and_then(SlotMetric::named) else {
                 return Response::refusal("400 Bad Request");
             };
-            let cores = ask(core, Question::Slots(figure)).await;
+            let cores = ask(host, Question::Slots(metric)).await;
             let runs = cores.into_iter().map(|answer| match answer {
                 Some(Answer::Slots(runs)) => runs,
                 _ => Vec::new(),
@@ -143,7 +147,7 @@ async fn respond(core: &Rc<RefCell<Core>>, stream: &Stream, request: &Request) -
             Response::page(JSON, dashboard::slots(runs))
         }
         HOT_KEYS => {
-            let cores = ask(core, Question::HotKeys).await;
+            let cores = ask(host, Question::HotKeys).await;
             let reports = cores.into_iter().map(|answer| match answer {
                 Some(Answer::HotKeys(report)) => report,
                 _ => None,
@@ -155,9 +159,9 @@ async fn respond(core: &Rc<RefCell<Core>>, stream: &Stream, request: &Request) -
 }
 
 /// The samples of the process, and of each core that answered.
-async fn reports(core: &Rc<RefCell<Core>>) -> (Report, Vec<Option<Report>>) {
-    let cores = ask(core, Question::Samples).await;
-    let process = report(&CoreSnapshot::of(&core.borrow(), None), Scope::Process);
+async fn reports(host: &RefCell<impl AskCores>) -> (Report, Vec<Option<Report>>) {
+    let cores = ask(host, Question::Samples).await;
+    let process = report(&*host.borrow(), Scope::Process);
     let cores = cores.into_iter().map(|answer| match answer {
         Some(Answer::Samples(report)) => Some(report),
         _ => None,
@@ -167,23 +171,23 @@ async fn reports(core: &Rc<RefCell<Core>>) -> (Report, Vec<Option<Report>>) {
 
 /// Checks whether the request is permitted. The user needs permission for INFO, or for HOTKEYS GET where key names are
 /// reported. While the default user has no password, `protected-mode` refuses remote connections.
-fn check_permission(core: &mut Core, stream: &Stream, request: &Request) -> Result<(), Response> {
-    core.update_users();
-    let open = !core.access.users.requires_auth();
-    if open && core.env.config().network.protected_mode && stream.is_remote() {
+fn check_permission(host: &mut impl Authorize, stream: &Stream, request: &Request) -> Result<(), Response> {
+    update_users(host);
+    let open = !host.authorizer().access().users().requires_auth();
+    if open && host.env().config().network.protected_mode && stream.is_remote() {
         return Err(Response::refusal("403 Forbidden"));
     }
-    let default = core.access.users.default_user().clone();
+    let default = host.authorizer().access().users().default_user().clone();
     let user = match &request.login {
         None if open => default,
-        None => return Err(log_in_first()),
+        None => return Err(unauthorized()),
         Some((name, password)) => {
             let name = if name.is_empty() { acl::DEFAULT } else { name };
-            match core.access.users.authenticate(name, password) {
+            match host.authorizer().access().users().authenticate(name, password) {
                 Some(user) => user.clone(),
                 None => {
-                    note_failed_log_in(core, name, stream);
-                    return Err(log_in_first());
+                    log_failed_login(host, name, stream);
+                    return Err(unauthorized());
                 }
             }
         }
@@ -193,19 +197,19 @@ fn check_permission(core: &mut Core, stream: &Stream, request: &Request) -> Resu
     // Clients cannot present a certificate on this port. If the server requires certificates, key names are reported
     // only to users with a password.
     let unproven =
-        request.path == HOT_KEYS && core.env.config().requires_certificate() && user.needs_no_password();
+        request.path == HOT_KEYS && host.env().config().requires_certificate() && user.needs_no_password();
     let may = !unproven
         && CommandRef::resolve_trusted(&args).is_ok_and(|command| user.check(&command, &args).is_ok());
     if may { Ok(()) } else { Err(Response::refusal("403 Forbidden")) }
 }
 
-fn log_in_first() -> Response {
+fn unauthorized() -> Response {
     Response::refusal("401 Unauthorized")
         .with("WWW-Authenticate: Basic realm=\"ringmaster\", charset=\"UTF-8\"\r\n")
 }
 
-fn note_failed_log_in(core: &mut Core, name: &[u8], stream: &Stream) {
-    core.log_denial(Event {
+fn log_failed_login(host: &mut impl HasAuthorizer, name: &[u8], stream: &Stream) {
+    host.authorizer().log_denial(Event {
         reason: Reason::Auth,
         context: Context::TopLevel,
         object: b"metrics-port".to_vec(),

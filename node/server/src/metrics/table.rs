@@ -3,27 +3,16 @@
 //!
 //! A metric that INFO also shows is read from the INFO field, so that both always agree.
 
-use store::Keyspace;
-
-use crate::admin::info::snapshot::CoreSnapshot;
+use crate::metrics::sample::Sources;
 use crate::process::REDIS_VERSION;
-use crate::replication::replicas::Replica;
-use crate::telemetry::commandlog::LogReason;
 use crate::telemetry::cpu::Cpu;
-use crate::telemetry::sample::{Sample, Samples};
-use crate::telemetry::stats::CommandStats;
+use crate::telemetry::{Sample, Samples};
 
 /// Prefix of all metric names.
-pub const PREFIX: &str = "ringmaster_";
-
-/// Upper bounds of the histogram buckets for run times, in microseconds.
-pub const BUCKETS_US: [u64; 19] = [
-    1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000, 200_000,
-    500_000, 1_000_000,
-];
+pub(super) const PREFIX: &str = "ringmaster_";
 
 /// A metric.
-pub struct Metric {
+pub(super) struct Metric {
     /// Name without [`PREFIX`].
     pub name: &'static str,
     /// Its type in Prometheus.
@@ -38,7 +27,7 @@ pub struct Metric {
 
 /// The type of a metric.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Kind {
+pub(super) enum Kind {
     /// Only increases, until the process or its statistics are reset.
     Counter,
     /// Increases and decreases.
@@ -49,7 +38,7 @@ pub enum Kind {
 
 /// To what a metric belongs.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Scope {
+pub(super) enum Scope {
     /// To a core. Its samples have the label `core`.
     Core,
     /// To the process.
@@ -57,13 +46,13 @@ pub enum Scope {
 }
 
 /// How to read a metric.
-pub enum Read {
+pub(super) enum Read {
     /// From the INFO field with this name.
     Info(&'static str),
     /// A single number.
-    One(fn(&CoreSnapshot<'_>) -> f64),
+    One(fn(&Sources<'_>) -> f64),
     /// Several samples, distinguished by labels.
-    Many(fn(&CoreSnapshot<'_>) -> Samples),
+    Many(fn(&Sources<'_>) -> Samples),
 }
 
 impl Kind {
@@ -94,7 +83,7 @@ const fn of_process(name: &'static str, kind: Kind, help: &'static str, read: Re
 }
 
 /// All metrics.
-pub const METRICS: &[Metric] = &[
+pub(super) const METRICS: &[Metric] = &[
     // The process.
     of_process(
         "build_info",
@@ -112,7 +101,7 @@ pub const METRICS: &[Metric] = &[
         "cores",
         Kind::Gauge,
         "Number of cores in the process",
-        Read::One(|g| g.core.env.process().cores.len() as f64),
+        Read::One(|core| core.env.process().core_count() as f64),
     ),
     of_process(
         "resident_memory_bytes",
@@ -130,7 +119,7 @@ pub const METRICS: &[Metric] = &[
         "tls_certificate_days_left",
         Kind::Gauge,
         "Days until each `certificate` (server, client, ca) expires; negative once it has expired",
-        Read::Many(certificates),
+        Read::Many(|core| core.tls.expiry_samples()),
     ),
     of_process(
         "process_cpu_seconds_total",
@@ -143,7 +132,7 @@ pub const METRICS: &[Metric] = &[
     gauge(
         "busy_ratio",
         "Utilization from 0 to 1: the fraction of the last 1.6 s in which the core's thread was running",
-        Read::One(|g| g.core.telemetry.stats.loop_stats.busy_share()),
+        Read::One(|core| core.telemetry.busy_share()),
     ),
     counter(
         "busy_seconds_total",
@@ -155,12 +144,12 @@ pub const METRICS: &[Metric] = &[
     counter(
         "rounds_seconds_total",
         "Time spent in event loop iterations, excluding the kernel's time for sending",
-        Read::One(|g| g.core.telemetry.stats.loop_stats.nanoseconds as f64 / 1e9),
+        Read::One(|core| core.telemetry.iteration_seconds()),
     ),
     counter(
         "background_seconds_total",
         "Time spent on periodic background tasks",
-        Read::One(|g| g.core.telemetry.stats.loop_stats.cron_ns as f64 / 1e9),
+        Read::One(|core| core.telemetry.cron_seconds()),
     ),
     // Clients and traffic.
     gauge("clients", "Connected clients", Read::Info("connected_clients")),
@@ -185,7 +174,7 @@ pub const METRICS: &[Metric] = &[
     counter(
         "commands_seconds_total",
         "Time spent executing commands",
-        Read::One(|g| g.core.telemetry.stats.commands_us as f64 / 1e6),
+        Read::One(|core| core.telemetry.command_seconds()),
     ),
     counter(
         "commands_forwarded_total",
@@ -197,46 +186,50 @@ pub const METRICS: &[Metric] = &[
         "Ingress commands executed on behalf of another core",
         Read::Info("ringmaster_commands_for_siblings"),
     ),
-    counter("command_calls_total", "Calls, by `command`", Read::Many(|g| by_command(g, |stats| stats.calls))),
+    counter(
+        "command_calls_total",
+        "Calls, by `command`",
+        Read::Many(|core| core.telemetry.command_samples(|stats| stats.calls)),
+    ),
     counter(
         "command_failed_total",
         "Calls that failed with an error, by `command`",
-        Read::Many(|g| by_command(g, |stats| stats.failed)),
+        Read::Many(|core| core.telemetry.command_samples(|stats| stats.failed)),
     ),
     counter(
         "command_rejected_total",
         "Calls rejected before execution, by `command`",
-        Read::Many(|g| by_command(g, |stats| stats.rejected)),
+        Read::Many(|core| core.telemetry.command_samples(|stats| stats.rejected)),
     ),
     row(
         "command_duration_seconds",
         Kind::Histogram,
         Scope::Core,
         "Execution time by `command`, if `latency-tracking` is enabled",
-        Read::Many(durations),
+        Read::Many(|core| core.telemetry.duration_samples()),
     ),
-    counter("errors_total", "Error replies, by `code`", Read::Many(errors)),
+    counter("errors_total", "Error replies, by `code`", Read::Many(|core| core.telemetry.error_samples())),
     gauge(
         "slowlog_entries",
         "Entries in the slow log",
-        Read::One(|g| g.core.telemetry.commandlog.entries(LogReason::Slow).len() as f64),
+        Read::One(|core| core.telemetry.slowlog_len() as f64),
     ),
     gauge(
         "hotkeys_tracking",
         "1 if HOTKEYS is tracking the core's keys",
-        Read::One(|g| f64::from(u8::from(g.core.telemetry.hotkeys.is_on()))),
+        Read::One(|core| f64::from(core.telemetry.tracks_hot_keys())),
     ),
     counter(
         "acl_denied_total",
         "Requests denied by ACLs, by what the user `lacked` (login, command, key, channel)",
-        Read::Many(denied),
+        Read::Many(|core| core.telemetry.denial_samples()),
     ),
     // Keys and memory.
-    gauge("keys", "Number of keys", Read::One(|g| g.core.data.keys.sum(Keyspace::len) as f64)),
+    gauge("keys", "Number of keys", Read::One(|core| core.keyspace.keys() as f64)),
     gauge(
         "keys_expiring",
         "Number of keys with an expiration",
-        Read::One(|g| g.core.data.keys.sum(Keyspace::expires_len) as f64),
+        Read::One(|core| core.keyspace.expiring_keys() as f64),
     ),
     counter("keyspace_hits_total", "Successful key lookups", Read::Info("keyspace_hits")),
     counter("keyspace_misses_total", "Failed key lookups", Read::Info("keyspace_misses")),
@@ -258,28 +251,25 @@ pub const METRICS: &[Metric] = &[
     gauge(
         "replication_is_replica",
         "1 if the node is a replica",
-        Read::One(|g| f64::from(u8::from(g.core.replication.is_replica()))),
+        Read::One(|core| f64::from(core.replication.is_link_up().is_some())),
     ),
     gauge("replication_offset_bytes", "Current replication offset", Read::Info("master_repl_offset")),
     gauge("replication_replicas", "Connected replicas", Read::Info("connected_slaves")),
     gauge(
         "replication_replica_lag_bytes",
         "Bytes that each `replica` has not acknowledged",
-        Read::Many(|g| {
-            by_replica(g, |g, replica| g.core.replication.offset().saturating_sub(replica.acked()))
-        }),
+        Read::Many(|core| core.replication.lag_bytes_samples()),
     ),
     gauge(
         "replication_replica_lag_seconds",
         "Time since the last acknowledgment from each `replica`",
-        Read::Many(|g| {
-            by_replica(
-                g,
-                |g, replica| if replica.is_online() { replica.lag_s(g.core.env.now_ms()) } else { 0 },
-            )
-        }),
+        Read::Many(|core| core.replication.lag_seconds_samples()),
     ),
-    gauge("replication_link_up", "On a replica, 1 if the link to its master is up", Read::Many(link)),
+    gauge(
+        "replication_link_up",
+        "On a replica, 1 if the link to its master is up",
+        Read::Many(|core| flag(core.replication.is_link_up())),
+    ),
     gauge(
         "replication_link_silent_seconds",
         "On a replica, time since it last heard from its master; -1 if the link is down",
@@ -304,28 +294,28 @@ pub const METRICS: &[Metric] = &[
     gauge(
         "cluster_ok",
         "1 if the node reports the cluster state as ok",
-        Read::One(|g| f64::from(u8::from(g.core.cluster.is_ok()))),
+        Read::One(|core| f64::from(core.cluster.is_ok())),
     ),
     gauge(
         "cluster_slots_owned",
         "Slots that the node serves as a master",
-        Read::One(|g| g.core.cluster.myself().slots.len() as f64),
+        Read::One(|core| core.cluster.myself().slots.len() as f64),
     ),
     gauge(
         "cluster_known_nodes",
         "Nodes known to this node",
-        Read::One(|g| g.core.cluster.nodes().count() as f64),
+        Read::One(|core| core.cluster.nodes().count() as f64),
     ),
     gauge(
         "cluster_failed_nodes",
         "Nodes that this node has flagged as FAIL",
-        Read::One(|g| g.core.cluster.nodes().filter(|node| node.is_failed()).count() as f64),
+        Read::One(|core| core.cluster.nodes().filter(|node| node.is_failed()).count() as f64),
     ),
     gauge("cluster_links", "Open cluster bus connections", Read::Info("cluster_connections")),
     gauge(
         "cluster_epoch",
         "Current epoch of the cluster",
-        Read::One(|g| g.core.cluster.current_epoch() as f64),
+        Read::One(|core| core.cluster.current_epoch() as f64),
     ),
     // Files.
     gauge("loading", "1 if the node is loading its data", Read::Info("loading")),
@@ -339,7 +329,7 @@ pub const METRICS: &[Metric] = &[
     gauge(
         "rdb_last_save_ok",
         "0 if the last save failed, otherwise 1",
-        Read::One(|g| f64::from(u8::from(g.core.saves.results().last_ok))),
+        Read::One(|core| f64::from(core.storage.last_save_ok())),
     ),
     gauge("aof_enabled", "1 if the append-only file is enabled", Read::Info("aof_enabled")),
     gauge("aof_size_bytes", "Size of the append-only file", Read::Info("aof_current_size")),
@@ -351,114 +341,33 @@ pub const METRICS: &[Metric] = &[
     gauge(
         "aof_write_ok",
         "0 if the last write to the append-only file failed, otherwise 1",
-        Read::Many(|g| {
-            g.core
-                .aof
-                .writer()
-                .map(|writer| Sample::plain(f64::from(u8::from(writer.last_write_ok()))))
-                .into_iter()
-                .collect()
-        }),
+        Read::Many(|core| flag(core.storage.last_aof_write_ok())),
     ),
 ];
 
-fn build(snapshot: &CoreSnapshot<'_>) -> Samples {
+fn build(core: &Sources<'_>) -> Samples {
     let labels = vec![
         ("version", env!("CARGO_PKG_VERSION").to_owned()),
         ("redis_version", REDIS_VERSION.to_owned()),
-        ("run_id", snapshot.core.env.process().run_id.clone()),
+        ("run_id", core.env.process().run_id().to_owned()),
     ];
     vec![Sample { suffix: "", labels, value: 1.0 }]
 }
 
-fn process_cpu(_: &CoreSnapshot<'_>) -> Samples {
+fn process_cpu(_: &Sources<'_>) -> Samples {
     let cpu = Cpu::of_process();
     let sample = |mode, us: u64| Sample::labelled("mode", mode, us as f64 / 1e6);
     vec![sample("user", cpu.user_us), sample("system", cpu.system_us)]
 }
 
-fn by_command(snapshot: &CoreSnapshot<'_>, count: impl Fn(&CommandStats) -> u64) -> Samples {
-    let counted = snapshot.core.telemetry.stats.by_command();
-    counted
-        .map(|(command, stats)| Sample::labelled("command", command.full_name(), count(stats) as f64))
-        .collect()
-}
-
-/// One histogram per command that ran. The count of each bucket includes the buckets before it.
-fn durations(snapshot: &CoreSnapshot<'_>) -> Samples {
-    let mut samples = Vec::new();
-    for (command, stats) in snapshot.core.telemetry.stats.by_command() {
-        if stats.run_times.is_empty() {
-            continue;
-        }
-        let histogram = stats.run_times.histogram();
-        let row = command.full_name().to_string();
-        let mut part = |suffix, bound: Option<String>, value: f64| {
-            let labels = [("command", row.clone())].into_iter().chain(bound.map(|bound| ("le", bound)));
-            samples.push(Sample { suffix, labels: labels.collect(), value });
-        };
-        let mut recorded = histogram.iter_recorded().peekable();
-        let mut count = 0;
-        for bound in BUCKETS_US {
-            while let Some(step) =
-                recorded.next_if(|step| histogram.lowest_equivalent(step.value_iterated_to()) <= bound)
-            {
-                count += step.count_at_value();
-            }
-            part("_bucket", Some(format!("{}", bound as f64 / 1e6)), count as f64);
-        }
-        part("_bucket", Some("+Inf".to_owned()), histogram.len() as f64);
-        part("_sum", None, stats.microseconds as f64 / 1e6);
-        part("_count", None, histogram.len() as f64);
-    }
-    samples
-}
-
-fn certificates(snapshot: &CoreSnapshot<'_>) -> Samples {
-    let tls = &snapshot.core.tls;
-    let all = [
-        ("server", &tls.server_certificate),
-        ("client", &tls.client_certificate),
-        ("ca", &tls.ca_certificate),
-    ];
-    let left = all
-        .into_iter()
-        .filter_map(|(name, one)| Some((name, one.as_ref()?.seconds_left(snapshot.core.env.now_ms()))));
-    left.map(|(name, seconds)| Sample::labelled("certificate", name, seconds as f64 / 86_400.0)).collect()
-}
-
-fn errors(snapshot: &CoreSnapshot<'_>) -> Samples {
-    let codes = snapshot.core.telemetry.stats.errors_by_code.iter();
-    codes.map(|(code, count)| Sample::labelled("code", code.as_str(), *count as f64)).collect()
-}
-
-fn denied(snapshot: &CoreSnapshot<'_>) -> Samples {
-    let stats = &snapshot.core.telemetry.stats;
-    let lacked = [
-        ("login", stats.denied_log_ins),
-        ("command", stats.denied_commands),
-        ("key", stats.denied_keys),
-        ("channel", stats.denied_channels),
-    ];
-    lacked.into_iter().map(|(what, count)| Sample::labelled("lacked", what, count as f64)).collect()
-}
-
-fn by_replica(snapshot: &CoreSnapshot<'_>, value: impl Fn(&CoreSnapshot<'_>, &Replica) -> u64) -> Samples {
-    let replicas = snapshot.core.replication.replicas.iter();
-    replicas
-        .map(|replica| Sample::labelled("replica", replica.name(), value(snapshot, replica) as f64))
-        .collect()
-}
-
-fn link(snapshot: &CoreSnapshot<'_>) -> Samples {
-    let upstream = snapshot.core.replication.upstream.iter();
-    upstream.map(|upstream| Sample::plain(f64::from(u8::from(upstream.is_up())))).collect()
+/// The sample of a flag that may not apply.
+fn flag(value: Option<bool>) -> Samples {
+    value.map(|value| Sample::plain(f64::from(value))).into_iter().collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::info;
 
     #[test]
     fn the_page_is_the_table() {
@@ -478,15 +387,12 @@ mod tests {
         names.sort_unstable();
         assert!(names.windows(2).all(|pair| pair[0] != pair[1]));
         for row in METRICS {
-            let Metric { name, kind, read, .. } = row;
+            let Metric { name, kind, .. } = row;
             assert!(name.bytes().all(|b| b.is_ascii_lowercase() || b == b'_'), "{name}");
             assert!(
                 *kind != Kind::Counter || name.ends_with("_total") || *name == "replication_offset_bytes",
                 "{name}"
             );
-            if let Read::Info(field) = read {
-                assert!(info::find(field).is_some(), "INFO has no {field}");
-            }
         }
     }
 }

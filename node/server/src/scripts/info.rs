@@ -1,1 +1,47 @@
-//! The INFO fields of this subject.
+//! Scripts and functions in INFO and MEMORY STATS.
+
+use scripting::Usage;
+
+use crate::scripts::Scripting;
+use crate::telemetry::Fields;
+use crate::telemetry::Value;
+
+view! {
+    /// Reads what the Lua engine holds.
+    pub struct ScriptsInfo<'a> {
+        scripting: &'a Scripting,
+    }
+    pub trait HasScriptsInfo { fn scripts_info(&self); }
+}
+
+impl ScriptsInfo<'_> {
+    /// The numbers and the memory of scripts and functions.
+    pub fn usage(&self) -> Usage {
+        self.scripting.usage()
+    }
+
+    /// Their fields in section Memory.
+    pub fn add_memory(&self, fields: &mut Fields) {
+        let usage = self.usage();
+        fields.sum("used_memory_lua", usage.eval_bytes);
+        fields.sum("used_memory_vm_eval", usage.eval_bytes);
+        fields.sum("used_memory_lua_human", Value::Size(usage.eval_bytes as u64));
+        fields.sum("used_memory_scripts_eval", usage.script_bytes);
+        fields.max("number_of_cached_scripts", usage.scripts);
+        fields.max("number_of_functions", usage.functions);
+        fields.max("number_of_libraries", usage.libraries);
+        fields.sum("used_memory_vm_functions", usage.function_bytes);
+        fields.sum("used_memory_vm_total", usage.eval_bytes + usage.function_bytes);
+        fields
+            .sum("used_memory_vm_total_human", Value::Size((usage.eval_bytes + usage.function_bytes) as u64));
+        fields.sum("used_memory_functions", usage.library_bytes);
+        fields.sum("used_memory_scripts", usage.script_bytes + usage.library_bytes);
+        fields
+            .sum("used_memory_scripts_human", Value::Size((usage.script_bytes + usage.library_bytes) as u64));
+    }
+
+    /// The number of scripts that were evicted from the cache.
+    pub fn add_evicted(&self, fields: &mut Fields) {
+        fields.sum("evicted_scripts", self.usage().scripts_evicted);
+    }
+}

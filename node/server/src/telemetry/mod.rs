@@ -6,7 +6,9 @@
 pub mod commandlog;
 mod counters;
 pub mod cpu;
+mod fields;
 pub mod hotkeys;
+pub mod info;
 pub mod latency;
 pub mod loop_stats;
 mod record;
@@ -21,7 +23,10 @@ pub mod value;
 use config::{Config, SlotBalance};
 use runtime::clock::CommandTimer;
 
+pub use crate::telemetry::fields::Fields;
 pub use crate::telemetry::record::CommandRun;
+pub use crate::telemetry::sample::{Sample, Samples};
+pub use crate::telemetry::value::Value;
 
 use crate::telemetry::commandlog::CommandLog;
 use crate::telemetry::hotkeys::Hotkeys;
@@ -55,7 +60,15 @@ pub struct Telemetry {
     pub error_counted: bool,
 }
 
+part!(pub trait HasTelemetry { fn telemetry / telemetry_mut -> Telemetry });
+
 impl Telemetry {
+    /// CONFIG RESETSTAT. The logs and the latency monitor have commands of their own for this.
+    pub fn reset_statistics(&mut self) {
+        self.stats = Stats::default();
+        self.slot_stats.reset();
+    }
+
     /// Applies the thresholds of the command log, and turns the slot statistics on or off.
     pub fn apply_config(&mut self, config: &Config) {
         self.commandlog.apply_config(&config.insight);

@@ -16,6 +16,10 @@ use crate::telemetry::CommandRun;
 use crate::telemetry::hotkeys::TrackingOptions;
 
 impl Core {
+    #[deprecated = "telemetry: use metrics::answer_sibling(core, sibling, id, question)"]
+    pub fn answer_sibling(&mut self, sibling: u16, id: u64, question: crate::metrics::questions::Question) {
+        crate::metrics::answer_sibling(self, sibling, id, question)
+    }
     /// Records `session` as the sender of the entries since `mark`.
     #[inline]
     #[deprecated = "telemetry: use log_clients().set_log_client(session, mark) of client::log_clients::{HasLogClients, LogClients} (env, telemetry, mesh, clients)"]

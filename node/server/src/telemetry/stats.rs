@@ -43,6 +43,14 @@ impl CommandStats {
     }
 }
 
+/// Command statistics by row number in the command table.
+pub type ByCommand = BTreeMap<u16, CommandStats>;
+
+/// Adds the command statistics of another core.
+pub fn merge_commands(own: &mut ByCommand, more: ByCommand) {
+    more.into_iter().for_each(|(id, stats)| own.entry(id).or_default().merge(stats));
+}
+
 /// The rate of a counter, averaged over the last 16 samples.
 #[derive(Default)]
 pub struct Rate {

@@ -167,3 +167,48 @@ impl<T: Into<Value>> From<Option<T>> for Value {
         value.map_or(Value::Absent, T::into)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_are_formatted() {
+        let cases = [
+            (Value::from(7u64), "7"),
+            (Value::from(true), "1"),
+            (Value::from(0.125), "0.12"),
+            (Value::Micros(12_000_034), "12.000034"),
+            (Value::Size(1023), "1023B"),
+            (Value::Size(1536), "1.50K"),
+            (Value::Size(5 << 40), "5.00T"),
+            (Value::Size(5 << 60), "5120.00P"),
+            (Value::Percent(99_999.0, 100_000.0), "100.00%"),
+            (Value::Ratio(3.0, 0.0), "3.00"),
+            (Value::from(None::<u64>), ""),
+        ];
+        for (value, expect) in cases {
+            assert_eq!(value.to_string(), expect);
+        }
+    }
+
+    #[test]
+    fn each_rule_merges_two_values() {
+        let merged = |rule, values: [Value; 2]| {
+            let [mut value, other] = values;
+            value.merge(other, rule);
+            value.to_string()
+        };
+        let ints = || [Value::from(3), Value::from(5)];
+        assert_eq!(merged(MergeRule::Sum, ints()), "8");
+        assert_eq!(merged(MergeRule::Max, ints()), "5");
+        assert_eq!(merged(MergeRule::Min, ints()), "3");
+        assert_eq!(merged(MergeRule::First, ints()), "3");
+        assert_eq!(merged(MergeRule::Min, ["ok".into(), "err".into()]), "err");
+        assert_eq!(merged(MergeRule::Sum, [Value::Size(1024), Value::Size(512)]), "1.50K");
+        assert_eq!(merged(MergeRule::Sum, [Value::Percent(1.0, 2.0), Value::Percent(0.0, 2.0)]), "25.00%");
+        assert_eq!(merged(MergeRule::Max, [Value::Absent, Value::from(1)]), "1");
+        assert_eq!(merged(MergeRule::Min, [Value::from(1), Value::Absent]), "1");
+        assert_eq!(merged(MergeRule::First, [Value::Absent, Value::from(1)]), "");
+    }
+}

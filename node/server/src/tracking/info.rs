@@ -1,1 +1,27 @@
-//! The INFO fields of this subject.
+//! Client-side caching in INFO.
+
+use crate::telemetry::Fields;
+use crate::tracking::Tracking;
+
+view! {
+    /// Reads the tracking table.
+    pub struct TrackingInfo<'a> {
+        tracking: &'a Tracking,
+    }
+    pub trait HasTrackingInfo { fn tracking_info(&self); }
+}
+
+impl TrackingInfo<'_> {
+    /// The number of clients with CLIENT TRACKING on.
+    pub fn add_clients(&self, fields: &mut Fields) {
+        fields.sum("tracking_clients", self.tracking.clients());
+    }
+
+    /// The size of the tracking table.
+    pub fn add_table(&self, fields: &mut Fields) {
+        let (keys, items) = self.tracking.remembered();
+        fields.sum("tracking_total_keys", keys);
+        fields.sum("tracking_total_items", items);
+        fields.max("tracking_total_prefixes", self.tracking.prefixes());
+    }
+}

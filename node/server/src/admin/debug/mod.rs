@@ -3,9 +3,7 @@
 //!
 //! Each subcommand is a row of [`ROWS`]. DEBUG HELP and the checks of the number of arguments use the rows.
 
-pub mod digest;
-pub mod keys;
-pub mod protocol;
+mod protocol;
 
 use std::ops::RangeInclusive;
 use std::thread;
@@ -18,14 +16,16 @@ use runtime::log::warning;
 
 use crate::admin::config::rewrite_all;
 use crate::admin::help;
-use crate::admin::report;
+use crate::admin::report::{self, Reports};
 use crate::client::call::Call;
 use crate::client::gather::ReplyMerge;
-use crate::core::Core;
-use crate::storage;
-
-const BAD_THRESHOLD: Error =
-    Error::new("ERR argument must be a memory value bigger than 1 and smaller than 4gb");
+use crate::cluster_node::ClusterEvents;
+use crate::cluster_node::debug::{self as bus, HasBusDebugger};
+use crate::keyspace::{HasKeyReader, HasKeyWriter, debug as keys};
+use crate::replication::HasReplication;
+use crate::scheduler::HasScheduler;
+use crate::scripts::HasScripts;
+use crate::storage::{self, aof::HasAof};
 
 /// A subcommand.
 struct Row {
@@ -38,7 +38,50 @@ struct Row {
     /// On the ingress port the command runs on all cores, and this tells how to merge their replies. With `None` it
     /// runs only on the core that got it, unless it is a report ([`is_report`]).
     merge: Option<ReplyMerge>,
-    run: fn(&mut Core, &mut Call<'_>) -> CommandResult,
+    run: Run,
+}
+
+/// What runs a subcommand. Those that need state are called by [`debug`], each with the parts that it uses.
+#[derive(Clone, Copy)]
+enum Run {
+    /// A function that needs nothing of the core.
+    Plain(fn(&mut Call<'_>) -> CommandResult),
+    ActiveExpire,
+    AllowDeniedCommands,
+    AofFlushSleep,
+    ChangeReplId,
+    CloseLinkOnDrop,
+    ClusterLink,
+    DropPackets,
+    LoadAof,
+    Object,
+    PackedThreshold,
+    PauseCron,
+    Populate,
+    Reload,
+    Report,
+    RewriteConfig,
+    SkipChecksums,
+    TableStats,
+}
+
+/// What the subcommands need, all together.
+pub trait DebugHost:
+    Reports
+    + HasScheduler
+    + HasScripts
+    + HasKeyReader
+    + HasKeyWriter
+    + HasBusDebugger
+    + ClusterEvents
+    + HasAof
+    + HasReplication
+{
+    /// DEBUG RELOAD
+    fn debug_reload(&mut self, call: &mut Call<'_>) -> CommandResult;
+
+    /// DEBUG LOADAOF
+    fn debug_load_aof(&mut self, call: &mut Call<'_>) -> CommandResult;
 }
 
 /// The subcommands, except HELP.
@@ -49,7 +92,7 @@ const ROWS: &[Row] = &[
         usage: "<microseconds>",
         summary: "Waits before each write to the append-only file.",
         merge: Some(ReplyMerge::Ok),
-        run: storage::debug::flush_sleep,
+        run: Run::AofFlushSleep,
     },
     Row {
         name: "change-repl-id",
@@ -57,7 +100,7 @@ const ROWS: &[Row] = &[
         usage: "",
         summary: "Gives the stream new replication IDs, so that no replica can go on with it.",
         merge: Some(ReplyMerge::Ok),
-        run: change_repl_id,
+        run: Run::ChangeReplId,
     },
     Row {
         name: "close-cluster-link-on-packet-drop",
@@ -65,7 +108,7 @@ const ROWS: &[Row] = &[
         usage: "<0|1>",
         summary: "Whether a bus link is closed when the packet filter drops a packet.",
         merge: Some(ReplyMerge::Ok),
-        run: close_link_on_drop,
+        run: Run::CloseLinkOnDrop,
     },
     Row {
         name: "clusterlink",
@@ -73,7 +116,7 @@ const ROWS: &[Row] = &[
         usage: "KILL <to|from|all> <node-id>",
         summary: "Closes the bus links with a node.",
         merge: None,
-        run: kill_link,
+        run: Run::ClusterLink,
     },
     Row {
         name: "config-rewrite-force-all",
@@ -81,7 +124,7 @@ const ROWS: &[Row] = &[
         usage: "",
         summary: "CONFIG REWRITE with every directive, also those at their default.",
         merge: None,
-        run: rewrite_all,
+        run: Run::RewriteConfig,
     },
     Row {
         name: "dict-resizing",
@@ -89,7 +132,7 @@ const ROWS: &[Row] = &[
         usage: "<0|1>",
         summary: "Accepted: tables here grow in small steps and never resize as a whole.",
         merge: None,
-        run: |_, call| accept_flag(call),
+        run: Run::Plain(accept_flag),
     },
     Row {
         name: "digest",
@@ -97,7 +140,7 @@ const ROWS: &[Row] = &[
         usage: "",
         summary: "A hash of all data, the same for the same data.",
         merge: None,
-        run: report::show,
+        run: Run::Report,
     },
     Row {
         name: "digest-value",
@@ -105,7 +148,7 @@ const ROWS: &[Row] = &[
         usage: "<key> [<key> ...]",
         summary: "A hash of each of the values.",
         merge: None,
-        run: report::show,
+        run: Run::Report,
     },
     Row {
         name: "drop-cluster-packet-filter",
@@ -113,7 +156,7 @@ const ROWS: &[Row] = &[
         usage: "<packet-type>",
         summary: "Drops bus packets of this type; -1 drops none.",
         merge: Some(ReplyMerge::Ok),
-        run: drop_packets,
+        run: Run::DropPackets,
     },
     Row {
         name: "error",
@@ -121,7 +164,7 @@ const ROWS: &[Row] = &[
         usage: "<text>",
         summary: "Answers with this error.",
         merge: None,
-        run: |_, call| protocol::error(call),
+        run: Run::Plain(protocol::error),
     },
     Row {
         name: "htstats",
@@ -129,7 +172,7 @@ const ROWS: &[Row] = &[
         usage: "<db> [full]",
         summary: "Figures of the tables of keys.",
         merge: None,
-        run: keys::table_stats,
+        run: Run::TableStats,
     },
     Row {
         name: "loadaof",
@@ -137,7 +180,7 @@ const ROWS: &[Row] = &[
         usage: "",
         summary: "Forgets all keys and loads the append-only file.",
         merge: Some(ReplyMerge::Ok),
-        run: storage::debug::load_aof,
+        run: Run::LoadAof,
     },
     Row {
         name: "log",
@@ -145,7 +188,7 @@ const ROWS: &[Row] = &[
         usage: "<text>",
         summary: "Writes a line to the log.",
         merge: None,
-        run: |_, call| log(call),
+        run: Run::Plain(log),
     },
     Row {
         name: "object",
@@ -153,7 +196,7 @@ const ROWS: &[Row] = &[
         usage: "<key> [fast]",
         summary: "How a key's value is kept.",
         merge: Some(ReplyMerge::FirstSuccess),
-        run: keys::object,
+        run: Run::Object,
     },
     Row {
         name: "pause-cron",
@@ -161,7 +204,7 @@ const ROWS: &[Row] = &[
         usage: "<0|1>",
         summary: "Stops background work, or lets it go on.",
         merge: Some(ReplyMerge::Ok),
-        run: pause_cron,
+        run: Run::PauseCron,
     },
     Row {
         name: "populate",
@@ -169,7 +212,7 @@ const ROWS: &[Row] = &[
         usage: "<count> [<prefix>] [<size>]",
         summary: "Sets keys prefix:0, prefix:1, ... that are not there yet, whoever owns their slots.",
         merge: Some(ReplyMerge::Ok),
-        run: keys::populate,
+        run: Run::Populate,
     },
     Row {
         name: "protocol",
@@ -177,7 +220,7 @@ const ROWS: &[Row] = &[
         usage: "<type>",
         summary: protocol::SUMMARY,
         merge: None,
-        run: |_, call| protocol::protocol(call),
+        run: Run::Plain(protocol::protocol),
     },
     Row {
         name: "quicklist-packed-threshold",
@@ -185,7 +228,7 @@ const ROWS: &[Row] = &[
         usage: "<size>",
         summary: "From which size on an element of a list has a node of its own; 0 is the default.",
         merge: Some(ReplyMerge::Ok),
-        run: packed_threshold,
+        run: Run::PackedThreshold,
     },
     Row {
         name: "reload",
@@ -193,7 +236,7 @@ const ROWS: &[Row] = &[
         usage: "[MERGE] [NOFLUSH] [NOSAVE]",
         summary: "Saves the keys, forgets them and loads the file, or does without a part of that.",
         merge: Some(ReplyMerge::Ok),
-        run: storage::debug::reload,
+        run: Run::Reload,
     },
     Row {
         name: "replybuffer",
@@ -201,7 +244,7 @@ const ROWS: &[Row] = &[
         usage: "<PEAK-RESET-TIME|RESIZING> <value>",
         summary: "Accepted: reply buffers here are taken for a batch and given back after it.",
         merge: None,
-        run: |_, call| reply_buffer(call),
+        run: Run::Plain(reply_buffer),
     },
     Row {
         name: "set-active-expire",
@@ -209,7 +252,7 @@ const ROWS: &[Row] = &[
         usage: "<0|1>",
         summary: "Whether expired keys are deleted though nobody asks for them.",
         merge: Some(ReplyMerge::Ok),
-        run: active_expire,
+        run: Run::ActiveExpire,
     },
     Row {
         name: "set-disable-deny-scripts",
@@ -217,7 +260,7 @@ const ROWS: &[Row] = &[
         usage: "<0|1>",
         summary: "Whether scripts may call what scripts otherwise may not.",
         merge: Some(ReplyMerge::Ok),
-        run: allow_denied_commands,
+        run: Run::AllowDeniedCommands,
     },
     Row {
         name: "set-skip-checksum-validation",
@@ -225,7 +268,7 @@ const ROWS: &[Row] = &[
         usage: "<0|1>",
         summary: "Whether RESTORE takes payloads whatever their checksum.",
         merge: Some(ReplyMerge::Ok),
-        run: skip_checksums,
+        run: Run::SkipChecksums,
     },
     Row {
         name: "sleep",
@@ -233,7 +276,7 @@ const ROWS: &[Row] = &[
         usage: "<seconds>",
         summary: "Does nothing for so long, and keeps the whole core from doing anything.",
         merge: None,
-        run: |_, call| sleep(call),
+        run: Run::Plain(sleep),
     },
     Row {
         name: "stringmatch-len",
@@ -241,24 +284,43 @@ const ROWS: &[Row] = &[
         usage: "<pattern> <text>",
         summary: "Whether a text matches a glob pattern.",
         merge: None,
-        run: |_, call| string_match(call),
+        run: Run::Plain(string_match),
     },
 ];
 
 /// DEBUG subcommand [argument ...]
-pub fn debug(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn debug(host: &mut impl DebugHost, call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     if args.len() == 2 && args.is(1, "help") {
         let usage =
             |row: &Row| format!("{} {}", row.name.to_ascii_uppercase(), row.usage).trim_end().to_owned();
         let lines = ROWS.iter().map(|row| (usage(row), row.summary));
-        help::write(&mut call.client.reply, "debug", lines);
+        help::write(call.client.reply_mut(), "debug", lines);
         return Ok(());
     }
-    match find(args) {
-        Some(row) => (row.run)(core, call),
-        None => Err(unknown(args)),
+    match find(args).ok_or_else(|| unknown(args))?.run {
+        Run::Plain(run) => return run(call),
+        Run::AofFlushSleep => return storage::debug::flush_sleep(host, call),
+        Run::ClusterLink if !args.is(2, "kill") => return Err(unknown(args)),
+        Run::ClusterLink => return bus::kill_link(host, call),
+        Run::DropPackets => return bus::drop_packets(host, call),
+        Run::LoadAof => return host.debug_load_aof(call),
+        Run::Object => return keys::object(host, call),
+        Run::PackedThreshold => return keys::packed_threshold(host, call),
+        Run::Populate => return keys::populate(host, call),
+        Run::Reload => return host.debug_reload(call),
+        Run::Report => return report::show(host, call),
+        Run::RewriteConfig => return rewrite_all(host, call),
+        Run::TableStats => return keys::table_stats(host, call),
+        Run::ActiveExpire => host.data_mut().set_active_expire(flag(call)),
+        Run::AllowDeniedCommands => host.scripting_mut().allow_denied_commands(flag(call)),
+        Run::ChangeReplId => host.replication_mut().change_id(),
+        Run::CloseLinkOnDrop => bus::close_link_on_drop(host, flag(call)),
+        Run::PauseCron => host.scheduler_mut().pause_cron(flag(call)),
+        Run::SkipChecksums => host.data_mut().set_skip_checksum(flag(call)),
     }
+    call.client.reply_mut().ok();
+    Ok(())
 }
 
 fn find(args: &Args<'_>) -> Option<&'static Row> {
@@ -267,7 +329,7 @@ fn find(args: &Args<'_>) -> Option<&'static Row> {
 
 /// Whether this DEBUG subcommand is a report, which is collected from all cores on the ingress port.
 pub fn is_report(args: &Args<'_>) -> bool {
-    find(args).is_some_and(|row| row.name.starts_with("digest"))
+    find(args).is_some_and(|row| matches!(row.run, Run::Report))
 }
 
 /// How to merge the cores' replies to this DEBUG subcommand, if it runs on all cores.
@@ -288,37 +350,13 @@ fn flag(call: &Call<'_>) -> bool {
 
 /// Accepts a setting that has no effect on this server.
 fn accept_flag(call: &mut Call<'_>) -> CommandResult {
-    call.client.reply.ok();
-    Ok(())
-}
-
-fn active_expire(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    core.data.active_expire = flag(call);
-    call.client.reply.ok();
-    Ok(())
-}
-
-fn allow_denied_commands(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    core.scripting.allows_denied_commands = flag(call);
-    call.client.reply.ok();
-    Ok(())
-}
-
-fn change_repl_id(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    core.replication.change_id();
-    call.client.reply.ok();
-    Ok(())
-}
-
-fn pause_cron(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    core.scheduler.cron_paused = flag(call);
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
 fn log(call: &mut Call<'_>) -> CommandResult {
     warning!("DEBUG LOG: {}", String::from_utf8_lossy(call.args[2]));
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
@@ -326,7 +364,7 @@ fn sleep(call: &mut Call<'_>) -> CommandResult {
     let seconds =
         std::str::from_utf8(call.args[2]).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0.0);
     thread::sleep(Duration::try_from_secs_f64(seconds).unwrap_or_default());
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
@@ -339,73 +377,12 @@ fn reply_buffer(call: &mut Call<'_>) -> CommandResult {
     } else if !args.is(2, "resizing") {
         return Err(unknown(args));
     }
-    call.client.reply.ok();
-    Ok(())
-}
-
-/// Parses a number of bytes with an optional unit: `1b`, `8kb`, `1g`.
-fn parse_memory(text: &str) -> Option<u64> {
-    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let unit: u64 = match text[digits.len()..].to_ascii_lowercase().as_str() {
-        "" | "b" => 1,
-        "k" => 1000,
-        "kb" => 1 << 10,
-        "m" => 1_000_000,
-        "mb" => 1 << 20,
-        "g" => 1_000_000_000,
-        "gb" => 1 << 30,
-        _ => return None,
-    };
-    digits.parse::<u64>().ok()?.checked_mul(unit)
-}
-
-/// Maximum for `quicklist-packed-threshold`: an element must fit into a listpack, which is limited to 4 GiB.
-const THRESHOLD_MAX: u64 = (4 << 30) - (1 << 20);
-
-fn packed_threshold(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let bytes = std::str::from_utf8(call.args[2]).ok().and_then(parse_memory);
-    let bytes = bytes.filter(|bytes| *bytes <= THRESHOLD_MAX).ok_or(BAD_THRESHOLD)?;
-    core.data.settings.limits.quicklist_packed_threshold = bytes as usize;
-    call.client.reply.ok();
-    Ok(())
-}
-
-fn skip_checksums(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    core.data.settings.restore_checks.skip_checksum = flag(call);
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
 fn string_match(call: &mut Call<'_>) -> CommandResult {
     let matches = glob::matches(call.args[2], call.args[3], Case::Sensitive);
-    call.client.reply.integer(i64::from(matches));
-    Ok(())
-}
-
-fn drop_packets(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let kind = call.args.integer(2)?;
-    core.cluster.debug_drop_packets(u16::try_from(kind).ok());
-    call.client.reply.ok();
-    Ok(())
-}
-
-fn close_link_on_drop(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let close = flag(call);
-    core.cluster.debug_close_link_on_drop(close);
-    call.client.reply.ok();
-    Ok(())
-}
-
-fn kill_link(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let args = call.args;
-    if !args.is(2, "kill") {
-        return Err(unknown(args));
-    }
-    let (direction, id) = (String::from_utf8_lossy(args[3]), String::from_utf8_lossy(args[4]));
-    let now = core.env.bus_now();
-    let outcome = core.cluster.debug_kill_links(&direction, &id, now);
-    outcome.map_err(|error| Error::text(error.to_string()))?;
-    core.apply_cluster_effects();
-    call.client.reply.ok();
+    call.client.reply_mut().integer(i64::from(matches));
     Ok(())
 }

@@ -20,7 +20,7 @@ const NO_PUSH: Error = Error::new("ERR RESP2 is not supported by this command");
 #[expect(clippy::approx_constant, reason = "what clients' tests expect, and not meant to be pi")]
 pub fn protocol(call: &mut Call<'_>) -> CommandResult {
     let kind = call.args[2].to_ascii_lowercase();
-    let reply = &mut call.client.reply;
+    let reply = call.client.reply_mut();
     match kind.as_slice() {
         b"string" => reply.bulk(b"Hello World"),
         b"integer" => reply.integer(12345),
@@ -73,6 +73,6 @@ pub fn protocol(call: &mut Call<'_>) -> CommandResult {
 /// DEBUG ERROR text: replies with `text` as the error, including its code.
 pub fn error(call: &mut Call<'_>) -> CommandResult {
     let text = String::from_utf8_lossy(call.args[2]).into_owned();
-    call.client.reply.error(&text);
+    call.client.reply_mut().error(&text);
     Ok(())
 }

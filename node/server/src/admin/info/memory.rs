@@ -1,57 +1,227 @@
-//! Section Memory of INFO.
+//! The memory of a core by purpose, as section Memory of INFO and MEMORY STATS show it.
 
-use crate::admin::info::snapshot::system_memory;
-use crate::admin::info::value::Field;
-use crate::telemetry::value::MergeRule::{First, Max, Sum};
-use crate::telemetry::value::Value;
+use std::cell::LazyCell;
+use std::fs;
+use std::os::unix::fs::FileExt;
+use std::sync::{LazyLock, OnceLock};
 
-/// Section Memory.
-pub const MEMORY: &[Field] = &[
-    ("used_memory", Sum, |g| g.memory.used.into()),
-    ("used_memory_human", Sum, |g| Value::Size(g.memory.used)),
-    ("used_memory_rss", First, |g| (*g.resident_memory).into()),
-    ("used_memory_rss_human", First, |g| g.resident_memory.map(Value::Size).into()),
-    ("used_memory_peak", Sum, |g| g.memory.peak.into()),
-    ("used_memory_peak_human", Sum, |g| Value::Size(g.memory.peak)),
-    ("used_memory_peak_perc", Sum, |g| Value::Percent(g.memory.used as f64, g.memory.peak as f64)),
-    ("used_memory_overhead", Sum, |g| g.memory.overhead().into()),
-    ("used_memory_startup", Sum, |g| g.memory.startup.into()),
-    ("used_memory_dataset", Sum, |g| g.memory.dataset.into()),
-    ("used_memory_dataset_perc", Sum, |g| g.memory.dataset_percent()),
-    ("total_system_memory", First, |_| system_memory().into()),
-    ("total_system_memory_human", First, |_| system_memory().map(Value::Size).into()),
-    ("used_memory_lua", Sum, |g| g.scripts.eval_bytes.into()),
-    ("used_memory_vm_eval", Sum, |g| g.scripts.eval_bytes.into()),
-    ("used_memory_lua_human", Sum, |g| Value::Size(g.scripts.eval_bytes as u64)),
-    ("used_memory_scripts_eval", Sum, |g| g.scripts.script_bytes.into()),
-    ("number_of_cached_scripts", Max, |g| g.scripts.scripts.into()),
-    ("number_of_functions", Max, |g| g.scripts.functions.into()),
-    ("number_of_libraries", Max, |g| g.scripts.libraries.into()),
-    ("used_memory_vm_functions", Sum, |g| g.scripts.function_bytes.into()),
-    ("used_memory_vm_total", Sum, |g| (g.scripts.eval_bytes + g.scripts.function_bytes).into()),
-    ("used_memory_vm_total_human", Sum, |g| {
-        Value::Size((g.scripts.eval_bytes + g.scripts.function_bytes) as u64)
-    }),
-    ("used_memory_functions", Sum, |g| g.scripts.library_bytes.into()),
-    ("used_memory_scripts", Sum, |g| (g.scripts.script_bytes + g.scripts.library_bytes).into()),
-    ("used_memory_scripts_human", Sum, |g| {
-        Value::Size((g.scripts.script_bytes + g.scripts.library_bytes) as u64)
-    }),
-    ("maxmemory", First, |g| g.core.env.config().limits.maxmemory.into()),
-    ("maxmemory_human", First, |g| Value::Size(g.core.env.config().limits.maxmemory)),
-    ("maxmemory_policy", First, |g| g.core.env.config().limits.maxmemory_policy.word().into()),
-    ("mem_fragmentation_ratio", Sum, |g| g.fragmentation()),
-    ("mem_fragmentation_bytes", Sum, |g| g.fragmentation_bytes()),
-    ("mem_not_counted_for_evict", Sum, |g| g.core.not_counted_for_eviction().into()),
-    ("mem_replication_backlog", Sum, |g| g.memory.backlog.into()),
-    ("mem_total_replication_buffers", Sum, |g| (g.memory.backlog + g.memory.replicas).into()),
-    ("mem_clients_slaves", Sum, |g| g.memory.replicas.into()),
-    ("mem_clients_normal", Sum, |g| g.clients.memory.into()),
-    ("mem_cluster_links", Sum, |g| g.memory.links.into()),
-    ("mem_aof_buffer", Sum, |g| g.memory.aof.into()),
-    ("mem_allocator", First, |_| "mimalloc".into()),
-    ("mem_overhead_db_hashtable_rehashing", Sum, |_| 0.into()),
-    ("active_defrag_running", Max, |_| 0.into()),
-    ("lazyfree_pending_objects", Sum, |g| g.core.data.garbage.len().into()),
-    ("lazyfreed_objects", Sum, |g| g.core.data.garbage.freed().into()),
-];
+use scripting::Usage;
+
+use crate::admin::info::ReadInfo;
+use crate::client::connection::Client;
+use crate::client::info::ClientTotals;
+use crate::eviction::used_memory;
+use crate::telemetry::Fields;
+use crate::telemetry::Value;
+
+/// Memory use of a core by purpose, in bytes. It is measured before a reply is built, so it does not include that.
+pub struct Memory {
+    /// Total.
+    used: u64,
+    /// Highest total so far.
+    peak: u64,
+    /// Use after startup, before any data or clients.
+    startup: u64,
+    /// The hash tables of the keyspace.
+    tables: u64,
+    /// The clients, with their memory.
+    pub(super) clients: ClientTotals,
+    /// The replication backlog, without `replicas`.
+    backlog: u64,
+    /// The part of the backlog beyond `repl-backlog-size`. It is kept only because a replica has not read it yet.
+    replicas: u64,
+    /// Send buffers of cluster bus links.
+    links: u64,
+    /// Data not yet written to the append-only file.
+    aof: u64,
+    /// Scripts, functions and their Lua interpreters.
+    scripts: Usage,
+    /// Resident memory of the process. It takes a system call, so it is read only if a field needs it.
+    resident_memory: LazyCell<Option<u64>>,
+    /// The share of it that is attributed to this core. The system does not report it per core, so it is divided evenly
+    /// for a sum, and else by what the cores use: each port then shows about the ratio of the process.
+    share: Share,
+}
+
+/// The fraction `part / whole`.
+struct Share {
+    part: u64,
+    whole: u64,
+}
+
+/// The field of MEMORY STATS with the size of the hash tables.
+pub const TABLES: &str = "overhead.db.hashtable.lut";
+
+impl Memory {
+    /// Measures a core. `running` is the calling client, if it is connected to this core. `of_process`: the result will be
+    /// merged with those of the siblings.
+    pub fn measure(host: &impl ReadInfo, running: Option<&Client>, of_process: bool) -> Memory {
+        let (env, process) = (host.env(), host.env().process());
+        let (clients, used) = (ClientTotals::of(&host.inspector(), running), used_memory(env));
+        let (backlog, replicas) = host.replication_info().backlog_memory();
+        let share = match of_process || process.core_count() == 1 {
+            true => Share { part: 1, whole: process.core_count() as u64 },
+            false => {
+                Share { part: used, whole: used + process.memory_of_siblings(env.index()).max(0) as u64 }
+            }
+        };
+        Memory {
+            used,
+            peak: host.telemetry_info().peak_memory(used),
+            startup: host.eviction_info().startup_memory(),
+            tables: host.keyspace_info().table_memory(),
+            clients,
+            backlog,
+            replicas,
+            links: host.cluster_info().link_memory(),
+            aof: host.storage_info().aof_memory(),
+            scripts: host.scripts_info().usage(),
+            resident_memory: LazyCell::new(resident_memory),
+            share,
+        }
+    }
+
+    /// Section Memory.
+    pub(super) fn add_section(&self, host: &impl ReadInfo, fields: &mut Fields) {
+        fields.sum("used_memory", self.used);
+        fields.sum("used_memory_human", Value::Size(self.used));
+        fields.first("used_memory_rss", *self.resident_memory);
+        fields.first("used_memory_rss_human", self.resident_memory.map(Value::Size));
+        fields.sum("used_memory_peak", self.peak);
+        fields.sum("used_memory_peak_human", Value::Size(self.peak));
+        fields.sum("used_memory_peak_perc", Value::Percent(self.used as f64, self.peak as f64));
+        fields.sum("used_memory_overhead", self.overhead());
+        fields.sum("used_memory_startup", self.startup);
+        fields.sum("used_memory_dataset", self.dataset());
+        fields.sum("used_memory_dataset_perc", self.dataset_percent());
+        fields.first("total_system_memory", system_memory());
+        fields.first("total_system_memory_human", system_memory().map(Value::Size));
+        host.scripts_info().add_memory(fields);
+        host.eviction_info().add_limit(fields);
+        fields.sum("mem_fragmentation_ratio", self.fragmentation());
+        fields.sum("mem_fragmentation_bytes", self.fragmentation_bytes());
+        fields.sum("mem_not_counted_for_evict", host.memory_exempt_from_eviction());
+        fields.sum("mem_replication_backlog", self.backlog);
+        fields.sum("mem_total_replication_buffers", self.backlog + self.replicas);
+        fields.sum("mem_clients_slaves", self.replicas);
+        fields.sum("mem_clients_normal", self.clients.memory);
+        fields.sum("mem_cluster_links", self.links);
+        fields.sum("mem_aof_buffer", self.aof);
+        fields.first("mem_allocator", "mimalloc");
+        fields.sum("mem_overhead_db_hashtable_rehashing", 0);
+        fields.max("active_defrag_running", 0);
+        host.keyspace_info().add_lazy_free(fields);
+    }
+
+    /// The fields of MEMORY STATS, except the map `db.0`. `keys` is the number of keys.
+    pub fn stats(&self, keys: u64) -> Fields {
+        let mut fields = Fields::default();
+        fields.sum("peak.allocated", self.peak);
+        fields.sum("total.allocated", self.used);
+        fields.sum("startup.allocated", self.startup);
+        fields.sum("replication.backlog", self.backlog);
+        fields.sum("clients.slaves", self.replicas);
+        fields.sum("clients.normal", self.clients.memory);
+        fields.sum("cluster.links", self.links);
+        fields.sum("aof.buffer", self.aof);
+        fields.sum("lua.caches", self.scripts.eval_bytes + self.scripts.script_bytes);
+        fields.sum("functions.caches", self.scripts.function_bytes + self.scripts.library_bytes);
+        fields.sum(TABLES, self.tables);
+        // Tables grow in place, one segment at a time, so there is never a second table.
+        fields.sum("overhead.db.hashtable.rehashing", 0);
+        fields.sum("overhead.total", self.overhead());
+        fields.sum("db.dict.rehashing.count", 0);
+        fields.sum("keys.count", keys);
+        fields.sum("keys.bytes-per-key", Value::Ratio(self.dataset() as f64, keys as f64));
+        fields.sum("dataset.bytes", self.dataset());
+        fields.sum("dataset.percentage", self.dataset_percent());
+        fields.sum("peak.percentage", Value::Percent(self.used as f64, self.peak as f64));
+        fields.sum("fragmentation", self.fragmentation());
+        fields.sum("fragmentation.bytes", self.fragmentation_bytes());
+        fields
+    }
+
+    /// The values that MEMORY DOCTOR checks.
+    pub fn symptoms(&self) -> Fields {
+        let mut fields = Fields::default();
+        fields.sum("used", self.used);
+        fields.sum("peak", self.peak);
+        fields.sum("fragmentation", self.fragmentation());
+        fields.sum("fragmentation.bytes", self.fragmentation_bytes());
+        fields.sum("bytes-per-client", Value::Ratio(self.clients.memory as f64, self.clients.count as f64));
+        fields
+    }
+
+    /// Everything except the dataset.
+    fn overhead(&self) -> u64 {
+        let Usage { eval_bytes, function_bytes, script_bytes, library_bytes, .. } = self.scripts;
+        let scripts = (eval_bytes + function_bytes + script_bytes + library_bytes) as u64;
+        let clients = self.clients.memory + self.clients.spare_memory;
+        self.startup + self.tables + clients + self.backlog + self.replicas + self.links + self.aof + scripts
+    }
+
+    /// Keys and values.
+    fn dataset(&self) -> u64 {
+        self.used.saturating_sub(self.overhead())
+    }
+
+    /// The dataset's share of the memory used beyond `startup`.
+    fn dataset_percent(&self) -> Value {
+        Value::Percent(self.dataset() as f64, self.used.saturating_sub(self.startup) as f64)
+    }
+
+    /// This core's share of the resident memory.
+    fn resident_share(&self) -> Option<u64> {
+        self.resident_memory
+            .map(|resident| (resident as f64 * self.share.part as f64 / self.share.whole as f64) as u64)
+    }
+
+    /// Ratio of resident memory to used memory.
+    fn fragmentation(&self) -> Option<Value> {
+        self.resident_share().map(|resident| Value::Ratio(resident as f64, self.used as f64))
+    }
+
+    /// Resident memory minus used memory.
+    fn fragmentation_bytes(&self) -> Option<i64> {
+        self.resident_share().map(|resident| resident as i64 - self.used as i64)
+    }
+}
+
+/// Total memory of the machine, in bytes.
+fn system_memory() -> Option<u64> {
+    static BYTES: LazyLock<Option<u64>> = LazyLock::new(|| kilobytes("/proc/meminfo", "MemTotal:"));
+    *BYTES
+}
+
+/// The file stays open, because opening it costs more than the rest of INFO's section.
+fn resident_memory() -> Option<u64> {
+    static STATM: OnceLock<fs::File> = OnceLock::new();
+    if STATM.get().is_none() {
+        _ = STATM.set(fs::File::open("/proc/self/statm").ok()?);
+    }
+    let mut text = [0; 64];
+    STATM.get()?.read_at(&mut text, 0).ok()?;
+    let pages = resp::parse_integer(text.split(|byte| *byte == b' ').nth(1)?)?;
+    // SAFETY: takes a number only.
+    Some((pages * unsafe { libc::sysconf(libc::_SC_PAGESIZE) }) as u64)
+}
+
+/// Reads the field `name` of a file in `/proc`, which gives it in kB. Returns bytes.
+fn kilobytes(file: &str, name: &str) -> Option<u64> {
+    let text = fs::read_to_string(file).ok()?;
+    let value = text.lines().find_map(|line| line.strip_prefix(name))?;
+    value.split_whitespace().next()?.parse::<u64>().ok().map(|kb| kb * 1024)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_the_system_says() {
+        let resident = resident_memory().unwrap();
+        let machine = kilobytes("/proc/meminfo", "MemTotal:").unwrap();
+        assert!(resident > 0 && resident < machine);
+        assert_eq!(kilobytes("/proc/meminfo", "NoSuch:"), None);
+    }
+}

@@ -1,48 +1,95 @@
 //! INFO: the state of a core, in sections.
 //!
+//! Each subject has its fields in its own `info.rs`. This file puts them in order, and merges those of several cores.
+//! `memory` adds up what the subjects use.
+//!
 //! Monitoring tools read this text by field name. A field therefore has the name and the meaning that it has in Redis,
-//! or it is left out if this server cannot know its value; 0 means none. Most sections are tables of fields (`fields`,
-//! `memory`, `replication`, `stats`). Sections with one line per command, error or database are in `lists`.
+//! or it is left out if this server cannot know its value; 0 means none.
 //!
 //! On a core's own port the fields describe that core, except those that the system counts per process
-//! (`used_memory_rss`, `used_cpu_*`, `process_id`, `uptime_*`). On the ingress port they describe the process: the rule
-//! in each field's row tells how to merge the values of the cores, and lists are added up.
+//! (`used_memory_rss`, `used_cpu_*`, `process_id`, `uptime_*`). On the ingress port they describe the process: each field
+//! has a rule that merges the values of the cores ([`Fields`]), and lists are added up.
 //!
 //! Source: the command page of INFO, for Redis 7.2.
 
-pub mod fields;
-pub mod key_sizes;
-pub mod lists;
 pub mod memory;
-pub mod replication;
-pub mod snapshot;
-pub mod stats;
-pub mod value;
 
 use std::fmt::Write as _;
 
-use Body::Fields;
-use commands::Args;
+use commands::{Args, Origin};
 use resp::Reply;
 
-use crate::admin::info::lists::Lines;
-use crate::admin::info::replication::{ROLE_FIELDS, STREAM_FIELDS, replicas};
-use crate::admin::info::snapshot::CoreSnapshot;
-use crate::admin::info::value::{Field, Figures};
+use crate::admin::info::memory::Memory;
+use crate::blocking::info::HasBlockingInfo;
+use crate::client::connection::Client;
+use crate::client::handlers::describe::HasInspector;
+use crate::client::info::{ClientTotals, HasClientInfo};
+use crate::cluster_node::info::HasClusterInfo;
+use crate::eviction::info::HasEvictionInfo;
+use crate::keyspace::info::HasKeyspaceInfo;
+use crate::keyspace::info::{DatabaseSizes, KeySizes};
+use crate::migration::info::HasMigrationInfo;
+use crate::process::env::HasEnv;
+use crate::process::info::HasServerInfo;
+use crate::pubsub::info::HasPubSubInfo;
+use crate::replication::info::HasReplicationInfo;
+use crate::replication::info::ReplicaLines;
+use crate::scripts::info::HasScriptsInfo;
+use crate::storage::info::HasStorageInfo;
+use crate::telemetry::Fields;
+use crate::telemetry::info::HasTelemetryInfo;
+use crate::telemetry::info::{ErrorCounts, write_commands, write_latencies};
+use crate::telemetry::stats::{ByCommand, merge_commands};
+use crate::tls::info::HasTlsInfo;
+use crate::tracking::info::HasTrackingInfo;
 
-/// A section.
-pub struct Section {
-    /// Its title. INFO accepts it as the section's name in any case.
-    pub title: &'static str,
-    /// When INFO shows it without its name being given.
-    pub shown: ShownWhen,
-    /// Its contents, in order.
-    pub body: &'static [Body],
+/// Lends the INFO views of all subjects. They give out the values of fields, and none of the state behind them.
+pub trait ReadInfo:
+    HasEnv
+    + HasInspector
+    + HasBlockingInfo
+    + HasClientInfo
+    + HasClusterInfo
+    + HasEvictionInfo
+    + HasKeyspaceInfo
+    + HasMigrationInfo
+    + HasServerInfo
+    + HasPubSubInfo
+    + HasReplicationInfo
+    + HasScriptsInfo
+    + HasStorageInfo
+    + HasTelemetryInfo
+    + HasTlsInfo
+    + HasTrackingInfo
+{
+    /// The bytes of this core that do not count toward `maxmemory`.
+    fn memory_exempt_from_eviction(&self) -> u64;
+}
+
+/// A section of INFO.
+#[derive(Clone, Copy)]
+pub enum Section {
+    Server,
+    Tls,
+    Clients,
+    Memory,
+    Persistence,
+    Stats,
+    Replication,
+    Cpu,
+    Modules,
+    Commandstats,
+    Errorstats,
+    Latencystats,
+    Cluster,
+    Keyspace,
+    Keysizes,
+    Debug,
 }
 
 /// When a section is shown without its name being given.
 #[derive(Clone, Copy, PartialEq)]
-pub enum ShownWhen {
+enum ShownWhen {
     /// By default.
     ByDefault,
     /// Only with `all` or `everything`.
@@ -51,144 +98,206 @@ pub enum ShownWhen {
     ByName,
 }
 
-/// A part of a section.
-pub enum Body {
-    /// A fixed table of fields.
-    Fields(&'static [Field]),
-    /// Lines that depend on the data.
-    Lines(fn(&CoreSnapshot<'_>) -> Lines),
-}
-
-/// All sections, in the order of the reply.
-pub const SECTIONS: &[Section] = &[
-    Section { title: "Server", shown: ShownWhen::ByDefault, body: &[Fields(fields::SERVER)] },
-    Section { title: "TLS", shown: ShownWhen::WithAll, body: &[Fields(fields::TLS)] },
-    Section { title: "Clients", shown: ShownWhen::ByDefault, body: &[Fields(fields::CLIENTS)] },
-    Section { title: "Memory", shown: ShownWhen::ByDefault, body: &[Fields(memory::MEMORY)] },
-    Section { title: "Persistence", shown: ShownWhen::ByDefault, body: &[Fields(fields::PERSISTENCE)] },
-    Section { title: "Stats", shown: ShownWhen::ByDefault, body: &[Fields(stats::STATS)] },
-    Section {
-        title: "Replication",
-        shown: ShownWhen::ByDefault,
-        body: &[Fields(ROLE_FIELDS), Body::Lines(replicas), Fields(STREAM_FIELDS)],
-    },
-    Section { title: "CPU", shown: ShownWhen::ByDefault, body: &[Fields(fields::CPU)] },
-    Section { title: "Modules", shown: ShownWhen::ByDefault, body: &[Fields(&[])] },
-    Section { title: "Commandstats", shown: ShownWhen::WithAll, body: &[Body::Lines(lists::commands)] },
-    Section { title: "Errorstats", shown: ShownWhen::ByDefault, body: &[Body::Lines(lists::errors)] },
-    Section { title: "Latencystats", shown: ShownWhen::WithAll, body: &[Body::Lines(lists::latencies)] },
-    Section { title: "Cluster", shown: ShownWhen::ByDefault, body: &[Fields(fields::CLUSTER)] },
-    Section { title: "Keyspace", shown: ShownWhen::ByDefault, body: &[Body::Lines(lists::databases)] },
-    Section { title: "Keysizes", shown: ShownWhen::WithAll, body: &[Body::Lines(key_sizes::key_sizes)] },
-    Section { title: "Debug", shown: ShownWhen::ByName, body: &[Fields(stats::DEBUG)] },
+/// All sections in the order of the reply, with their titles. INFO accepts a title as the section's name in any case.
+const SECTIONS: &[(Section, &str, ShownWhen)] = &[
+    (Section::Server, "Server", ShownWhen::ByDefault),
+    (Section::Tls, "TLS", ShownWhen::WithAll),
+    (Section::Clients, "Clients", ShownWhen::ByDefault),
+    (Section::Memory, "Memory", ShownWhen::ByDefault),
+    (Section::Persistence, "Persistence", ShownWhen::ByDefault),
+    (Section::Stats, "Stats", ShownWhen::ByDefault),
+    (Section::Replication, "Replication", ShownWhen::ByDefault),
+    (Section::Cpu, "CPU", ShownWhen::ByDefault),
+    (Section::Modules, "Modules", ShownWhen::ByDefault),
+    (Section::Commandstats, "Commandstats", ShownWhen::WithAll),
+    (Section::Errorstats, "Errorstats", ShownWhen::ByDefault),
+    (Section::Latencystats, "Latencystats", ShownWhen::WithAll),
+    (Section::Cluster, "Cluster", ShownWhen::ByDefault),
+    (Section::Keyspace, "Keyspace", ShownWhen::ByDefault),
+    (Section::Keysizes, "Keysizes", ShownWhen::WithAll),
+    (Section::Debug, "Debug", ShownWhen::ByName),
 ];
 
-/// A section with its data. The parts match the section's `body`, one for one.
-struct SectionData {
-    section: &'static Section,
-    parts: Vec<PartData>,
+/// A part of a section: fields, or lines that depend on the data.
+enum Part {
+    Fields(Fields),
+    Replicas(ReplicaLines),
+    Commands(ByCommand),
+    Latencies(ByCommand),
+    Errors(ErrorCounts),
+    Databases(DatabaseSizes),
+    KeySizes(KeySizes),
 }
 
-enum PartData {
-    Figures(Figures),
-    Lines(Lines),
-}
-
-/// The data of an INFO reply, from one core or merged from several.
-pub struct Info(Vec<SectionData>);
+/// The data of an INFO reply, from one core or merged from several: the title and the parts of each section.
+pub struct Info(Vec<(&'static str, Vec<Part>)>);
 
 impl Info {
-    /// Collects the sections that `args` (INFO [section ...]) asks for.
-    pub fn collect(snapshot: &CoreSnapshot<'_>, args: &Args<'_>) -> Info {
-        let asked = SECTIONS.iter().filter(|section| section.is_requested(args));
-        Info(asked.map(|section| section.collect(snapshot)).collect())
+    /// Collects the sections that `args` (INFO [section ...]) asks for. For `running` and `of_process` see
+    /// [`Memory::measure`].
+    pub fn collect(
+        host: &impl ReadInfo,
+        args: &Args<'_>,
+        running: Option<&Client>,
+        of_process: bool,
+    ) -> Info {
+        let (memory, for_ingress) = (
+            Memory::measure(host, running, of_process),
+            running.is_some_and(|client| client.origin() == Origin::Ingress),
+        );
+        Info(
+            requested(args)
+                .map(|(section, title)| (title, section.collect(host, &memory, for_ingress)))
+                .collect(),
+        )
     }
 
     /// Merges the data of another core for the same arguments.
     pub fn merge(&mut self, other: Info) {
-        let parts = |shown: Vec<SectionData>| shown.into_iter().flat_map(|section| section.parts);
-        let own = self.0.iter_mut().flat_map(|section| &mut section.parts);
-        own.zip(parts(other.0)).for_each(|(part, other)| part.merge(other));
+        let own = self.0.iter_mut().flat_map(|(_, parts)| parts);
+        own.zip(other.0.into_iter().flat_map(|(_, parts)| parts)).for_each(|(part, other)| part.merge(other));
     }
 
     /// Writes the reply. `percentiles` are those to show for run times.
     pub fn write(&self, percentiles: &[f64], reply: &mut Reply) {
         let mut text = String::with_capacity(8 << 10);
-        for SectionData { section, parts } in &self.0 {
+        for (title, parts) in &self.0 {
             let gap = if text.is_empty() { "" } else { "\r\n" };
-            let _ = write!(text, "{gap}# {}\r\n", section.title);
+            let _ = write!(text, "{gap}# {title}\r\n");
             parts.iter().for_each(|part| part.write(percentiles, &mut text));
         }
         reply.verbatim("txt", &text);
     }
 }
 
-impl PartData {
-    fn merge(&mut self, other: PartData) {
+/// The fields of these sections for this core alone, as the metrics read them.
+pub fn fields(host: &impl ReadInfo, sections: &[Section]) -> Vec<Fields> {
+    let memory = Memory::measure(host, None, false);
+    let parts = sections.iter().flat_map(|section| section.collect(host, &memory, false));
+    parts.filter_map(|part| if let Part::Fields(fields) = part { Some(fields) } else { None }).collect()
+}
+
+/// The sections that `args` asks for, with their titles.
+fn requested(args: &Args<'_>) -> impl Iterator<Item = (Section, &'static str)> {
+    let asked = SECTIONS.iter().filter(|&&(_, title, shown)| {
+        let is_meant = |i| match () {
+            () if args.is(i, title) => true,
+            () if args.is(i, "all") || args.is(i, "everything") => shown != ShownWhen::ByName,
+            () => args.is(i, "default") && shown == ShownWhen::ByDefault,
+        };
+        if args.len() == 1 { shown == ShownWhen::ByDefault } else { (1..args.len()).any(is_meant) }
+    });
+    asked.map(|&(section, title, _)| (section, title))
+}
+
+impl Section {
+    fn collect(self, host: &impl ReadInfo, memory: &Memory, for_ingress: bool) -> Vec<Part> {
+        let mut fields = Fields::default();
+        match self {
+            Section::Server => host.server_info().add_server(for_ingress, &mut fields),
+            Section::Tls => host.tls_info().add_tls(&mut fields),
+            Section::Clients => add_clients(host, &memory.clients, &mut fields),
+            Section::Memory => memory.add_section(host, &mut fields),
+            Section::Persistence => host.storage_info().add_persistence(&mut fields),
+            Section::Stats => add_stats(host, &mut fields),
+            Section::Replication => {
+                let (replication, mut stream) = (host.replication_info(), Fields::default());
+                replication.add_role(for_ingress, &mut fields);
+                replication.add_stream(&mut stream);
+                return vec![
+                    Part::Fields(fields),
+                    Part::Replicas(replication.replicas()),
+                    Part::Fields(stream),
+                ];
+            }
+            Section::Cpu => host.telemetry_info().add_cpu(&mut fields),
+            Section::Modules => {}
+            Section::Commandstats => return vec![Part::Commands(host.telemetry_info().commands())],
+            Section::Errorstats => return vec![Part::Errors(host.telemetry_info().errors())],
+            Section::Latencystats => return vec![Part::Latencies(host.telemetry_info().latencies())],
+            Section::Cluster => host.cluster_info().add_cluster(&mut fields),
+            Section::Keyspace => return vec![Part::Databases(host.keyspace_info().databases())],
+            Section::Keysizes => return vec![Part::KeySizes(host.keyspace_info().key_sizes())],
+            Section::Debug => host.telemetry_info().add_debug(&mut fields),
+        }
+        vec![Part::Fields(fields)]
+    }
+}
+
+/// Section Clients, in the order of Redis.
+fn add_clients(host: &impl ReadInfo, totals: &ClientTotals, fields: &mut Fields) {
+    host.client_info().add_connected(totals, fields);
+    host.cluster_info().add_connections(fields);
+    host.client_info().add_usage(totals, fields);
+    host.tracking_info().add_clients(fields);
+    host.pubsub_info().add_clients(fields);
+    host.keyspace_info().add_watching_clients(fields);
+    host.blocking_info().add_timeouts(fields);
+    host.keyspace_info().add_watched_keys(fields);
+    host.blocking_info().add_keys(fields);
+}
+
+/// Section Stats, in the order of Redis.
+fn add_stats(host: &impl ReadInfo, fields: &mut Fields) {
+    let telemetry = host.telemetry_info();
+    telemetry.add_traffic(fields);
+    host.replication_info().add_syncs(fields);
+    telemetry.add_removals(fields);
+    host.scripts_info().add_evicted(fields);
+    host.eviction_info().add_exceeded_time(fields);
+    telemetry.add_lookups(fields);
+    host.pubsub_info().add_channels(fields);
+    fields.zeros(&["latest_fork_usec", "total_forks"]);
+    host.migration_info().add_sockets(fields);
+    fields.zeros(&[
+        "slave_expires_tracked_keys",
+        "active_defrag_hits",
+        "active_defrag_misses",
+        "active_defrag_key_hits",
+        "active_defrag_key_misses",
+        "total_active_defrag_time",
+        "current_active_defrag_time",
+    ]);
+    host.tracking_info().add_table(fields);
+    telemetry.add_activity(fields);
+}
+
+impl Part {
+    fn merge(&mut self, other: Part) {
         match (self, other) {
-            (PartData::Figures(figures), PartData::Figures(others)) => figures.merge(others),
-            (PartData::Lines(lines), PartData::Lines(others)) => lines.merge(others),
+            (Part::Commands(own), Part::Commands(more)) | (Part::Latencies(own), Part::Latencies(more)) => {
+                merge_commands(own, more)
+            }
+            (Part::Fields(own), Part::Fields(more)) => own.merge(more),
+            (Part::Replicas(own), Part::Replicas(more)) => own.merge(more),
+            (Part::Errors(own), Part::Errors(more)) => own.merge(more),
+            (Part::Databases(own), Part::Databases(more)) => own.merge(more),
+            (Part::KeySizes(own), Part::KeySizes(more)) => own.merge(more),
             _ => unreachable!("all cores show the same sections"),
         }
     }
 
     fn write(&self, percentiles: &[f64], text: &mut String) {
         match self {
-            PartData::Figures(figures) => {
-                for (name, value) in figures.shown() {
-                    text.push_str(name);
-                    text.push(':');
-                    value.write(text);
-                    text.push_str("\r\n");
-                }
-            }
-            PartData::Lines(lines) => lines.write(percentiles, text),
+            Part::Commands(commands) => write_commands(commands, text),
+            Part::Latencies(commands) => write_latencies(commands, percentiles, text),
+            Part::Fields(fields) => fields.write(text),
+            Part::Replicas(replicas) => replicas.write(text),
+            Part::Errors(errors) => errors.write(text),
+            Part::Databases(databases) => databases.write(text),
+            Part::KeySizes(sizes) => sizes.write(text),
         }
     }
-}
-
-impl Section {
-    fn is_requested(&self, args: &Args<'_>) -> bool {
-        let is_meant = |i| match () {
-            () if args.is(i, self.title) => true,
-            () if args.is(i, "all") || args.is(i, "everything") => self.shown != ShownWhen::ByName,
-            () => args.is(i, "default") && self.shown == ShownWhen::ByDefault,
-        };
-        if args.len() == 1 { self.shown == ShownWhen::ByDefault } else { (1..args.len()).any(is_meant) }
-    }
-
-    fn collect(&'static self, snapshot: &CoreSnapshot<'_>) -> SectionData {
-        let parts = self.body.iter().map(|body| match body {
-            Fields(fields) => PartData::Figures(Figures::collect(fields, snapshot)),
-            Body::Lines(lines) => PartData::Lines(lines(snapshot)),
-        });
-        SectionData { section: self, parts: parts.collect() }
-    }
-
-    fn fields(&self) -> impl Iterator<Item = &'static Field> {
-        let tables = self.body.iter().map(|body| match body {
-            Fields(fields) => *fields,
-            Body::Lines(_) => &[],
-        });
-        tables.flatten()
-    }
-}
-
-/// Finds a field by name.
-pub fn find(name: &str) -> Option<&'static Field> {
-    SECTIONS.iter().flat_map(Section::fields).find(|(known, ..)| *known == name)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::HashSet;
 
     fn asked(line: &str) -> String {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         let args = Args::new(&words);
-        let shown = SECTIONS.iter().filter(|section| section.is_requested(&args));
-        shown.map(|section| section.title).collect::<Vec<_>>().join(" ")
+        requested(&args).map(|(_, title)| title).collect::<Vec<_>>().join(" ")
     }
 
     #[test]
@@ -203,13 +312,5 @@ mod tests {
         assert_eq!(asked("info all").split(' ').count(), SECTIONS.len() - 1);
         assert_eq!(asked("info debug"), "Debug");
         assert_eq!(asked("info nosuch"), "");
-    }
-
-    #[test]
-    fn no_field_stands_twice() {
-        let mut names = HashSet::new();
-        for section in SECTIONS {
-            assert!(section.fields().all(|(name, ..)| names.insert(*name)), "{}", section.title);
-        }
     }
 }

@@ -10,8 +10,8 @@ use commands::{Args, CommandResult, Error};
 use resp::{Reply, parse_integer};
 
 use crate::client::call::Call;
-use crate::core::Core;
 use crate::telemetry::commandlog::{Entry, LogReason};
+use crate::telemetry::{HasTelemetry, Telemetry};
 
 const BAD_TYPE: Error =
     Error::new("ERR type should be one of the following: slow, large-request, large-reply");
@@ -22,23 +22,23 @@ const BAD_COUNT: Error = Error::new("ERR count should be greater than or equal t
 const COUNT: usize = 10;
 
 /// The entries for SLOWLOG GET [count] and COMMANDLOG GET count type, newest first. A count of -1 means all.
-pub fn entries(core: &Core, command: ServerCommand, args: &Args<'_>) -> Result<Vec<Entry>, Error> {
+pub fn entries(telemetry: &Telemetry, command: ServerCommand, args: &Args<'_>) -> Result<Vec<Entry>, Error> {
     let (count, why) = (count(args)?, log_of(command, args)?);
-    Ok(core.telemetry.commandlog.entries(why).take(count).cloned().collect())
+    Ok(telemetry.commandlog.entries(why).take(count).cloned().collect())
 }
 
 /// The log's length, for SLOWLOG LEN and COMMANDLOG LEN type.
-pub fn len(core: &Core, command: ServerCommand, args: &Args<'_>) -> Result<usize, Error> {
-    Ok(core.telemetry.commandlog.entries(log_of(command, args)?).len())
+pub fn len(telemetry: &Telemetry, command: ServerCommand, args: &Args<'_>) -> Result<usize, Error> {
+    Ok(telemetry.commandlog.entries(log_of(command, args)?).len())
 }
 
 /// The maximum length of the requested log. Each core keeps that many entries, so the newest entries of the process are
 /// always among them.
-pub fn max(core: &Core, command: ServerCommand, args: &Args<'_>) -> Result<usize, Error> {
-    Ok(core.telemetry.commandlog.max(log_of(command, args)?))
+pub fn max(telemetry: &Telemetry, command: ServerCommand, args: &Args<'_>) -> Result<usize, Error> {
+    Ok(telemetry.commandlog.max(log_of(command, args)?))
 }
 
-pub fn count(args: &Args<'_>) -> Result<usize, Error> {
+fn count(args: &Args<'_>) -> Result<usize, Error> {
     match args.get(2).map(|word| parse_integer(word)) {
         None => Ok(COUNT),
         Some(Some(-1)) => Ok(usize::MAX),
@@ -81,9 +81,9 @@ fn log_of(command: ServerCommand, args: &Args<'_>) -> Result<LogReason, Error> {
 }
 
 /// SLOWLOG RESET, COMMANDLOG RESET type
-pub fn reset(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn reset(host: &mut impl HasTelemetry, call: &mut Call<'_>) -> CommandResult {
     let why = log_of(call.kind, call.args)?;
-    core.telemetry.commandlog.clear(why);
-    call.client.reply.ok();
+    host.telemetry_mut().commandlog.clear(why);
+    call.client.reply_mut().ok();
     Ok(())
 }

@@ -3,14 +3,16 @@
 //! Source: <https://redis.io/commands/hotkeys-start/> and the pages of the other subcommands.
 
 use base::{SLOT_COUNT, Slot};
-use cluster::{Owner, SlotSet};
+use cluster::{Cluster, Owner, SlotSet};
 use commands::{Args, CommandResult, Error, error};
 use resp::parse_integer;
 
 use crate::client::call::Call;
-use crate::core::Core;
+use crate::cluster_node::route::core_of_node;
+use crate::mesh::Mesh;
 use crate::mesh::message::Message;
-use crate::mesh::sized_message::SizedMessage;
+use crate::process::env::Env;
+use crate::telemetry::Telemetry;
 use crate::telemetry::hotkeys::TrackingOptions;
 
 const COUNT: usize = 10;
@@ -50,64 +52,75 @@ const STARTED: Error = Error::new("ERR hotkey tracking session already in progre
 
 const NOT_STOPPED: Error = Error::new("ERR hotkey tracking session in progress, stop tracking first");
 
+view! {
+    /// Starts and stops the tracking of hot keys.
+    pub struct HotKeyTracker<'a> {
+        env: &'a Env,
+        telemetry: &'a mut Telemetry,
+        mesh: &'a mut Mesh,
+        cluster: &'a Cluster,
+    }
+    pub trait HasHotKeyTracker { fn hot_key_tracker(&mut self); }
+}
+
 /// HOTKEYS START METRICS count [CPU] [NET] [COUNT k] [DURATION seconds] [SAMPLE ratio] [SLOTS count slot ...]
-pub fn start(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    start_tracking(core, call.args, false)?;
-    call.client.reply.ok();
+pub fn start(host: &mut impl HasHotKeyTracker, call: &mut Call<'_>) -> CommandResult {
+    start_tracking(host, call.args, false)?;
+    call.client.reply_mut().ok();
     Ok(())
 }
 
 /// Starts tracking on this core, or on all cores of the process. If it is refused, no core starts.
-pub fn start_tracking(core: &mut Core, args: &Args<'_>, of_process: bool) -> CommandResult {
+pub fn start_tracking(host: &mut impl HasHotKeyTracker, args: &Args<'_>, of_process: bool) -> CommandResult {
+    let HotKeyTracker { env, telemetry, mesh, cluster } = host.hot_key_tracker();
     let plan = parse(args)?;
-    let strange = plan.slots.iter().flat_map(SlotSet::iter).find(|slot| !serves(core, *slot, of_process));
-    if let Some(slot) = strange {
+    let foreign = plan.slots.iter().flat_map(SlotSet::iter).find(|slot| !serves(cluster, *slot, of_process));
+    if let Some(slot) = foreign {
         return Err(Error::text(format!("ERR slot {} not handled by this node", slot.number())));
     }
-    let own = usize::from(core.env.index());
-    let cores = if of_process { 0..core.mesh.cores() } else { own..own + 1 };
-    if !core.env.process().claim_tracking(cores) {
+    let own = usize::from(env.index());
+    let cores = if of_process { 0..mesh.cores() } else { own..own + 1 };
+    if !env.process().claim_tracking(cores) {
         return Err(STARTED);
     }
     if of_process {
-        for sibling in core.mesh.siblings() {
-            let plan = SizedMessage::new(|| Message::StartHotkeys(Box::new(plan.clone())));
-            core.mesh.send_in_order(sibling, plan);
-        }
+        mesh.send_to_all_in_order(|| Message::StartHotkeys(Box::new(plan.clone())));
     }
-    core.start_hotkeys(plan);
+    telemetry.start_hot_keys(plan);
     Ok(())
 }
 
 /// Whether this core's shard serves `slot`. With `of_process`, the slots of all cores of the process count.
-fn serves(core: &Core, slot: Slot, of_process: bool) -> bool {
-    let of_sibling = || match core.cluster.owner(slot) {
-        Owner::Node(node) => of_process && core.core_of_node(node).is_some(),
+fn serves(cluster: &Cluster, slot: Slot, of_process: bool) -> bool {
+    let of_sibling = || match cluster.owner(slot) {
+        Owner::Node(node) => of_process && core_of_node(cluster, node).is_some(),
         _ => false,
     };
-    core.cluster.shard_slots().contains(slot) || of_sibling()
+    cluster.shard_slots().contains(slot) || of_sibling()
 }
 
 /// HOTKEYS STOP
-pub fn stop(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    match core.telemetry.hotkeys.is_on() {
+pub fn stop(host: &mut impl HasHotKeyTracker, call: &mut Call<'_>) -> CommandResult {
+    let HotKeyTracker { env, telemetry, .. } = host.hot_key_tracker();
+    match telemetry.hotkeys.is_on() {
         true => {
-            core.telemetry.stop_hot_keys(&core.env);
-            call.client.reply.ok();
+            telemetry.stop_hot_keys(env);
+            call.client.reply_mut().ok();
         }
-        false => call.client.reply.null(),
+        false => call.client.reply_mut().null(),
     }
     Ok(())
 }
 
 /// HOTKEYS RESET
-pub fn reset(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn reset(host: &mut impl HasHotKeyTracker, call: &mut Call<'_>) -> CommandResult {
+    let HotKeyTracker { env, telemetry, .. } = host.hot_key_tracker();
     // Across the process either all cores refuse or none.
-    if core.telemetry.hotkeys.is_on() || call.part.is_some() && core.env.process().tracks_keys() {
+    if telemetry.hotkeys.is_on() || call.part.is_some() && env.process().tracks_keys() {
         return Err(NOT_STOPPED);
     }
-    core.telemetry.hotkeys.reset();
-    call.client.reply.ok();
+    telemetry.hotkeys.reset();
+    call.client.reply_mut().ok();
     Ok(())
 }
 

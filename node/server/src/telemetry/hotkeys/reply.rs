@@ -1,15 +1,14 @@
-//! The reply to HOTKEYS GET: collects the results of a core, and writes those of one or all cores.
+//! The reply to HOTKEYS GET: the results of one or all cores.
 
 use cluster::SlotSet;
 use resp::Reply;
 
-use crate::core::Core;
 use crate::telemetry::hotkeys::TrackingOptions;
 use crate::telemetry::hotkeys::report::Report;
 
-const NS_A_US: u64 = 1000;
+const NS_PER_US: u64 = 1000;
 
-const US_A_MS: u64 = 1000;
+const US_PER_MS: u64 = 1000;
 
 /// A value in the reply. `Keys` holds sums and the unit to divide them by.
 enum Field<'a> {
@@ -19,12 +18,6 @@ enum Field<'a> {
 }
 
 impl Report {
-    /// The results of `core`; `None` if it has not tracked anything.
-    pub fn collect(core: &Core) -> Option<Report> {
-        let net_bytes = core.telemetry.stats.net_bytes();
-        core.telemetry.hotkeys.report(net_bytes, core.cluster.shard_slots())
-    }
-
     /// Writes the reply: an array with one map, as in Redis 8.6.
     pub fn write(&self, reply: &mut Reply) {
         let fields = self.fields();
@@ -56,10 +49,10 @@ impl Report {
             (
                 selects && ratio > 1,
                 "sampled-commands-selected-slots-us",
-                Field::Number(self.sampled.ns / NS_A_US),
+                Field::Number(self.sampled.ns / NS_PER_US),
             ),
-            (selects, "all-commands-selected-slots-us", Field::Number(self.selected.ns / NS_A_US)),
-            (true, "all-commands-all-slots-us", Field::Number(self.all.ns / NS_A_US)),
+            (selects, "all-commands-selected-slots-us", Field::Number(self.selected.ns / NS_PER_US)),
+            (true, "all-commands-all-slots-us", Field::Number(self.all.ns / NS_PER_US)),
             (
                 selects && ratio > 1,
                 "net-bytes-sampled-commands-selected-slots",
@@ -69,10 +62,10 @@ impl Report {
             (true, "net-bytes-all-commands-all-slots", Field::Number(self.all.bytes)),
             (true, "collection-start-time-unix-ms", Field::Number(self.start_ms)),
             (true, "collection-duration-ms", Field::Number(self.duration_ms)),
-            (cpu, "total-cpu-time-user-ms", Field::Number(self.user_us / US_A_MS)),
-            (cpu, "total-cpu-time-sys-ms", Field::Number(self.system_us / US_A_MS)),
+            (cpu, "total-cpu-time-user-ms", Field::Number(self.user_us / US_PER_MS)),
+            (cpu, "total-cpu-time-sys-ms", Field::Number(self.system_us / US_PER_MS)),
             (net, "total-net-bytes", Field::Number(self.net_bytes)),
-            (cpu, "by-cpu-time-us", Field::Keys(&self.by_cpu, NS_A_US)),
+            (cpu, "by-cpu-time-us", Field::Keys(&self.by_cpu, NS_PER_US)),
             (net, "by-net-bytes", Field::Keys(&self.by_net, 1)),
         ];
         rows.into_iter().filter(|(shown, ..)| *shown).map(|(_, name, field)| (name, field)).collect()

@@ -2,8 +2,9 @@
 
 use cluster::SlotSet;
 
+use crate::telemetry::Telemetry;
 use crate::telemetry::hotkeys::heavy_hitters::largest_sums;
-use crate::telemetry::hotkeys::{Cost, Hotkeys, ResourceUsage, TrackingOptions};
+use crate::telemetry::hotkeys::{Cost, ResourceUsage, TrackingOptions};
 
 /// The results of a HOTKEYS session.
 #[derive(Debug)]
@@ -30,16 +31,16 @@ pub struct Report {
     pub by_net: Vec<(Box<[u8]>, u64)>,
 }
 
-impl Hotkeys {
-    /// The results of the current or the last session; `None` if there are none. `net_bytes` is the core's network
-    /// traffic so far, and `shard_slots` are all slots of its shard.
-    pub fn report(&self, net_bytes: u64, shard_slots: &SlotSet) -> Option<Report> {
-        let session = self.session.as_ref()?;
-        let now = ResourceUsage::now(net_bytes);
+impl Telemetry {
+    /// The results of the current or the last session; `None` if there are none. `shard_slots` are all
+    /// slots of the core's shard.
+    pub fn hot_keys_report(&self, shard_slots: &SlotSet) -> Option<Report> {
+        let session = self.hotkeys.session.as_ref()?;
+        let now = ResourceUsage::now(self.stats.net_bytes());
         let (start, end) = (&session.start, session.end.as_ref().unwrap_or(&now));
         let plan = session.plan.clone();
         Some(Report {
-            is_on: self.is_on,
+            is_on: self.hotkeys.is_on,
             start_ms: start.at_ms,
             duration_ms: end.at_ms.saturating_sub(start.at_ms),
             slots: plan.slots.clone().unwrap_or_else(|| shard_slots.clone()),

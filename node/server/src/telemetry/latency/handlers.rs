@@ -8,10 +8,15 @@ use config::Insight;
 use hdrhistogram::Histogram;
 use resp::Reply;
 
-use crate::admin::info::lists::ByCommand;
 use crate::client::call::Call;
-use crate::core::Core;
 use crate::telemetry::latency::{Latency, Sample, Series};
+use crate::telemetry::stats::ByCommand;
+use crate::telemetry::{HasTelemetry, Telemetry};
+
+/// The events of this core, for LATENCY LATEST, HISTORY, GRAPH and DOCTOR.
+pub fn events(telemetry: &Telemetry) -> Latency {
+    telemetry.latency.clone()
+}
 
 /// LATENCY LATEST: for each event the newest sample and the all-time maximum.
 pub fn latest(latency: &Latency, reply: &mut Reply) {
@@ -40,11 +45,11 @@ pub fn history(latency: &Latency, args: &Args<'_>, reply: &mut Reply) {
 
 /// LATENCY RESET [event ...]: replies the number of events that were reset. A part of it replies their names instead,
 /// because several cores may have the same event and it must count once.
-pub fn reset(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn reset(host: &mut impl HasTelemetry, call: &mut Call<'_>) -> CommandResult {
     let named = &call.args[2..];
     let is_named = |event: &str| named.iter().any(|name| name.eq_ignore_ascii_case(event.as_bytes()));
-    let gone = core.telemetry.latency.reset_events(|event| named.is_empty() || is_named(event));
-    let reply = &mut call.client.reply;
+    let gone = host.telemetry_mut().latency.reset_events(|event| named.is_empty() || is_named(event));
+    let reply = call.client.reply_mut();
     if call.part.is_some() {
         reply.array(gone.len());
         gone.iter().for_each(|name| reply.bulk(name.as_bytes()));
@@ -163,13 +168,13 @@ fn advice_for(event: &str) -> Option<&'static str> {
 }
 
 /// The run times for LATENCY HISTOGRAM [command ...]. A container command includes its subcommands.
-pub fn run_times(core: &Core, args: &Args<'_>) -> ByCommand {
+pub fn run_times(telemetry: &Telemetry, args: &Args<'_>) -> ByCommand {
     let asked: Vec<CommandRef> = args[2..].iter().filter_map(|name| CommandRef::by_full_name(name)).collect();
     let is_asked = |command: &CommandRef| {
         let is_sub = |asked: &CommandRef| command.container.is_some_and(|c| std::ptr::eq(c, asked.command));
         args.len() == 2 || asked.iter().any(|asked| command.id == asked.id || is_sub(asked))
     };
-    let commands = core.telemetry.stats.by_command();
+    let commands = telemetry.stats.by_command();
     let timed = commands.filter(|(command, stats)| !stats.run_times.is_empty() && is_asked(command));
     timed.map(|(command, stats)| (command.id, stats.clone())).collect()
 }

@@ -9,10 +9,14 @@ use std::cmp::Reverse;
 use std::ops::RangeInclusive;
 
 use base::{SLOT_COUNT, Slot};
+use cluster::Cluster;
 use commands::{Args, Error, error};
 use resp::{Reply, parse_integer};
 
-use crate::core::Core;
+use crate::keyspace::Data;
+use crate::process::env::Env;
+use crate::telemetry::Telemetry;
+use crate::telemetry::hotkeys::report::Report;
 
 const BAD_SLOT: Error = Error::new("ERR Invalid or out of range slot");
 
@@ -32,29 +36,47 @@ const KEY_COUNT: usize = 0;
 /// A slot and its figures.
 pub type Row = (Slot, [u64; FIGURES.len()]);
 
+view! {
+    /// Reads the key counts and the costs of the slots of this shard.
+    pub struct SlotReader<'a> {
+        env: &'a Env,
+        telemetry: &'a Telemetry,
+        cluster: &'a Cluster,
+        data: &'a Data,
+    }
+    pub trait HasSlotReader { fn slot_reader(&self); }
+}
+
 /// The parsed arguments.
 enum Query {
     Range(RangeInclusive<Slot>),
     Order { figure: usize, ascending: bool, limit: usize },
 }
 
+impl SlotReader<'_> {
+    /// The results of HOTKEYS for the slots of this shard; `None` if nothing was tracked.
+    pub fn hot_keys(&self) -> Option<Report> {
+        self.telemetry.hot_keys_report(self.cluster.shard_slots())
+    }
+}
+
 /// How many of the figures are available.
-fn known(core: &Core) -> usize {
-    if core.env.config().insight.cluster_slot_stats_enabled { FIGURES.len() } else { 1 }
+fn known(env: &Env) -> usize {
+    if env.config().insight.cluster_slot_stats_enabled { FIGURES.len() } else { 1 }
 }
 
 /// The figures of this core for the requested slots, ordered by slot.
-pub fn collect(core: &Core, args: &Args<'_>) -> Result<Vec<Row>, Error> {
-    let query = parse(core, args)?;
+pub fn collect(reader: &SlotReader<'_>, args: &Args<'_>) -> Result<Vec<Row>, Error> {
+    let query = parse(reader.env, args)?;
     let is_asked = |slot: &Slot| match &query {
         Query::Range(range) => range.contains(slot),
         Query::Order { .. } => true,
     };
     let row = |slot: Slot| {
-        let (keys, cost) = (core.data.keys.total_in_slot(slot) as u64, core.telemetry.slot_stats.of(slot));
+        let (keys, cost) = (reader.data.keys().total_in_slot(slot) as u64, reader.telemetry.slot_cost(slot));
         (slot, [keys, cost.cpu_us, cost.bytes_in, cost.bytes_out])
     };
-    Ok(core.cluster.shard_slots().iter().filter(is_asked).map(row).collect())
+    Ok(reader.cluster.shard_slots().iter().filter(is_asked).map(row).collect())
 }
 
 /// Merges the figures of another core.
@@ -73,9 +95,9 @@ pub fn merge(rows: &mut Vec<Row>, other: Vec<Row>) {
 }
 
 /// Writes the reply: sorts and limits `rows` as requested.
-pub fn write(rows: &[Row], core: &Core, args: &Args<'_>, reply: &mut Reply) -> Result<(), Error> {
+pub fn write(rows: &[Row], env: &Env, args: &Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let mut rows: Vec<&Row> = rows.iter().collect();
-    if let Query::Order { figure, ascending, limit } = parse(core, args)? {
+    if let Query::Order { figure, ascending, limit } = parse(env, args)? {
         // The sort is stable, so slots with equal figures stay ordered by number.
         match ascending {
             true => rows.sort_by_key(|(_, figures)| figures[figure]),
@@ -83,7 +105,7 @@ pub fn write(rows: &[Row], core: &Core, args: &Args<'_>, reply: &mut Reply) -> R
         }
         rows.truncate(limit);
     }
-    let known = known(core);
+    let known = known(env);
     reply.array(rows.len());
     for (slot, figures) in rows {
         reply.array(2);
@@ -98,11 +120,11 @@ pub fn write(rows: &[Row], core: &Core, args: &Args<'_>, reply: &mut Reply) -> R
 }
 
 /// CLUSTER SLOT-STATS SLOTSRANGE first last | ORDERBY metric [LIMIT n] [ASC | DESC]
-fn parse(core: &Core, args: &Args<'_>) -> Result<Query, Error> {
+fn parse(env: &Env, args: &Args<'_>) -> Result<Query, Error> {
     if args.is(2, "slotsrange") && args.len() == 5 {
         range(args)
     } else if args.is(2, "orderby") && args.len() >= 4 {
-        order(core, args)
+        order(env, args)
     } else {
         Err(Error::text(format!(
             "ERR unknown subcommand or wrong number of arguments for '{}'. Try CLUSTER HELP.",
@@ -125,8 +147,8 @@ fn range(args: &Args<'_>) -> Result<Query, Error> {
     Ok(Query::Range(first..=last))
 }
 
-fn order(core: &Core, args: &Args<'_>) -> Result<Query, Error> {
-    let figure = FIGURES[..known(core)].iter().position(|name| args.is(3, name)).ok_or(BAD_METRIC)?;
+fn order(env: &Env, args: &Args<'_>) -> Result<Query, Error> {
+    let figure = FIGURES[..known(env)].iter().position(|name| args.is(3, name)).ok_or(BAD_METRIC)?;
     let (mut limit, mut ascending, mut at) = (None, None, 4);
     while at < args.len() {
         let twice = if args.is(at, "limit") && at + 1 < args.len() {

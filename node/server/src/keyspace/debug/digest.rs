@@ -6,7 +6,7 @@ use resp::Reply;
 pub use store::serialize::digest::Digest;
 use store::{Databases, DbIndex};
 
-use crate::core::Core;
+use crate::keyspace::Data;
 
 /// The digest of all keys and values in `databases`.
 fn digest_of_keys(databases: &Databases) -> Digest {
@@ -27,15 +27,11 @@ fn digest_of_keys(databases: &Databases) -> Digest {
 
 /// This core's digests for DEBUG DIGEST (one, of all its keys) or DEBUG DIGEST-VALUE key [key ...] (one per key). The
 /// digest of a missing key is zero, so the digests of several cores can be combined with XOR.
-pub fn digests(core: &Core, db: DbIndex, args: &Args<'_>) -> Vec<Digest> {
+pub fn digests(data: &Data, db: DbIndex, args: &Args<'_>) -> Vec<Digest> {
     let value = |key: &&[u8]| {
-        core.data.keys.get_in(db, key_slot(key), key).map_or_else(Digest::default, Digest::of_value)
+        data.keys().get_in(db, key_slot(key), key).map_or_else(Digest::default, Digest::of_value)
     };
-    if is_of_values(args) {
-        args[2..].iter().map(value).collect()
-    } else {
-        vec![digest_of_keys(&core.data.keys)]
-    }
+    if is_of_values(args) { args[2..].iter().map(value).collect() } else { vec![digest_of_keys(data.keys())] }
 }
 
 fn is_of_values(args: &Args<'_>) -> bool {

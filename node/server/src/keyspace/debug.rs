@@ -1,1 +1,0 @@
-//! The DEBUG subcommands of this subject.
