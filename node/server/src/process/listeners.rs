@@ -59,10 +59,16 @@ static UNIX: Port = Port { directive: "unixsocket", kind: ListenerKind::Unix, tl
 pub struct Listener {
     port: &'static Port,
     /// The socket, which is already listening.
+    #[deprecated = "storage: use listener.socket()"]
     pub listener: Arc<OwnedFd>,
 }
 
 impl Listener {
+    /// The socket, which is already listening.
+    pub fn socket(&self) -> &Arc<OwnedFd> {
+        &self.listener
+    }
+
     /// What its clients connect to.
     pub fn kind(&self) -> ListenerKind {
         self.port.kind
