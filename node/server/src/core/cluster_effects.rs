@@ -9,12 +9,14 @@ use runtime::log::{Level, warning};
 
 use crate::client::pause::{PauseReason, PauseScope};
 use crate::cluster_node;
+use crate::cluster_node::maintenance::HasMaintenanceNotifier;
 use crate::cluster_node::nodes_file::HasNodesWriter;
 use crate::core::Core;
 use crate::keyspace;
 use crate::mesh::message::Message;
 use crate::migration;
 use crate::process::settings;
+use crate::pubsub::HasPublisher;
 use crate::pubsub::Kind;
 use crate::pubsub::interests::Audience;
 use crate::replication;
@@ -32,7 +34,12 @@ impl Core {
         self.cluster_changed();
         self.nodes_writer().sync_nodes_conf();
         cluster_node::meet_seeds(self);
-        cluster_node::notify_of_slot_moves(self, now);
+        let is_exporting = |slot| self.migration.is_exporting(slot);
+        if let Some(moves) =
+            self.maintenance.check_slots(&self.cluster, now, self.migration.has_exports(), is_exporting)
+        {
+            self.maintenance_notifier().notify_of_slot_moves(moves);
+        }
     }
 
     /// `cluster-replicas` and `cluster-role-balance`.
@@ -100,8 +107,8 @@ impl Core {
             Effect::FlushData => keyspace::flush_all(self),
             Effect::PauseClients { until } => self.pause_for_failover(until),
             Effect::ResumeClients => {
-                self.scripting.postponed_pause = None;
-                cluster_node::notify_of_failover(self, false);
+                self.scripting.postpone_pause(None);
+                self.maintenance_notifier().notify_of_failover(false);
                 self.pause.stop(PauseReason::Failover);
                 self.update_expired_keys_mode();
                 self.resume_paused();
@@ -114,7 +121,7 @@ impl Core {
                     self.scripting.note_demotion(has_diverged);
                 }
                 replication::follow(self, ip, port, full_sync || has_diverged);
-                self.shard_changed();
+                self.publisher().shard_changed();
             }
             Effect::BecomeMaster => {
                 replication::finish_kept_stream(self);
@@ -126,15 +133,15 @@ impl Core {
             Effect::Module { .. } => {}
             Effect::SlotsReleased(slots) => {
                 self.telemetry.reset_slots(&slots);
-                self.slots_released(&slots);
+                self.publisher().slots_released(&slots);
             }
             Effect::SlotsMoved { from, to, slots } => migration::slots_moved(self, from, to, &slots),
             Effect::Publish { channel, message, sharded, forward: hand_on } => {
                 let kind = if sharded { Kind::Shard } else { Kind::Channel };
                 let message = message.into();
-                self.publish_here(kind, &channel, &message, Audience::All);
+                self.publisher().publish_here(kind, &channel, &message, Audience::All);
                 if hand_on {
-                    self.publish_to_siblings(kind, &channel, &message);
+                    self.publisher().publish_to_siblings(kind, &channel, &message);
                 }
             }
         }
@@ -144,10 +151,10 @@ impl Core {
     /// to include a suspended script, so the pause begins when the script has ended.
     pub fn pause_for_failover(&mut self, until: u64) {
         if self.scripting.is_busy() && !self.pause.is_for_failover(self.env.now_ms()) {
-            self.scripting.postponed_pause = Some(until);
+            self.scripting.postpone_pause(Some(until));
             return;
         }
-        cluster_node::notify_of_failover(self, true);
+        self.maintenance_notifier().notify_of_failover(true);
         // Pauses count by the wall clock, which may have stepped away from the clock of the bus.
         let now = self.env.bus_now();
         let until = self.env.now_ms() + until.saturating_sub(now);

@@ -12,6 +12,7 @@ use runtime::clock::TscInstant;
 use runtime::executor;
 use store::Keyspace;
 
+use crate::blocking;
 use crate::core::Core;
 use crate::eviction;
 use crate::eviction::evict::evict;
@@ -23,6 +24,7 @@ use crate::scheduler::INTERVAL;
 use crate::scheduler::idle_sleep::idle_sleep;
 use crate::storage;
 use crate::tls;
+use crate::tracking::HasInvalidator;
 
 const SHORT_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -83,7 +85,7 @@ impl Core {
     fn run_short_tasks(&mut self, since: Duration) {
         let start = TscInstant::now();
         self.env.update_clock();
-        self.time_out_blocked();
+        blocking::time_out_blocked(self);
         replication::answer_waits(self);
         self.end_pause();
         self.telemetry.stop_hot_keys_if_due(&self.env);
@@ -97,7 +99,7 @@ impl Core {
             storage::save_if_due(self);
             storage::begin_due_aof_rewrite(self);
         }
-        self.limit_tracking();
+        self.invalidator().limit_tracking();
         let ms = since.as_millis() as u64;
         self.telemetry.sample_rates(ms);
         self.ingress.lent_replies.free_returned();

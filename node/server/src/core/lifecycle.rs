@@ -2,15 +2,24 @@
 
 use config::Config;
 
+use crate::blocking::HasWaiters;
 use crate::client::connection::Client;
 use crate::client::memory_limit;
 use crate::client::transaction::Transaction;
+use crate::command::Demand;
+use crate::command::Obstacle;
 use crate::core::Core;
+use crate::exec::admission::HasAdmission;
 use crate::migration;
 use crate::process::session::SessionId;
+use crate::pubsub;
+use crate::pubsub::monitor;
 use crate::replication;
+use crate::scripts;
 use crate::tls;
 use crate::tls::reload::HasTlsReloader;
+use crate::tracking;
+use crate::tracking::HasInvalidator;
 
 impl Core {
     /// Replaces the configuration and updates everything derived from it.
@@ -25,7 +34,7 @@ impl Core {
         self.env.set_config(version, config);
         self.update_recording();
         self.update_event_recording();
-        self.limit_tracking();
+        self.invalidator().limit_tracking();
         self.update_expired_keys_mode();
         self.replication.count_good_replicas(&self.env);
     }
@@ -33,7 +42,7 @@ impl Core {
     /// Removes the WATCHes and pending blocking commands of `session`.
     pub fn forget_session(&mut self, session: SessionId) {
         self.watch.forget(session);
-        self.remove_blocked(session);
+        self.waiters().remove_blocked(session);
         self.replication.forget_wait(session);
         self.shutdown.forget(session);
         self.update_event_recording();
@@ -44,10 +53,10 @@ impl Core {
         let session = client.session();
         self.forget_session(session);
         migration::fail_import(self, &mut client, "Connection lost to source");
-        self.forget_subscriptions(&mut client);
-        self.forget_monitor(&mut client);
+        pubsub::forget_subscriptions(self, &mut client);
+        monitor::forget_monitor(self, &mut client);
         self.maintenance.unsubscribe(session);
-        self.stop_tracking(&mut client);
+        tracking::stop_tracking(self, &mut client);
         replication::forget_client(self, &client);
         for core in client.transaction().into_iter().flat_map(Transaction::watched_siblings) {
             self.forget_remote(&client, *core);
@@ -65,7 +74,52 @@ impl Core {
             || self.postponed.is_due()
             || self.mesh.has_outgoing()
             || self.env.process().coordinator_lock().is_wanted(self.env.index())
-            || self.tracking.has_news()
+            || self.tracking.has_pending_broadcasts()
             || self.replication.must_serve_replicas()
+    }
+}
+
+impl Core {
+    /// Lets the process know whether this core refuses commands, and whether it holds back writes or is about to. A
+    /// script cannot wait once it has begun, so it asks all cores beforehand as long as there is such a core.
+    #[inline]
+    pub fn publish_obstacles(&mut self) {
+        if !self.env.process().has_ingress() {
+            return;
+        }
+        let holds = self.pause.until_ms(self.env.now_ms()).is_some() || self.migration.may_hold_writes();
+        let refuses = self.admission().owner_refuses_commands(&self.cluster);
+        self.coordinator.publish_obstacles(self.env.process(), holds, refuses);
+    }
+
+    /// Runs the suspended script, if any, for one time slice. After its end, resumes what has waited for that.
+    #[inline]
+    pub fn resume_script(&mut self) {
+        // After the last step of a shutdown, its writes would not reach the replicas.
+        if self.scripting.is_suspended() && !self.shutdown.is_ready() {
+            scripts::run_slice(self);
+            if self.scripting.is_suspended() {
+                self.scheduler.keep_awake();
+            }
+        }
+        if self.scripting.take_end() {
+            replication::apply_kept_stream(self);
+            self.serve_blocked();
+            if let Some(until) = self.scripting.take_postponed_pause() {
+                self.pause_for_failover(until);
+                self.cluster_changed();
+            }
+            self.resume_paused();
+        }
+    }
+
+    pub fn check_owner(&self, demand: Demand, is_migrating: bool) -> Result<(), Obstacle> {
+        self.admission().check_owner(demand, is_migrating)
+    }
+    pub fn refuses_commands(&self) -> bool {
+        self.admission().refuses_commands(&self.cluster)
+    }
+    pub fn process_refuses_commands(&self) -> bool {
+        self.admission().process_refuses_commands(&self.cluster)
     }
 }

@@ -1,11 +1,18 @@
 //! Passes each message of a sibling to the subject that handles it.
 
+use crate::blocking;
 use crate::client::held_replies::ReplyGate;
 use crate::client::log_clients::HasLogClients;
 use crate::client::postponed::Postponed;
 use crate::core::Core;
 use crate::mesh::message::Message;
+use crate::metrics;
 use crate::migration;
+use crate::pubsub;
+use crate::pubsub::HasPublisher;
+use crate::pubsub::monitor::HasMonitorFeed;
+use crate::tracking;
+use crate::tracking::HasInvalidator;
 use base::prefetch;
 use runtime::ring::ClientRing;
 
@@ -41,35 +48,37 @@ impl Core {
                     self.mesh.set_node_id(core, id);
                     self.announce_siblings();
                 }
-                Message::Published(published) => self.on_published(*published),
-                Message::Interests(wants) => self.on_interests(core, wants),
-                Message::Monitored { line, here } => self.send_to_monitors(&line, here),
-                Message::Broadcast(broadcast) => self.add_remote_broadcast(&broadcast),
-                Message::EndBroadcast(session) => self.end_broadcast_to_sibling(session),
+                Message::Published(published) => self.publisher().on_published(*published),
+                Message::Interests(wants) => pubsub::on_interests(self, core, wants),
+                Message::Monitored { line, here } => self.monitor_feed().send_to_monitors(&line, here),
+                Message::Broadcast(broadcast) => tracking::add_remote_broadcast(self, &broadcast),
+                Message::EndBroadcast(session) => tracking::end_remote_broadcast(self, session),
                 Message::Redirected { session, target, keys } => {
-                    self.on_redirected(session, target, keys.as_deref())
+                    self.invalidator().on_redirected(session, target, keys.as_deref())
                 }
-                Message::RedirectBroken(session, target) => self.break_redirect(session, target),
-                Message::AllInvalid { in_unit } => self.on_all_invalid(in_unit),
-                Message::Ask(id, question) => self.answer_sibling(core, id, question),
+                Message::RedirectBroken(session, target) => {
+                    self.invalidator().break_redirect(session, target)
+                }
+                Message::AllInvalid { in_unit } => self.invalidator().on_all_invalid(in_unit),
+                Message::Ask(id, question) => metrics::answer_sibling(self, core, id, question),
                 Message::Answer(id, answer) => self.questions.answered(id, core, *answer),
                 Message::Report(session, reply_seq, report) => self.on_report(session, reply_seq, report),
-                Message::Unblock { session, with_error } => self.unblock(session, with_error),
+                Message::Unblock { session, with_error } => blocking::unblock(self, session, with_error),
                 Message::AskSender(session, serials) => {
                     self.log_clients().send_log_client(core, session, serials)
                 }
                 Message::SenderIs { serials, peer, name } => {
                     self.telemetry.set_log_client_of(serials, &peer, &name)
                 }
-                Message::Wait(wait) => self.adopt_wait(*wait),
-                Message::ConfirmWait(session) => self.end_unwanted_wait(session, core),
+                Message::Wait(wait) => blocking::adopt_wait(self, *wait),
+                Message::ConfirmWait(session) => blocking::end_unwanted_wait(self, session, core),
                 Message::EndWait(session, number) => {
                     self.blocked.remove_copy(session, number);
                     self.update_event_recording();
                 }
                 Message::RetryUnits => self.resume_paused(),
                 Message::StartHotkeys(plan) => self.telemetry.start_hot_keys(*plan),
-                Message::SlotsGone(slots) => self.end_shard_channels(&slots, true),
+                Message::SlotsGone(slots) => self.publisher().end_shard_channels(&slots, true),
             }
         }
         any
@@ -89,7 +98,7 @@ impl Core {
         for held in self.postponed.take() {
             match held {
                 Postponed::Frames(frames) => self.run_held_frames(&frames),
-                Postponed::Wait(session) => self.rerun_blocked(session),
+                Postponed::Wait(session) => blocking::rerun_blocked(self, session),
                 Postponed::Barrier { origin, id, to } => self.pass_barrier(origin, id, to),
             }
         }

@@ -13,6 +13,8 @@ pub mod event_loop;
 pub mod hosts;
 pub mod lifecycle;
 pub mod messages;
+#[cfg(test)]
+mod testing;
 
 use std::cell::RefCell;
 use std::future::Future;

@@ -1,20 +1,32 @@
 //! Whether a command may run. Every path of a command asks the same two questions:
 //!
-//! - [`Core::check_client`], before routing: may this client send it?
-//! - [`Core::check_owner`], on the core that has its keys: can this core run it now?
+//! - [`check_client`], before routing: may this client send it?
+//! - [`Admission::check_owner`], on the core that has its keys: can this core run it now?
 //!
 //! The paths are a command on the client's own core, a forwarded one, a part of a split one, a transaction, a call of a
-//! script, a unit, and a blocked command that runs again. They differ only in their [`Demand`]. A new reason to refuse
+//! script, a cross-core transaction, and a blocked command that runs again.
+//! They differ only in their [`Demand`]. A new reason to refuse
 //! commands is a line in `state_forbids`.
 
 use commands::table::{CommandRef, Flags, Run, ServerCommand};
 use commands::{Args, CommandResult, Error, table};
 
 use crate::client::connection::Client;
+use crate::client::pause::Pause;
 use crate::client::permissions;
+use crate::client::permissions::Authorize;
 use crate::client::subscriber_rules::subscriber_forbids;
 use crate::command::{Demand, OUT_OF_MEMORY, Obstacle};
-use crate::core::Core;
+use crate::coordinator::Coordinator;
+use crate::eviction::Eviction;
+use crate::keyspace::Data;
+use crate::process::env::Env;
+use crate::replication::Replication;
+use crate::scripts::Scripting;
+use crate::storage::Aof;
+use crate::storage::LoadState;
+use crate::storage::Saves;
+use cluster::Cluster;
 
 const SAVING_FAILS: Error = Error::new(
     "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. Commands that \
@@ -23,22 +35,54 @@ const SAVING_FAILS: Error = Error::new(
      RDB error.",
 );
 
-impl Core {
-    /// Whether `client` may send this command: its login, its ACL rules, and the limits of a client that receives
-    /// messages. A refusal is counted.
+view! {
+    /// The state of a core that can forbid or postpone a command.
+    pub struct Admission<'a> {
+        env: &'a Env,
+        pause: &'a Pause,
+        data: &'a Data,
+        coordinator: &'a Coordinator,
+        scripting: &'a Scripting,
+        eviction: &'a Eviction,
+        saves: &'a Saves,
+        loading: &'a LoadState,
+        aof: &'a Aof,
+        replication: &'a Replication,
+    }
+    pub trait HasAdmission { fn admission(&self); }
+}
+
+/// Whether `client` may send this command: its login, its ACL rules, and the limits of a client that receives
+/// messages.
+#[inline(always)]
+pub fn check_client(
+    host: &mut impl Authorize,
+    client: &Client,
+    command: CommandRef,
+    args: &Args<'_>,
+) -> CommandResult {
+    let is_restricted = command.flags & (table::PROTECTED | table::NO_MULTI) != 0;
+    if !client.may_run_everything() || is_restricted {
+        permissions::check_permissions(host, client, command, args)?;
+    }
+    if (client.is_subscriber() || client.is_monitor() || client.is_replica())
+        && let Some(error) = subscriber_forbids(client, command)
+    {
+        return Err(error);
+    }
+    Ok(())
+}
+
+impl Admission<'_> {
+    /// Whether this core may pass a command on to the owners of its keys, which do their own checks. A pause of this
+    /// core holds its clients, wherever their keys are.
     #[inline(always)]
-    pub fn check_client(&mut self, client: &Client, command: CommandRef, args: &Args<'_>) -> CommandResult {
-        let is_restricted = command.flags & (table::PROTECTED | table::NO_MULTI) != 0;
-        if !client.may_run_everything() || is_restricted {
-            permissions::check_permissions(self, client, command, args)
-                .or_else(|error| self.telemetry.reject_command(command, error))?;
+    pub fn check_sender(&self, flags: Flags) -> Result<(), Obstacle> {
+        match self.loading.forbids(flags, self.data.is_replaying()) {
+            Some(error) => Err(Obstacle::State(error)),
+            None if self.pause.holds(flags, self.env.now_ms()) => Err(Obstacle::Later),
+            None => Ok(()),
         }
-        if (client.is_subscriber() || client.is_monitor() || client.is_replica())
-            && let Some(error) = subscriber_forbids(client, command)
-        {
-            return self.telemetry.reject_command(command, error);
-        }
-        Ok(())
     }
 
     /// Whether this core can run a command on its own keys now. `is_migrating`: keys that it may use are being sent away.
@@ -82,34 +126,23 @@ impl Core {
         }
         let follows_source = self.data.is_imported() && !self.data.is_replaying();
         self.replication
-            .role_forbids(&self.env, flags, follows_source)
+            .role_forbids(self.env, flags, follows_source)
             .or_else(|| self.scripting.busy_forbids(flags, self.coordinator.is_held()))
     }
 
     /// Whether there is any command that the state of this core forbids.
-    pub fn refuses_commands(&self) -> bool {
-        !self.cluster.is_ok() || self.state_forbids(table::WRITE | table::DENYOOM, true).is_some()
+    pub fn refuses_commands(&self, cluster: &Cluster) -> bool {
+        !cluster.is_ok() || self.state_forbids(table::WRITE | table::DENYOOM, true).is_some()
     }
 
     /// Whether that may be so for any core with slots. If not, a client's core admits a command for its siblings without
     /// asking them.
-    pub fn process_refuses_commands(&self) -> bool {
-        self.env.process().any_core_refuses() || self.owner_refuses_commands()
+    pub fn process_refuses_commands(&self, cluster: &Cluster) -> bool {
+        self.env.process().any_core_refuses() || self.owner_refuses_commands(cluster)
     }
 
-    fn owner_refuses_commands(&self) -> bool {
-        self.refuses_commands() && self.cluster.myself().is_voter()
-    }
-
-    /// Lets the process know whether this core refuses commands, and whether it holds back writes or is about to. A
-    /// script cannot wait once it has begun, so it asks all cores beforehand as long as there is such a core.
-    #[inline]
-    pub fn publish_obstacles(&mut self) {
-        if !self.env.process().has_ingress() {
-            return;
-        }
-        let holds = self.pause.until_ms(self.env.now_ms()).is_some() || self.migration.may_hold_writes();
-        let refuses = self.owner_refuses_commands();
-        self.coordinator.publish_obstacles(self.env.process(), holds, refuses);
+    /// Whether this core has slots and forbids some commands.
+    pub fn owner_refuses_commands(&self, cluster: &Cluster) -> bool {
+        self.refuses_commands(cluster) && cluster.myself().is_voter()
     }
 }

@@ -7,7 +7,7 @@
 //! ([`run_part`]), or collects a report from each ([`report`]), and the results are merged.
 
 use commands::table::{CommandRef, ServerCommand};
-use commands::{Args, CommandResult, Error};
+use commands::{Args, CommandResult};
 
 use crate::admin::{command, config, debug, help, memory, modules, report, server};
 use crate::client::call::Call;
@@ -15,7 +15,7 @@ use crate::client::connection::Client;
 use crate::client::handlers::{acl, client, connection};
 use crate::cluster_node::maintenance;
 use crate::core::Core;
-use crate::exec::multi_commands;
+use crate::exec::multi;
 use crate::keyspace;
 use crate::migration::{atomic, migrate};
 use crate::process::session::SessionId;
@@ -23,13 +23,6 @@ use crate::pubsub::Kind;
 use crate::pubsub::monitor;
 use crate::telemetry::{commandlog, hotkeys, latency};
 use crate::{cluster_node, migration, pubsub, replication, scripts, storage, tracking};
-
-/// Drops the transaction of `client`, because EXEC is refused for `reason`. Returns the error that EXEC replies.
-pub fn abort_exec(core: &mut Core, client: &mut Client, command: CommandRef, reason: &Error) -> Error {
-    let args = &Args::new(&[b"exec"]);
-    let call = &mut Call { client, kind: ServerCommand::Exec, command, args, may_block: false, part: None };
-    multi_commands::abort_exec(core, call, reason)
-}
 
 /// Runs this core's part of a command for the whole process. `place` is the client's session and the number of its
 /// reply. A part that blocks writes nothing now and fills in its reply later.
@@ -155,7 +148,7 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         ServerCommand::ConfigRewrite => config::rewrite(core, call),
         ServerCommand::ConfigSet => config::set(core, call),
         ServerCommand::Debug => debug::debug(core, call),
-        ServerCommand::Discard => multi_commands::discard(core, call),
+        ServerCommand::Discard => multi::handlers::discard(core, call),
         ServerCommand::Echo => connection::echo(call),
         ServerCommand::Eval
         | ServerCommand::EvalRo
@@ -163,7 +156,7 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         | ServerCommand::EvalshaRo
         | ServerCommand::Fcall
         | ServerCommand::FcallRo => scripts::handlers::eval(core, call),
-        ServerCommand::Exec => multi_commands::exec(core, call),
+        ServerCommand::Exec => multi::handlers::exec(core, call),
         ServerCommand::Failover => replication::handlers::failover(call),
         ServerCommand::FunctionDelete
         | ServerCommand::FunctionDump
@@ -202,7 +195,7 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         ServerCommand::ModuleLoad => modules::load(call),
         ServerCommand::ModuleUnload => modules::unload(call),
         ServerCommand::Monitor => monitor::handlers::monitor(core, call),
-        ServerCommand::Multi => multi_commands::multi(call),
+        ServerCommand::Multi => multi::handlers::multi(call),
         ServerCommand::Ping => connection::ping(call),
         ServerCommand::Psync => replication::handlers::psync(core, call),
         ServerCommand::Psubscribe => pubsub::handlers::subscribe(core, call, Kind::Pattern),
@@ -231,9 +224,9 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         ServerCommand::Sync => replication::handlers::sync(core, call),
         ServerCommand::Time => server::time(core, call),
         ServerCommand::Unsubscribe => pubsub::handlers::unsubscribe(core, call, Kind::Channel),
-        ServerCommand::Unwatch => multi_commands::unwatch(core, call),
+        ServerCommand::Unwatch => multi::handlers::unwatch(core, call),
         ServerCommand::Wait => replication::handlers::wait(core, call),
         ServerCommand::Waitaof => replication::handlers::waitaof(core, call),
-        ServerCommand::Watch => multi_commands::watch(core, call),
+        ServerCommand::Watch => multi::handlers::watch(core, call),
     }
 }

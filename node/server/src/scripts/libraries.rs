@@ -5,7 +5,7 @@ use scripting::{Answer, Engine, Library, Step};
 
 use crate::scripts::RestorePolicy;
 use crate::scripts::Scripting;
-use crate::scripts::run::drive::{TimeLimit, log_line};
+use crate::scripts::drive::{TimeLimit, log_line};
 use bytes::Bytes;
 
 /// Time limit for a library to register its functions.

@@ -1,14 +1,39 @@
-//! The scripting state of a core: the Lua engine and the script that runs. `scripts::run` runs scripts.
+//! Scripts and functions: EVAL, FCALL, SCRIPT and FUNCTION.
+//!
+//! To other clients a script is one command: no other command runs while it does, its clock is frozen, and its
+//! writes are propagated as one batch.
+//!
+//! - This file: [`Scripting`], the Lua engine with the script that runs, and [`RunScripts`], what a script needs.
+//! - `prepare` finds and starts a script, `drive` answers its steps, and `nested` checks and runs its commands.
+//! - `running`: the state of one script. `resume`: a script that was suspended.
+//! - `libraries`: loading functions. `internal_client`: the client of server commands that have no connection.
+//!
+//! A script that exceeds `busy-reply-threshold` is suspended, so that the event loop goes on. Each iteration resumes it
+//! for a time slice. Meanwhile other clients get BUSY, SCRIPT KILL and SHUTDOWN NOSAVE work, and the cluster bus is
+//! served. The rest of its transaction and its reply are kept with it.
+//!
+//! A suspended script is half a transaction: its writes are in the keyspace, and not yet in the append-only file or the
+//! replication stream. So nothing may begin meanwhile that copies, moves or deletes keys, or that counts on the offset:
+//!
+//! - Saves, rewrites, full synchronizations, expiry, eviction and slot balancing are not started (`core::cron`).
+//! - Slot migrations stand still on both sides (`spawn_between_scripts`).
+//! - A manual failover pauses writes only after the script. If the core is demoted without a pause, the script's client
+//!   gets an error, and the core synchronizes in full.
+//! - A replica keeps what its master sends (`replication::apply`).
 
+mod drive;
 pub mod handlers;
 pub mod info;
 mod internal_client;
-pub mod libraries;
-pub mod run;
+mod libraries;
+mod nested;
+mod prepare;
+mod resume;
+mod running;
 mod shims;
-pub mod suspended;
+#[cfg(test)]
+mod tests;
 
-use std::collections::VecDeque;
 use std::mem;
 use std::rc::Rc;
 use std::task::Waker;
@@ -18,20 +43,37 @@ use bytes::Bytes;
 use commands::Error;
 use config::Config;
 use resp::Reply;
-use runtime::clock;
 use runtime::clock::TscInstant;
-use scripting::{Engine, Flags, Settings, Version};
-use store::DbIndex;
+use scripting::{Engine, Settings, Version};
 
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
-use crate::client::transaction::Queued;
-use crate::cluster_node::route::RouteFlags;
+use crate::client::permissions::Authorize;
+use crate::client::permissions::HasAccess;
+use crate::command::Admit;
+use crate::command::Demand;
+use crate::command::Obstacle;
+use crate::coordinator::Coordinate;
+use crate::keyspace::Data;
+use crate::process::env::Env;
 use crate::process::{REDIS_VERSION, random_u64};
+use crate::propagation::Propagate;
+use crate::propagation::Propagation;
+use crate::pubsub::monitor::FeedMonitors;
 use crate::scheduler::tasks::Spawn;
 pub use crate::scripts::internal_client::{HasInternalClient, with_internal_client};
-use crate::scripts::suspended::{AfterScript, SuspendedScript};
+pub use crate::scripts::prepare::run_script;
+pub use crate::scripts::resume::{DEMOTED, ResumeScripts, end_killed_script, run_slice};
+pub use crate::scripts::running::{Caller, RemainingExec, ScriptKind};
+use crate::scripts::running::{RunningScript, SuspendedScript};
+use crate::telemetry::CommandRun;
+use crate::telemetry::Telemetry;
+use cluster::Cluster;
+use commands::Args;
+use commands::CommandResult;
 use commands::table;
+use commands::table::CommandRef;
+use commands::table::ServerCommand;
 use scripting::Usage;
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -70,11 +112,11 @@ pub struct Scripting {
     /// The tasks among them.
     waiting_tasks: Vec<Waker>,
     /// The end of a pause for a manual failover that waits too, by the clock of the bus.
-    pub postponed_pause: Option<u64>,
+    postponed_pause: Option<u64>,
     /// This core has become a replica under the suspended script, whose writes here will be overwritten.
     is_demoted: bool,
     /// A client without a connection, for server commands called by scripts.
-    pub internal_client: Option<Box<Client>>,
+    internal_client: Option<Box<Client>>,
     /// Set by DEBUG SET-DISABLE-DENY-SCRIPTS: scripts may call commands that are otherwise denied.
     #[deprecated = "lead: use allow_denied_commands(bool)"]
     pub allows_denied_commands: bool,
@@ -83,6 +125,70 @@ pub struct Scripting {
 }
 
 part!(pub trait HasScripts { fn scripting / scripting_mut -> Scripting });
+
+view! {
+    /// Routes and counts the commands of scripts.
+    pub struct ScriptCalls<'a> {
+        env: &'a Env,
+        telemetry: &'a mut Telemetry,
+        cluster: &'a Cluster,
+        data: &'a Data,
+        propagation: &'a Propagation,
+        scripting: &'a mut Scripting,
+    }
+    pub trait HasScriptCalls { fn script_calls(&mut self); }
+}
+
+/// What it takes to run a script.
+pub trait RunScripts:
+    HasScripts
+    + HasScriptCalls
+    + HasInternalClient
+    + HasAccess
+    + Authorize
+    + Admit
+    + Propagate
+    + Coordinate
+    + FeedMonitors
+{
+    /// Runs a data command on the keys of this core, or in a cross-core transaction on those of any core.
+    fn run_data_for_script(
+        &mut self,
+        reply: &mut Reply,
+        command: CommandRef,
+        args: &Args<'_>,
+        slot: Option<Slot>,
+        context: ExecContext,
+    ) -> CommandResult;
+
+    /// Runs a server command, without counting it.
+    fn run_server_command_for_script(
+        &mut self,
+        client: &mut Client,
+        kind: ServerCommand,
+        command: CommandRef,
+        args: &Args<'_>,
+        context: ExecContext,
+    ) -> CommandResult;
+
+    /// In a cross-core transaction: asks the owners of a command's keys whether it may run.
+    fn check_owners(&mut self, demand: Demand, args: &Args<'_>, context: ExecContext)
+    -> Result<(), Obstacle>;
+
+    /// Whether a command would write keys of `slot` that are being migrated.
+    fn writes_migrating_keys(&self, slot: Slot, command: CommandRef, args: &Args<'_>) -> bool;
+
+    /// Whether memory is over the limit and nothing can be evicted.
+    fn is_out_of_memory(&self) -> bool;
+}
+
+impl ScriptCalls<'_> {
+    /// Counts a server command that a script has called, or the command that has started a suspended script.
+    fn count(&mut self, command: CommandRef, args: &Args<'_>, start: TscInstant, failed: bool) {
+        let is_nested = self.propagation.batch().depth() > 0;
+        self.telemetry.count_command(self.env, CommandRun { command, args, start, failed, is_nested });
+    }
+}
 
 impl Scripting {
     /// The initial state, without scripts.
@@ -170,18 +276,18 @@ impl Scripting {
 
     /// The current script, to update what it has done.
     #[inline]
-    pub fn running_mut(&mut self) -> Option<&mut RunningScript> {
+    fn running_mut(&mut self) -> Option<&mut RunningScript> {
         self.running.as_mut()
     }
 
     /// Makes `running` the current script and freezes its clock.
-    pub fn start(&mut self, running: RunningScript) {
+    fn start(&mut self, running: RunningScript) {
         self.frozen_us = Some(running.started_us);
         self.running = Some(running);
     }
 
     /// Suspends the current script. Its clock does not apply to other commands.
-    pub fn suspend(&mut self, suspended: SuspendedScript) {
+    fn suspend(&mut self, suspended: SuspendedScript) {
         self.suspended = Some(Box::new(suspended));
         self.frozen_us = None;
         self.was_busy = true;
@@ -194,7 +300,7 @@ impl Scripting {
     }
 
     /// Wakes up a task when this core is no longer busy.
-    pub fn wake_after_script(&mut self, task: &Waker) {
+    fn wake_after_script(&mut self, task: &Waker) {
         self.waiting_tasks.push(task.clone());
     }
 
@@ -209,27 +315,37 @@ impl Scripting {
         true
     }
 
+    /// Lets a pause for a manual failover wait for the script; `None` if the failover is over.
+    pub fn postpone_pause(&mut self, until: Option<u64>) {
+        self.postponed_pause = until;
+    }
+
+    /// The end of the pause that has waited for the script, by the clock of the bus.
+    pub fn take_postponed_pause(&mut self) -> Option<u64> {
+        self.postponed_pause.take()
+    }
+
     /// Notes that this core has become a replica. That concerns a script on this core alone, and one that `has_written`
     /// here.
     pub fn note_demotion(&mut self, has_written: bool) {
-        self.is_demoted |= has_written || self.running.as_ref().is_some_and(|running| !running.in_unit);
+        self.is_demoted |= has_written || self.running.as_ref().is_some_and(|running| !running.is_cross_core);
     }
 
     /// Whether [`Scripting::note_demotion`] has concerned the script that ends now.
-    pub fn take_demotion(&mut self) -> bool {
+    fn take_demotion(&mut self) -> bool {
         mem::take(&mut self.is_demoted)
     }
 
     /// Takes the suspended script, if there is one, to resume it. Freezes its clock again.
     #[inline]
-    pub fn take_suspended(&mut self) -> Option<Box<SuspendedScript>> {
+    fn take_suspended(&mut self) -> Option<Box<SuspendedScript>> {
         let suspended = self.suspended.take()?;
         self.frozen_us = self.running.as_ref().map(|running| running.started_us);
         Some(suspended)
     }
 
     /// Ends the current script.
-    pub fn finish(&mut self) {
+    fn finish(&mut self) {
         self.running = None;
         self.frozen_us = None;
     }
@@ -237,7 +353,7 @@ impl Scripting {
     /// Keeps the rest of a transaction with its suspended script.
     pub fn keep_exec(&mut self, rest: RemainingExec) {
         if let Some(suspended) = &mut self.suspended {
-            suspended.then = AfterScript::Exec(rest);
+            suspended.rest = Some(rest);
         }
     }
 
@@ -245,7 +361,7 @@ impl Scripting {
     ///
     /// # Errors
     /// No script is suspended, it has written, or it was started by the other kind of command.
-    pub fn kill(&mut self, is_function: bool) -> Result<(), Error> {
+    fn kill(&mut self, is_function: bool) -> Result<(), Error> {
         let busy = self.busy();
         let Some(running) = self.running.as_mut().filter(|_| self.suspended.is_some()) else {
             return Err(NOT_BUSY);
@@ -266,7 +382,7 @@ impl Scripting {
     }
 
     /// The arguments of the command that started the suspended script, the script's name, and its run time in ms.
-    pub fn suspended_script(&self) -> Option<(&[Bytes], &str, u64)> {
+    fn suspended_script(&self) -> Option<(&[Bytes], &str, u64)> {
         let (suspended, running) = (self.suspended.as_ref()?, self.running.as_ref()?);
         Some((&suspended.args, &running.name, running.started.elapsed_ns() / 1_000_000))
     }
@@ -278,108 +394,6 @@ impl Scripting {
             _ => BUSY_SCRIPT,
         }
     }
-}
-
-/// The current script.
-pub struct RunningScript {
-    pub origin: ScriptKind,
-    /// SHA-1 of the script, or name of the function.
-    pub name: Rc<str>,
-    pub caller: Caller,
-    /// The database that it has selected. The caller's stays as it is.
-    pub db: DbIndex,
-    /// It is part of a unit, so it may use the keys of all cores.
-    pub in_unit: bool,
-    /// It may not write.
-    pub is_read_only: bool,
-    /// It may write while memory exceeds `maxmemory`.
-    pub allows_oom: bool,
-    /// Its keys may be in several slots.
-    allows_cross_slot: bool,
-    /// The slot of its keys, once it is known.
-    slot: Option<Slot>,
-    /// It has called a write command, so it can no longer be killed.
-    is_dirty: bool,
-    /// It was killed by SCRIPT KILL or FUNCTION KILL and ends when it is resumed.
-    is_killed: bool,
-    pub started: TscInstant,
-    /// Start time in unix microseconds, at which the script's clock is frozen.
-    pub started_us: u64,
-}
-
-impl RunningScript {
-    /// A script that starts now. `flags` are those that it declares, and `slot` is that of its declared keys.
-    pub fn new(
-        origin: ScriptKind,
-        name: Rc<str>,
-        flags: Option<Flags>,
-        is_read_only: bool,
-        caller: Caller,
-        slot: Option<Slot>,
-    ) -> RunningScript {
-        let has = |flag| flags.is_some_and(|flags| flags.has(flag));
-        RunningScript {
-            origin,
-            name,
-            caller,
-            db: caller.context.db,
-            in_unit: false,
-            is_read_only: is_read_only || has(Flags::NO_WRITES),
-            allows_oom: has(Flags::ALLOW_OOM),
-            allows_cross_slot: flags.is_none() || has(Flags::ALLOW_CROSS_SLOT),
-            slot,
-            is_dirty: false,
-            is_killed: false,
-            started: TscInstant::now(),
-            started_us: clock::unix_us(),
-        }
-    }
-
-    /// Whether it has called a write command.
-    pub fn is_dirty(&self) -> bool {
-        self.is_dirty
-    }
-
-    /// Notes that it calls a write command.
-    pub fn mark_dirty(&mut self) {
-        self.is_dirty = true;
-    }
-
-    /// Whether it was killed.
-    pub fn is_killed(&self) -> bool {
-        self.is_killed
-    }
-
-    /// Whether it may access keys in `slot`. The first slot it accesses becomes its own.
-    pub fn may_access(&mut self, slot: Slot) -> bool {
-        self.allows_cross_slot || *self.slot.get_or_insert(slot) == slot
-    }
-}
-
-/// The caller of a script.
-#[derive(Clone, Copy)]
-pub struct Caller {
-    /// The session that gets the reply, and the user whose permissions apply.
-    pub context: ExecContext,
-    /// The caller's routing flags, such as READONLY.
-    pub route_flags: RouteFlags,
-}
-
-/// Whether a script was started by EVAL or by FCALL.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ScriptKind {
-    Script,
-    Function,
-}
-
-/// The rest of a transaction that contains a suspended script.
-pub struct RemainingExec {
-    /// Commands still to run.
-    pub queue: VecDeque<Queued>,
-    /// The slot of the transaction's keys.
-    pub slot: Option<Slot>,
-    /// The reply so far.
-    pub reply: Reply,
 }
 
 /// What FUNCTION RESTORE does with the existing libraries.

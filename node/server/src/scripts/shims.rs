@@ -2,6 +2,21 @@
 use super::*;
 use crate::core::Core;
 impl Core {
+    #[deprecated = "lead: use scripts::run_script(host, ..) with host: scripts::RunScripts"]
+    pub fn run_script(
+        &mut self,
+        caller: Caller,
+        command: CommandRef,
+        args: &Args<'_>,
+        reply: &mut Reply,
+    ) -> CommandResult {
+        run_script(self, caller, command, args, reply)
+    }
+    #[deprecated = "lead: use scripts::end_killed_script(host) with host: scripts::ResumeScripts, or an up-call"]
+    pub fn end_killed_script(&mut self) {
+        end_killed_script(self)
+    }
+
     #[deprecated = "lead: use scripting.busy_forbids(flags, coordinator.is_held())"]
     pub fn busy_forbids(&self, flags: table::Flags) -> Option<Error> {
         self.scripting.busy_forbids(flags, self.coordinator.is_held())

@@ -7,7 +7,8 @@ use rdb::functions::FunctionsError;
 use resp::Reply;
 use scripting::Library;
 
-use crate::core::Core;
+use crate::scripts::HasScripts;
+use crate::scripts::handlers::ManageScripts;
 use crate::scripts::{RestorePolicy, ScriptKind};
 
 const NO_LIBRARY: Error = Error::new("ERR Library not found");
@@ -26,7 +27,7 @@ const RESTORE_POLICY: Error =
     Error::new("ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.");
 
 /// FUNCTION LOAD [REPLACE] code: replies the library's name.
-pub fn load(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
+pub fn load(host: &mut impl ManageScripts, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
     let last = args.len() - 1;
     let mut replace = false;
     for i in 2..last {
@@ -38,46 +39,46 @@ pub fn load(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandResul
         }
         replace = true;
     }
-    let name = core.scripting.load_function_library(args[last], replace);
+    let name = host.scripting_mut().load_function_library(args[last], replace);
     let name = name.map_err(|text| Error::text(format!("ERR {text}")))?;
-    changed(core, args);
+    changed(host, args);
     reply.bulk(name.as_bytes());
     Ok(())
 }
 
 /// FUNCTION DELETE library
-pub fn delete(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
-    if !core.scripting.engine.delete_library(args[2]) {
+pub fn delete(host: &mut impl ManageScripts, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
+    if !host.scripting_mut().engine.delete_library(args[2]) {
         return Err(NO_LIBRARY);
     }
-    changed(core, args);
+    changed(host, args);
     reply.ok();
     Ok(())
 }
 
 /// FUNCTION FLUSH [ASYNC | SYNC]
-pub fn flush(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
+pub fn flush(host: &mut impl ManageScripts, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
     match args.len() {
         2 => {}
         3 if args.is(2, "async") || args.is(2, "sync") => {}
         3 => return Err(FLUSH_OPTIONS),
         _ => return Err(FLUSH_ARGUMENTS),
     }
-    core.scripting.engine.flush_functions();
-    changed(core, args);
+    host.scripting_mut().engine.flush_functions();
+    changed(host, args);
     reply.ok();
     Ok(())
 }
 
 /// FUNCTION DUMP
-pub fn dump(core: &mut Core, reply: &mut Reply) -> CommandResult {
-    let codes = core.scripting.engine.libraries().map(|library| library.code.as_ref());
-    reply.bulk(&functions::dump(codes, core.env.config().persistence.rdbcompression));
+pub fn dump(host: &impl ManageScripts, reply: &mut Reply) -> CommandResult {
+    let codes = host.scripting().engine.libraries().map(|library| library.code.as_ref());
+    reply.bulk(&functions::dump(codes, host.env().config().persistence.rdbcompression));
     Ok(())
 }
 
 /// FUNCTION RESTORE payload [FLUSH | APPEND | REPLACE]
-pub fn restore(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
+pub fn restore(host: &mut impl ManageScripts, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
     let policy = match args.len() {
         3 => RestorePolicy::Append,
         4 if args.is(3, "append") => RestorePolicy::Append,
@@ -87,7 +88,7 @@ pub fn restore(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandRe
         _ => return Err(RESTORE_ARGUMENTS),
     };
     let codes =
-        functions::restore(args[2], core.data.settings().restore_checks.versions).map_err(|refused| {
+        functions::restore(args[2], host.data().settings().restore_checks.versions).map_err(|refused| {
             Error::new(match refused {
                 FunctionsError::Footer => "ERR DUMP payload version or checksum are wrong",
                 FunctionsError::NotFunction => "ERR given type is not a function",
@@ -95,23 +96,23 @@ pub fn restore(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandRe
                 FunctionsError::Code => "ERR failed loading the given functions payload",
             })
         })?;
-    let loaded = core.scripting.load_function_libraries(&codes, policy);
+    let loaded = host.scripting_mut().load_function_libraries(&codes, policy);
     loaded.map_err(|text| Error::text(format!("ERR {text}")))?;
     // A replica may refuse the version of the client's payload.
     let payload = functions::dump(codes.iter().map(Vec::as_slice), false);
-    changed(core, &Args::new(&[&args[..2], &[&payload[..]], &args[3..]].concat()));
+    changed(host, &Args::new(&[&args[..2], &[&payload[..]], &args[3..]].concat()));
     reply.ok();
     Ok(())
 }
 
 /// Propagates the command `args`, which changed the libraries, to the replicas and the append-only file.
-fn changed(core: &mut Core, args: &Args<'_>) {
-    core.data.add_dirty(1);
-    core.propagate(args);
+fn changed(host: &mut impl ManageScripts, args: &Args<'_>) {
+    host.data_mut().add_dirty(1);
+    host.propagate(args);
 }
 
 /// FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]
-pub fn list(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
+pub fn list(host: &impl HasScripts, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
     let (mut pattern, mut with_code, mut at) = (None, false, 2);
     while at < args.len() {
         if !with_code && args.is(at, "withcode") {
@@ -128,7 +129,7 @@ pub fn list(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandResul
     let wanted = |library: &&Library| {
         pattern.is_none_or(|pattern| matches(pattern, library.name.as_bytes(), Case::Insensitive))
     };
-    let libraries: Vec<&Library> = core.scripting.engine.libraries().filter(wanted).collect();
+    let libraries: Vec<&Library> = host.scripting().engine.libraries().filter(wanted).collect();
     reply.array(libraries.len());
     for library in libraries {
         describe(library, with_code, reply);
@@ -182,17 +183,17 @@ impl Functions {
     ///
     /// # Errors
     /// A script of EVAL is suspended: the core is busy.
-    pub fn collect(core: &Core) -> Result<Functions, Error> {
-        let is_eval = core.scripting.running().is_some_and(|running| running.origin == ScriptKind::Script);
-        if let Some(busy) = core.scripting.busy_forbids(0, core.coordinator.is_held()).filter(|_| is_eval) {
-            return Err(busy);
+    pub fn collect(host: &impl HasScripts) -> Result<Functions, Error> {
+        let is_eval = host.scripting().running().is_some_and(|running| running.origin == ScriptKind::Script);
+        if is_eval && host.scripting().is_suspended() {
+            return Err(host.scripting().busy());
         }
-        let running = core.scripting.suspended_script().map(|(words, name, ms)| {
+        let running = host.scripting().suspended_script().map(|(words, name, ms)| {
             let words = words.iter().map(|word| word[..].into()).collect();
             let name = name.to_owned();
             Running { name, words, ms }
         });
-        let usage = core.scripting.engine.usage();
+        let usage = host.scripting().engine.usage();
         Ok(Functions { running, libraries: usage.libraries, functions: usage.functions })
     }
 

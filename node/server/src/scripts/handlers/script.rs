@@ -3,7 +3,7 @@
 use commands::{Args, CommandResult, Error};
 use resp::Reply;
 
-use crate::core::Core;
+use crate::scripts::Scripting;
 
 const NO_SCRIPT: Error = Error::new("NOSCRIPT No matching script. Please use EVAL.");
 
@@ -14,44 +14,44 @@ const DEBUG_OPTIONS: Error = Error::new("ERR Use SCRIPT DEBUG YES/SYNC/NO");
 const NO_DEBUGGER: Error = Error::new("ERR there is no Lua debugger in this server");
 
 /// SCRIPT LOAD script: replies its SHA-1.
-pub fn load(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
-    let script = core.scripting.engine.load_script(args[2], true);
+pub fn load(scripting: &mut Scripting, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
+    let script = scripting.engine.load_script(args[2], true);
     let script = script.map_err(|text| Error::text(format!("ERR {text}")))?;
     reply.bulk(script.sha.as_bytes());
     Ok(())
 }
 
 /// SCRIPT EXISTS sha1 [sha1 ...]
-pub fn exists(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
+pub fn exists(scripting: &mut Scripting, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
     reply.array(args.len() - 2);
     for sha in &args[2..] {
-        reply.integer(i64::from(core.scripting.engine.script_of_sha(sha).is_some()));
+        reply.integer(i64::from(scripting.engine.script_of_sha(sha).is_some()));
     }
     Ok(())
 }
 
 /// SCRIPT FLUSH [ASYNC | SYNC]
-pub fn flush(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
+pub fn flush(scripting: &mut Scripting, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
     match args.len() {
         2 => {}
         3 if args.is(2, "async") || args.is(2, "sync") => {}
         _ => return Err(FLUSH_OPTIONS),
     }
-    core.scripting.engine.flush_scripts();
+    scripting.engine.flush_scripts();
     reply.ok();
     Ok(())
 }
 
 /// SCRIPT SHOW sha1: replies the script's text.
-pub fn show(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
-    let script = core.scripting.engine.script_of_sha(args[2]).ok_or(NO_SCRIPT)?;
+pub fn show(scripting: &mut Scripting, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
+    let script = scripting.engine.script_of_sha(args[2]).ok_or(NO_SCRIPT)?;
     reply.blob(&script.body);
     Ok(())
 }
 
 /// SCRIPT KILL and FUNCTION KILL.
-pub fn kill(core: &mut Core, is_function: bool, reply: &mut Reply) -> CommandResult {
-    core.scripting.kill(is_function)?;
+pub fn kill(scripting: &mut Scripting, is_function: bool, reply: &mut Reply) -> CommandResult {
+    scripting.kill(is_function)?;
     reply.ok();
     Ok(())
 }

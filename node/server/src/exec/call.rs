@@ -1,4 +1,4 @@
-//! Runs a data command on the keys of this core: its handler, then its statistics and effects.
+//! Runs a command that was admitted: its handler, then its statistics and effects.
 
 use base::Slot;
 use commands::table::{CommandRef, Group, Run};
@@ -6,14 +6,19 @@ use commands::{Args, CommandResult, Ctx, table};
 use resp::Reply;
 use runtime::clock::TscInstant;
 
+use crate::blocking;
 use crate::blocking::Blocked;
+use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
 use crate::core::Core;
 use crate::exec::long_reply::Begun;
+use crate::exec::long_reply::complete_reply;
 use crate::keyspace;
 use crate::keyspace::HasKeyReader;
 use crate::propagation::HasBatchWriter;
+use crate::pubsub::monitor;
 use crate::telemetry::CommandRun;
+use crate::tracking::HasInvalidator;
 use commands::DatabaseChange;
 
 impl Core {
@@ -66,7 +71,7 @@ impl Core {
         let mut ctx = Ctx { reads_every_key, ..ctx };
         let outcome = handler(&mut ctx, args);
         let is_complete = match self.data.effects_mut().long_reply.take() {
-            Some(rest) => self.complete_reply(&Begun { command, args, context, start, mark }, reply, rest),
+            Some(rest) => complete_reply(self, &Begun { command, args, context, start, mark }, reply, rest),
             None => outcome.is_err() || self.data.effects().block.is_none(),
         };
         // A command that blocks is counted when its wait ends.
@@ -94,7 +99,7 @@ impl Core {
         amend(self);
         self.apply_effects(command, args, slot, context, reply.proto, start);
         if context.tracks && command.has(table::READONLY) {
-            self.remember_read(command, args, context.session);
+            self.invalidator().remember_read(command, args, context.session);
         }
         if self.data.is_recording() {
             self.batch_writer().add_effects(command, args);
@@ -135,17 +140,109 @@ impl Core {
         }
         if let (Some(block), Some(slot)) = (effects.block.take(), slot) {
             let spent_ns = start.elapsed_ns();
-            // A blocked client whose retried command still found nothing keeps its place in the queue.
-            if let Some(blocked) = self.blocked.get_mut(context.session) {
-                blocked.spent_ns += spent_ns;
-            } else {
-                let args = (0..args.len()).map(|i| args.to_bytes(i)).collect();
-                let mut blocked = Blocked::new(command, args, slot, block, proto, context);
-                (blocked.spent_ns, blocked.bytes) = (spent_ns, self.telemetry.request_bytes());
-                self.blocked.add(context.session, blocked);
-                self.update_event_recording();
-                self.offload_restore(context.session);
+            let args = (0..args.len()).map(|i| args.to_bytes(i)).collect();
+            blocking::block_client(self, Blocked::new(command, args, slot, block, proto, context), spent_ns);
+        }
+    }
+}
+
+impl Core {
+    /// Runs a command that passed all checks, then the blocked clients that it unblocked.
+    #[inline(always)]
+    pub fn call(
+        &mut self,
+        client: &mut Client,
+        command: CommandRef,
+        args: &Args<'_>,
+        slot: Option<Slot>,
+    ) -> CommandResult {
+        let context = self.exec_context(client);
+        let before = self.telemetry.commands_processed();
+        let noted = self.telemetry.log_mark();
+        self.telemetry.log_large_request(&self.env, command, args);
+        self.telemetry.set_log_client(noted, client.peer(), client.name());
+        let outcome = self.call_once(client, command, args, slot, context);
+        // Includes the commands of a transaction or script. A command that blocks is counted when its wait ends.
+        client.count_commands(self.telemetry.commands_processed().saturating_sub(before));
+        if !self.blocked.is_empty() && self.blocked.get(context.session).is_some()
+            || self.data.has_long_reply_for(context.session)
+        {
+            client.block();
+        }
+        if self.data.is_recording() {
+            client.set_write_offset(self.replication.offset());
+        }
+        // Serving others may serve this client too, which must be back in the table for that.
+        if !client.is_blocked() {
+            self.serve_blocked();
+        }
+        outcome
+    }
+
+    /// Runs one command and counts it. EXEC calls this for each queued command.
+    #[inline(always)]
+    pub fn call_once(
+        &mut self,
+        client: &mut Client,
+        command: CommandRef,
+        args: &Args<'_>,
+        slot: Option<Slot>,
+        context: ExecContext,
+    ) -> CommandResult {
+        let noted = self.telemetry.log_mark();
+        self.clients.begin_command(client);
+        let outcome = match command.run {
+            Run::Data(_) if self.coordinator.is_open() => {
+                self.run_data_in_unit(client.reply_mut(), command, args, context)
             }
+            Run::Data(_) => self.run_data(client.reply_mut(), command, args, slot, context),
+            Run::Server(kind) => {
+                // Commands that this one runs in turn are timed on their own.
+                self.telemetry.timer().stop();
+                let (start, before) = (TscInstant::now(), client.reply().len());
+                let was_suspended = self.scripting.is_suspended();
+                let outcome = self.run_server_command(client, kind, command, args, context);
+                if was_suspended || !self.scripting.is_suspended() {
+                    let bytes_out = client.reply().len().saturating_sub(before);
+                    let run = CommandRun {
+                        command,
+                        args,
+                        start,
+                        failed: outcome.is_err(),
+                        is_nested: self.propagation.batch().depth() > 0,
+                    };
+                    self.telemetry.count_server_command(
+                        &self.env,
+                        run,
+                        bytes_out,
+                        self.scripting.is_running(),
+                    );
+                }
+                outcome
+            }
+            Run::Container => Err(commands::error::wrong_arity(command.name)),
+        };
+        monitor::notify_monitors(self, client, command, args, self.env.index());
+        self.telemetry.set_log_client(noted, client.peer(), client.name());
+        outcome
+    }
+
+    /// The context for commands sent by `client` itself.
+    #[inline(always)]
+    pub fn exec_context(&self, client: &Client) -> ExecContext {
+        let user = (!client.may_run_everything()).then(|| client.user().id());
+        let session = client.session();
+        let tracks = client.tracks_reads() && self.tracking.remembers(client.index());
+        ExecContext {
+            session,
+            reply_seq: None,
+            db: client.db(),
+            origin: client.origin(),
+            may_block: true,
+            no_touch: client.is_no_touch(),
+            user,
+            tracks,
+            counts: true,
         }
     }
 }

@@ -1,0 +1,118 @@
+//! MULTI, EXEC, DISCARD, WATCH, UNWATCH.
+//!
+//! On the ingress port a transaction runs across cores (`ingress::cross_core`), unless it needs nothing but one slot.
+//! Then it is sent to the core that serves the slot.
+
+use base::key_slot;
+use commands::{CommandResult, Error};
+
+use crate::client::call::Call;
+use crate::client::connection::Client;
+use crate::client::transaction::EXEC_ABORT;
+use crate::exec::multi::RunQueue;
+use crate::exec::multi::run_transaction;
+use crate::keyspace;
+use crate::keyspace::KeyEvents;
+
+const NESTED_MULTI: Error = Error::new("ERR MULTI calls can not be nested");
+
+const WATCH_IN_MULTI: Error = Error::new("ERR WATCH inside MULTI is not allowed");
+
+const EXEC_WITHOUT_MULTI: Error = Error::new("ERR EXEC without MULTI");
+
+const DISCARD_WITHOUT_MULTI: Error = Error::new("ERR DISCARD without MULTI");
+
+/// What it takes to watch keys, on this core and on its siblings.
+pub trait Watches: KeyEvents + HasForwarder {}
+
+impl<H: KeyEvents + HasForwarder> Watches for H {}
+
+pub trait HasForwarder {
+    fn forwarder(&mut self) -> &mut crate::core::Core;
+}
+impl HasForwarder for crate::core::Core {
+    fn forwarder(&mut self) -> &mut crate::core::Core {
+        self
+    }
+}
+
+/// MULTI
+pub fn multi(call: &mut Call<'_>) -> CommandResult {
+    if call.client.in_multi() {
+        return Err(NESTED_MULTI);
+    }
+    call.client.begin_multi();
+    call.client.reply_mut().ok();
+    Ok(())
+}
+
+/// WATCH key [key ...]
+pub fn watch(host: &mut impl Watches, call: &mut Call<'_>) -> CommandResult {
+    if call.client.in_multi() {
+        return Err(WATCH_IN_MULTI);
+    }
+    if call.client.is_ingress() {
+        return host.forwarder().watch_on_process(call.client, call.command, call.args);
+    }
+    call.client.open_transaction().watch_here();
+    let session = call.client.session();
+    for key in &call.args[1..] {
+        keyspace::watch_key(host, session, call.client.db(), key_slot(key), key);
+    }
+    call.client.reply_mut().ok();
+    Ok(())
+}
+
+/// UNWATCH
+pub fn unwatch(host: &mut impl Watches, call: &mut Call<'_>) -> CommandResult {
+    forget_watches(host, call.client);
+    call.client.reply_mut().ok();
+    Ok(())
+}
+
+/// DISCARD
+pub fn discard(host: &mut impl Watches, call: &mut Call<'_>) -> CommandResult {
+    if !call.client.in_multi() {
+        return Err(DISCARD_WITHOUT_MULTI);
+    }
+    drop_transaction(host, call.client);
+    call.client.reply_mut().ok();
+    Ok(())
+}
+
+/// Drops the queued commands and forgets the watched keys.
+pub fn drop_transaction(host: &mut impl Watches, client: &mut Client) {
+    forget_watches(host, client);
+    client.take_transaction();
+}
+
+fn forget_watches(host: &mut impl Watches, client: &mut Client) {
+    let Some(transaction) = client.transaction_mut() else { return };
+    let watches = transaction.unwatch_here();
+    for sibling in transaction.unwatch_siblings() {
+        host.forwarder().forget_remote(client, sibling);
+    }
+    if watches {
+        let session = client.session();
+        keyspace::end_watches(host, session);
+    }
+}
+
+/// EXEC, which has been admitted (`exec::multi`).
+pub fn exec(host: &mut (impl Watches + RunQueue), call: &mut Call<'_>) -> CommandResult {
+    if !call.client.in_multi() {
+        return Err(EXEC_WITHOUT_MULTI);
+    }
+    if call.client.transaction().is_some_and(|t| t.has_errors()) {
+        drop_transaction(host, call.client);
+        return Err(EXEC_ABORT);
+    }
+    let Some(transaction) = call.client.take_transaction() else { return Ok(()) };
+    let changed_here = transaction.watches_here() && keyspace::end_watches(host, call.client.session());
+    if changed_here || transaction.has_changed_at_sibling() {
+        call.client.reply_mut().null_array();
+        return Ok(());
+    }
+    run_transaction(host, call.client, *transaction);
+    Ok(())
+}

@@ -1,0 +1,153 @@
+//! MULTI and EXEC.
+//!
+//! Each command is checked when it is queued, and all are checked together at EXEC (`exec::place`). Once EXEC has begun,
+//! the state of the core refuses none of them. If one is a script that gets suspended, the rest runs after its end.
+
+pub mod handlers;
+
+use std::collections::VecDeque;
+use std::mem;
+
+use base::Slot;
+use commands::Args;
+use commands::table::{CommandRef, Flags, Run, ServerCommand};
+use resp::Reply;
+
+use crate::client::HasClients;
+use crate::client::connection::Client;
+use crate::client::exec_context::ExecContext;
+use crate::client::permissions::{self, Authorize};
+use crate::client::push::HasPusher;
+use crate::client::transaction::{Queued, Transaction};
+use crate::command::Execute;
+use crate::exec::write_deferred_pushes;
+use crate::propagation::Propagate;
+use crate::pubsub::HasPubSub;
+use crate::scripts::{Caller, DEMOTED, HasInternalClient, HasScripts, RemainingExec};
+use crate::telemetry::HasTelemetry;
+
+/// What it takes to run the commands of a transaction.
+pub trait RunQueue: Execute + Authorize + Propagate + HasScripts + HasTelemetry {}
+
+impl<H: Execute + Authorize + Propagate + HasScripts + HasTelemetry> RunQueue for H {}
+
+/// Runs a transaction as one batch.
+fn run_transaction<H: RunQueue>(host: &mut H, client: &mut Client, transaction: Transaction) {
+    // MULTI names no key, so its bytes are counted for the slot of EXEC.
+    host.telemetry_mut().add_request_bytes(b"*1\r\n$5\r\nmulti\r\n".len());
+    host.begin_batch();
+    client.reply_mut().array(transaction.queue().len());
+    let (slot, mut queue) = (transaction.slot(), transaction.into_queue().into());
+    if !run_queue(host, client, &mut queue, slot, H::exec_context) {
+        // The replies so far are in the client's buffer. The rest follows when the script has finished.
+        host.scripting_mut().keep_exec(RemainingExec { queue, slot, reply: Reply::new(client.proto()) });
+    }
+}
+
+/// Runs the commands of `queue` and ends their batch. Returns false if it has stopped at a script that was suspended.
+fn run_queue<H: RunQueue>(
+    host: &mut H,
+    client: &mut Client,
+    queue: &mut VecDeque<Queued>,
+    slot: Option<Slot>,
+    context_of: impl Fn(&H, &Client) -> ExecContext,
+) -> bool {
+    // A script of another client may be suspended. Commands that are allowed meanwhile do not wait for it.
+    let was_suspended = host.scripting().is_suspended();
+    while let Some(queued) = queue.pop_front() {
+        let words = queued.words();
+        let args = &Args::from_buffers(&words, &queued.args);
+        let mark = client.reply().mark();
+        let context = ExecContext { may_block: false, ..context_of(host, client) };
+        let outcome = permissions::permit_in_exec(host, client, queued.command, args)
+            .and_then(|()| host.call_once(client, queued.command, args, slot, context));
+        if let Err(error) = outcome {
+            host.telemetry_mut().fail(client.reply_mut(), mark, &error);
+        }
+        if !was_suspended && host.scripting().is_suspended() {
+            return false;
+        }
+    }
+    host.end_batch();
+    true
+}
+
+/// Continues a transaction whose script has completed with `reply`. If a core `is_demoted`, the rest fails. Returns the
+/// reply of the transaction, or `None` if another script was suspended.
+pub fn resume_transaction(
+    host: &mut (impl RunQueue + HasClients + HasPusher + HasPubSub + HasInternalClient),
+    caller: Caller,
+    mut rest: RemainingExec,
+    reply: &Reply,
+    is_demoted: bool,
+) -> Option<Reply> {
+    rest.reply.append(reply);
+    if is_demoted {
+        for _ in rest.queue.drain(..) {
+            let mark = rest.reply.mark();
+            host.telemetry_mut().fail(&mut rest.reply, mark, &DEMOTED);
+        }
+    }
+    let session = caller.context.session;
+    let is_own = session.core == host.env().index();
+    if let Some(mut client) = is_own.then(|| host.clients_mut().take(session)).flatten() {
+        let whole = run_rest(host, &mut client, caller, rest);
+        write_deferred_pushes(host, &mut client);
+        host.clients_mut().put(client);
+        return whole;
+    }
+    // The client belongs to a sibling core or has disconnected. The transaction runs to its end in any case.
+    let Ok(mut client) = host.internal_client().take(caller.context) else {
+        host.end_batch();
+        return None;
+    };
+    let whole = run_rest(host, &mut client, caller, rest);
+    host.internal_client().give(client);
+    whole
+}
+
+fn run_rest(
+    host: &mut impl RunQueue,
+    client: &mut Client,
+    caller: Caller,
+    mut rest: RemainingExec,
+) -> Option<Reply> {
+    // The client's own buffer may hold earlier replies, so the transaction's reply is built in a separate one.
+    mem::swap(client.reply_mut(), &mut rest.reply);
+    let is_complete = run_queue(host, client, &mut rest.queue, rest.slot, |_, client| ExecContext {
+        db: client.db(),
+        ..caller.context
+    });
+    mem::swap(client.reply_mut(), &mut rest.reply);
+    if is_complete {
+        return Some(rest.reply);
+    }
+    host.scripting_mut().keep_exec(rest);
+    None
+}
+
+/// The flags that EXEC gets from its transaction. A pause holds it back if that writes. Whether the writes are refused
+/// is for the owners of their keys to say.
+pub fn exec_flags(client: &Client) -> Flags {
+    let writes = client.transaction().is_some_and(Transaction::has_writes);
+    if writes { commands::table::MAY_REPLICATE } else { 0 }
+}
+
+pub fn is_exec(command: CommandRef) -> bool {
+    matches!(command.run, Run::Server(ServerCommand::Exec))
+}
+
+/// Whether a command runs at once even between MULTI and EXEC.
+pub fn passes_multi(command: CommandRef) -> bool {
+    matches!(
+        command.run,
+        Run::Server(
+            ServerCommand::Exec
+                | ServerCommand::Discard
+                | ServerCommand::Multi
+                | ServerCommand::Watch
+                | ServerCommand::Quit
+                | ServerCommand::Reset
+        )
+    )
+}

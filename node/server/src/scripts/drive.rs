@@ -1,0 +1,140 @@
+//! Driving a script: answers its steps until it completes or its time is up.
+
+use commands::Args;
+use commands::table::CommandRef;
+use resp::Reply;
+use runtime::clock::TscInstant;
+use runtime::log;
+use runtime::log::warning;
+use scripting::{Answer, Call, Finished, LogLevel, Step};
+
+use crate::scripts::RunScripts;
+use crate::scripts::Scripting;
+use crate::scripts::SuspendedScript;
+use crate::scripts::nested::run_nested;
+use crate::scripts::nested::script_may_run;
+use crate::scripts::{RunningScript, ScriptKind};
+
+/// The error raised in a script that is killed.
+const KILLED: &str = "ERR Script killed by user with SCRIPT KILL...";
+
+const NANOSECONDS_A_MILLISECOND: u64 = 1_000_000;
+
+/// A time limit for a script.
+#[derive(Clone, Copy)]
+pub struct TimeLimit {
+    from: TscInstant,
+    limit_ns: u64,
+}
+
+impl TimeLimit {
+    /// A limit that expires `limit_ns` from now.
+    pub fn new(limit_ns: u64) -> TimeLimit {
+        TimeLimit { from: TscInstant::now(), limit_ns }
+    }
+
+    /// Whether the limit has expired.
+    pub fn is_over(self) -> bool {
+        self.from.elapsed_ns() >= self.limit_ns
+    }
+}
+
+/// Runs a script that was started by the command `args`. Writes its reply when it completes, or suspends it after
+/// `busy-reply-threshold`.
+pub fn drive_script(
+    host: &mut impl RunScripts,
+    step: Step,
+    command: CommandRef,
+    args: &Args<'_>,
+    reply: &mut Reply,
+) {
+    let threshold_ms = u64::try_from(host.env().config().limits.busy_reply_threshold).unwrap_or(0);
+    let limit_ns = match threshold_ms {
+        0 => u64::MAX,
+        ms => ms.saturating_mul(NANOSECONDS_A_MILLISECOND),
+    };
+    match run_steps(host, step, TimeLimit::new(limit_ns)) {
+        Ok(finished) => end_script(host, finished, reply),
+        Err(answer) => {
+            log_slow_script(host.scripting());
+            host.scripting_mut().suspend(SuspendedScript {
+                answer,
+                command,
+                args: (0..args.len()).map(|i| args.to_bytes(i)).collect(),
+                proto: reply.proto,
+                rest: None,
+            });
+        }
+    }
+}
+
+/// Answers steps until the script completes. If the limit expires first, returns the answer with which to resume
+/// it.
+pub fn run_steps(host: &mut impl RunScripts, mut step: Step, limit: TimeLimit) -> Result<Finished, Answer> {
+    loop {
+        let answer = match step {
+            Step::Done(finished) => return Ok(finished),
+            Step::Call(call) => answer_call(host, call),
+            Step::Permission(call) => Answer::Permission(answer_permission(host, &call)),
+            Step::Log(level, text) => {
+                log_line(level, &text);
+                Answer::Continue
+            }
+            Step::Slice if host.scripting().running().is_some_and(RunningScript::is_killed) => {
+                warning!("Lua script killed by user with SCRIPT KILL.");
+                Answer::Kill(KILLED)
+            }
+            Step::Slice => Answer::Continue,
+        };
+        if limit.is_over() {
+            return Err(answer);
+        }
+        step = host.scripting_mut().engine.resume(answer);
+    }
+}
+
+fn answer_call(host: &mut impl RunScripts, mut call: Box<Call>) -> Answer {
+    match run_nested(host, &mut call) {
+        Ok(()) => Answer::Replied(call),
+        Err(error) => {
+            host.script_calls().telemetry.count_error(&error);
+            Answer::Refused(call, error.as_str().to_owned())
+        }
+    }
+}
+
+fn answer_permission(host: &mut impl RunScripts, call: &Call) -> Option<bool> {
+    let words = call.words();
+    let command = CommandRef::resolve(&Args::new(&words)).ok()?;
+    Some(script_may_run(host, command, &Args::new(&words)))
+}
+
+/// Counts the errors of a completed script, appends its reply, and ends its propagation batch.
+pub fn end_script(host: &mut impl RunScripts, finished: Finished, reply: &mut Reply) {
+    host.script_calls().telemetry.count_script_errors(&finished.errors, finished.failed);
+    reply.append(&finished.reply);
+    host.scripting_mut().engine.recycle(finished);
+    host.scripting_mut().finish();
+    host.end_batch();
+}
+
+fn log_slow_script(scripting: &Scripting) {
+    let Some(running) = scripting.running() else { return };
+    let command = if running.origin == ScriptKind::Script { "SCRIPT KILL" } else { "FUNCTION KILL" };
+    warning!(
+        "Slow script detected: still in execution after {} milliseconds. You can try killing the script using \
+             the {command} command. Script name is: {}.",
+        running.started.elapsed_ns() / NANOSECONDS_A_MILLISECOND,
+        running.name
+    );
+}
+
+/// Writes a line that a script logged with `redis.log`.
+pub fn log_line(level: LogLevel, text: &str) {
+    match level {
+        LogLevel::Debug => log::debug!("{text}"),
+        LogLevel::Verbose => log::verbose!("{text}"),
+        LogLevel::Notice => log::notice!("{text}"),
+        LogLevel::Warning => log::warning!("{text}"),
+    }
+}

@@ -1,0 +1,225 @@
+//! Commands called by scripts: their checks, and running them.
+//!
+//! The order of checks follows Redis and its scripting manual.
+
+use base::Slot;
+use commands::table::{CommandRef, Run, ServerCommand};
+use commands::{Args, CommandResult, Error, table};
+use runtime::clock::TscInstant;
+use scripting::{Call, PropagateTo};
+
+use crate::client::exec_context::ExecContext;
+use crate::client::permissions;
+use crate::cluster_node::route;
+use crate::cluster_node::route::{KeySlots, Route};
+use crate::command::{Demand, Obstacle};
+use crate::keyspace::KeyReader;
+use crate::propagation::Propagate;
+use crate::pubsub::monitor;
+use crate::scripts::RunScripts;
+use crate::scripts::ScriptCalls;
+use crate::scripts::with_internal_client;
+
+pub const DENIED: Error = Error::new("ERR This Redis command is not allowed from script");
+
+const UNKNOWN: Error = Error::new("ERR Unknown command called from script");
+
+const WRONG_ARITY: Error = Error::new("ERR Wrong number of args calling command from script");
+
+const READ_ONLY: Error = Error::new("ERR Write commands are not allowed from read-only scripts.");
+
+const NOT_LOCAL: Error = Error::new("ERR Script attempted to access a non local key in a cluster node");
+
+const OTHER_SLOT: Error = Error::new("ERR Script attempted to access keys that do not hash to the same slot");
+
+const NOT_SERVED: Error = Error::new("ERR Script attempted to access a slot not served");
+
+const DOWN: Error = Error::new("ERR Script attempted to execute a command while the cluster is down");
+
+const DOWN_READ_ONLY: Error =
+    Error::new("ERR Script attempted to execute a write command while the cluster is down and readonly");
+
+/// Runs a command for the script. Its reply, including an error reply, is put in `call`. `Err` means that the
+/// command was rejected before it ran.
+pub fn run_nested(host: &mut impl RunScripts, call: &mut Call) -> CommandResult {
+    let mut reply = std::mem::take(&mut call.reply);
+    let outcome = run_words(host, &call.words(), call.propagate_to, &mut reply);
+    call.reply = reply;
+    outcome
+}
+
+fn run_words(
+    host: &mut impl RunScripts,
+    words: &[&[u8]],
+    targets: PropagateTo,
+    reply: &mut resp::Reply,
+) -> CommandResult {
+    let args = Args::new(words);
+    let command = match CommandRef::resolve(&args) {
+        Ok(command) => command,
+        Err(error) if error.as_str().starts_with("ERR wrong number of arguments") => {
+            return host.script_calls().refuse(table::find_called(words[0]), WRONG_ARITY);
+        }
+        Err(_) => return host.script_calls().refuse(None, UNKNOWN),
+    };
+    let slot = match check_nested(host, command, &args) {
+        Ok(slot) => slot,
+        Err(error) => return host.script_calls().refuse(Some(command), error),
+    };
+    let Some(running) = host.scripting().running() else { return Err(DENIED) };
+    let caller = running.caller;
+    let context = ExecContext { may_block: false, db: running.db, ..caller.context };
+    let mark = reply.mark();
+    let outer = host.set_propagation_targets(targets);
+    let outcome = match command.run {
+        Run::Data(_) => host.run_data_for_script(reply, command, &args, slot, context),
+        Run::Server(kind) => run_with_internal_client(host, reply, kind, command, &args, context),
+        Run::Container => return Err(UNKNOWN),
+    };
+    host.set_propagation_targets(outer);
+    monitor::notify_monitors_of_call(host, context.db, command, &args);
+    if let Err(error) = outcome {
+        host.script_calls().telemetry.fail(reply, mark, &error);
+    }
+    Ok(())
+}
+
+/// Checks whether the script may run the command, and returns the slot of its keys.
+fn check_nested(
+    host: &mut impl RunScripts,
+    command: CommandRef,
+    args: &Args<'_>,
+) -> Result<Option<Slot>, Error> {
+    if matches!(command.run, Run::Container) {
+        return Err(UNKNOWN);
+    }
+    if command.has(table::NO_MANDATORY_KEYS)
+        || command.has(table::NOSCRIPT) && !host.scripting().allows_denied_commands
+    {
+        return Err(DENIED);
+    }
+    if let Some((caller, db)) = host.scripting().running().map(|running| (running.caller, running.db))
+        && let Some(user) = caller.context.user
+    {
+        permissions::permit_in_script(host, caller.context.session, user, db, command, args)?;
+    }
+    let Some(running) = host.scripting().running() else { return Err(DENIED) };
+    if running.is_read_only && command.flags & (table::WRITE | table::MAY_REPLICATE) != 0 {
+        return Err(READ_ONLY);
+    }
+    // A script that has written is not interrupted halfway, even if the server's state has changed since.
+    let flags = command.flags & !if running.allows_oom { table::DENYOOM } else { 0 };
+    let demand = Demand { flags, may_refuse: !running.is_dirty(), ..Demand::step(command) };
+    let (context, is_cross_core) =
+        (ExecContext { db: running.db, ..running.caller.context }, running.is_cross_core);
+    let admitted = if is_cross_core {
+        host.check_owners(demand, args, context)
+    } else {
+        host.check_owner(demand, false)
+    };
+    admitted.map_err(|obstacle| match obstacle {
+        Obstacle::Route(error) => route_error(command, &error),
+        other => other.into_error(),
+    })?;
+    if let Some(running) = host.scripting_mut().running_mut().filter(|_| command.has(table::WRITE)) {
+        running.mark_dirty();
+    }
+    if is_cross_core { Ok(None) } else { check_keys(host, command, args) }
+}
+
+/// Like `check_slot`, and also refuses writes to keys that are being migrated. A script that declares its
+/// keys is postponed as a whole before it starts; one that does not can only fail here.
+fn check_keys(
+    host: &mut impl RunScripts,
+    command: CommandRef,
+    args: &Args<'_>,
+) -> Result<Option<Slot>, Error> {
+    let slot = host.script_calls().check_slot(command, args)?;
+    match slot {
+        Some(slot) if host.writes_migrating_keys(slot, command, args) => Err(route::SCRIPT_KEY_MIGRATING),
+        _ => Ok(slot),
+    }
+}
+
+/// Whether the script's user may run the command.
+pub fn script_may_run(host: &impl RunScripts, command: CommandRef, args: &Args<'_>) -> bool {
+    let Some(running) = host.scripting().running() else { return false };
+    running.caller.context.user.is_none_or(|user| host.access().permits_user(user, running.db, command, args))
+}
+
+/// Runs a server command for a script. It uses the internal client, so that it cannot change the caller's
+/// connection.
+fn run_with_internal_client(
+    host: &mut impl RunScripts,
+    reply: &mut resp::Reply,
+    kind: ServerCommand,
+    command: CommandRef,
+    args: &Args<'_>,
+    context: ExecContext,
+) -> CommandResult {
+    let start = TscInstant::now();
+    let outcome = with_internal_client(host, reply, context, |host, client| {
+        host.run_server_command_for_script(client, kind, command, args, context)?;
+        if let Some(running) = host.scripting_mut().running_mut() {
+            running.db = client.db();
+        }
+        Ok(())
+    });
+    host.script_calls().count(command, args, start, outcome.is_err());
+    outcome
+}
+
+/// Converts a routing error into the text that Redis reports to scripts.
+fn route_error(command: CommandRef, error: &Error) -> Error {
+    match error.code() {
+        "MOVED" | "ASK" => NOT_LOCAL,
+        "TRYAGAIN" => Error::text(format!(
+            "ERR Unable to execute command '{}' in script because undeclared keys were accessed during rehashing of \
+             the slot",
+            command.full_name()
+        )),
+        _ if error.as_str().contains("read commands") => DOWN_READ_ONLY,
+        _ if error.as_str().contains("not served") => NOT_SERVED,
+        _ => DOWN,
+    }
+}
+
+impl ScriptCalls<'_> {
+    fn refuse(&mut self, command: Option<CommandRef>, error: Error) -> CommandResult {
+        if let Some(command) = command {
+            self.telemetry.count_rejected(command);
+        }
+        Err(error)
+    }
+
+    /// The slot of the command's keys, if this node serves it and the script may access it.
+    fn check_slot(&mut self, command: CommandRef, args: &Args<'_>) -> Result<Option<Slot>, Error> {
+        let slot = match route::keys_of(&command, args) {
+            KeySlots::None => return Ok(None),
+            KeySlots::In(slot) => slot,
+            KeySlots::Across => {
+                return Err(Error::text(format!(
+                    "ERR Command '{}' in script attempted to access keys that don't hash to the same slot",
+                    command.full_name()
+                )));
+            }
+        };
+        let Some(running) = self.scripting.running() else { return Err(DENIED) };
+        match KeyReader::new(self.env, self.cluster, self.data).route(
+            command,
+            args,
+            running.db,
+            slot,
+            running.caller.route_flags,
+        ) {
+            Route::Here => {}
+            Route::Node(_) | Route::Ask(_) => return Err(NOT_LOCAL),
+            Route::Refuse(error) => return Err(route_error(command, &error)),
+        }
+        let Some(running) = self.scripting.running_mut() else { return Err(DENIED) };
+        if !running.may_access(slot) {
+            return Err(OTHER_SLOT);
+        }
+        Ok(Some(slot))
+    }
+}

@@ -1,0 +1,190 @@
+//! Starting EVAL, EVALSHA and FCALL: finds the script, counts its keys and checks its flags.
+//!
+//! The order of checks and the error texts follow Redis and its scripting manual, "Script flags".
+
+use std::rc::Rc;
+
+use base::key_slot;
+use commands::table::{CommandRef, Flags as CommandFlags, Run, ServerCommand};
+use commands::{Args, CommandResult, Error, table};
+use resp::Reply;
+use scripting::{Flags, Function, Script, Step};
+
+use crate::mesh::sized_message::Parcel;
+use crate::scripts::RunScripts;
+use crate::scripts::Scripting;
+use crate::scripts::drive::drive_script;
+use crate::scripts::nested::DENIED;
+use crate::scripts::{Caller, RunningScript, ScriptKind};
+
+const NO_SCRIPT: Error = Error::new("NOSCRIPT No matching script. Please use EVAL.");
+
+const NO_FUNCTION: Error = Error::new("ERR Function not found");
+
+const BAD_KEYS: Error = Error::new("ERR Bad number of keys provided");
+
+const TOO_MANY_KEYS: Error = Error::new("ERR Number of keys can't be greater than number of args");
+
+const NEGATIVE_KEYS: Error = Error::new("ERR Number of keys can't be negative");
+
+const NOT_IN_CLUSTER: Error = Error::new("ERR Can not run script on cluster, 'no-cluster' flag is set.");
+
+const WRITES_IN_READ: Error = Error::new("ERR Can not execute a script with write flag using *_ro command.");
+
+const NO_MEMORY: Error =
+    Error::new("OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'");
+
+/// A script or a function that is about to run.
+enum Code {
+    Script(Rc<Script>),
+    Function(Rc<Function>),
+}
+
+impl Code {
+    fn flags(&self) -> Option<Flags> {
+        match self {
+            Code::Script(script) => script.flags,
+            Code::Function(function) => Some(function.flags),
+        }
+    }
+
+    fn name(&self) -> &Rc<str> {
+        match self {
+            Code::Script(script) => &script.sha,
+            Code::Function(function) => &function.name,
+        }
+    }
+}
+
+/// Runs EVAL, EVALSHA, FCALL or one of their read-only forms for `caller`. On return the script either has
+/// completed and its reply is written, or it is suspended and nothing is written yet.
+pub fn run_script(
+    host: &mut impl RunScripts,
+    caller: Caller,
+    command: CommandRef,
+    args: &Args<'_>,
+    reply: &mut Reply,
+) -> CommandResult {
+    let (origin, is_read_only) = match command.run {
+        Run::Server(ServerCommand::Fcall) => (ScriptKind::Function, false),
+        Run::Server(ServerCommand::FcallRo) => (ScriptKind::Function, true),
+        Run::Server(ServerCommand::EvalRo | ServerCommand::EvalshaRo) => (ScriptKind::Script, true),
+        _ => (ScriptKind::Script, false),
+    };
+    if host.scripting().engine.is_running() {
+        return Err(DENIED);
+    }
+    let (code, keys) = match origin {
+        ScriptKind::Script => {
+            // For scripts a malformed number of keys is reported before an unknown script, for functions after it.
+            let keys = count_keys(args, commands::error::NOT_INTEGER)?;
+            (Code::Script(find_script(host, command, args)?), keys)
+        }
+        ScriptKind::Function => {
+            let function = host.scripting().engine.find_function(args[1]).ok_or(NO_FUNCTION)?;
+            (Code::Function(function), count_keys(args, BAD_KEYS)?)
+        }
+    };
+    check_flags(host, code.flags(), is_read_only)?;
+    let (name, slot) = (code.name().clone(), (keys > 0).then(|| key_slot(args[3])));
+    let mut running = RunningScript::new(origin, name, code.flags(), is_read_only, caller, slot);
+    running.is_cross_core = host.coordinator().is_open();
+    let (keys, rest) = args[3..].split_at(keys);
+    host.begin_batch();
+    // The clock is frozen at the script's start time, which is later than the start of this event loop iteration.
+    host.env().set_clock(running.started_us / 1000);
+    host.scripting_mut().start(running);
+    let step = host.scripting_mut().begin_script(&code, keys, rest, reply);
+    drive_script(host, step, command, args, reply);
+    Ok(())
+}
+
+fn find_script(
+    host: &mut impl RunScripts,
+    command: CommandRef,
+    args: &Args<'_>,
+) -> Result<Rc<Script>, Error> {
+    let engine = &mut host.scripting_mut().engine;
+    if matches!(command.run, Run::Server(ServerCommand::Evalsha | ServerCommand::EvalshaRo)) {
+        return engine.script_of_sha(args[1]).or_else(|| fetch_script(host, args[1])).ok_or(NO_SCRIPT);
+    }
+    engine.load_script(args[1], false).map_err(|text| Error::text(format!("ERR {text}")))
+}
+
+/// Within a cross-core transaction: loads a script that EVAL has brought to another core.
+fn fetch_script(host: &mut impl RunScripts, sha: &[u8]) -> Option<Rc<Script>> {
+    let cores = host.coordinator().has_lock().then(|| host.all_cores())?;
+    let bodies = host.on_cores(&cores, |core| {
+        let script = core.scripting().engine.script_of_sha(sha);
+        Parcel::new(|| script.as_ref().map(|script| script.body.to_vec()))
+    });
+    let body = bodies.into_iter().map(Parcel::open).fold(None, Option::or)?;
+    host.scripting_mut().engine.load_script(&body, false).ok()
+}
+
+/// Checks whether a script with these flags may run now. Without flags, each of its commands is checked instead.
+fn check_flags(host: &impl RunScripts, flags: Option<Flags>, is_read_only: bool) -> CommandResult {
+    let Some(flags) = flags else { return Ok(()) };
+    if flags.has(Flags::NO_CLUSTER) && !host.coordinator().is_open() {
+        return Err(NOT_IN_CLUSTER);
+    }
+    if !flags.has(Flags::NO_WRITES) && is_read_only {
+        return Err(WRITES_IN_READ);
+    }
+    let allows_oom = flags.has(Flags::ALLOW_OOM) || flags.has(Flags::NO_WRITES);
+    if host.is_out_of_memory() && !allows_oom {
+        return Err(NO_MEMORY);
+    }
+    Ok(())
+}
+
+/// Parses the number of keys in `args`. Returns `malformed` if it is not a number.
+fn count_keys(args: &Args<'_>, malformed: Error) -> Result<usize, Error> {
+    let count = resp::parse_integer(args[2]).ok_or(malformed)?;
+    if count > (args.len() - 3) as i64 {
+        return Err(TOO_MANY_KEYS);
+    }
+    usize::try_from(count).map_err(|_| NEGATIVE_KEYS)
+}
+
+impl Scripting {
+    /// The flags of a command that runs now: those of its table row, or those that a script declares.
+    #[inline]
+    pub fn flags_of(&self, command: CommandRef, args: &Args<'_>) -> CommandFlags {
+        if command.has(table::NO_MANDATORY_KEYS) { self.declared_flags(command, args) } else { command.flags }
+    }
+
+    /// The flags of a command that runs a script. The script's own declaration replaces the pessimistic flags of the
+    /// command's row.
+    fn declared_flags(&self, command: CommandRef, args: &Args<'_>) -> CommandFlags {
+        let row = command.flags;
+        let engine = &self.engine;
+        let declared = match command.run {
+            Run::Server(ServerCommand::Eval | ServerCommand::EvalRo) => Flags::declared_by(args[1]),
+            Run::Server(ServerCommand::Evalsha | ServerCommand::EvalshaRo) => {
+                engine.script_of_sha(args[1]).and_then(|s| s.flags)
+            }
+            _ => engine.find_function(args[1]).map(|function| function.flags),
+        };
+        let Some(declared) = declared else { return row };
+        let mut flags = row & !(table::STALE | table::DENYOOM | table::WRITE | table::MAY_REPLICATE);
+        if !declared.has(Flags::NO_WRITES) {
+            flags |= table::WRITE;
+            if !declared.has(Flags::ALLOW_OOM) {
+                flags |= table::DENYOOM;
+            }
+        }
+        if declared.has(Flags::ALLOW_STALE) {
+            flags |= table::STALE;
+        }
+        flags
+    }
+
+    fn begin_script(&mut self, code: &Code, keys: &[&[u8]], args: &[&[u8]], reply: &Reply) -> Step {
+        let engine = &mut self.engine;
+        match code {
+            Code::Script(script) => engine.start_script(script, keys, args, reply.proto),
+            Code::Function(function) => engine.start_function(function, keys, args, reply.proto),
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Resumes a suspended script for one time slice per iteration of the event loop.
+
+use std::time::Duration;
+
+use commands::{Args, Error};
+use resp::Reply;
+use smallvec::SmallVec;
+
+use crate::client::log_clients::HasLogClients;
+use crate::coordinator::Coordinate;
+use crate::scripts::drive::{TimeLimit, end_script, run_steps};
+use crate::scripts::{
+    Caller, HasScripts, RemainingExec, RunScripts, RunningScript, ScriptKind, SuspendedScript,
+};
+
+/// Time slice of a suspended script per event loop iteration.
+const SLICE: Duration = Duration::from_millis(1);
+
+/// The reply of a script whose core has become a replica under it, and of the rest of its transaction.
+pub const DEMOTED: Error = Error::new(
+    "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)",
+);
+
+/// What it takes to bring a suspended script to its end.
+pub trait ResumeScripts: RunScripts + HasLogClients {
+    /// Runs the `rest` of the script's transaction, if there is one, and sends the reply to the client that waits. If a
+    /// core `is_demoted`, the rest fails.
+    fn complete_request(
+        &mut self,
+        caller: Caller,
+        reply: Reply,
+        rest: Option<RemainingExec>,
+        is_demoted: bool,
+    );
+}
+
+/// Runs a script that was marked to be killed until it has ended.
+pub fn end_killed_script(host: &mut impl ResumeScripts) {
+    while host.scripting().running().is_some_and(RunningScript::is_killed) {
+        run_slice(host);
+    }
+}
+
+/// Runs the suspended script, if there is one, for one time slice.
+pub fn run_slice(host: &mut impl ResumeScripts) {
+    let Some(suspended) = host.scripting_mut().take_suspended() else { return };
+    let SuspendedScript { answer, command, args, proto, rest } = *suspended;
+    let Some(&RunningScript { caller, started, started_us, is_cross_core, .. }) = host.scripting().running()
+    else {
+        return;
+    };
+    if is_cross_core {
+        host.resume_cross_core();
+    }
+    // The script's clock is frozen at its start time.
+    let now_ms = host.env().set_clock(started_us / 1000);
+    let step = host.scripting_mut().engine.resume(answer);
+    match run_steps(host, step, TimeLimit::new(SLICE.as_nanos() as u64)) {
+        Err(answer) => host.scripting_mut().suspend(SuspendedScript { answer, command, args, proto, rest }),
+        Ok(finished) => {
+            let mut reply = Reply::new(proto);
+            end_script(host, finished, &mut reply);
+            let cores =
+                if is_cross_core { host.all_cores() } else { [host.env().index()].into_iter().collect() };
+            let is_demoted =
+                host.on_cores(&cores, |host| host.scripting_mut().take_demotion()).contains(&true);
+            let mut calls = host.script_calls();
+            if is_demoted {
+                calls.telemetry.fail(&mut reply, (0, 0), &DEMOTED);
+            }
+            let words: SmallVec<[&[u8]; 12]> = args.iter().map(|arg| &arg[..]).collect();
+            let (failed, mark) = (calls.telemetry.take_script_failure(), calls.telemetry.log_mark());
+            calls.count(command, &Args::new(&words), started, failed);
+            calls.telemetry.record_hot_keys(command, &Args::new(&words), started, reply.len(), false);
+            host.log_clients().set_log_client(caller.context.session, mark);
+            host.complete_request(caller, reply, rest, is_demoted);
+        }
+    }
+    host.env().set_clock(now_ms);
+    match (is_cross_core, host.scripting().is_suspended()) {
+        (true, true) => host.suspend_cross_core(),
+        (true, false) => {
+            set_siblings_busy(host, None);
+            host.end_resumed_cross_core();
+        }
+        (false, _) => {}
+    }
+}
+
+/// Tells the siblings that a script of this core's cross-core transaction is suspended, or has ended.
+pub fn set_siblings_busy(host: &mut (impl Coordinate + HasScripts), script: Option<ScriptKind>) {
+    host.on_cores(&host.sibling_cores(), |host| host.scripting_mut().set_suspended_at_sibling(script));
+}

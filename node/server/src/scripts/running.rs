@@ -1,0 +1,133 @@
+//! The state of the script that runs or is suspended.
+
+use crate::client::exec_context::ExecContext;
+use crate::client::transaction::Queued;
+use crate::cluster_node::route::RouteFlags;
+use base::Slot;
+use bytes::Bytes;
+use commands::table::CommandRef;
+use resp::Proto;
+use resp::Reply;
+use runtime::clock;
+use runtime::clock::TscInstant;
+use scripting::Answer;
+use scripting::Flags;
+use std::collections::VecDeque;
+use std::rc::Rc;
+use store::DbIndex;
+
+/// The current script.
+pub struct RunningScript {
+    pub origin: ScriptKind,
+    /// SHA-1 of the script, or name of the function.
+    pub(super) name: Rc<str>,
+    pub(super) caller: Caller,
+    /// The database that it has selected. The caller's stays as it is.
+    pub(super) db: DbIndex,
+    /// It is part of a cross-core transaction, so it may use the keys of all cores.
+    pub(super) is_cross_core: bool,
+    /// It may not write.
+    pub(super) is_read_only: bool,
+    /// It may write while memory exceeds `maxmemory`.
+    pub(super) allows_oom: bool,
+    /// Its keys may be in several slots.
+    allows_cross_slot: bool,
+    /// The slot of its keys, once it is known.
+    slot: Option<Slot>,
+    /// It has called a write command, so it can no longer be killed.
+    pub(super) is_dirty: bool,
+    /// It was killed by SCRIPT KILL or FUNCTION KILL and ends when it is resumed.
+    pub(super) is_killed: bool,
+    pub(super) started: TscInstant,
+    /// Start time in unix microseconds, at which the script's clock is frozen.
+    pub(super) started_us: u64,
+}
+
+impl RunningScript {
+    /// A script that starts now. `flags` are those that it declares, and `slot` is that of its declared keys.
+    pub fn new(
+        origin: ScriptKind,
+        name: Rc<str>,
+        flags: Option<Flags>,
+        is_read_only: bool,
+        caller: Caller,
+        slot: Option<Slot>,
+    ) -> RunningScript {
+        let has = |flag| flags.is_some_and(|flags| flags.has(flag));
+        RunningScript {
+            origin,
+            name,
+            caller,
+            db: caller.context.db,
+            is_cross_core: false,
+            is_read_only: is_read_only || has(Flags::NO_WRITES),
+            allows_oom: has(Flags::ALLOW_OOM),
+            allows_cross_slot: flags.is_none() || has(Flags::ALLOW_CROSS_SLOT),
+            slot,
+            is_dirty: false,
+            is_killed: false,
+            started: TscInstant::now(),
+            started_us: clock::unix_us(),
+        }
+    }
+
+    /// Whether it has called a write command.
+    pub fn is_dirty(&self) -> bool {
+        self.is_dirty
+    }
+
+    /// Notes that it calls a write command.
+    pub fn mark_dirty(&mut self) {
+        self.is_dirty = true;
+    }
+
+    /// Whether it was killed.
+    pub fn is_killed(&self) -> bool {
+        self.is_killed
+    }
+
+    /// Whether it may access keys in `slot`. The first slot it accesses becomes its own.
+    pub fn may_access(&mut self, slot: Slot) -> bool {
+        self.allows_cross_slot || *self.slot.get_or_insert(slot) == slot
+    }
+}
+
+/// The caller of a script.
+#[derive(Clone, Copy)]
+pub struct Caller {
+    /// The session that gets the reply, and the user whose permissions apply.
+    pub context: ExecContext,
+    /// The caller's routing flags, such as READONLY.
+    pub route_flags: RouteFlags,
+}
+
+/// Whether a script was started by EVAL or by FCALL.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ScriptKind {
+    Script,
+    Function,
+}
+
+/// The rest of a transaction that contains a suspended script.
+pub struct RemainingExec {
+    /// Commands still to run.
+    pub queue: VecDeque<Queued>,
+    /// The slot of the transaction's keys.
+    pub slot: Option<Slot>,
+    /// The reply so far.
+    pub reply: Reply,
+}
+
+/// A script that was suspended because it exceeded its time limit.
+pub(super) struct SuspendedScript {
+    /// The answer with which the engine resumes it.
+    pub(super) answer: Answer,
+    /// The command that started it.
+    pub(super) command: CommandRef,
+    /// The arguments of that command.
+    pub(super) args: Vec<Bytes>,
+    /// The protocol version of the reply.
+    pub(super) proto: Proto,
+    /// The rest of its transaction, if it is part of one.
+    pub(super) rest: Option<RemainingExec>,
+}

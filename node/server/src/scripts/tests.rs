@@ -1,0 +1,66 @@
+//! What scripts may do, and what happens while one is suspended.
+
+use crate::core::Core;
+
+/// Runs until its key exists, which never happens.
+const ENDLESS: &str = "while redis.call('exists', KEYS[1]) == 0 do end";
+
+fn impatient_core() -> (Core, [u32; 2]) {
+    let mut core = Core::for_test_with(|config| config.limits.busy_reply_threshold = 1);
+    let clients = [(); 2].map(|()| core.connect());
+    (core, clients)
+}
+
+fn finish_script(core: &mut Core) {
+    while core.scripting.is_busy() {
+        core.resume_script();
+    }
+}
+
+#[test]
+fn a_script_that_declares_no_writes_cannot_write() {
+    let mut core = Core::for_test();
+    let client = core.connect();
+    let script = "#!lua flags=no-writes\nreturn redis.call('set', KEYS[1], 1)";
+    assert!(
+        core.request_words(client, &["EVAL", script, "1", "a"])
+            .contains("not allowed from read-only scripts")
+    );
+    assert_eq!(core.request(client, "EXISTS a"), ":0");
+}
+
+#[test]
+fn others_get_busy_until_a_slow_script_is_killed() {
+    let (mut core, [client, other]) = impatient_core();
+    assert_eq!(core.request_words(client, &["EVAL", ENDLESS, "1", "a"]), "");
+    assert!(core.request(other, "SET a 1").starts_with("-BUSY"));
+    assert_eq!(core.request(other, "SCRIPT KILL"), "+OK");
+    finish_script(&mut core);
+    assert!(core.output(client).contains("Script killed by user"));
+    assert_eq!(core.request(other, "SET a 1"), "+OK");
+}
+
+#[test]
+fn a_script_that_has_written_cannot_be_killed() {
+    let (mut core, [client, other]) = impatient_core();
+    let script = format!("redis.call('del', KEYS[1]) {ENDLESS}");
+    core.request_words(client, &["EVAL", &script, "1", "a"]);
+    // The script may have been suspended before its first command.
+    while !core.scripting.running().is_some_and(|script| script.is_dirty()) {
+        core.resume_script();
+    }
+    assert!(core.request(other, "SCRIPT KILL").starts_with("-UNKILLABLE"));
+}
+
+#[test]
+fn the_rest_of_a_transaction_runs_after_its_suspended_script() {
+    let (mut core, [client, other]) = impatient_core();
+    core.request(client, "MULTI");
+    core.request_words(client, &["EVAL", ENDLESS, "1", "a"]);
+    core.request(client, "INCR a");
+    assert_eq!(core.request(client, "EXEC"), "*2");
+    core.request(other, "SCRIPT KILL");
+    finish_script(&mut core);
+    let rest = core.output(client);
+    assert!(rest.starts_with("-ERR Script killed") && rest.ends_with(" :1"), "{rest}");
+}
