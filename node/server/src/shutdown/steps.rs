@@ -176,3 +176,70 @@ impl Steps<'_> {
         self.env.process().wake_main_thread();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::Core;
+    use crate::shutdown::{abort, advance};
+
+    fn request(core: &Core, flags: u32) {
+        core.env.process().shutdown().request(ShutdownRequest::Command(flags));
+    }
+
+    fn next_action(core: &mut Core) -> Option<Action> {
+        let requested = core.env.process().shutdown().requested();
+        core.steps().advance(requested)
+    }
+
+    /// Takes the steps up to the pause of writes.
+    fn pause(core: &mut Core) {
+        advance(core);
+        advance(core);
+        assert!(matches!(core.shutdown.step(), Step::Paused(_)));
+    }
+
+    #[test]
+    fn no_core_stores_its_data_before_all_have_paused() {
+        let mut cores = Core::siblings_for_test(2, |_| ());
+        request(&cores[0], flag::NOW);
+        pause(&mut cores[0]);
+        assert_eq!([next_action(&mut cores[0]), next_action(&mut cores[0])], [None, None]);
+        pause(&mut cores[1]);
+        assert_eq!(next_action(&mut cores[0]), None, "what the sibling has sent is processed first");
+        assert!(matches!(next_action(&mut cores[0]), Some(Action::Store(_))));
+    }
+
+    #[test]
+    fn a_cancelled_shutdown_answers_its_client_and_lets_writes_go_on() {
+        let mut core = Core::for_test();
+        let (admin, writer) = (core.connect(), core.connect());
+        assert_eq!(core.request(admin, "SHUTDOWN NOW"), "");
+        pause(&mut core);
+        assert_eq!(core.request(writer, "SET k v"), "");
+        abort(core.env.process()).unwrap();
+        advance(&mut core);
+        assert_eq!(core.output(admin), "-ERR Errors trying to SHUTDOWN. Check logs.");
+        assert!(!core.shutdown.is_in_progress(&core.env));
+        let other = core.connect();
+        assert_eq!(core.request(other, "SET other v"), "+OK");
+    }
+
+    #[test]
+    fn a_shutdown_during_loading_never_saves_the_incomplete_data() {
+        let mut core = Core::for_test();
+        core.loading.begin(0, 0);
+        request(&core, flag::SAVE);
+        advance(&mut core);
+        core.loading.end();
+        let plan = core.shutdown.step().plan().unwrap();
+        assert!(!core.steps().saves_at_end(plan));
+    }
+
+    #[test]
+    fn safe_keeps_a_master_with_slots_unless_force_is_given() {
+        let mut core = Core::for_test();
+        let mut may_exit = |flags| core.steps().may_exit(Plan { attempt: 1, flags, until_ms: 0 });
+        assert_eq!([0, flag::SAFE, flag::SAFE | flag::FORCE].map(&mut may_exit), [true, false, true]);
+    }
+}

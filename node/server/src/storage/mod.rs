@@ -24,6 +24,8 @@ mod shims;
 pub mod snapshots;
 pub mod staged_load;
 mod startup;
+#[cfg(test)]
+mod tests;
 
 pub use self::aof::rewrite::{HasRewriter, RewriteHost, begin_due_aof_rewrite, restart_aof, set_aof_enabled};
 pub use self::aof::{Aof, HasAof, State as AofState};

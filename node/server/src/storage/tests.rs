@@ -1,0 +1,127 @@
+//! Saving and loading on a core without sockets.
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use base::key_slot;
+use config::Config;
+
+use crate::core::Core;
+use crate::keyspace::snapshots::{OnFlush, Pull, SnapshotId, SnapshotOptions};
+use crate::storage::aof::load::reload_aof;
+use crate::storage::rdb::dumps::Dump;
+use crate::storage::rdb::load::reload_rdb_file;
+use crate::storage::{
+    ExistingKeys, ExpiredPolicy, HasRewriter, HasSnapshotter, Progress, StagedLoad, rdb_file,
+};
+
+/// A data folder that is removed at the end of the test.
+struct Folder(PathBuf);
+
+impl Folder {
+    fn new(test: &str) -> Folder {
+        let path = std::env::temp_dir().join(format!("ringmaster-storage-{}-{test}", std::process::id()));
+        fs::create_dir_all(&path).unwrap();
+        Folder(path)
+    }
+
+    /// A core that keeps its files here, and a client of it.
+    fn core(&self, change: impl FnOnce(&mut Config)) -> (Core, u32) {
+        let mut core = Core::for_test_with(|config| {
+            config.general.dir = self.0.display().to_string();
+            change(config);
+        });
+        let client = core.connect();
+        (core, client)
+    }
+
+    /// Writes an AOF that consists of one incremental file, and returns the path of that file.
+    fn write_aof(&self, commands: &[&str]) -> PathBuf {
+        let (folder, name) = (self.0.join("appendonlydir"), "appendonly.aof.1.incr.aof");
+        fs::create_dir_all(&folder).unwrap();
+        fs::write(folder.join("appendonly.aof.manifest"), format!("file {name} seq 1 type i\n")).unwrap();
+        fs::write(folder.join(name), commands.iter().map(|line| encode(line)).collect::<String>()).unwrap();
+        folder.join(name)
+    }
+}
+
+impl Drop for Folder {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+fn encode(line: &str) -> String {
+    let words = line.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len()));
+    format!("*{}\r\n", line.split(' ').count()) + &words.collect::<String>()
+}
+
+fn begin_snapshot(core: &mut Core) -> SnapshotId {
+    let (aux, functions) = (Vec::new(), Vec::new());
+    core.snapshotter().begin(SnapshotOptions { slots: None, aux, functions, on_flush: OnFlush::Cancel })
+}
+
+#[test]
+fn a_snapshot_has_the_keys_of_the_moment_at_which_it_began() {
+    let mut core = Core::for_test();
+    let client = core.connect();
+    core.request(client, "MSET {k}changed old {k}deleted old");
+    let (id, mut bytes) = (begin_snapshot(&mut core), Vec::new());
+    core.request(client, "MSET {k}changed new {k}added new");
+    core.request(client, "DEL {k}deleted");
+    while core.snapshotter().pull(id, &mut bytes) == Pull::More {}
+    core.snapshotter().end(id);
+
+    let mut staged = StagedLoad::begin(&core.env, &core.data, ExpiredPolicy::Drop);
+    staged.feed(&bytes);
+    assert_eq!(staged.load_slice(&core.env, &core.data, Duration::MAX), Ok(Progress::Complete));
+    assert_eq!(core.request(client, "GET {k}changed"), "$3 new", "nothing changes before it is installed");
+    assert_eq!(staged.install(&mut core, ExistingKeys::Replaced).unwrap().loaded, 2);
+    assert_eq!(core.request(client, "MGET {k}changed {k}deleted {k}added"), "*3 $3 old $3 old $-1");
+}
+
+#[test]
+fn a_save_says_which_slots_it_holds_and_a_damaged_file_changes_nothing() {
+    let folder = Folder::new("damaged");
+    let (mut core, client) = folder.core(|_| ());
+    core.request(client, "SET k saved");
+    assert_eq!(core.request(client, "SAVE"), "+OK");
+    assert_eq!(core.data.dirty(), 0);
+    let path = rdb_file(&core.env);
+    assert!(Dump::at(&path).unwrap().holding.slots.contains(key_slot(b"k")));
+
+    core.request(client, "SET k later");
+    let mut bytes = fs::read(&path).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(&path, bytes).unwrap();
+    assert!(reload_rdb_file(&mut core, ExistingKeys::Replaced).is_err());
+    assert_eq!(core.request(client, "GET k"), "$5 later");
+}
+
+#[test]
+fn a_new_aof_begins_with_the_present_keys_and_takes_the_writes_after_them() {
+    let folder = Folder::new("new-aof");
+    let (mut core, client) = folder.core(|config| config.persistence.appendonly = true);
+    core.request(client, "SET k 1");
+    core.rewriter().open_aof().unwrap();
+    crate::propagation::Propagate::update_recording(&mut core);
+    core.request(client, "INCR k");
+    reload_aof(&mut core).unwrap();
+    assert_eq!(core.request(client, "GET k"), "$1 2");
+}
+
+#[test]
+fn a_transaction_without_exec_is_cut_off_only_if_truncation_is_allowed() {
+    let folder = Folder::new("truncated");
+    let file = folder.write_aof(&["SET k 1", "MULTI", "INCR k", "EXEC", "MULTI", "INCR k"]);
+    let whole = fs::read_to_string(&file).unwrap();
+    let (mut strict, _) = folder.core(|config| config.persistence.aof_load_truncated = false);
+    assert!(reload_aof(&mut strict).unwrap_err().starts_with("Unexpected end of file"));
+    assert_eq!(fs::read_to_string(&file).unwrap(), whole);
+
+    let (mut core, client) = folder.core(|config| config.persistence.aof_load_truncated = true);
+    reload_aof(&mut core).unwrap();
+    assert_eq!(core.request(client, "GET k"), "$1 2");
+    assert!(fs::read_to_string(&file).unwrap().ends_with(&encode("EXEC")));
+}
