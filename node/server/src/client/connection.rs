@@ -18,7 +18,7 @@ use store::DbIndex;
 use crate::client::access::Access;
 use crate::client::exec_context::ExecContext;
 use crate::client::input::Input;
-use crate::client::output::PendingSend;
+use crate::client::output::{HeldOutput, PendingSend};
 use crate::client::reply_queue::ReplyQueue;
 use crate::client::slot_import::SlotImport;
 use crate::client::transaction::Transaction;
@@ -164,9 +164,6 @@ pub struct Client {
     /// It is in the core's `flush_queue`.
     #[deprecated = "client: use clients.visit_queued(at)"]
     pub queued: bool,
-    /// It is in the list of clients whose replies wait for the next fsync of the append-only file.
-    #[deprecated = "client: private"]
-    pub waits_for_fsync: bool,
     /// The number of the save of `nodes.conf` that its replies wait for; see [`crate::cluster_node::nodes_file_state`].
     #[deprecated = "client: use await_save(number)"]
     pub awaited_save: u64,
@@ -199,6 +196,8 @@ pub struct Client {
     /// and the queue has those that may be sent.
     #[deprecated = "client: use reply_mut() or reply()"]
     pub reply: Reply,
+    /// Its replies that wait or have waited for the disk.
+    pub(super) held: Option<Box<HeldOutput>>,
     /// The replies that the ring is sending.
     #[deprecated = "client: use is_sending()"]
     pub sending: Option<Box<PendingSend>>,
@@ -309,7 +308,6 @@ impl Client {
             recv_paused: false,
             yielded: false,
             queued: false,
-            waits_for_fsync: false,
             awaited_save: 0,
             last_row: None,
             bytes_in: 0,
@@ -320,6 +318,7 @@ impl Client {
             counted_bytes: 0,
             input: None,
             reply: Reply::default(),
+            held: None,
             sending: None,
             transaction: None,
             blocked: false,
@@ -412,7 +411,7 @@ impl Client {
 
     /// Whether the ring has no operations on it, so that it can be freed.
     pub fn has_no_pending_io(&self) -> bool {
-        !self.receiving && self.sending.as_ref().is_none_or(|sending| !sending.is_under_way())
+        !self.receiving && self.sending.is_none()
     }
 
     /// Its class for output buffer limits, an index of [`config::BUFFER_CLASSES`].
@@ -461,7 +460,9 @@ impl Client {
 
     /// Bytes of replies that were not sent yet.
     pub fn unsent(&self) -> usize {
-        self.unsent_replies() + self.sending.as_ref().map_or(0, |s| s.len())
+        self.unsent_replies()
+            + self.held.as_ref().map_or(0, |held| held.len())
+            + self.sending.as_ref().map_or(0, |s| s.len())
     }
 
     /// Its protocol version.
@@ -702,6 +703,11 @@ impl Client {
         self.awaited_save = number;
     }
 
+    /// The number of the save of `nodes.conf` that its replies wait for.
+    pub fn awaited_save(&self) -> u64 {
+        self.awaited_save
+    }
+
     /// Whether and when it closes.
     #[inline]
     pub fn closing(&self) -> Closing {
@@ -796,7 +802,7 @@ impl Client {
     /// Whether a send is in progress or waits for the disk.
     #[inline]
     pub fn is_sending(&self) -> bool {
-        self.sending.is_some()
+        self.sending.is_some() || self.held.is_some()
     }
 
     /// The buffer to which its commands write their replies.

@@ -1,48 +1,252 @@
-//! Replies that wait for an fsync, under `appendfsync always`. `storage::aof::commit` explains group commit and decides.
+//! The queue of held replies: a reply leaves when everything that it waits for has passed it.
+//!
+//! A reply may tell of something that a crash could still undo, such as a write that is not in the append-only file yet.
+//! Each [`Source`] of such delays counts its progress with a number that only grows, its *mark*. At the end of an
+//! iteration of the event loop, each source says which mark it has passed, and which mark the replies of this iteration
+//! need. Replies that need more than was passed are moved here, tagged with their marks, and no later write can delay
+//! them further. So a client that writes without pause still gets replies after every fsync.
+//!
+//! Replies for the clients of a sibling wait here too. So does the answer by which this core tells the coordinator of a
+//! cross-core transaction that it has stored its part.
 
-use crate::client::connection::Client;
+use std::collections::{BTreeMap, VecDeque};
 
-/// What happens to the replies of this event loop iteration.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ReplyGate {
-    /// They are sent now.
-    SendNow,
-    /// They are sent when the fsync in progress completes: it covers everything appended so far.
-    AfterThisSync,
-    /// They wait for the next fsync: the one in progress does not cover everything appended.
-    AfterNextSync,
+use resp::{Proto, Reply};
+
+use crate::mesh::Mesh;
+use crate::mesh::sized_message::SizedMessage;
+
+/// Something that replies may wait for.
+#[derive(Debug, Clone, Copy)]
+pub enum Source {
+    /// The fsyncs of the append-only file; see `storage::aof::commit`.
+    Aof,
+    /// The saves of `nodes.conf`; see `cluster_node::nodes_file`.
+    NodesConf,
 }
 
-/// Indexes of clients whose replies are held back. Such a client may have disconnected meanwhile.
+/// A mark for each [`Source`]. Mark 0 is passed from the start.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Marks([u64; 2]);
+
+impl Marks {
+    /// These marks, with that of `source` at least at `mark`.
+    #[inline]
+    pub(super) fn raised(mut self, source: Source, mark: u64) -> Marks {
+        self.0[source as usize] = self.0[source as usize].max(mark);
+        self
+    }
+
+    #[inline]
+    fn covers(&self, needed: &Marks) -> bool {
+        self.0.iter().zip(needed.0).all(|(passed, needed)| *passed >= needed)
+    }
+}
+
+/// To whom replies go.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Recipient {
+    /// The client of this core with this index.
+    Client(u32),
+    /// This sibling. The replies are frames of the mesh.
+    Sibling(u16),
+}
+
+/// The replies of a core that must not leave yet.
 #[derive(Default)]
 pub struct HeldReplies {
-    /// Parked replies: handed to the output, and sent when the fsync in progress completes.
-    parked: Vec<u32>,
-    /// Replies left in the client's buffer until the next fsync.
-    waiting: Vec<u32>,
+    /// What the replies of this iteration need.
+    required: Marks,
+    /// The most that was ever required.
+    highest: Marks,
+    passed: Marks,
+    /// A mark has grown since the last release.
+    has_advanced: bool,
+    /// The batches of each recipient with the marks that they need, oldest first. Recipients do not wait for each other.
+    batches: BTreeMap<Recipient, VecDeque<(Marks, Reply)>>,
 }
 
 impl HeldReplies {
-    /// Sends the replies of the client at `index` when the fsync in progress completes.
-    pub fn park(&mut self, index: u32) {
-        self.parked.push(index);
+    /// The replies of this iteration and of later ones wait until `source` has passed `mark`; 0 if they need not wait.
+    #[inline]
+    pub fn require(&mut self, source: Source, mark: u64) {
+        self.required.0[source as usize] = mark;
+        self.highest = self.highest.raised(source, mark);
     }
 
-    /// Looks at `client` again when the fsync in progress completes.
-    pub fn wait(&mut self, client: &mut Client) {
-        if !client.waits_for_fsync {
-            client.waits_for_fsync = true;
-            self.waiting.push(client.index);
+    /// `source` has passed `mark`.
+    #[inline]
+    pub fn pass(&mut self, source: Source, mark: u64) {
+        self.has_advanced |= mark > self.passed(source);
+        self.passed = self.passed.raised(source, mark);
+    }
+
+    /// `source` has passed every mark that it has required.
+    #[inline]
+    pub fn pass_all(&mut self, source: Source) {
+        self.pass(source, self.highest.0[source as usize]);
+    }
+
+    /// The mark that `source` has passed.
+    #[inline]
+    pub fn passed(&self, source: Source) -> u64 {
+        self.passed.0[source as usize]
+    }
+
+    /// What the replies of this iteration need.
+    #[inline]
+    pub(super) fn required(&self) -> Marks {
+        self.required
+    }
+
+    /// Whether replies must be held, because of their own marks or because earlier ones are.
+    #[inline]
+    pub(super) fn must_hold(&self, recipient: Recipient, needed: Marks) -> bool {
+        !self.passed.covers(&needed) || self.batches.contains_key(&recipient)
+    }
+
+    /// Adds replies behind all others of their recipient.
+    pub(super) fn hold(&mut self, recipient: Recipient, needed: Marks, replies: Reply) {
+        let batches = self.batches.entry(recipient).or_default();
+        match batches.back_mut() {
+            // They can leave as soon as the last batch can, and not before it.
+            Some((marks, last)) if marks.covers(&needed) => last.append(&replies),
+            _ => batches.push_back((needed, replies)),
         }
     }
 
-    /// Removes the clients whose parked replies can be sent now.
-    pub fn take_parked(&mut self) -> Vec<u32> {
-        std::mem::take(&mut self.parked)
+    /// Holds the replies that this iteration has written for siblings, if they must wait.
+    #[inline]
+    pub(super) fn hold_for_siblings(&mut self, mesh: &mut Mesh) {
+        if self.passed.covers(&self.required) && self.batches.is_empty() {
+            return;
+        }
+        mesh.for_each_replies(|core, frames| {
+            if self.must_hold(Recipient::Sibling(core), self.required) {
+                let frames = Reply::from_encoded(std::mem::take(frames), Proto::Resp2);
+                self.hold(Recipient::Sibling(core), self.required, frames);
+            }
+        });
     }
 
-    /// Removes the clients to look at again.
-    pub fn take_waiting(&mut self) -> Vec<u32> {
-        std::mem::take(&mut self.waiting)
+    /// Removes the batches that may leave now. Those of siblings go to `mesh`, and those of clients to `release`.
+    #[inline]
+    pub(super) fn release(&mut self, mesh: &mut Mesh, mut release: impl FnMut(u32, Reply)) {
+        if !std::mem::take(&mut self.has_advanced) {
+            return;
+        }
+        self.batches.retain(|recipient, batches| {
+            while let Some((_, replies)) = batches.pop_front_if(|(needed, _)| self.passed.covers(needed)) {
+                match *recipient {
+                    Recipient::Client(index) => release(index, replies),
+                    Recipient::Sibling(core) => mesh.send(core, SizedMessage::replies(replies.into_buffer())),
+                }
+            }
+            !batches.is_empty()
+        });
+    }
+
+    /// Removes all batches of a client that is closed.
+    pub(super) fn cancel(&mut self, index: u32) -> impl Iterator<Item = Reply> + use<> {
+        self.batches.remove(&Recipient::Client(index)).into_iter().flatten().map(|(_, replies)| replies)
+    }
+}
+
+#[deprecated = "client: delete Core::send_messages, which nothing calls"]
+pub struct ReplyGate;
+
+#[cfg(test)]
+mod tests {
+    use runtime::ring::ClientRing;
+
+    use super::*;
+    use crate::mesh::connect_cores;
+    use crate::mesh::message::Message;
+
+    /// Writes a reply to a client. Returns whether it was held.
+    fn write(held: &mut HeldReplies, index: u32, needed: Marks, text: &str) -> bool {
+        let must_hold = held.must_hold(Recipient::Client(index), needed);
+        if must_hold {
+            held.hold(Recipient::Client(index), needed, Reply::from_encoded(text.into(), Proto::Resp2));
+        }
+        must_hold
+    }
+
+    /// The batches that leave after `source` has passed `mark`, as `index:text`.
+    fn pass(held: &mut HeldReplies, source: Source, mark: u64) -> Vec<String> {
+        let mut released = Vec::new();
+        held.pass(source, mark);
+        held.release(&mut connect_cores(1)[0], |index, replies| {
+            released.push(format!("{index}:{}", String::from_utf8(replies.into_buffer()).unwrap()));
+        });
+        released
+    }
+
+    fn aof(mark: u64) -> Marks {
+        Marks::default().raised(Source::Aof, mark)
+    }
+
+    #[test]
+    fn a_client_that_always_writes_gets_replies_after_every_fsync() {
+        let mut held = HeldReplies::default();
+        assert!(write(&mut held, 0, aof(1), "1"));
+        for fsync in 1..5 {
+            assert!(write(&mut held, 0, aof(fsync + 1), &(fsync + 1).to_string()));
+            assert_eq!(pass(&mut held, Source::Aof, fsync), [format!("0:{fsync}")]);
+        }
+    }
+
+    #[test]
+    fn a_reply_waits_for_all_its_sources_and_for_no_other_client() {
+        let mut held = HeldReplies::default();
+        write(&mut held, 0, aof(1).raised(Source::NodesConf, 1), "both");
+        write(&mut held, 1, aof(1), "one");
+        assert!(!write(&mut held, 2, Marks::default(), "none"));
+        assert_eq!(pass(&mut held, Source::Aof, 1), ["1:one"]);
+        assert_eq!(pass(&mut held, Source::NodesConf, 1), ["0:both"]);
+        assert!(!write(&mut held, 0, aof(1), "passed"));
+    }
+
+    #[test]
+    fn a_reply_that_needs_less_does_not_overtake() {
+        let mut held = HeldReplies::default();
+        write(&mut held, 0, aof(1), "a");
+        assert!(write(&mut held, 0, Marks::default(), "b"));
+        write(&mut held, 0, Marks::default().raised(Source::NodesConf, 1), "c");
+        assert!(pass(&mut held, Source::NodesConf, 1).is_empty());
+        assert_eq!(pass(&mut held, Source::Aof, 1), ["0:ab", "0:c"]);
+    }
+
+    #[test]
+    fn marks_only_grow() {
+        let mut held = HeldReplies::default();
+        held.require(Source::Aof, 2);
+        held.require(Source::Aof, 0);
+        held.pass_all(Source::Aof);
+        held.pass(Source::Aof, 1);
+        assert_eq!((held.passed(Source::Aof), held.passed(Source::NodesConf)), (2, 0));
+    }
+
+    #[test]
+    fn the_next_client_of_an_index_gets_nothing_of_a_closed_one() {
+        let mut held = HeldReplies::default();
+        write(&mut held, 0, aof(1), "a");
+        assert_eq!(held.cancel(0).count(), 1);
+        assert!(pass(&mut held, Source::Aof, 1).is_empty());
+    }
+
+    #[test]
+    fn replies_for_a_sibling_wait_like_those_for_a_client() {
+        let (mut held, mut ring) = (HeldReplies::default(), ClientRing::new().unwrap());
+        let [mut own, mut sibling] = connect_cores(2).try_into().ok().unwrap();
+        held.require(Source::Aof, 1);
+        own.replies(1).unwrap().extend(b"frames");
+        held.hold_for_siblings(&mut own);
+        own.send_collected(&mut ring);
+        assert!(sibling.next().is_none() && !own.has_outgoing());
+        held.pass(Source::Aof, 1);
+        held.release(&mut own, |_, _| unreachable!("no client waits"));
+        own.send_collected(&mut ring);
+        assert!(matches!(sibling.next(), Some((0, Message::Replies(frames))) if frames == b"frames"));
     }
 }

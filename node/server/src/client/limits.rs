@@ -1,60 +1,162 @@
-//! Closes clients that are idle or do not read their replies.
+//! Closes clients that are idle, that do not read their replies, or that use too much memory.
+//!
+//! `maxmemory-clients` closes the largest connections if all together use too much memory. To add up the memory of all
+//! connections before each command would slow down every command. Instead, a connection's memory is measured after it was
+//! served, and the total changes by the difference. All connections are looked at only if the total exceeds the limit
+//! ("Client eviction", redis.io/docs/latest/develop/reference/clients/).
 
-use crate::client::connection::Closing;
-use crate::client::connection::Role;
+use std::cmp::Reverse;
+
+use config::BufferLimit;
+use runtime::log::notice;
+
+use crate::client::Clients;
+use crate::client::connection::{Client, Role};
+use crate::client::details::ClientDetails;
 use crate::client::pushes::close_slow_reader;
-use crate::core::Core;
+use crate::process::env::{Env, HasEnv};
+use crate::telemetry::Telemetry;
 
-impl Core {
-    /// Closes a client whose unsent replies exceed its output buffer limit.
-    pub fn check_output(&mut self, index: u32) {
-        let now_ms = self.env.now_ms();
-        let Some(client) = self.clients.table.get(index) else { return };
-        let (mut unsent, class, role) = (client.unsent() as u64, client.class(), client.role);
-        let mut limit = self.env.config().limits.client_output_buffer_limit[class];
-        if role == Role::Replica {
-            unsent = self.stream_backlog(index);
-            limit = self.replica_limit();
-        }
-        let Some(client) = self.clients.table.get(index) else { return };
-        let over_soft = limit.is_over_soft(unsent as usize);
-        client.soft_limit_ms = match (over_soft, client.soft_limit_ms) {
+view! {
+    /// Enforces the limits on the memory and the idle time of connections.
+    pub struct Limiter<'a> {
+        env: &'a Env,
+        telemetry: &'a mut Telemetry,
+        clients: &'a mut Clients,
+    }
+    pub trait HasLimiter { fn limiter(&mut self); }
+}
+
+/// The output of a replica is the replication stream, which a higher subject keeps.
+pub trait ReplicaOutput {
+    /// The bytes of the stream that the replica at `index` has yet to get, and their limit.
+    fn replica_backlog(&self, index: u32) -> (u64, BufferLimit);
+
+    /// Puts the next part of the stream into the output of that replica, once everything before it was sent.
+    fn refill_replica(&mut self, index: u32);
+
+    /// A send to that replica has completed.
+    fn sent_to_replica(&mut self, index: u32);
+}
+
+/// Closes a client whose unsent replies exceed its output buffer limit.
+#[inline]
+pub(super) fn check_output(host: &mut (impl HasLimiter + ReplicaOutput), index: u32) {
+    let Limiter { env, clients, .. } = host.limiter();
+    let Some(client) = clients.get(index) else { return };
+    let (unsent, limit) = match client.role() {
+        Role::Replica => host.replica_backlog(index),
+        _ => (client.unsent() as u64, env.config().limits.client_output_buffer_limit[client.class()]),
+    };
+    let Limiter { env, clients, telemetry } = host.limiter();
+    let Some(client) = clients.get_mut(index) else { return };
+    if client.exceeds(limit, unsent as usize, env.now_ms()) && !client.is_closed() {
+        close_slow_reader(client);
+        telemetry.count_output_buffer_disconnection();
+    }
+}
+
+/// Closes clients that were idle for `timeout` seconds, and those that have exceeded a soft output buffer limit for too
+/// long.
+pub fn close_idle_clients(host: &mut (impl HasLimiter + ReplicaOutput)) {
+    let Limiter { env, clients, .. } = host.limiter();
+    let (timeout_ms, now_ms) = (u64::from(env.config().network.timeout) * 1000, env.now_ms());
+    let is_idle = |client: &Client| {
+        timeout_ms > 0
+            && client.role() == Role::Client
+            && !client.is_blocked()
+            && client.is_served()
+            && now_ms.saturating_sub(client.active_ms()) >= timeout_ms
+    };
+    let (mut idle, mut slow) = (Vec::new(), Vec::new());
+    for client in clients.iter() {
+        idle.extend(is_idle(client).then(|| client.index()));
+        slow.extend((client.soft_limit_ms > 0).then(|| client.index()));
+    }
+    idle.into_iter().for_each(|index| clients.close(index));
+    slow.into_iter().for_each(|index| check_output(host, index));
+}
+
+impl Client {
+    /// Whether `unsent` bytes exceed the hard limit, or have exceeded the soft limit for too long.
+    #[inline]
+    fn exceeds(&mut self, limit: BufferLimit, unsent: usize, now_ms: u64) -> bool {
+        let is_over_soft = limit.is_over_soft(unsent);
+        self.soft_limit_ms = match (is_over_soft, self.soft_limit_ms) {
             (false, _) => 0,
             (true, 0) => now_ms,
             (true, since) => since,
         };
-        let soft_ms = limit.soft_seconds * 1000;
-        let too_long = over_soft && now_ms.saturating_sub(client.soft_limit_ms) >= soft_ms;
-        let over_hard = limit.is_over_hard(unsent as usize);
-        if (over_hard || too_long) && client.closing != Closing::Now {
-            close_slow_reader(client);
-            self.telemetry.stats.output_buffer_disconnections += 1;
-        }
+        limit.is_over_hard(unsent)
+            || is_over_soft && now_ms.saturating_sub(self.soft_limit_ms) >= limit.soft_seconds * 1000
     }
 }
 
-impl Core {
-    /// Closes clients that were idle for `timeout` seconds, and those that exceeded a soft output buffer limit for too
-    /// long.
-    pub fn close_idle_clients(&mut self) {
-        let timeout_ms = u64::from(self.env.config().network.timeout) * 1000;
-        let now_ms = self.env.now_ms();
-        let (mut over, mut gone) = (Vec::new(), Vec::new());
-        for client in self.clients.table.iter_mut() {
-            let idle = client.role == Role::Client
-                && timeout_ms > 0
-                && !client.blocked
-                && now_ms.saturating_sub(client.active_ms) >= timeout_ms;
-            if idle && client.is_served() {
-                client.shut();
-                gone.push(client.index);
+/// What measuring the memory of connections needs.
+pub trait MeasureClients: HasEnv + HasLimiter + ClientDetails {}
+
+impl<H: HasEnv + HasLimiter + ClientDetails> MeasureClients for H {}
+
+/// Measures a connection's memory after it was served, and updates the total.
+#[inline]
+pub fn count_client(host: &mut impl MeasureClients, client: &mut Client) {
+    if host.env().config().limits.maxmemory_clients != 0 {
+        measure(host, client);
+    }
+}
+
+/// Measures all connections, after the limit has changed. Without a limit, nothing was counted. The client whose
+/// command runs is not among them, and is measured when its command ends.
+pub fn count_clients(host: &mut impl MeasureClients) {
+    let indexes: Vec<u32> = host.limiter().clients.iter().map(Client::index).collect();
+    for index in indexes {
+        let Some(mut client) = host.limiter().clients.take_at(index) else { continue };
+        measure(host, &mut client);
+        host.limiter().clients.put(client);
+    }
+}
+
+fn measure(host: &mut impl MeasureClients, client: &mut Client) {
+    let bytes = if client.is_evictable() { host.client_memory(client) } else { 0 };
+    let total = &mut host.limiter().clients.client_bytes;
+    *total += bytes as u64;
+    *total -= std::mem::replace(&mut client.counted_bytes, bytes) as u64;
+}
+
+impl Limiter<'_> {
+    /// The limit for this core's connections in bytes, if there is one: an equal share of the limit for the process.
+    fn client_limit(&self) -> Option<u64> {
+        let limits = &self.env.config().limits;
+        let limit = match limits.maxmemory_clients {
+            0 => return None,
+            bytes @ 1.. => bytes as u64,
+            // A percentage of `maxmemory`. Without a `maxmemory` there is no limit.
+            _ if limits.maxmemory == 0 => return None,
+            percent => limits.maxmemory / 100 * percent.unsigned_abs(),
+        };
+        Some(limit / self.env.process().core_count() as u64)
+    }
+
+    /// Closes the largest connections until the rest is within the limit.
+    pub fn evict_clients(&mut self) {
+        let Some(limit) = self.client_limit().filter(|limit| self.clients.client_bytes > *limit) else {
+            return;
+        };
+        let mut by_size: Vec<(usize, u32)> = Vec::new();
+        let open = self.clients.table.iter().filter(|client| client.is_served() && client.is_evictable());
+        open.for_each(|client| by_size.push((client.counted_bytes, client.index)));
+        by_size.sort_unstable_by_key(|(bytes, _)| Reverse(*bytes));
+        for (bytes, index) in by_size {
+            if self.clients.client_bytes <= limit {
+                break;
             }
-            if client.soft_limit_ms > 0 {
-                over.push(client.index);
-            }
+            let Some(client) = self.clients.table.get(index) else { continue };
+            notice!("Evicting client: id={} addr={} tot-mem={bytes}", client.id, client.peer);
+            client.counted_bytes = 0;
+            client.shut();
+            self.clients.client_bytes -= bytes as u64;
+            self.telemetry.count_evicted_client();
+            self.clients.queue_flush(index);
         }
-        over.into_iter().for_each(|index| self.check_output(index));
-        // These clients may never send anything again, so the event loop has to be told to close them.
-        gone.into_iter().for_each(|index| self.queue_flush(index));
     }
 }

@@ -8,7 +8,6 @@
 //! - `exec_context`: on whose behalf a data command runs.
 //! - `slot_import`: a connection on which another node sends slots.
 
-pub mod accept;
 pub mod access;
 pub mod buffers;
 pub mod call;
@@ -22,7 +21,6 @@ pub mod info;
 pub mod input;
 pub mod limits;
 pub mod log_clients;
-pub mod memory_limit;
 pub mod output;
 pub mod pause;
 pub mod pending_report;
@@ -35,6 +33,7 @@ pub mod reply_queue;
 pub mod scheduling;
 pub mod shims;
 pub mod slot_import;
+pub mod sockets;
 pub mod subscriber_rules;
 pub mod table;
 pub mod transaction;
@@ -206,4 +205,9 @@ pub mod describe {
     pub fn describe(client: &super::Client, host: &impl super::details::ClientDetails) -> String {
         host.describe_client(client)
     }
+}
+
+#[deprecated = "client: use client::limits"]
+pub mod memory_limit {
+    pub use super::limits::*;
 }

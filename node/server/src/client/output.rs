@@ -1,12 +1,13 @@
 //! Sends replies through the ring.
 //!
 //! The bytes of a send must stay in place until it completes, while new replies are written. So a send takes the
-//! client's reply buffer as a whole and keeps it here.
+//! client's reply buffer as a whole and keeps it here. Replies that have waited in [`HeldReplies`] are sent first.
 
 use resp::{Reply, Segment};
 use runtime::ring::{ClientRing, Op};
 
 use crate::client::connection::{Client, Closing, Role};
+use crate::client::held_replies::{HeldReplies, Marks, Recipient, Source};
 
 /// The maximum number of pieces in a send. The kernel's limit is 1024.
 const PIECES_MAX: usize = 512;
@@ -28,16 +29,9 @@ pub struct PendingSend {
     /// The ring reports this send only if it was incomplete. Otherwise it is complete once the ring was entered; see
     /// [`ClientRing::next_sent`].
     at_once: bool,
-    /// The send waits for a fsync and was not handed to the ring yet; see [`crate::client::held_replies`].
-    parked: bool,
 }
 
 impl PendingSend {
-    /// Whether the ring is sending it.
-    pub fn is_under_way(&self) -> bool {
-        !self.parked
-    }
-
     /// The number of bytes that were not sent yet.
     pub fn len(&self) -> usize {
         self.reply.len() - self.done
@@ -75,85 +69,107 @@ impl PendingSend {
     }
 }
 
+/// The replies of a client that had to wait in [`HeldReplies`]. They come before those in its buffer.
+#[derive(Default)]
+pub(super) struct HeldOutput {
+    /// The bytes that still wait.
+    waiting: usize,
+    /// The replies that have come back.
+    released: Reply,
+}
+
+impl HeldOutput {
+    /// The number of bytes that were not taken for a send yet.
+    pub(super) fn len(&self) -> usize {
+        self.waiting + self.released.len()
+    }
+}
+
 impl Client {
-    /// Hands the replies written so far to the ring, unless an earlier send is in progress.
-    pub fn start_send(&mut self, ring: &mut ClientRing) {
-        if self.sending.is_none() && self.has_to_send() && self.closing != Closing::Now {
-            self.take_reply(false);
-            self.submit_send(ring, self.can_send_at_once());
+    /// Moves the replies written so far to `held`, unless they may leave now.
+    #[inline]
+    pub(super) fn hold_replies(&mut self, held: &mut HeldReplies) {
+        // The replication stream acknowledges nothing, so it need not wait for what other clients have done.
+        let needed = if self.is_replica() { Marks::default() } else { held.required() };
+        let (needed, recipient) =
+            (needed.raised(Source::NodesConf, self.awaited_save), Recipient::Client(self.index()));
+        if held.must_hold(recipient, needed) && !self.ready().is_empty() && !self.is_closed() {
+            let replies = self.ready_mut().take_front(usize::MAX);
+            self.held.get_or_insert_default().waiting += replies.len();
+            held.hold(recipient, needed, replies);
         }
+    }
+
+    /// Takes back replies that were held.
+    pub(super) fn release_replies(&mut self, replies: Reply) {
+        let held = self.held.as_mut().expect("a client stays until its held replies are back");
+        held.waiting -= replies.len();
+        match held.released.is_empty() {
+            true => held.released = replies,
+            false => held.released.append(&replies),
+        }
+    }
+
+    /// Whether replies have come back from [`HeldReplies`] that were not taken for a send yet.
+    #[inline]
+    pub(super) fn has_released_replies(&self) -> bool {
+        self.held.as_ref().is_some_and(|held| !held.released.is_empty())
+    }
+
+    /// Whether there is something to send: replies, or data of the TLS session itself.
+    #[inline]
+    pub(super) fn has_to_send(&self) -> bool {
+        !self.ready().is_empty()
+            || self.has_released_replies()
+            || self.secure.as_ref().is_some_and(|secure| secure.wants_send())
+    }
+
+    /// Hands the first replies to the ring, unless an earlier send is in progress. The caller must have called
+    /// [`Client::hold_replies`] since the last reply was written.
+    pub(super) fn start_send(&mut self, ring: &mut ClientRing) {
+        if self.sending.is_some() || !self.has_to_send() || self.is_closed() {
+            return;
+        }
+        let plain = self.take_first_replies();
+        let reply = match &mut self.secure {
+            Some(secure) => Reply::from_encoded(secure.encrypt(&plain), plain.proto),
+            None => plain,
+        };
+        // SAFETY: `msghdr` is plain data for which all zeros are valid.
+        let message = unsafe { std::mem::zeroed() };
+        self.sending = Some(Box::new(PendingSend {
+            reply,
+            done: 0,
+            pieces: Vec::new(),
+            message,
+            send_len: 0,
+            at_once: false,
+        }));
+        self.submit_send(ring, self.can_send_at_once());
+    }
+
+    /// Takes about as much as fits into one send.
+    fn take_first_replies(&mut self) -> Reply {
+        let Some(held) = &mut self.held else { return self.ready_mut().take_front(SEND_MAX) };
+        let replies = held.released.take_front(SEND_MAX);
+        self.held.take_if(|held| held.len() == 0);
+        replies
+    }
+
+    /// Frees a part of the replies of a closed client, if there are so many that freeing all at once would take long.
+    /// Returns whether there are more.
+    pub(super) fn free_some_replies(&mut self, held: &mut HeldReplies) -> bool {
+        held.cancel(self.index()).for_each(|replies| self.release_replies(replies));
+        let is_long = self.ready().len() + self.held.as_ref().map_or(0, |held| held.len()) > SEND_MAX;
+        if is_long {
+            drop(self.take_first_replies());
+        }
+        is_long
     }
 
     /// Whether nothing follows the next send, so that its completion is not needed.
     fn can_send_at_once(&self) -> bool {
         self.role == Role::Client && self.closing == Closing::No && !self.has_to_send()
-    }
-
-    /// Sets the replies written so far aside for [`Client::send_parked`]. Returns false if an earlier send is in
-    /// progress.
-    pub fn park_reply(&mut self) -> bool {
-        if !self.has_to_send() || self.closing == Closing::Now {
-            return true;
-        }
-        match &self.sending {
-            Some(sending) if sending.parked => {
-                let reply = self.take_encrypted();
-                if let Some(sending) = &mut self.sending {
-                    sending.reply.append(&reply);
-                }
-                true
-            }
-            Some(_) => false,
-            None => {
-                self.take_reply(true);
-                true
-            }
-        }
-    }
-
-    /// Hands the parked replies to the ring.
-    pub fn send_parked(&mut self, ring: &mut ClientRing) {
-        let Some(sending) = self.sending.as_mut().filter(|sending| sending.parked) else { return };
-        if self.closing == Closing::Now {
-            self.sending = None;
-            return;
-        }
-        sending.parked = false;
-        self.submit_send(ring, self.can_send_at_once());
-    }
-
-    /// Frees a part of the replies of a closed client, if there are so many that freeing all at once would take long.
-    /// Returns whether there are more.
-    pub fn free_some_replies(&mut self) -> bool {
-        let is_long = self.ready().len() > SEND_MAX;
-        if is_long {
-            drop(self.ready_mut().take_front(SEND_MAX));
-        }
-        is_long
-    }
-
-    /// Takes the first replies written so far; for TLS, encrypts them.
-    fn take_encrypted(&mut self) -> Reply {
-        let proto = self.proto();
-        let reply = self.ready_mut().take_front(SEND_MAX);
-        match &mut self.secure {
-            Some(secure) => Reply::from_encoded(secure.encrypt(&reply), proto),
-            None => reply,
-        }
-    }
-
-    fn take_reply(&mut self, parked: bool) {
-        let reply = self.take_encrypted();
-        // SAFETY: `msghdr` is plain data for which all zeros are valid.
-        let message = unsafe { std::mem::zeroed() };
-        let (pieces, at_once) = (Vec::new(), false);
-        self.sending =
-            Some(Box::new(PendingSend { reply, done: 0, pieces, message, send_len: 0, at_once, parked }));
-    }
-
-    /// Whether there is something to send: replies, or data of the TLS session itself.
-    pub fn has_to_send(&self) -> bool {
-        !self.ready().is_empty() || self.secure.as_ref().is_some_and(|secure| secure.wants_send())
     }
 
     fn submit_send(&mut self, ring: &mut ClientRing, at_once: bool) {

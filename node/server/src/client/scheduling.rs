@@ -37,6 +37,12 @@ impl Clients {
         }
     }
 
+    /// Whether clients continue in the next iteration, so that the event loop must not sleep.
+    #[inline]
+    pub fn has_yielded(&self) -> bool {
+        !self.yielded.is_empty()
+    }
+
     /// Resumes the clients that have yielded.
     pub fn resume_yielded(&mut self) {
         let mut rested = std::mem::take(&mut self.yielded);

@@ -11,13 +11,18 @@ use crate::client::exec_context::ExecContext;
 use crate::client::handlers::describe::HasInspector;
 use crate::client::permissions::HasAuthorizer;
 use crate::client::push::HasPusher;
-use crate::client::{memory_limit, permissions};
+use crate::client::{limits, permissions};
 use crate::cluster_node::nodes_file::HasNodesWriter;
 use crate::core::Core;
 use crate::process::session::SessionId;
 use crate::tls::reload::HasTlsReloader;
 
 impl Core {
+    #[deprecated = "client: use client::limits::close_idle_clients(core)"]
+    pub fn close_idle_clients(&mut self) {
+        limits::close_idle_clients(self)
+    }
+
     #[deprecated = "client: use clients.take_buffer()"]
     #[inline]
     pub fn take_buffer(&mut self) -> Vec<u8> {
@@ -48,16 +53,16 @@ impl Core {
         self.inspector().memory(client)
     }
 
-    #[deprecated = "client: use memory_limit::count_client(host, client) (host: MeasureClients)"]
+    #[deprecated = "client: use limits::count_client(host, client) (host: MeasureClients)"]
     #[inline]
     pub fn count_client(&mut self, client: &mut Client) {
-        memory_limit::count_client(self, client)
+        limits::count_client(self, client)
     }
 
-    #[deprecated = "client: use memory_limit::count_clients(host)"]
+    #[deprecated = "client: use limits::count_clients(host)"]
     #[inline]
     pub fn count_clients(&mut self) {
-        memory_limit::count_clients(self)
+        limits::count_clients(self)
     }
 
     #[deprecated = "client: use permissions::check_permissions(host, client, command, args).or_else(|error| reject_command(command, error))"]
@@ -234,5 +239,12 @@ impl Core {
     #[inline]
     pub fn send_when_saved(&mut self, held: crate::cluster_node::nodes_file_state::HeldMessage) {
         self.nodes_writer().send_or_hold(held)
+    }
+}
+
+impl crate::mesh::Mesh {
+    #[deprecated = "client: delete Core::send_messages, which nothing calls"]
+    pub fn flush(&mut self, ring: &mut runtime::ring::ClientRing, _: crate::client::held_replies::ReplyGate) {
+        self.send_collected(ring)
     }
 }

@@ -16,10 +16,9 @@ use std::io;
 use cluster::{Cluster, LinkId, Save, Write};
 use config::{Replacement, reason, write_atomically, write_without_sync};
 use runtime::log::warning;
-use runtime::ring::{ClientRing, Op, Token};
 
 use crate::client::Clients;
-use crate::client::connection::Role;
+use crate::client::connection::{Client, Role};
 use crate::cluster_node::ClusterNode;
 use crate::cluster_node::nodes_file_state::HeldMessage;
 use crate::mesh::Mesh;
@@ -45,13 +44,13 @@ view! {
 impl NodesWriter<'_> {
     /// Saves the state of the cluster state machine as durably as `save` says.
     pub fn save_nodes_conf(&mut self, save: Save) {
-        let write = self.node.nodes_file.barrier.save(save);
+        let write = self.node.nodes_file.request(save);
         self.write_nodes_conf(write);
     }
 
     /// Syncs changes to disk that nothing waits for.
     pub fn sync_nodes_conf(&mut self) {
-        let write = self.node.nodes_file.barrier.sync();
+        let write = self.node.nodes_file.request_sync();
         self.write_nodes_conf(write);
     }
 
@@ -71,7 +70,7 @@ impl NodesWriter<'_> {
             Ok(new) => {
                 self.node.nodes_file.begin_sync(new);
                 // The event loop owns the ring and must submit the fsync.
-                self.scheduler.has_background_work = true;
+                self.scheduler.keep_awake();
             }
             Err(e) => self.failed_nodes_conf(&e),
         }
@@ -86,14 +85,11 @@ impl NodesWriter<'_> {
             );
         }
         // Their replies are written already, and would confirm what is not saved.
-        let mut closed = Vec::new();
-        for client in self.clients.table.iter_mut().filter(|client| client.role == Role::Client) {
-            if !self.node.nodes_file.has_saved(client.awaited_save) {
-                client.shut();
-                closed.push(client.index);
-            }
-        }
-        closed.into_iter().for_each(|index| self.clients.queue_flush(index));
+        let waits = |client: &&Client| {
+            client.role() == Role::Client && !self.node.nodes_file.has_saved(client.awaited_save())
+        };
+        let waiting: Vec<u32> = self.clients.iter().filter(waits).map(Client::index).collect();
+        waiting.into_iter().for_each(|index| self.clients.close(index));
     }
 
     fn wrote_nodes_conf(&mut self) {
@@ -129,14 +125,6 @@ impl NodesWriter<'_> {
         }
     }
 
-    /// Submits the fsync that the save in progress needs next.
-    #[inline]
-    pub fn fsync_nodes_conf(&mut self, ring: &mut ClientRing) {
-        if let Some(file) = self.node.nodes_file.next_fsync() {
-            ring.sync_all(Token::of(Op::SyncNodes, 0), file);
-        }
-    }
-
     /// Handles the result of an fsync.
     pub fn synced_nodes_conf(&mut self, result: i32) {
         match self.node.nodes_file.end_fsync(result) {
@@ -149,8 +137,8 @@ impl NodesWriter<'_> {
     /// Completes a save: sends what waited for it, and saves the changes made meanwhile.
     fn saved_nodes_conf(&mut self) {
         self.wrote_nodes_conf();
-        let write = self.node.nodes_file.barrier.saved();
-        while let Some(held) = self.node.nodes_file.barrier.take() {
+        let write = self.node.nodes_file.complete_save();
+        while let Some(held) = self.node.nodes_file.next_released() {
             self.send_held(held);
         }
         self.write_nodes_conf(write);

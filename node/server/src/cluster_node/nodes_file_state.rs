@@ -11,15 +11,16 @@ use std::io;
 use std::os::fd::{AsRawFd, RawFd};
 
 use bytes::Bytes;
-use cluster::{Cluster, Found, FsyncBarrier, LinkId};
+use cluster::{Cluster, Found, FsyncBarrier, LinkId, Save, Write};
 use config::{Config, Replacement, reason};
 use runtime::log::warning;
 
-use crate::client::held_replies::ReplyGate;
+use crate::client::held_replies::{HeldReplies, Source};
 use crate::cluster_node::ClusterNode;
 use crate::mesh::sized_message::SizedMessage;
 use crate::process::CoreLocation;
 use crate::process::folders;
+use runtime::ring::{ClientRing, Op, Token};
 
 /// A message that may have to wait until `nodes.conf` is on disk.
 pub enum HeldMessage {
@@ -33,13 +34,15 @@ pub enum HeldMessage {
 #[derive(Default)]
 pub struct NodesFile {
     /// Numbers the saves and holds messages until their save is on disk.
-    pub barrier: FsyncBarrier<HeldMessage>,
+    barrier: FsyncBarrier<HeldMessage>,
     /// The fsync that the save in progress needs next.
     step: Option<FsyncStep>,
     /// Whether the fsync of `step` has been submitted.
     fsync_submitted: bool,
     /// Client replies wait until this save is on disk.
     replies_after: u64,
+    /// The number of the last save that is on disk.
+    saved: u64,
     /// Whether the last write failed.
     failing: bool,
 }
@@ -53,6 +56,17 @@ enum FsyncStep {
 }
 
 impl ClusterNode {
+    /// Submits the fsync that the save in progress needs next, and tells the replies which save they must wait for.
+    #[inline]
+    pub fn commit_nodes_conf(&mut self, ring: &mut ClientRing, held: &mut HeldReplies) {
+        let file = &mut self.nodes_file;
+        if let Some(descriptor) = file.next_fsync() {
+            ring.sync_all(Token::of(Op::SyncNodes, 0), descriptor);
+        }
+        held.require(Source::NodesConf, file.replies_after);
+        held.pass(Source::NodesConf, file.saved);
+    }
+
     /// Holds all client replies until the saves of `nodes.conf` that were requested so far are on disk.
     pub fn hold_replies_until_saved(&mut self) {
         self.nodes_file.replies_after = self.nodes_file.barrier.asked();
@@ -97,6 +111,27 @@ impl NodesFile {
             }
             FsyncStep::Folder(_) => Ok(true),
         }
+    }
+
+    /// Requests a save that is as durable as `save` says. Returns what to write now.
+    pub(super) fn request(&mut self, save: Save) -> Write {
+        self.barrier.save(save)
+    }
+
+    /// Returns what to write, so that changes for which nothing waits reach the disk.
+    pub(super) fn request_sync(&mut self) -> Write {
+        self.barrier.sync()
+    }
+
+    /// The save in progress is on disk. Returns what to write for the changes made meanwhile.
+    pub(super) fn complete_save(&mut self) -> Write {
+        self.saved = self.barrier.saving().unwrap_or(self.saved);
+        self.barrier.saved()
+    }
+
+    /// The next held message whose save is on disk.
+    pub(super) fn next_released(&mut self) -> Option<HeldMessage> {
+        self.barrier.take()
     }
 
     /// Abandons the save in progress. Returns whether a change still has to reach the disk.
@@ -145,12 +180,6 @@ impl NodesFile {
     #[deprecated = "client: use node.hold_replies_until_saved()"]
     pub fn hold_replies(&mut self) {
         self.replies_after = self.barrier.asked();
-    }
-
-    /// Returns `gate`, or [`ReplyGate::AfterNextSync`] while client replies must wait for `nodes.conf`.
-    #[inline]
-    pub fn restrict_replies(&self, gate: ReplyGate) -> ReplyGate {
-        if self.has_saved(self.replies_after) { gate } else { ReplyGate::AfterNextSync }
     }
 }
 

@@ -10,10 +10,11 @@ use config::Config;
 use crate::blocking::Blocked;
 use crate::client::pending_report::ReportPart;
 use crate::ingress::lent_replies::LentReply;
+use crate::mesh::Mesh;
 use crate::mesh::frame::Header;
 use crate::metrics::questions::{Answer, Question};
-use crate::migration::balance::plan::CoreLoad;
-use crate::migration::handover_message::Handover;
+use crate::migration::CoreLoad;
+use crate::migration::Handover;
 use crate::process::session::SessionId;
 use crate::pubsub::interests::{Interests, Published};
 use crate::telemetry::hotkeys::TrackingOptions;
@@ -122,4 +123,17 @@ pub enum Message {
     StartHotkeys(Box<TrackingOptions>),
     /// These slots left the process. Ingress clients are unsubscribed from their shard channels.
     SlotsGone(Vec<Slot>),
+}
+
+impl Mesh {
+    /// The next received slots, ahead of other messages: a cross-core transaction cannot wait for the event loops to bring
+    /// them.
+    pub fn next_handover(&mut self) -> Option<(u16, Box<Handover>)> {
+        loop {
+            match self.receive()? {
+                (core, Message::Handover(handover)) => return Some((core, handover)),
+                other => self.passed_over.push_back(other),
+            }
+        }
+    }
 }

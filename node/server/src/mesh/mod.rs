@@ -22,10 +22,8 @@ use rtrb::{Consumer, Producer, RingBuffer};
 use runtime::allocator;
 use runtime::ring::ClientRing;
 
-use crate::client::held_replies::ReplyGate;
 use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
-use crate::migration::handover_message::Handover;
 use crate::process::session::SessionId;
 use base::NodeId;
 
@@ -83,8 +81,6 @@ struct PeerQueue {
     /// Request frames of this event loop iteration.
     requests: Vec<u8>,
     replies: Vec<u8>,
-    /// Replies of earlier iterations. They wait for the fsync in progress; see [`ReplyGate::AfterThisSync`].
-    parked: Vec<u8>,
     /// Messages not yet in the queue, oldest first.
     backlog: VecDeque<SizedMessage>,
     /// Messages have entered the queue since the receiver was last woken.
@@ -143,32 +139,18 @@ impl PeerQueue {
         receiver: Consumer<SizedMessage>,
         waker: Arc<CoreWaker>,
     ) -> PeerQueue {
-        let (requests, replies, parked) = (Vec::new(), Vec::new(), Vec::new());
-        PeerQueue {
-            sender,
-            receiver,
-            waker,
-            requests,
-            replies,
-            parked,
-            backlog: VecDeque::new(),
-            has_sent: false,
-        }
+        let (requests, replies) = (Vec::new(), Vec::new());
+        PeerQueue { sender, receiver, waker, requests, replies, backlog: VecDeque::new(), has_sent: false }
     }
 
-    /// Moves collected messages into the queue, replies only as `gate` allows. Returns whether any message was sent.
-    fn flush(&mut self, sender: CoreBits, spare: &mut Vec<Vec<u8>>, gate: ReplyGate) -> bool {
+    /// Moves collected messages into the queue, the replies only `with_replies`. Returns whether any message was sent.
+    fn flush(&mut self, sender: CoreBits, spare: &mut Vec<Vec<u8>>, with_replies: bool) -> bool {
         let mut fresh = || spare.pop().unwrap_or_else(|| Vec::with_capacity(NEW_BUFFER));
         if !self.requests.is_empty() {
             self.backlog.push_back(SizedMessage::requests(std::mem::replace(&mut self.requests, fresh())));
         }
-        match gate {
-            ReplyGate::SendNow if self.replies.is_empty() => {}
-            ReplyGate::SendNow => {
-                self.backlog.push_back(SizedMessage::replies(std::mem::replace(&mut self.replies, fresh())));
-            }
-            ReplyGate::AfterThisSync => self.parked.append(&mut self.replies),
-            ReplyGate::AfterNextSync => {}
+        if with_replies && !self.replies.is_empty() {
+            self.backlog.push_back(SizedMessage::replies(std::mem::replace(&mut self.replies, fresh())));
         }
         while let Some(message) = self.backlog.pop_front() {
             let bytes = message.bytes();
@@ -316,22 +298,12 @@ impl Mesh {
         self.passed_over.pop_front().or_else(|| self.receive())
     }
 
-    /// The next received slots, ahead of other messages: a unit cannot wait for the event loops to bring them.
-    pub fn next_handover(&mut self) -> Option<(u16, Box<Handover>)> {
-        loop {
-            match self.receive()? {
-                (core, Message::Handover(handover)) => return Some((core, handover)),
-                other => self.passed_over.push_back(other),
-            }
-        }
-    }
-
     /// Sends commands and messages now, so that they come before the jobs of a unit. Their receivers are woken by the next
-    /// [`Mesh::flush`].
+    /// [`Mesh::send_collected`].
     pub fn send_early(&mut self) {
         for core in cores_in(self.addressed, self.cores()) {
             let Some(peer) = &mut self.peers[core] else { continue };
-            peer.has_sent = peer.flush(self.own, &mut self.spare, ReplyGate::AfterNextSync);
+            peer.has_sent = peer.flush(self.own, &mut self.spare, false);
         }
     }
 
@@ -370,27 +342,26 @@ impl Mesh {
         }
     }
 
-    /// The fsync is done: the replies that waited for it leave with the next flush.
-    pub fn release(&mut self) {
+    /// Calls `each` with the reply frames of this iteration for each sibling that gets any. It may take them.
+    pub fn for_each_replies(&mut self, mut each: impl FnMut(u16, &mut Vec<u8>)) {
         for core in cores_in(self.addressed, self.cores()) {
-            let Some(peer) = self.peers[core].as_mut().filter(|peer| !peer.parked.is_empty()) else {
-                continue;
-            };
-            peer.backlog.push_back(SizedMessage::replies(std::mem::take(&mut peer.parked)));
+            if let Some(peer) = self.peers[core].as_mut().filter(|peer| !peer.replies.is_empty()) {
+                each(core as u16, &mut peer.replies);
+            }
         }
     }
 
-    /// Sends what was collected, replies only as `gate` allows, and wakes up sleeping receivers.
-    pub fn flush(&mut self, ring: &mut ClientRing, gate: ReplyGate) {
+    /// Sends what was collected and wakes up sleeping receivers.
+    pub fn send_collected(&mut self, ring: &mut ClientRing) {
         for core in cores_in(std::mem::take(&mut self.addressed), self.cores()) {
             let Some(peer) = &mut self.peers[core] else { continue };
-            if peer.flush(self.own, &mut self.spare, gate)
+            if peer.flush(self.own, &mut self.spare, true)
                 && peer.waker.waiting.load(Ordering::SeqCst)
                 && peer.waker.waiting.swap(false, Ordering::AcqRel)
             {
                 ring.wake(peer.waker.ring_fd.load(Ordering::Acquire));
             }
-            if peer.has_outgoing() || !peer.parked.is_empty() {
+            if peer.has_outgoing() {
                 self.addressed |= bit_of(core);
             }
         }
@@ -433,7 +404,7 @@ mod tests {
         }
         let (mut ring, mut next) = (ClientRing::new().unwrap(), [0; 129]);
         while senders.iter().any(Mesh::has_outgoing) {
-            senders.iter_mut().for_each(|sender| sender.flush(&mut ring, ReplyGate::SendNow));
+            senders.iter_mut().for_each(|sender| sender.send_collected(&mut ring));
             assert!(!receiver.announce_wait());
             while let Some((core, Message::MoveBarrierReturned(number))) = receiver.next() {
                 assert_eq!(std::mem::replace(&mut next[usize::from(core)], number + 1), number);

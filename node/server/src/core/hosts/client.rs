@@ -5,7 +5,11 @@ use acl::User;
 use crate::client::connection::Client;
 use crate::client::details::ClientDetails;
 use crate::client::handlers::describe::HasInspector;
+use crate::client::limits::ReplicaOutput;
+use crate::client::sockets::ServeClients;
 use crate::core::Core;
+use crate::replication::{self, HasReplicaFeed};
+use config::BufferLimit;
 
 impl ClientDetails for Core {
     fn describe_client(&self, client: &Client) -> String {
@@ -18,5 +22,40 @@ impl ClientDetails for Core {
 
     fn allows_subscriptions(&self, client: &Client, user: &User) -> bool {
         self.inspector().allows_subscriptions(client, user)
+    }
+}
+
+impl ReplicaOutput for Core {
+    fn replica_backlog(&self, index: u32) -> (u64, BufferLimit) {
+        (self.replication.unsent_to_replica(index), replication::replica_output_limit(self.env.config()))
+    }
+
+    fn refill_replica(&mut self, index: u32) {
+        self.replica_feed().fill_replica(index);
+    }
+
+    fn sent_to_replica(&mut self, index: u32) {
+        self.replication.replica_send_done(index, self.env.now_ms());
+    }
+}
+
+impl ServeClients for Core {
+    #[inline(always)]
+    fn run_received(&mut self, client: &mut Client, data: &[u8]) {
+        self.receive(client, data);
+    }
+
+    #[inline]
+    fn has_received_enough(&self, client: &Client) -> bool {
+        self.blocked.has_read_enough(&self.data, client)
+    }
+
+    fn free_client(&mut self, index: u32) {
+        if self.clients.get(index).is_some_and(Client::is_master) {
+            replication::finish_kept_stream(self);
+        }
+        if let Some(client) = self.clients.take_at(index) {
+            self.forget_client(client);
+        }
     }
 }

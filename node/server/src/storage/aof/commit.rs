@@ -1,4 +1,4 @@
-//! The end of an event loop iteration: the AOF buffer is written, and replies are sent or held back.
+//! The end of an event loop iteration: the AOF buffer is written, and replies learn which fsync they must wait for.
 //!
 //! Under `appendfsync always` no client may see the effect of a write that a power failure could still undo: neither
 //! the client that wrote nor one that reads the new value. An fsync per command would be too slow, and blocking the
@@ -6,34 +6,52 @@
 //! something writes it and starts an fsync through the core's ring. Until that completes, the core continues to serve
 //! clients, holds back their replies, and collects what they append for the next fsync.
 //!
-//! A reply is held back in one of two ways ([`ReplyGate`]). If the fsync in progress covers everything appended, the
-//! reply is parked in the client's output and sent when that fsync completes. If something newer was appended, the
-//! reply stays in the client's buffer until an fsync covers it. So a client that writes without pause still gets
-//! replies after every fsync.
+//! The mark of the AOF in [`HeldReplies`] counts fsyncs. Unlike a position in the file, it keeps growing when the AOF is
+//! turned off and on, and all replies that wait for one fsync make one batch.
 
 use std::io;
 
 use config::{AppendFsync, reason};
 use runtime::ring::{ClientRing, Op, Token};
 
-use crate::client::held_replies::ReplyGate;
-use crate::core::Core;
+use crate::client::held_replies::{HeldReplies, Source};
+use crate::process::env::Env;
 use crate::process::fatal;
+use crate::storage::Saves;
+use crate::storage::aof::Aof;
 use crate::storage::aof::writer::{WriteOutcome, Writer};
 
-impl Core {
-    /// Writes what this iteration's commands appended, and starts an fsync if one is due. Returns what happens to the
-    /// iteration's replies.
+view! {
+    /// Writes and fsyncs the append-only file.
+    pub struct Committer<'a> {
+        env: &'a Env,
+        held_replies: &'a mut HeldReplies,
+        saves: &'a Saves,
+        aof: &'a mut Aof,
+    }
+    pub trait HasCommitter { fn committer(&mut self); }
+}
+
+impl Committer<'_> {
+    /// Writes what this iteration's commands appended, starts an fsync if one is due, and tells the replies what they must
+    /// wait for. `offset` is the present replication offset.
     #[inline]
-    pub fn commit(&mut self, ring: &mut ClientRing) -> ReplyGate {
-        if self.aof.is_recording() { self.commit_file(ring) } else { ReplyGate::SendNow }
+    pub fn commit(&mut self, ring: &mut ClientRing, offset: u64) {
+        let fsyncs = if self.aof.is_recording() { self.commit_file(ring, offset) } else { 0 };
+        let mark = if fsyncs == 0 { 0 } else { self.held_replies.passed(Source::Aof) + fsyncs };
+        self.held_replies.require(Source::Aof, mark);
+        if !self.aof.writer().is_some_and(Writer::is_syncing) && self.aof.closing_writer.is_none() {
+            // Everything is on disk, or the policy has changed and the awaited fsync will not come.
+            self.held_replies.pass_all(Source::Aof);
+        }
     }
 
-    fn commit_file(&mut self, ring: &mut ClientRing) -> ReplyGate {
-        self.check_aof_sync();
+    /// Returns the number of fsyncs that must complete before the replies of this iteration leave.
+    fn commit_file(&mut self, ring: &mut ClientRing, offset: u64) -> u64 {
+        self.check_sync();
         let policy = self.fsync_policy();
         self.aof.debug_delay();
-        let Some(writer) = self.aof.writer_mut() else { return ReplyGate::SendNow };
+        let Some(writer) = self.aof.writer_mut() else { return 0 };
         // During an fsync nothing is written: the bytes would belong to the next fsync anyway.
         let grouped = policy == AppendFsync::Always && writer.is_syncing();
         if !grouped
@@ -48,43 +66,35 @@ impl Core {
             ring.sync(Token::of(Op::Sync, serial), file);
             asked = (writer.buffered() == 0).then(|| writer.appended());
         }
-        let gate = match policy {
-            AppendFsync::Always if writer.synced() == writer.appended() => ReplyGate::SendNow,
-            AppendFsync::Always if writer.is_covered() => ReplyGate::AfterThisSync,
-            AppendFsync::Always => ReplyGate::AfterNextSync,
-            AppendFsync::EverySec | AppendFsync::No => ReplyGate::SendNow,
-        };
+        let fsyncs = if policy == AppendFsync::Always { fsyncs_needed(writer) } else { 0 };
         if let Some(appended) = asked {
-            self.aof.add_sync_point(appended, self.replication.offset());
+            self.aof.add_sync_point(appended, offset);
         }
-        gate
+        fsyncs
     }
 
     /// The fsync policy at this moment. With `no-appendfsync-on-rewrite` there is none during a save or a rewrite.
     /// After a failed fsync there is none either, because it would prove nothing.
     fn fsync_policy(&self) -> AppendFsync {
         let config = &self.env.config().persistence;
-        let writes = self.aof.rewrites.running_s().is_some() || self.saves.running().is_some();
+        let writes = self.aof.rewrites().running_s().is_some() || self.saves.running().is_some();
         let is_off = config.no_appendfsync_on_rewrite && writes || self.aof.needs_rewrite();
         if is_off { AppendFsync::No } else { config.appendfsync }
     }
 
-    /// Handles the end of an fsync: sends the replies that waited for it.
-    pub fn finish_aof_sync(&mut self, serial: u32, result: i32, ring: &mut ClientRing) {
-        if self.aof.finish_closing_sync(serial, result) {
-            // Everything was already flushed when the AOF was turned off.
-            return self.release_held_replies_of_sync(ring);
+    /// Handles the end of an fsync. Returns whether it was one of the current file, so that WAITAOF may have its answer.
+    pub fn finish_sync(&mut self, serial: u32, result: i32) -> bool {
+        // The last fsync of an AOF that was turned off does not count: it has nothing of a newer file.
+        if self.aof.finish_closing_sync(serial, result) || !self.aof.finish_sync(serial, result) {
+            return false;
         }
-        if !self.aof.finish_sync(serial, result) {
-            return;
-        }
-        self.check_aof_sync();
-        self.answer_waits();
-        self.release_held_replies_of_sync(ring)
+        self.check_sync();
+        self.held_replies.pass(Source::Aof, self.held_replies.passed(Source::Aof) + 1);
+        true
     }
 
     /// Ends the process if an fsync has just failed under `always`, before any reply leaves that waited for it.
-    fn check_aof_sync(&mut self) {
+    fn check_sync(&mut self) {
         if let Some(errno) = self.aof.writer_mut().and_then(Writer::take_new_sync_error)
             && self.env.config().persistence.appendfsync == AppendFsync::Always
         {
@@ -94,27 +104,39 @@ impl Core {
             ));
         }
     }
+}
 
-    /// Sends the parked replies, and queues clients whose replies waited in their buffers.
-    fn release_held_replies_of_sync(&mut self, ring: &mut ClientRing) {
-        for index in self.held_replies.take_parked() {
-            if let Some(client) = self.clients.table.get(index) {
-                client.send_parked(ring);
-                // If the client is closing, it can continue to do so now.
-                self.queue_flush(index);
-            }
-        }
-        self.release_waiting();
-        self.mesh.release();
+/// The number of fsyncs, from the one in progress on, until everything that was appended is on disk.
+fn fsyncs_needed(writer: &Writer) -> u64 {
+    match () {
+        () if writer.synced() == writer.appended() => 0,
+        () if writer.is_covered() => 1,
+        () => 2,
     }
+}
 
-    /// Queues the clients whose replies wait in their buffers.
-    pub fn release_waiting(&mut self) {
-        for index in self.held_replies.take_waiting() {
-            if let Some(client) = self.clients.table.get(index) {
-                client.waits_for_fsync = false;
-                self.queue_flush(index);
+#[cfg(test)]
+mod tests {
+    use std::fs::File;
+
+    use resp::Segment;
+
+    use super::*;
+
+    #[test]
+    fn what_is_appended_during_an_fsync_needs_the_next() {
+        let mut writer = Writer::new(File::options().write(true).open("/dev/null").unwrap(), 0, 0);
+        writer.append(&[Segment::Bytes(b"x")]);
+        for (appends, needed) in [(true, 2), (false, 1)] {
+            writer.write();
+            let (serial, _) = writer.begin_sync();
+            assert_eq!(fsyncs_needed(&writer), 1);
+            if appends {
+                writer.append(&[Segment::Bytes(b"y")]);
             }
+            assert_eq!(fsyncs_needed(&writer), needed);
+            writer.finish_sync(serial, 0);
         }
+        assert_eq!(fsyncs_needed(&writer), 0);
     }
 }

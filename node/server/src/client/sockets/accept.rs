@@ -15,7 +15,7 @@ use runtime::ring::{ClientRing, Completion, Op, Token};
 use socket2::SockRef;
 
 use crate::client::connection::Client;
-use crate::core::Core;
+use crate::client::sockets::Admitter;
 use crate::process::descriptors;
 use crate::process::listen::addresses;
 use crate::process::listeners::{Listener, Listeners};
@@ -77,7 +77,7 @@ impl Acceptor {
     }
 
     /// Handles a completed accept.
-    pub fn accepted(&mut self, core: &mut Core, ring: &mut ClientRing, completion: &Completion) {
+    pub fn accepted(&mut self, mut admitter: Admitter<'_>, ring: &mut ClientRing, completion: &Completion) {
         let number = completion.token.index;
         let Some(listener) = self.armed.get(&number) else { return };
         match completion.result {
@@ -85,7 +85,7 @@ impl Acceptor {
                 // SAFETY: the kernel has just created this descriptor for us, and nothing else owns it.
                 let socket = unsafe { OwnedFd::from_raw_fd(socket) };
                 self.is_failing = false;
-                accept_client(core, ring, listener, socket);
+                admitter.admit(ring, listener, socket);
             }
             // The listener was shut down.
             error if error == -libc::EINVAL => {
@@ -119,38 +119,37 @@ fn arm(number: u32, listener: &Listener, ring: &mut ClientRing) {
     ring.accept(Token::of(Op::Accept, number), listener.listener.as_raw_fd());
 }
 
-fn accept_client(core: &mut Core, ring: &mut ClientRing, listener: &Listener, socket: OwnedFd) {
-    let kind = listener.kind();
-    let (peer, local, outside) = addresses(&socket, kind);
-    if core.clients.table.len() >= core.env.config().limits.maxclients as usize
-        || !descriptors::has_room(core.env.process().cores.len(), core.cluster.nodes().count())
-    {
-        core.telemetry.stats.rejected_connections += 1;
-        return reject(&socket, TOO_MANY);
-    }
-    if outside
-        && core.env.config().network.protected_mode
-        && core.access.users.default_user().needs_no_password()
-    {
-        core.telemetry.stats.rejected_connections += 1;
-        return reject(&socket, DENIED);
-    }
-    core.telemetry.stats.connections += 1;
-    verbose!("Accepted {peer}");
-    let user = core.access.users.default_user().clone();
-    let mut client = Client::new(socket, kind, peer.into(), local.into(), user, core.env.now_ms());
-    if listener.needs_tls(core.env.config()) {
-        let Some(secure) = core.tls.clients.clone().and_then(|tls| TlsSession::accept(tls).ok()) else {
-            return;
-        };
-        client.secure = Some(Box::new(secure));
-        client.tls = true;
-    }
-    core.access.set_default_user(&mut client);
-    let index = core.clients.table.insert(Box::new(client));
-    if let Some(client) = core.clients.table.get(index) {
-        client.receiving = true;
-        ring.recv(client.token(Op::Recv), client.fd());
+impl Admitter<'_> {
+    fn admit(&mut self, ring: &mut ClientRing, listener: &Listener, socket: OwnedFd) {
+        let (kind, config) = (listener.kind(), self.env.config());
+        let (peer, local, is_remote) = addresses(&socket, kind);
+        if self.clients.count() >= config.limits.maxclients as usize
+            || !descriptors::has_room(self.env.process().core_count(), self.cluster.nodes().count())
+        {
+            self.telemetry.count_rejected_connection();
+            return reject(&socket, TOO_MANY);
+        }
+        let user = self.access.users().default_user();
+        if is_remote && config.network.protected_mode && user.needs_no_password() {
+            self.telemetry.count_rejected_connection();
+            return reject(&socket, DENIED);
+        }
+        self.telemetry.count_connection();
+        verbose!("Accepted {peer}");
+        let mut client =
+            Client::new(socket, kind, peer.into(), local.into(), user.clone(), self.env.now_ms());
+        if listener.needs_tls(config) {
+            let Some(secure) = self.tls.for_clients().and_then(|tls| TlsSession::accept(tls).ok()) else {
+                return;
+            };
+            client.secure = Some(Box::new(secure));
+            client.tls = true;
+        }
+        self.access.set_default_user(&mut client);
+        let index = self.clients.table.insert(Box::new(client));
+        if let Some(client) = self.clients.get_mut(index) {
+            client.start_receive(ring);
+        }
     }
 }
 

@@ -1,0 +1,75 @@
+//! The clients' part of the event loop: what happens on their sockets.
+//!
+//! - `accept`: new connections.
+//! - `receive`: received bytes.
+//! - `send`: replies, and the end of closed connections.
+
+mod accept;
+mod receive;
+mod send;
+
+use cluster::Cluster;
+
+pub use self::accept::Acceptor;
+pub use self::receive::received;
+pub use self::send::{Flusher, end_sends};
+use crate::client::Clients;
+use crate::client::connection::Client;
+use crate::client::held_replies::HeldReplies;
+use crate::client::limits::ReplicaOutput;
+use crate::client::limits::{MeasureClients, count_client};
+use crate::client::permissions::AccessControl;
+use crate::mesh::Mesh;
+use crate::process::env::Env;
+use crate::scheduler::Scheduler;
+use crate::telemetry::Telemetry;
+use crate::tls;
+
+view! {
+    /// Moves bytes between the ring and the clients.
+    pub struct Sockets<'a> {
+        env: &'a Env,
+        scheduler: &'a mut Scheduler,
+        telemetry: &'a mut Telemetry,
+        mesh: &'a mut Mesh,
+        clients: &'a mut Clients,
+        held_replies: &'a mut HeldReplies,
+    }
+    pub trait HasSockets { fn sockets(&mut self); }
+}
+
+view! {
+    /// Decides whether a new connection becomes a client.
+    pub struct Admitter<'a> {
+        env: &'a Env,
+        tls: &'a tls::Settings,
+        telemetry: &'a mut Telemetry,
+        clients: &'a mut Clients,
+        access: &'a AccessControl,
+        cluster: &'a Cluster,
+    }
+    pub trait HasAdmitter { fn admitter(&mut self); }
+}
+
+/// What serving sockets needs of higher subjects.
+pub trait ServeClients: HasSockets + MeasureClients + ReplicaOutput {
+    /// Runs the complete requests in received bytes, and keeps the rest in the client's input.
+    fn run_received(&mut self, client: &mut Client, data: &[u8]);
+
+    /// Whether the client has sent enough requests behind one that waits.
+    fn has_received_enough(&self, client: &Client) -> bool;
+
+    /// Removes a closed client and everything that refers to it.
+    fn free_client(&mut self, index: u32);
+}
+
+/// Returns a client to the table, and has the event loop look at it.
+#[inline]
+fn put_back(host: &mut impl ServeClients, mut client: Box<Client>) {
+    count_client(host, &mut client);
+    let clients = host.sockets().clients;
+    if !std::mem::replace(&mut client.queued, true) {
+        clients.flush_queue.push(client.index());
+    }
+    clients.put(client);
+}

@@ -1,0 +1,90 @@
+//! Receives from clients. Each has one multishot receive in the ring, unless receiving from it is paused.
+
+use runtime::log::verbose;
+use runtime::ring::{ClientRing, Completion, Op};
+
+use crate::client::connection::Client;
+use crate::client::sockets::{ServeClients, Sockets, put_back};
+use crate::tls::session::TlsSession;
+
+/// Handles the completion of a receive.
+#[inline]
+pub fn received(host: &mut impl ServeClients, ring: &mut ClientRing, completion: &Completion) {
+    let token = completion.token;
+    let Sockets { clients, telemetry, .. } = host.sockets();
+    let Some(mut client) = clients.table.take(token.index, token.generation) else {
+        return ring.release(completion);
+    };
+    client.receiving = completion.more;
+    if completion.result > 0 {
+        telemetry.count_read();
+        clients.ensure_reply_buffer(&mut client);
+        match client.secure.take() {
+            None => host.run_received(&mut client, ring.bytes(completion)),
+            Some(secure) => run_encrypted(host, &mut client, secure, ring.bytes(completion)),
+        }
+        ring.release(completion);
+        if !client.recv_paused && host.has_received_enough(&client) {
+            client.recv_paused = true;
+            if completion.more {
+                ring.cancel_recv(token);
+            }
+        }
+        if !completion.more && !client.is_closed() && !client.recv_paused {
+            client.start_receive(ring);
+        }
+    } else if matches!(-completion.result, libc::ENOBUFS | libc::ECANCELED) && !client.is_closed() {
+        // Either the receive was cancelled to pause the client, or all receive buffers were in use. They are free
+        // again by now. The master, or a client in the middle of a long request, may have used them all and would do
+        // so again, so it comes after the others.
+        match client.recv_paused {
+            true => {}
+            false if client.has_input() || client.is_master() => clients.start_receiving(client.index()),
+            false => client.start_receive(ring),
+        }
+    } else if completion.result == 0 {
+        client.peer_closed();
+    } else {
+        client.shut();
+    }
+    put_back(host, client);
+}
+
+/// Decrypts received bytes and runs the requests in them.
+fn run_encrypted(
+    host: &mut impl ServeClients,
+    client: &mut Client,
+    mut secure: Box<TlsSession>,
+    data: &[u8],
+) {
+    let fed = secure.feed(data, &mut |plain| host.run_received(client, plain));
+    client.secure = Some(secure);
+    match fed {
+        Ok(true) => {}
+        Ok(false) => client.peer_closed(),
+        Err(error) => {
+            verbose!("Error accepting a client connection: {error} (addr={})", client.peer());
+            // The TLS alert that reports the error is still to be sent.
+            client.close_after_reply();
+        }
+    }
+}
+
+impl Sockets<'_> {
+    /// Starts to receive from connections that the core opened itself, that were paused, or that were put behind others.
+    #[inline]
+    pub fn start_receives(&mut self, ring: &mut ClientRing) {
+        while let Some(index) = self.clients.recv_rearm.pop() {
+            if let Some(client) = self.clients.get_mut(index) {
+                client.start_receive(ring);
+            }
+        }
+    }
+}
+
+impl Client {
+    pub(super) fn start_receive(&mut self, ring: &mut ClientRing) {
+        self.receiving = true;
+        ring.recv(self.token(Op::Recv), self.fd());
+    }
+}

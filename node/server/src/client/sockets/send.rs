@@ -1,0 +1,181 @@
+//! Sends the replies of an iteration of the event loop, or holds them, and frees closed clients.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use runtime::clock::TscInstant;
+use runtime::ring::{ClientRing, Completion, Op, Token};
+
+use crate::client::connection::{Client, Closing};
+use crate::client::limits::check_output;
+use crate::client::limits::count_client;
+use crate::client::sockets::{ServeClients, Sockets, put_back};
+
+/// Maximum time that a reply waits for replies of siblings to the same pipeline, in nanoseconds.
+const DELAY_NS: u64 = 1_000_000;
+
+/// The same while nothing else happens.
+const DELAY_QUIET: Duration = Duration::from_micros(500);
+
+/// Replies of more bytes are not delayed.
+const DELAY_BYTES: usize = 16 * 1024;
+
+/// Handles completed sends. That must happen before anything else looks at the pending output of clients.
+#[inline]
+pub fn end_sends(host: &mut impl ServeClients, ring: &mut ClientRing, completions: &[Completion]) {
+    for completion in completions.iter().filter(|completion| completion.token.op == Op::Send) {
+        sent(host, ring, completion.token, completion.result);
+    }
+    while let Some(token) = ring.next_sent() {
+        let client = host.sockets().clients.table.peek(token.index, token.generation);
+        if let Some(bytes) = client.and_then(Client::sent_at_once) {
+            sent(host, ring, token, bytes as i32);
+        }
+    }
+}
+
+fn sent(host: &mut impl ServeClients, ring: &mut ClientRing, token: Token, result: i32) {
+    let Sockets { clients, telemetry, .. } = host.sockets();
+    let Some(mut client) = clients.table.take(token.index, token.generation) else { return };
+    telemetry.count_write(result.max(0) as u64, client.is_replica());
+    if let Some(buffer) = client.finish_send(result, ring) {
+        clients.give_buffer(buffer);
+    }
+    if client.is_replica() {
+        host.sent_to_replica(client.index());
+    }
+    // There may be more to do: replies written meanwhile, or closing the connection after the last byte.
+    if client.is_replica() || client.has_to_send() || !client.is_open() {
+        put_back(host, client);
+    } else {
+        count_client(host, &mut client);
+        host.sockets().clients.put(client);
+    }
+}
+
+/// Sends the replies at the end of each iteration.
+#[derive(Default)]
+pub struct Flusher {
+    /// Clients whose replies wait for the replies of siblings to the same pipeline, and since when.
+    delayed: VecDeque<(u32, TscInstant)>,
+}
+
+impl Flusher {
+    /// Sends or holds the replies of all clients in the flush queue, and frees closed clients. The sources of
+    /// [`HeldReplies`](crate::client::held_replies::HeldReplies) must have set their marks for this iteration, which
+    /// began at `start`. It `is_quiet` if nothing has arrived in it.
+    pub fn flush(
+        &mut self,
+        host: &mut impl ServeClients,
+        ring: &mut ClientRing,
+        start: TscInstant,
+        is_quiet: bool,
+    ) {
+        host.sockets().release_held_replies();
+        let mut queue = std::mem::take(&mut host.sockets().clients.flush_queue);
+        for index in queue.drain(..) {
+            self.flush_client(host, ring, index, start);
+        }
+        host.limiter().evict_clients();
+        let mut sockets = host.sockets();
+        // Clients may have been queued meanwhile.
+        queue.append(&mut sockets.clients.flush_queue);
+        sockets.clients.flush_queue = queue;
+        while let Some((index, _)) =
+            self.delayed.pop_front_if(|(_, since)| is_quiet || since.elapsed_ns() >= DELAY_NS)
+        {
+            if let Some(client) = sockets.clients.get_mut(index) {
+                client.hold_replies(sockets.held_replies);
+                client.start_send(ring);
+            }
+        }
+        sockets.flush_mesh(ring);
+    }
+
+    /// The longest time that the core may sleep. Delayed replies are sent after an iteration in which nothing arrived.
+    pub fn longest_sleep(&self) -> Duration {
+        if self.delayed.is_empty() { Duration::MAX } else { DELAY_QUIET }
+    }
+
+    #[inline]
+    fn flush_client(
+        &mut self,
+        host: &mut impl ServeClients,
+        ring: &mut ClientRing,
+        index: u32,
+        start: TscInstant,
+    ) {
+        let clients = host.sockets().clients;
+        let Some(client) = clients.get_mut(index) else { return };
+        let is_replica = client.is_replica();
+        // It was queued after waiting clients were resumed, and its requests may have been waiting for that.
+        if std::mem::take(&mut client.queued) && client.has_input() {
+            clients.queue_flush(index);
+        }
+        check_output(host, index);
+        if is_replica {
+            host.refill_replica(index);
+        }
+        let Sockets { clients, held_replies, scheduler, .. } = host.sockets();
+        let Some(client) = clients.get_mut(index) else { return };
+        if client.expects_more_replies() {
+            if client.has_to_send() {
+                self.delayed.push_back((index, start));
+            }
+            return;
+        }
+        client.hold_replies(held_replies);
+        client.start_send(ring);
+        if client.closing() == Closing::AfterReply && client.is_answered() {
+            match client.end_tls() {
+                true => client.start_send(ring),
+                false => client.shut(),
+            }
+        }
+        if client.is_closed() && client.has_no_pending_io() {
+            if client.free_some_replies(held_replies) {
+                clients.queue_flush(index);
+                scheduler.keep_awake();
+            } else {
+                host.free_client(index);
+            }
+        }
+    }
+}
+
+impl Client {
+    /// Whether its replies are better delayed, because siblings run further commands of its pipeline. Their replies usually
+    /// arrive soon, and one send costs less than two.
+    #[inline]
+    fn expects_more_replies(&self) -> bool {
+        self.has_reply_queue()
+            && !self.awaits_sibling()
+            && self.is_open()
+            && self.ready().len() <= DELAY_BYTES
+            && !self.has_released_replies()
+    }
+}
+
+impl Sockets<'_> {
+    /// Gives back the held replies that may leave now.
+    #[inline]
+    fn release_held_replies(&mut self) {
+        self.held_replies.release(self.mesh, |index, replies| {
+            let client = self.clients.get_mut(index).expect("no command runs at the end of an iteration");
+            client.release_replies(replies);
+            self.clients.queue_flush(index);
+        });
+    }
+
+    /// Sends the messages of this iteration to the siblings, with the replies that need not wait.
+    #[inline]
+    fn flush_mesh(&mut self, ring: &mut ClientRing) {
+        self.held_replies.hold_for_siblings(self.mesh);
+        self.mesh.send_collected(ring);
+    }
+
+    /// Tells TLS clients that the end of their connections is intended, at the end of the process.
+    pub fn end_tls_sessions(&mut self) {
+        self.clients.table.iter_mut().filter(|client| client.secure.is_some()).for_each(Client::shut);
+    }
+}
