@@ -19,6 +19,7 @@ use crate::client::access::Access;
 use crate::client::exec_context::ExecContext;
 use crate::client::input::Input;
 use crate::client::output::{HeldOutput, PendingSend};
+use crate::client::permissions::AccessControl;
 use crate::client::reply_queue::ReplyQueue;
 use crate::client::slot_import::SlotImport;
 use crate::client::transaction::Transaction;
@@ -333,6 +334,16 @@ impl Client {
         }
     }
 
+    /// RESET: its protocol, name, options and user become those of a new connection.
+    pub fn reset(&mut self, access: &AccessControl) {
+        self.reply.proto = Proto::Resp2;
+        self.name = Bytes::new();
+        (self.readonly, self.asking, self.no_evict, self.no_touch) = (false, false, false, false);
+        self.db = 0;
+        self.reply_mode = ReplyMode::On;
+        access.set_default_user(self);
+    }
+
     /// The descriptor, for the ring.
     pub fn fd(&self) -> RawFd {
         self.socket.as_raw_fd()
@@ -370,8 +381,13 @@ impl Client {
 
     /// Whether its next request may run: it neither waits nor closes.
     pub fn may_run(&self) -> bool {
-        let waits = self.blocked || self.awaits_sibling || self.paused || self.yielded;
-        !waits && self.is_served()
+        !self.is_waiting() && !self.yielded && self.is_served()
+    }
+
+    /// Whether it is blocked, postponed, or waits for a sibling.
+    #[inline]
+    pub(super) fn is_waiting(&self) -> bool {
+        self.blocked || self.awaits_sibling || self.paused
     }
 
     /// Whether its requests still run, now or after a wait.
@@ -769,6 +785,12 @@ impl Client {
     #[inline]
     pub fn await_sibling(&mut self) {
         self.awaits_sibling = true;
+    }
+
+    /// Records CLIENT UNBLOCK if it waits for a sibling, which must be told. Returns whether it does.
+    pub(super) fn unblock_at_sibling(&mut self, with_error: bool) -> bool {
+        self.unblocked_with_error = self.awaits_sibling.then_some(with_error);
+        self.awaits_sibling
     }
 
     /// If CLIENT UNBLOCK has ended its wait for another core: whether with an error.

@@ -7,7 +7,6 @@ use std::ops::Range;
 use crate::client::Clients;
 use crate::mesh::Mesh;
 use crate::mesh::message::Message;
-use crate::mesh::sized_message::SizedMessage;
 use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::telemetry::Telemetry;
@@ -35,22 +34,20 @@ impl LogClients<'_> {
     #[cold]
     fn set_or_request_log_client(&mut self, session: SessionId, serials: Range<u64>) {
         if session.core != self.env.index() {
-            let question = SizedMessage::new(|| Message::AskSender(session, serials.clone()));
-            return self.mesh.send(session.core, question);
+            return self.mesh.send(session.core, || Message::AskSender(session, serials.clone()));
         }
-        if let Some(client) = self.clients.table.peek(session.index, session.generation) {
-            self.telemetry.set_log_client_of(serials, &client.peer, &client.name);
+        if let Some(client) = self.clients.of(session) {
+            self.telemetry.set_log_client_of(serials, client.peer(), client.name());
         }
     }
 
     /// Tells `core` which client sent the entries that it logged for a session of this core.
     pub fn send_log_client(&mut self, core: u16, session: SessionId, serials: Range<u64>) {
-        if let Some(client) = self.clients.table.peek(session.index, session.generation) {
-            let answer = SizedMessage::new(|| {
-                let (peer, name) = (client.peer.clone(), client.name[..].into());
+        if let Some(client) = self.clients.of(session) {
+            self.mesh.send(core, || {
+                let (peer, name) = (client.peer().into(), client.name()[..].into());
                 Message::SenderIs { serials: serials.clone(), peer, name }
             });
-            self.mesh.send(core, answer);
         }
     }
 }

@@ -140,13 +140,7 @@ impl<'a> Authorizer<'a> {
 
     /// Counts a denial and adds it to ACL LOG.
     pub fn log_denial(&mut self, event: Event) {
-        let stats = &mut self.telemetry.stats;
-        *match event.reason {
-            Reason::Command => &mut stats.denied_commands,
-            Reason::Key | Reason::Database => &mut stats.denied_keys,
-            Reason::Auth => &mut stats.denied_log_ins,
-            Reason::Channel => &mut stats.denied_channels,
-        } += 1;
+        self.telemetry.count_denial(event.reason);
         let next_id = || self.env.process().next_acl_log_id();
         self.access.log.add(
             event,
@@ -304,7 +298,7 @@ fn session_line(host: &mut impl Authorize, session: SessionId) -> String {
 /// requests run.
 #[inline]
 pub fn update_users(host: &mut impl Authorize) {
-    if host.env().process().users.version() != host.authorizer().access.users_version {
+    if host.env().process().users().version() != host.authorizer().access.users_version {
         adopt_users(host, None);
     }
 }
@@ -313,7 +307,7 @@ pub fn update_users(host: &mut impl Authorize) {
 /// their user may no longer read. `running` is the client whose command is running: it gets its reply before it is
 /// closed.
 pub fn adopt_users(host: &mut impl Authorize, running: Option<&mut Client>) {
-    let (users, version) = host.env().process().users.newest();
+    let (users, version) = host.env().process().users().newest();
     let Authorizer { clients, access, .. } = host.authorizer();
     let before = std::mem::replace(&mut access.users, users.clone());
     access.users_version = version;

@@ -68,7 +68,7 @@ impl Pusher<'_> {
         client.ready_mut().split_long_output();
         if limits[client.class()].is_over_hard(client.unsent()) {
             close_slow_reader(client);
-            self.telemetry.stats.output_buffer_disconnections += 1;
+            self.telemetry.count_output_buffer_disconnection();
         }
         self.clients.queue_flush(session.index);
     }
@@ -80,7 +80,7 @@ impl Pusher<'_> {
         client.push(|reply| pushes.append_to(reply));
         if pushes.exceed_limit() {
             close_slow_reader(client);
-            self.telemetry.stats.output_buffer_disconnections += 1;
+            self.telemetry.count_output_buffer_disconnection();
         }
         self.clients.give_buffer(pushes.into_buffer());
         self.clients.deferred_pushes.begin(client);

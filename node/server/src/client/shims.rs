@@ -74,7 +74,7 @@ impl Core {
         args: &Args<'_>,
     ) -> CommandResult {
         permissions::check_permissions(self, client, command, args)
-            .or_else(|error| self.reject_command(command, error))
+            .or_else(|error| self.telemetry.reject_command(command, error))
     }
 
     #[deprecated = "client: use client.is_allowed(directive)"]
@@ -219,7 +219,7 @@ impl Core {
     #[deprecated = "client: use let is_loading = loading.progress.is_some(); crate::tls::reload::reload_if_due(host, is_loading)"]
     #[inline]
     pub fn reload_tls_if_due(&mut self) {
-        let is_loading = self.loading.progress.is_some();
+        let is_loading = self.loading.is_loading();
         crate::tls::reload::reload_if_due(self, is_loading)
     }
 
@@ -247,4 +247,16 @@ impl crate::mesh::Mesh {
     pub fn flush(&mut self, ring: &mut runtime::ring::ClientRing, _: crate::client::held_replies::ReplyGate) {
         self.send_collected(ring)
     }
+}
+
+/// RESET
+pub fn reset(core: &mut Core, call: &mut crate::client::call::Call<'_>) -> CommandResult {
+    crate::exec::multi_commands::drop_transaction(core, call);
+    crate::pubsub::forget_subscriptions(core, call.client);
+    crate::pubsub::monitor::forget_monitor(core, call.client);
+    core.maintenance.unsubscribe(call.client.session());
+    crate::tracking::stop_tracking(core, call.client);
+    call.client.reset(&core.access);
+    call.client.reply_mut().simple("RESET");
+    Ok(())
 }

@@ -43,11 +43,11 @@ impl TlsReloader<'_> {
 pub fn reload_if_due(host: &mut (impl HasTlsReloader + Spawn), is_loading: bool) {
     let env = host.tls_reloader().env;
     // Not while loading: the end of a reload tells systemd that the server is ready.
-    if !is_loading && env.process().reload.begin(env.index()) {
+    if !is_loading && env.process().reload().begin(env.index()) {
         host.spawn(reload_on_request);
     }
     let TlsReloader { env, tls } = host.tls_reloader();
-    let now_ms = env.process().clock.uptime_ms();
+    let now_ms = env.process().clock().uptime_ms();
     let interval_ms = u64::from(env.config().tls.auto_reload_interval) * 1000;
     if interval_ms != 0 && tls.fingerprint.is_some() && now_ms >= tls.compared_ms + interval_ms {
         tls.compared_ms = now_ms;
@@ -59,7 +59,7 @@ async fn reload_on_request(host: Rc<RefCell<impl HasTlsReloader>>) {
     if host.borrow_mut().tls_reloader().tls.fingerprint.is_some() {
         reload(host.clone()).await;
     }
-    host.borrow_mut().tls_reloader().env.process().reload.end();
+    host.borrow_mut().tls_reloader().env.process().reload().end();
 }
 
 async fn reload(host: Rc<RefCell<impl HasTlsReloader>>) {

@@ -65,7 +65,7 @@ fn change<T>(
     let defaults = Defaults {
         all_channels: host.env().config().security.acl_pubsub_default == AclPubsubDefault::AllChannels,
     };
-    let done = host.env().process().users.change(|users| change(users, defaults))?;
+    let done = host.env().process().users().change(|users| change(users, defaults))?;
     adopt_users(host, Some(call.client));
     // Wake up sleeping cores: they may have clients to disconnect.
     host.env().process().wake_cores();
@@ -177,8 +177,8 @@ pub fn save(host: &mut impl HasEnv, call: &mut Call<'_>) -> CommandResult {
     let file = file(host.env())?;
     let process = host.env().process();
     let saved = process
-        .config
-        .save_in_turn(|_| write_atomically(file.as_ref(), &process.users.read(|users| users.save())));
+        .shared_config()
+        .save_in_turn(|_| write_atomically(file.as_ref(), &process.users().read(|users| users.save())));
     saved.map_err(|e| {
         warning!("Writing ACL file for ACL SAVE: {e}");
         NOT_SAVED

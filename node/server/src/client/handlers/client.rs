@@ -1,19 +1,21 @@
 //! CLIENT: the connections of this core. Its tracking subcommands are in `tracking`.
 
-use std::time::Duration;
-
 use commands::{Args, CommandResult, Error, error};
 use resp::{Reply, parse_integer};
 
+use crate::blocking::{self, BlockedClients, Unblock};
 use crate::client::call::Call;
-use crate::client::connection::{Client, Closing, ReplyMode};
+use crate::client::connection::{Client, ReplyMode};
 use crate::client::handlers::connection;
 use crate::client::handlers::describe::HasInspector;
 use crate::client::handlers::filter::Filter;
-use crate::client::pause::{PauseReason, PauseScope};
-use crate::core::Core;
+use crate::client::pause::{HasPause, PauseReason, PauseScope, Resume};
+use crate::client::{Clients, HasClients};
+use crate::mesh::HasMesh;
 use crate::mesh::message::Message;
-use crate::mesh::sized_message::SizedMessage;
+use crate::process::env::HasEnv;
+use crate::process::session::SessionId;
+use crate::replication::Replication;
 
 const NO_SUCH_CLIENT: Error = Error::new("ERR No such client");
 
@@ -57,28 +59,28 @@ pub fn write_list(lines: &[(u64, String)], reply: &mut Reply) {
 }
 
 /// CLIENT KILL address | filter value [filter value ...]
-pub fn kill(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn kill(host: &mut (impl HasInspector + HasClients + Unblock), call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     let old_form = args.len() == 3;
     let by_address = [args[0], args[1], b"addr", args[2], b"skipme", b"no"];
-    let inspector = core.inspector();
+    let inspector = host.inspector();
     let filter = Filter::parse(&inspector, &Args::new(if old_form { &by_address } else { args }))?;
-    let others = core.clients.table.iter().filter(|client| filter.matches(client));
-    let others: Vec<u32> = others.map(|client| client.index).collect();
+    let others = inspector.clients().iter().filter(|client| filter.matches(client));
+    let others: Vec<u32> = others.map(Client::index).collect();
     let kills_caller =
         filter.skips_caller == Some(false) && !call.client.is_internal() && filter.matches(call.client);
     drop(filter);
     let mut killed = others.len() as i64;
     for index in others {
-        if let Some(client) = core.clients.table.get(index) {
+        if let Some(client) = host.clients_mut().get_mut(index) {
             client.shut();
         }
-        core.abandon_wait(index);
+        blocking::abandon_wait(host, index);
         // There may be no further receive completion for it, so queue it for the event loop.
-        core.queue_flush(index);
+        host.clients_mut().queue_flush(index);
     }
     if kills_caller {
-        call.client.closing = Closing::AfterReply;
+        call.client.close_after_reply();
         killed += 1;
     }
     match (old_form, killed) {
@@ -187,8 +189,8 @@ pub fn no_touch(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// CLIENT PAUSE timeout [WRITE | ALL]
-pub fn pause(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let what = match call.args.len() {
+pub fn pause(host: &mut (impl HasEnv + HasPause + Resume), call: &mut Call<'_>) -> CommandResult {
+    let scope = match call.args.len() {
         3 => PauseScope::All,
         4 if call.args.is(3, "all") => PauseScope::All,
         4 if call.args.is(3, "write") => PauseScope::Writes,
@@ -197,26 +199,28 @@ pub fn pause(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     };
     let ms = parse_integer(call.args[2]).ok_or(BAD_PAUSE)?;
     let ms = u64::try_from(ms).map_err(|_| NEGATIVE_PAUSE)?;
-    let now_ms = core.env.now_ms();
-    let until =
-        now_ms.checked_add(Duration::from_millis(ms).as_millis() as u64).filter(|t| *t < i64::MAX as u64);
-    core.pause.start(PauseReason::Client, until.ok_or(BAD_PAUSE)?, what, now_ms);
-    core.update_expired_keys_mode();
+    let now_ms = host.env().now_ms();
+    let until = now_ms.checked_add(ms).filter(|t| *t < i64::MAX as u64);
+    host.pause_mut().start(PauseReason::Client, until.ok_or(BAD_PAUSE)?, scope, now_ms);
+    host.update_expired_keys_mode();
     call.client.reply.ok();
     Ok(())
 }
 
 /// CLIENT UNPAUSE
-pub fn unpause(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    core.pause.stop(PauseReason::Client);
-    core.update_expired_keys_mode();
-    core.resume_paused();
+pub fn unpause(host: &mut (impl HasPause + Resume), call: &mut Call<'_>) -> CommandResult {
+    host.pause_mut().stop(PauseReason::Client);
+    host.update_expired_keys_mode();
+    host.resume_paused();
     call.client.reply.ok();
     Ok(())
 }
 
 /// CLIENT UNBLOCK id [TIMEOUT | ERROR]
-pub fn unblock(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn unblock(
+    host: &mut (impl HasWaitFinder + HasClients + HasMesh + Unblock),
+    call: &mut Call<'_>,
+) -> CommandResult {
     let with_error = match call.args.len() {
         3 => false,
         4 if call.args.is(3, "timeout") => false,
@@ -224,22 +228,35 @@ pub fn unblock(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         _ => return Err(Error::new("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")),
     };
     let id = call.args.integer(2)?;
-    let waits =
-        |client: &&Client| client.blocked && core.can_unblock(core.session(client)) || client.awaits_sibling;
-    let client = core.clients.table.iter().find(|client| client.id as i64 == id).filter(waits);
-    let waiting = client.map(|client| (core.session(client), client.awaits_sibling));
-    if let Some((session, elsewhere)) = waiting {
-        if let Some(client) = core.clients.table.get(session.index).filter(|_| elsewhere) {
-            client.unblocked_with_error = Some(with_error);
-        }
-        core.unblock(session, with_error);
-        if elsewhere {
-            for sibling in core.mesh.siblings() {
-                let unblock = SizedMessage::new(|| Message::Unblock { session, with_error });
-                core.mesh.send_in_order(sibling, unblock);
-            }
+    let waiting = host.wait_finder().unblockable(id);
+    if let Some(session) = waiting {
+        let awaits_sibling =
+            host.clients_mut().of_mut(session).is_some_and(|client| client.unblock_at_sibling(with_error));
+        blocking::unblock(host, session, with_error);
+        if awaits_sibling {
+            host.mesh_mut().send_to_all_in_order(|| Message::Unblock { session, with_error });
         }
     }
     call.client.reply.integer(i64::from(waiting.is_some()));
     Ok(())
+}
+
+view! {
+    /// Finds out what a client waits for.
+    pub struct WaitFinder<'a> {
+        clients: &'a Clients,
+        blocked: &'a BlockedClients,
+        replication: &'a Replication,
+    }
+    pub trait HasWaitFinder { fn wait_finder(&self); }
+}
+
+impl WaitFinder<'_> {
+    /// The session of the client with this ID, if CLIENT UNBLOCK can end its wait.
+    fn unblockable(&self, id: i64) -> Option<SessionId> {
+        let client = self.clients.iter().find(|client| client.id() as i64 == id)?;
+        let session = client.session();
+        let may_end = || self.replication.waits().holds(session) || self.blocked.can_unblock(session);
+        (client.is_blocked() && may_end() || client.awaits_sibling()).then_some(session)
+    }
 }

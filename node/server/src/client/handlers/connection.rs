@@ -1,15 +1,15 @@
-//! Commands about the client's own connection: AUTH, HELLO, PING, ECHO, QUIT, RESET, SELECT, READONLY, READWRITE,
+//! Commands about the client's own connection: AUTH, HELLO, PING, ECHO, QUIT, SELECT, READONLY, READWRITE,
 //! ASKING.
 
+use cluster::Cluster;
 use commands::{CommandResult, Error, Origin, error};
 use resp::{Proto, Reply, parse_integer};
 
-use crate::client::access::Access;
 use crate::client::call::Call;
-use crate::client::connection::{Closing, ReplyMode};
-use crate::core::Core;
-use crate::exec::multi_commands;
+use crate::client::permissions::{self, Authorize};
+use crate::keyspace::HasData;
 use crate::process::REDIS_VERSION;
+use crate::process::env::{Env, HasEnv};
 
 const WRONG_PASSWORD: Error = Error::new("WRONGPASS invalid username-password pair or user is disabled.");
 
@@ -30,22 +30,33 @@ const BAD_NAME: Error = Error::new("ERR Client names cannot contain spaces, newl
 const NO_SUCH_DB: Error = Error::new("ERR SELECT is not allowed in cluster mode");
 
 /// AUTH password | user password
-pub fn auth(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn auth(host: &mut impl Authorize, call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     let (user, password) = match args.len() {
-        2 if core.access.users.default_user().needs_no_password() => return Err(NO_PASSWORD_SET),
+        2 if host.authorizer().access().users().default_user().needs_no_password() => {
+            return Err(NO_PASSWORD_SET);
+        }
         2 => (acl::DEFAULT, args[1]),
         3 => (args[1], args[2]),
         _ => return Err(error::SYNTAX),
     };
-    log_in(core, call, user, password)?;
+    log_in(host, call, user, password)?;
     call.client.reply.ok();
     Ok(())
 }
 
-fn log_in(core: &mut Core, call: &mut Call<'_>, user: &[u8], password: &[u8]) -> CommandResult {
-    let right = crate::client::permissions::log_in(core, call.client, call.args, user, password);
+fn log_in(host: &mut impl Authorize, call: &mut Call<'_>, user: &[u8], password: &[u8]) -> CommandResult {
+    let right = permissions::log_in(host, call.client, call.args, user, password);
     if right { Ok(()) } else { Err(WRONG_PASSWORD) }
+}
+
+view! {
+    /// What HELLO tells about the server.
+    pub struct Greeter<'a> {
+        env: &'a Env,
+        cluster: &'a Cluster,
+    }
+    pub trait HasGreeter { fn greeter(&self); }
 }
 
 /// The options of HELLO. `name` is an argument index.
@@ -56,7 +67,7 @@ struct Hello<'a> {
 }
 
 /// HELLO [version [AUTH user password] [SETNAME name]]
-pub fn hello(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn hello(host: &mut (impl Authorize + HasGreeter), call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     let proto = match args.get(1).map(|text| parse_integer(text)) {
         None => call.client.proto(),
@@ -81,23 +92,20 @@ pub fn hello(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         }
     }
     if let Some((user, password)) = options.user {
-        log_in(core, call, user, password)?;
+        log_in(host, call, user, password)?;
     }
-    if call.client.access == Access::NotLoggedIn {
+    if !call.client.is_logged_in() {
         return Err(HELLO_NEEDS_AUTH);
     }
     if let Some(index) = options.name {
         call.client.name = args.to_bytes(index);
     }
     call.client.reply.proto = proto;
-    let (id, role) = (call.client.id, role_name(core));
+    let Greeter { env, cluster } = host.greeter();
+    let (id, role) = (call.client.id(), if cluster.myself().is_replica() { "replica" } else { "master" });
     let mode = if call.client.origin() == Origin::Ingress { "standalone" } else { "cluster" };
-    describe_server(&mut call.client.reply, id, mode, role, &core.env.config().general.availability_zone);
+    describe_server(&mut call.client.reply, id, mode, role, &env.config().general.availability_zone);
     Ok(())
-}
-
-fn role_name(core: &Core) -> &'static str {
-    if core.cluster.myself().is_replica() { "replica" } else { "master" }
 }
 
 fn describe_server(reply: &mut Reply, id: u64, mode: &str, role: &str, zone: &str) {
@@ -151,35 +159,21 @@ pub fn echo(call: &mut Call<'_>) -> CommandResult {
 /// QUIT
 pub fn quit(call: &mut Call<'_>) -> CommandResult {
     call.client.reply.ok();
-    call.client.closing = Closing::AfterReply;
+    call.client.close_after_reply();
     Ok(())
 }
 
-/// RESET
-pub fn reset(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    multi_commands::drop_transaction(core, call);
-    core.forget_subscriptions(call.client);
-    core.forget_monitor(call.client);
-    let session = core.session(call.client);
-    core.maintenance.clients.remove(&session);
-    core.stop_tracking(call.client);
-    let client = &mut *call.client;
-    client.reply.proto = Proto::Resp2;
-    client.name = bytes::Bytes::new();
-    (client.readonly, client.asking, client.no_evict, client.no_touch) = (false, false, false, false);
-    client.db = 0;
-    client.reply_mode = ReplyMode::On;
-    core.access.set_default_user(client);
-    client.reply.simple("RESET");
-    Ok(())
+#[deprecated = "client: RESET needs exec, so please move it there; its body is `reset` in client/shims.rs"]
+pub fn reset(core: &mut crate::core::Core, call: &mut Call<'_>) -> CommandResult {
+    crate::client::shims::reset(core, call)
 }
 
 /// SELECT index
-pub fn select(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let (settings, number) = (&core.data.settings, call.args.integer(1)?);
+pub fn select(host: &mut (impl HasEnv + HasData), call: &mut Call<'_>) -> CommandResult {
+    let (settings, number) = (host.data().settings(), call.args.integer(1)?);
     // A node that sends slots may fill every database that clients of this process can reach.
     let fills_ingress = call.client.import.is_some()
-        && core.env.process().ingress_port != 0
+        && host.env().process().has_ingress()
         && settings.databases > settings.cluster_databases;
     let origin = if fills_ingress { Origin::Ingress } else { call.client.origin() };
     if settings.lacks_databases(origin) && (1..16).contains(&number) {

@@ -13,7 +13,6 @@ use crate::process::env::Env;
 use crate::process::listeners::ListenerKind;
 use crate::pubsub::Kind;
 use crate::pubsub::PubSub;
-use crate::tracking::Mode;
 use crate::tracking::Tracking;
 use acl::User;
 
@@ -71,12 +70,12 @@ impl<'a> Inspector<'a> {
         let queue = client.transaction.as_ref().filter(|transaction| transaction.queueing).map(|t| &t.queue);
         let queue_bytes: usize =
             queue.map_or(0, |queue| queue.iter().flat_map(|q| &q.args).map(|arg| arg.len()).sum());
-        let kept: usize =
-            self.blocked.get(session).map_or(0, |blocked| blocked.args.iter().map(|arg| arg.len()).sum());
+        let argument_bytes: usize =
+            self.blocked.get(session).map_or(0, |blocked| blocked.args().iter().map(|arg| arg.len()).sum());
         let (input, input_memory) =
             client.input.as_ref().map_or((0, 0), |input| (input.len(), input.memory()));
         let sending = client.sending.as_ref().map_or(0, |sending| sending.len());
-        let beyond = client.unsent().saturating_sub(REPLY_BUFFER);
+        let overflow = client.unsent().saturating_sub(REPLY_BUFFER);
         let subscriptions = |kind| self.pubsub.number(client.index, kind);
         let last = client.last_row.and_then(CommandRef::by_id);
         let mut line = Line(Vec::with_capacity(400));
@@ -96,14 +95,14 @@ impl<'a> Inspector<'a> {
         line.number("watch", self.watch.count_of(session));
         line.number("qbuf", input);
         line.number("qbuf-free", input_memory.saturating_sub(input));
-        line.number("argv-mem", kept);
+        line.number("argv-mem", argument_bytes);
         line.number("multi-mem", queue_bytes);
         // A reply buffer is used for one batch of replies only, so its peak is its present content.
         line.number("rbs", client.ready().capacity());
         line.number("rbp", client.ready().len());
-        line.number("obl", client.unsent() - beyond);
-        line.number("oll", beyond.div_ceil(REPLY_BUFFER));
-        line.number("omem", beyond);
+        line.number("obl", client.unsent() - overflow);
+        line.number("oll", overflow.div_ceil(REPLY_BUFFER));
+        line.number("omem", overflow);
         line.number("tot-mem", self.memory(client));
         line.text("events", if sending > 0 { "rw" } else { "r" });
         line.text("cmd", last.map_or_else(|| "NULL".to_owned(), |command| command.full_name()));
@@ -122,17 +121,17 @@ impl<'a> Inspector<'a> {
     /// The flags of a connection, one letter each; `N` for none.
     pub fn flags(&self, client: &Client) -> String {
         let watch_broken = self.watch.is_dirty(client.session());
-        let wishes = self.tracking.of(client.index);
+        let tracking = self.tracking.of(client.index);
         let letters = [
             (client.role == Role::Replica, 'S'),
             (client.role == Role::Master, 'M'),
             (client.monitor, 'O'),
             (client.subscriber, 'P'),
             (client.in_multi(), 'x'),
-            (client.blocked || client.awaits_sibling || client.paused, 'b'),
-            (wishes.is_some(), 't'),
-            (wishes.is_some_and(|wishes| wishes.broken), 'R'),
-            (wishes.is_some_and(|wishes| wishes.mode == Mode::Broadcast), 'B'),
+            (client.is_waiting(), 'b'),
+            (tracking.is_some(), 't'),
+            (tracking.is_some_and(|tracking| tracking.has_broken_redirect()), 'R'),
+            (tracking.is_some_and(|tracking| tracking.is_broadcasting()), 'B'),
             (watch_broken, 'd'),
             (client.closing == Closing::AfterReply, 'c'),
             (client.closing == Closing::Now, 'A'),

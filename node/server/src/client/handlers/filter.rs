@@ -3,7 +3,7 @@
 use commands::{Args, Error, error};
 use resp::parse_integer;
 
-use crate::client::connection::{Client, Closing, Role};
+use crate::client::connection::{Client, Role};
 use crate::client::handlers::describe::Inspector;
 
 /// The letters of the field `flags` in Valkey.
@@ -15,7 +15,7 @@ type Test<'a> = Box<dyn Fn(&Client) -> bool + 'a>;
 pub struct Filter<'a> {
     tests: Vec<Test<'a>>,
     /// SKIPME, if it is given.
-    pub skips_caller: Option<bool>,
+    pub(super) skips_caller: Option<bool>,
 }
 
 impl<'a> Filter<'a> {
@@ -55,7 +55,7 @@ impl<'a> Filter<'a> {
     /// Whether `client` meets the conditions. A closed connection, which stays in the list until io_uring has released
     /// it, never does.
     pub fn matches(&self, client: &Client) -> bool {
-        client.closing != Closing::Now && self.tests.iter().all(|test| test(client))
+        !client.is_closed() && self.tests.iter().all(|test| test(client))
     }
 }
 

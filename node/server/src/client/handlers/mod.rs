@@ -4,4 +4,4 @@ pub mod acl;
 pub mod client;
 pub mod connection;
 pub mod describe;
-pub mod filter;
+mod filter;
