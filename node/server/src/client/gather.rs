@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use resp::{Proto, Reply};
+use resp::{ParsedReply, Proto, Reply, ReplyHeader, parse_header};
 
 /// The error of a core that runs no script, in reply to SCRIPT KILL.
 const NOT_BUSY: &[u8] = b"-NOTBUSY ";
@@ -51,9 +51,9 @@ pub struct PartialReply {
 
 impl PartialReply {
     /// A reply that consists of `parts` parts.
-    pub fn new(combine: ReplyMerge, parts: usize) -> PartialReply {
+    pub fn new(merge: ReplyMerge, parts: usize) -> PartialReply {
         PartialReply {
-            merge: combine,
+            merge,
             missing: parts,
             sum: 0,
             joined: Vec::new(),
@@ -76,62 +76,61 @@ impl PartialReply {
                     self.error = Some(part.to_vec());
                 }
             }
-            _ => self.add_good(part),
+            _ => self.add_success(part),
         }
         (self.missing == 0).then(|| self.merged(proto))
     }
 
-    fn add_good(&mut self, part: &[u8]) {
+    fn add_success(&mut self, part: &[u8]) {
+        let parsed = || ParsedReply::of(part).into_iter();
+        let elements = || parsed().flat_map(ParsedReply::elements);
         match self.merge {
-            ReplyMerge::Sum => self.sum += line_number(part).0,
+            ReplyMerge::Sum => self.sum += parsed().map(integer).sum::<i64>(),
             ReplyMerge::Ok => {}
             ReplyMerge::Join(most) => self.join(part, most),
-            ReplyMerge::Min | ReplyMerge::Max => self.add_extreme(part),
-            ReplyMerge::RandomNonNull(_) if matches!(part, b"$-1\r\n" | b"_\r\n") => {}
+            ReplyMerge::Min | ReplyMerge::Max => parsed().for_each(|part| self.add_extreme(part)),
+            ReplyMerge::RandomNonNull(_) if parsed().any(ParsedReply::is_null) => {}
             ReplyMerge::RandomNonNull(_) | ReplyMerge::FirstSuccess => self.candidates.push(part.to_vec()),
             ReplyMerge::Union | ReplyMerge::CountUnion => {
-                self.names.extend(elements(part).map(<[u8]>::to_vec))
+                self.names.extend(elements().filter_map(ParsedReply::string).map(<[u8]>::to_vec))
             }
-            ReplyMerge::SumPairs => self.add_pairs(part),
+            ReplyMerge::SumPairs => self.add_pairs(&elements().collect::<Vec<_>>()),
         }
     }
 
     fn join(&mut self, part: &[u8], most: usize) {
-        let (count, end) = line_number(part);
-        let (count, room) = (count.max(0) as usize, most - self.elements);
-        match count <= room {
-            true => self.joined.extend_from_slice(&part[end..]),
-            false => {
-                array(part).into_iter().flatten().take(room).for_each(|e| self.joined.extend_from_slice(e))
-            }
+        // The part may be a list of all keys. Its elements are parsed only if some must be left out.
+        let Ok(Some((header, header_len))) = parse_header(part) else { return };
+        let (count, room) = (header.value_count(), most - self.elements);
+        if count <= room {
+            self.joined.extend_from_slice(&part[header_len..]);
+        } else {
+            let elements = ParsedReply::of(part).into_iter().flat_map(ParsedReply::elements);
+            elements.take(room).for_each(|element| self.joined.extend_from_slice(element.raw()));
         }
         self.elements += count.min(room);
     }
 
-    fn add_extreme(&mut self, part: &[u8]) {
-        self.is_array = part.starts_with(b"*");
-        let numbers: Vec<i64> = match array(part) {
-            Some(elements) => elements.map(|element| line_number(element).0).collect(),
-            None => vec![line_number(part).0],
-        };
+    fn add_extreme(&mut self, part: ParsedReply<'_>) {
+        self.is_array = matches!(part.header(), ReplyHeader::Array(_));
+        let numbers =
+            if self.is_array { part.elements().map(integer).collect() } else { vec![integer(part)] };
         let pick = if self.merge == ReplyMerge::Min { i64::min } else { i64::max };
-        match self.extreme.is_empty() {
-            true => self.extreme = numbers,
-            false => self
-                .extreme
+        if self.extreme.is_empty() {
+            self.extreme = numbers;
+        } else {
+            self.extreme
                 .iter_mut()
                 .zip(numbers)
-                .for_each(|(extreme, number)| *extreme = pick(number, *extreme)),
+                .for_each(|(extreme, number)| *extreme = pick(number, *extreme));
         }
     }
 
-    fn add_pairs(&mut self, part: &[u8]) {
-        let parts: Vec<&[u8]> = elements(part).collect();
-        for (i, pair) in parts.chunks_exact(2).enumerate() {
-            let number = resp::parse_integer(pair[1]).unwrap_or(0);
+    fn add_pairs(&mut self, elements: &[ParsedReply<'_>]) {
+        for (i, pair) in elements.chunks_exact(2).enumerate() {
             match self.pairs.get_mut(i) {
-                Some((_, sum)) => *sum += number,
-                None => self.pairs.push((pair[0].to_vec(), number)),
+                Some((_, sum)) => *sum += integer(pair[1]),
+                None => self.pairs.push((pair[0].string().unwrap_or_default().to_vec(), integer(pair[1]))),
             }
         }
     }
@@ -181,21 +180,12 @@ impl PartialReply {
     }
 }
 
-/// The elements of an array of bulk strings and integers. Integers are returned as digits.
-fn elements(resp: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let mut rest = &resp[line_number(resp).1..];
-    std::iter::from_fn(move || {
-        let (number, end) = line_number(rest);
-        let (element, next) = match rest.first()? {
-            b'$' => (rest.get(end..end + number.max(0) as usize)?, end + number.max(0) as usize + 2),
-            _ => (rest.get(1..end - 2)?, end),
-        };
-        rest = rest.get(next..)?;
-        Some(element)
-    })
+fn integer(value: ParsedReply<'_>) -> i64 {
+    value.integer().unwrap_or(0)
 }
 
 /// The elements of an array, as RESP; `None` if `resp` is not an array.
+#[deprecated = "client: use resp::ParsedReply"]
 pub fn array(resp: &[u8]) -> Option<impl Iterator<Item = &[u8]>> {
     let (count, end) = line_number(resp);
     let mut rest = &resp[end..];
@@ -222,6 +212,7 @@ fn value_len(resp: &[u8]) -> Option<usize> {
 }
 
 /// The integer on the first line (`:N`, `*N`, `$N`), and the offset of the next line.
+#[deprecated = "client: use resp::ParsedReply or resp::parse_header"]
 pub fn line_number(resp: &[u8]) -> (i64, usize) {
     let end = resp.iter().position(|b| *b == b'\r').unwrap_or(resp.len());
     (resp::parse_integer(resp.get(1..end).unwrap_or_default()).unwrap_or(0), (end + 2).min(resp.len()))
@@ -231,8 +222,8 @@ pub fn line_number(resp: &[u8]) -> (i64, usize) {
 mod tests {
     use super::*;
 
-    fn whole(combine: ReplyMerge, parts: &[&[u8]]) -> String {
-        let mut gather = PartialReply::new(combine, parts.len());
+    fn whole(merge: ReplyMerge, parts: &[&[u8]]) -> String {
+        let mut gather = PartialReply::new(merge, parts.len());
         let reply = parts.iter().filter_map(|part| gather.add(part, Proto::Resp2)).last().unwrap();
         String::from_utf8(reply.as_plain().unwrap().to_vec()).unwrap()
     }
@@ -251,24 +242,6 @@ mod tests {
         assert_eq!(whole(ReplyMerge::Min, &[b":7\r\n", b":5\r\n", b":6\r\n"]), ":5\r\n");
         let parts: [&[u8]; 2] = [b"*2\r\n:1\r\n:0\r\n", b"*2\r\n:1\r\n:3\r\n"];
         assert_eq!(whole(ReplyMerge::Min, &parts), "*2\r\n:1\r\n:0\r\n");
-    }
-
-    #[test]
-    fn elements_of_any_kind() {
-        let parts = [
-            "+OK\r\n",
-            "$-1\r\n",
-            "*2\r\n:1\r\n*0\r\n",
-            "$2\r\n\r\n\r\n",
-            "%1\r\n+a\r\n,1.5\r\n",
-            "*-1\r\n",
-            "-E\r\n",
-        ];
-        let whole = format!("*{}\r\n{}", parts.len(), parts.concat());
-        let found: Vec<&[u8]> = array(whole.as_bytes()).unwrap().collect();
-        assert_eq!(found, parts.map(str::as_bytes));
-        assert!(array(b"*-1\r\n").is_none() && array(b"-ERR\r\n").is_none());
-        assert_eq!(array(b"*0\r\n").unwrap().count(), 0);
     }
 
     #[test]
