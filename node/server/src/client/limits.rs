@@ -8,12 +8,11 @@
 use std::cmp::Reverse;
 
 use config::BufferLimit;
-use runtime::log::notice;
+use runtime::log::{notice, warning};
 
 use crate::client::Clients;
 use crate::client::connection::{Client, Role};
 use crate::client::details::ClientDetails;
-use crate::client::pushes::close_slow_reader;
 use crate::process::env::{Env, HasEnv};
 use crate::telemetry::Telemetry;
 
@@ -54,6 +53,12 @@ pub(super) fn check_output(host: &mut (impl HasLimiter + ReplicaOutput), index: 
         close_slow_reader(client);
         telemetry.count_output_buffer_disconnection();
     }
+}
+
+/// Closes a client that exceeds its output buffer limit, because it does not read fast enough.
+pub(super) fn close_slow_reader(client: &mut Client) {
+    warning!("Client {} closed for overcoming of output buffer limits.", client.peer);
+    client.shut();
 }
 
 /// Closes clients that were idle for `timeout` seconds, and those that have exceeded a soft output buffer limit for too

@@ -27,7 +27,6 @@ pub mod pending_report;
 pub mod permissions;
 pub mod postponed;
 pub mod push;
-pub mod pushes;
 pub mod replies;
 pub mod reply_queue;
 pub mod scheduling;
@@ -40,7 +39,7 @@ pub mod transaction;
 
 use crate::client::access::Access;
 use crate::client::connection::{Client, Role};
-use crate::client::pushes::{DeferredPushes, ResumedPushes};
+use crate::client::push::{DeferredPushes, ResumedPushes};
 use crate::client::reply_queue::SpareQueues;
 use crate::client::table::ClientTable;
 use crate::process::listen::addresses;
@@ -73,11 +72,9 @@ pub struct Clients {
     #[deprecated = "client: private"]
     pub yielded: Vec<u32>,
     /// Push messages for the client whose command is running.
-    #[deprecated = "client: use begin_command(client), has_deferred_pushes()"]
-    pub deferred_pushes: DeferredPushes,
+    deferred_pushes: DeferredPushes,
     /// Push messages for a blocked client whose command runs again.
-    #[deprecated = "client: private"]
-    pub resumed_pushes: ResumedPushes,
+    resumed_pushes: ResumedPushes,
     /// Memory of all connections in bytes; counted only if `maxmemory-clients` limits it.
     #[deprecated = "client: clients.remove(client) subtracts it, and keeps the reply buffer too"]
     pub client_bytes: u64,

@@ -1,14 +1,18 @@
 //! Sends messages that answer no request: published messages, invalidations, MONITOR lines.
 //!
-//! A message for a client whose command is running must wait until its reply is complete; see
-//! [`crate::client::pushes`]. A client that does not read is closed as soon as its unsent messages exceed its
-//! output buffer limit. If the limit were checked only between commands, one command could fill the memory.
+//! While a client's command runs, the client is not in the table, and its reply may be half written. Messages for it are
+//! deferred and follow the reply, as in Redis. Inside EXEC or a script they follow the whole reply. The same holds for a
+//! blocked client whose command runs again at the end of another client's command.
+//!
+//! A client that does not read is closed as soon as its unsent messages exceed its output buffer limit. If the limit were
+//! checked only between commands, one command could fill the memory.
 
+use config::BufferLimit;
 use resp::Reply;
 
 use crate::client::Clients;
 use crate::client::connection::Client;
-use crate::client::pushes::close_slow_reader;
+use crate::client::limits::close_slow_reader;
 use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::telemetry::Telemetry;
@@ -91,5 +95,79 @@ impl Pusher<'_> {
     pub fn end_resumed(&mut self) {
         let Some((index, pushes)) = self.clients.resumed_pushes.end() else { return };
         self.push_to_client(self.clients.session_at(index), |reply| pushes.append_to(reply));
+    }
+}
+
+/// Push messages for a client whose command is running.
+#[derive(Default)]
+pub(super) struct DeferredPushes {
+    reply: Reply,
+    /// The client's class for output buffer limits.
+    class: usize,
+    /// The messages exceed the hard limit: the client will be closed.
+    overflow: bool,
+}
+
+/// Push messages for a blocked client whose command runs again.
+#[derive(Default)]
+pub(super) struct ResumedPushes {
+    client: Option<u32>,
+    pushes: DeferredPushes,
+}
+
+impl DeferredPushes {
+    /// Prepares for a command of `client`.
+    #[inline]
+    fn begin(&mut self, client: &Client) {
+        self.reply.proto = client.proto();
+        self.class = client.class();
+    }
+
+    /// Whether there are no messages.
+    #[inline]
+    fn is_empty(&self) -> bool {
+        self.reply.is_empty()
+    }
+
+    /// Adds a message, unless the limit is exceeded.
+    fn write(&mut self, limits: &[BufferLimit], write: impl FnOnce(&mut Reply)) {
+        if !self.overflow {
+            write(&mut self.reply);
+            self.overflow = limits[self.class].is_over_hard(self.reply.len());
+        }
+    }
+
+    /// Appends the messages to `reply`.
+    fn append_to(&self, reply: &mut Reply) {
+        reply.append(&self.reply);
+    }
+
+    /// Whether the messages exceed the hard limit, so that the client must be closed.
+    fn exceed_limit(&self) -> bool {
+        self.overflow
+    }
+
+    /// Returns the buffer for reuse.
+    fn into_buffer(self) -> Vec<u8> {
+        self.reply.into_buffer()
+    }
+}
+
+impl ResumedPushes {
+    /// The command of `client` is about to run again.
+    fn begin(&mut self, client: &Client) {
+        self.client = Some(client.index);
+        self.pushes.begin(client);
+    }
+
+    /// The messages for the client with this index, if its command runs again.
+    fn of(&mut self, client: u32) -> Option<&mut DeferredPushes> {
+        (self.client == Some(client)).then_some(&mut self.pushes)
+    }
+
+    /// The command has run. Returns the client's index and its messages, if there are any.
+    fn end(&mut self) -> Option<(u32, DeferredPushes)> {
+        let ResumedPushes { client, pushes } = std::mem::take(self);
+        client.filter(|_| !pushes.is_empty()).map(|client| (client, pushes))
     }
 }
