@@ -1,4 +1,13 @@
-//! Commands about the server as a whole: INFO, CONFIG, DEBUG, MEMORY, COMMAND and others.
+//! Commands about the server as a whole.
+//!
+//! This subject has no state. It puts together what the others say about themselves, and passes changes on to them.
+//!
+//! - `report`: the commands whose replies are merged across cores, INFO among them.
+//! - `info`, `memory`: the sections of INFO; MEMORY.
+//! - `config`: CONFIG. It has the core apply a new configuration through [`config::Reconfigure`].
+//! - `debug`: the table of DEBUG. Most subcommands are in the `debug` module of their subject.
+//! - `command`, `help`: COMMAND and the HELP subcommands, from the command table.
+//! - `server`, `modules`: TIME, SHUTDOWN and LOLWUT; MODULE.
 
 pub mod command;
 pub mod config;

@@ -1,7 +1,15 @@
-//! Statistics and logs of a core: the data behind INFO, LATENCY, COMMANDLOG, HOTKEYS, CLUSTER SLOT-STATS and the
+//! The statistics and logs of a core: the data behind INFO, LATENCY, COMMANDLOG, HOTKEYS, CLUSTER SLOT-STATS and the
 //! metrics.
 //!
-//! These types only record and summarize. `core` feeds them, and `server_commands` replies with their contents.
+//! Other subjects report events by the methods of [`Telemetry`], which need at most the environment. Nothing here calls
+//! upwards; only the commands (`handlers`) read other subjects.
+//!
+//! - `record`, `counters`: the methods that count commands, and those that count other events.
+//! - `stats`, `loop_stats`, `run_times`, `cpu`: the counters.
+//! - `commandlog`, `hotkeys`, `latency`, `slot_stats`: one feature each, with its commands.
+//! - `secrets`: hides passwords in commands that are shown to others.
+//! - `fields`, `value`, `sample`: the forms in which all subjects state their INFO fields and metrics.
+//! - `info`: the INFO fields and metrics of the counters.
 
 pub mod commandlog;
 mod counters;
@@ -10,9 +18,9 @@ mod fields;
 pub mod hotkeys;
 pub mod info;
 pub mod latency;
-pub mod loop_stats;
+mod loop_stats;
 mod record;
-pub mod run_times;
+mod run_times;
 pub mod sample;
 pub mod secrets;
 mod shims;
@@ -47,17 +55,14 @@ pub struct Telemetry {
     #[deprecated = "telemetry: use telemetry.log_mark(), telemetry.set_log_client(mark, peer, name) (it compares the mark itself), set_log_client_of, apply_config(&config)"]
     pub commandlog: CommandLog,
     /// Hot keys tracked by HOTKEYS.
-    #[deprecated = "telemetry: use telemetry.record_hot_keys"]
-    pub hotkeys: Hotkeys,
+    hotkeys: Hotkeys,
     /// Samples of the latency monitor.
-    #[deprecated = "telemetry: use telemetry.note_latency(env, event, elapsed)"]
-    pub latency: Latency,
+    latency: Latency,
     /// Measures the run times of a pipeline's commands.
     #[deprecated = "telemetry: use telemetry.timer()"]
     pub command_timer: CommandTimer,
-    /// The last command wrote and counted its error reply itself, so it must be counted as failed.
-    #[deprecated = "telemetry: use telemetry.count_script_errors(&codes, failed), telemetry.take_script_failure()"]
-    pub error_counted: bool,
+    /// A script has written and counted its error reply itself, so its command must be counted as failed.
+    error_counted: bool,
 }
 
 part!(pub trait HasTelemetry { fn telemetry / telemetry_mut -> Telemetry });

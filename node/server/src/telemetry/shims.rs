@@ -1,7 +1,6 @@
 //! The former methods of the core, until their callers are converted.
 
 use std::ops::Range;
-use std::time::Duration;
 
 use commands::table::CommandRef;
 use commands::{Args, CommandResult, Error};
@@ -13,13 +12,8 @@ use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
 use crate::process::session::SessionId;
 use crate::telemetry::CommandRun;
-use crate::telemetry::hotkeys::TrackingOptions;
 
 impl Core {
-    #[deprecated = "telemetry: use metrics::answer_sibling(core, sibling, id, question)"]
-    pub fn answer_sibling(&mut self, sibling: u16, id: u64, question: crate::metrics::questions::Question) {
-        crate::metrics::answer_sibling(self, sibling, id, question)
-    }
     /// Records `session` as the sender of the entries since `mark`.
     #[inline]
     #[deprecated = "telemetry: use log_clients().set_log_client(session, mark) of client::log_clients::{HasLogClients, LogClients} (env, telemetry, mesh, clients)"]
@@ -40,17 +34,6 @@ impl Core {
         }
     }
 
-    /// Tells `core` which client sent the entries that it logged for a session of this core.
-    #[deprecated = "telemetry: use log_clients().send_log_client(..) of client::log_clients::{HasLogClients, LogClients} (env, telemetry, mesh, clients)"]
-    pub fn send_log_client(&mut self, core: u16, session: SessionId, serials: Range<u64>) {
-        if let Some(client) = self.clients.table.peek(session.index, session.generation) {
-            let answer = SizedMessage::new(|| {
-                let (peer, name) = (client.peer.clone(), client.name[..].into());
-                Message::SenderIs { serials: serials.clone(), peer, name }
-            });
-            self.mesh.send(core, answer);
-        }
-    }
     #[deprecated = "telemetry: use telemetry.count_server_command(env, CommandRun { command, args, start, failed, is_nested: batch depth > 0 }, bytes_out, scripting.is_running())"]
 
     pub fn count_server_command(
@@ -87,40 +70,10 @@ impl Core {
     pub fn reject_command(&mut self, command: CommandRef, error: Error) -> CommandResult {
         self.telemetry.reject_command(command, error)
     }
-    #[deprecated = "telemetry: use telemetry.note_latency(env, event, elapsed)"]
 
-    pub fn note_event(&mut self, event: &'static str, elapsed: Duration) {
-        self.telemetry.note_latency(&self.env, event, elapsed)
-    }
-    #[deprecated = "telemetry: use telemetry.start_hot_keys(options)"]
-
-    pub fn start_hotkeys(&mut self, plan: TrackingOptions) {
-        self.telemetry.start_hot_keys(plan)
-    }
-    #[deprecated = "telemetry: use telemetry.stop_hot_keys_if_due(env)"]
-
-    pub fn end_hotkeys(&mut self) {
-        self.telemetry.stop_hot_keys_if_due(&self.env)
-    }
-    #[deprecated = "telemetry: use telemetry.record_hot_keys(command, args, start, bytes_out, scripting.is_running())"]
-    #[inline]
-    pub fn note_hot_keys(
-        &mut self,
-        command: CommandRef,
-        args: &Args<'_>,
-        start: TscInstant,
-        bytes_out: usize,
-    ) {
-        self.telemetry.record_hot_keys(command, args, start, bytes_out, self.scripting.is_running())
-    }
     #[deprecated = "telemetry: use telemetry.log_large_request(env, command, args)"]
     #[inline]
     pub fn log_large_request(&mut self, command: CommandRef, args: &Args<'_>) {
         self.telemetry.log_large_request(&self.env, command, args)
-    }
-    #[deprecated = "telemetry: use telemetry.log_large_reply(env, command, args, bytes)"]
-    #[inline]
-    pub fn log_large_reply(&mut self, command: CommandRef, args: &Args<'_>, bytes: usize) {
-        self.telemetry.log_large_reply(&self.env, command, args, bytes)
     }
 }

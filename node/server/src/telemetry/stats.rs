@@ -194,8 +194,8 @@ impl Stats {
         microseconds
     }
 
-    /// Adds the time that `command` ran before it blocked. Returns it like [`Stats::count_call`].
-    pub fn add_blocked_time(&mut self, command: &CommandRef, nanoseconds: u64) -> u64 {
+    /// Adds run time to `command` without counting a call. Returns it like [`Stats::count_call`].
+    pub fn add_run_time(&mut self, command: &CommandRef, nanoseconds: u64) -> u64 {
         let microseconds = self.whole_us(nanoseconds);
         self.command(command).microseconds += microseconds;
         microseconds
@@ -209,11 +209,6 @@ impl Stats {
         self.remainder_ns = all % 1000;
         self.commands_us += all / 1000;
         all / 1000
-    }
-
-    /// Adds run time to `command` without counting a call. Returns it like [`Stats::count_call`].
-    pub fn add_run_time(&mut self, command: &CommandRef, nanoseconds: u64) -> u64 {
-        self.add_blocked_time(command, nanoseconds)
     }
 
     /// Takes a sample for all rates, `ms` milliseconds after the last one. `cpu_us` is the total CPU time of the core's

@@ -4,7 +4,7 @@
 //! shows the first one.
 
 pub mod handlers;
-pub mod record;
+mod record;
 
 use std::collections::VecDeque;
 use std::ops::Range;

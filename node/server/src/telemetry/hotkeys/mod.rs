@@ -5,9 +5,9 @@
 //! was given. On a replica the master's commands count as well. While tracking is off, it costs one branch per command.
 
 pub mod handlers;
-pub mod heavy_hitters;
-pub mod record;
-pub mod reply;
+mod heavy_hitters;
+mod record;
+mod reply;
 pub mod report;
 
 use base::Random;
