@@ -18,14 +18,14 @@ pub const PAGE: &str = include_str!("dashboard.html");
 
 /// The state of the process, its cores and the cluster, as JSON.
 pub fn state(core: &Observer<'_>, process: &Report, cores: &[Option<Report>]) -> String {
-    let places = core.env.process().cores().iter().zip(core.mesh.node_ids()).zip(cores).enumerate();
-    let cores = places.map(|(index, ((place, id), report))| {
+    let locations = core.env.process().cores().iter().zip(core.mesh.node_ids()).zip(cores).enumerate();
+    let cores = locations.map(|(index, ((location, id), report))| {
         json!({
             "core": index,
             "port": settings::nth_port(core.env.config().main_port(), index),
-            "cpu": place.cpu(),
+            "cpu": location.cpu(),
             "id": id.as_str(),
-            "figures": report.as_ref().map(figures),
+            "figures": report.as_ref().map(plain_values),
             "durations": report.as_ref().map(durations),
             "replicas": report.as_ref().map(replicas),
         })
@@ -36,14 +36,14 @@ pub fn state(core: &Observer<'_>, process: &Report, cores: &[Option<Report>]) ->
         "version": env!("CARGO_PKG_VERSION"),
         "slot_stats": core.telemetry.counts_slots(),
         "buckets_us": BUCKETS_US,
-        "process": figures(process),
+        "process": plain_values(process),
         "cores": cores.collect::<Vec<_>>(),
         "nodes": core.cluster.nodes().map(|node| describe(core, node)).collect::<Vec<_>>(),
     });
     state.to_string()
 }
 
-/// Slot figures by core, as JSON.
+/// Slot values by core, as JSON.
 pub fn slots(cores: impl Iterator<Item = Vec<SlotRun>>) -> String {
     let run = |run: &SlotRun| json!({ "first": run.first, "values": run.values });
     let cores = cores.map(|runs| runs.iter().map(run).collect::<Vec<_>>());
@@ -51,7 +51,7 @@ pub fn slots(cores: impl Iterator<Item = Vec<SlotRun>>) -> String {
 }
 
 /// The metrics without labels, by name.
-fn figures(report: &Report) -> Map<String, Value> {
+fn plain_values(report: &Report) -> Map<String, Value> {
     let rows = METRICS.iter().zip(report);
     let plain = rows.filter_map(|(row, samples)| match samples.as_slice() {
         [sample] if sample.labels.is_empty() => Some((row.name.to_owned(), sample.value.into())),

@@ -16,8 +16,8 @@ const KEY_BYTES: usize = 100;
 pub fn write(cores: &[Option<Box<Report>>]) -> String {
     let reports = || cores.iter().enumerate().filter_map(|(core, report)| Some((core, report.as_deref()?)));
     let tracking = reports().filter(|(_, report)| report.is_on).map(|(core, _)| core);
-    let by_cpu = reports().filter(|(_, report)| report.plan.cpu);
-    let by_net = reports().filter(|(_, report)| report.plan.net);
+    let by_cpu = reports().filter(|(_, report)| report.options.cpu);
+    let by_net = reports().filter(|(_, report)| report.options.net);
     json!({
         "tracking": tracking.collect::<Vec<_>>(),
         "duration_ms": reports().map(|(_, report)| report.duration_ms).max(),
@@ -36,7 +36,7 @@ fn hottest<'a>(
     let (mut any, mut whole, mut keys) = (false, 0.0, Vec::new());
     for (core, report, costs, sampled) in cores {
         any = true;
-        let ratio = report.plan.ratio as f64;
+        let ratio = report.options.ratio as f64;
         whole += sampled as f64 * ratio;
         keys.extend(costs.iter().map(|(key, cost)| (*cost as f64 * ratio, key, core)));
     }

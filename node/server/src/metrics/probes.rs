@@ -1,6 +1,6 @@
 //! Health checks: `/livez`, `/startupz` and `/readyz` for orchestrators, and the watchdog of systemd.
 //!
-//! They need no password, since a probe has none. So they report states only: no figure, name or address.
+//! They need no password, since a probe has none. So they report states only: no number, name or address.
 
 use std::cell::RefCell;
 use std::rc::Rc;

@@ -114,7 +114,7 @@ impl Telemetry {
 
     /// Counts an active expiry cycle that reached its time limit.
     pub fn count_expire_time_cap(&mut self) {
-        self.stats.expire_cycles_cut += 1;
+        self.stats.expire_time_cap_reached += 1;
     }
 
     /// Counts a key that was evicted because of `maxmemory`.

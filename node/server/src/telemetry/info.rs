@@ -58,7 +58,7 @@ impl TelemetryInfo<'_> {
         let stats = &self.telemetry.stats;
         fields.sum("expired_keys", stats.expired_keys);
         fields.sum("expired_fields", stats.expired_fields);
-        fields.sum("expired_time_cap_reached_count", stats.expire_cycles_cut);
+        fields.sum("expired_time_cap_reached_count", stats.expire_time_cap_reached);
         fields.sum("evicted_keys", stats.evicted_keys);
         fields.sum("evicted_clients", stats.evicted_clients);
     }

@@ -79,26 +79,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rounds_are_counted_and_averaged() {
-        let mut rounds = LoopStats::default();
+    fn iterations_are_counted_and_averaged() {
+        let mut stats = LoopStats::default();
         for _ in 0..10 {
-            rounds.count_iteration(2_000, 3);
+            stats.count_iteration(2_000, 3);
         }
-        rounds.count_cron_run(20_000);
-        assert_eq!((rounds.count, rounds.nanoseconds, rounds.cron_ns), (11, 40_000, 20_000));
-        assert_eq!((rounds.longest_ns, rounds.most_commands), (20_000, 3));
-        rounds.sample(100, 0);
-        assert!((rounds.average_us() - 40.0 / 11.0).abs() < 1e-9);
+        stats.count_cron_run(20_000);
+        assert_eq!((stats.count, stats.nanoseconds, stats.cron_ns), (11, 40_000, 20_000));
+        assert_eq!((stats.longest_ns, stats.most_commands), (20_000, 3));
+        stats.sample(100, 0);
+        assert!((stats.average_us() - 40.0 / 11.0).abs() < 1e-9);
     }
 
     #[test]
-    fn a_core_is_as_full_as_its_thread_is_busy() {
-        let mut rounds = LoopStats::default();
-        rounds.sample(100, 7_000_000);
-        (1..=16).for_each(|i| rounds.sample(100, 7_000_000 + i * 25_000));
-        assert!((rounds.busy_share() - 0.25).abs() < 1e-9);
+    fn the_load_is_the_cpu_share_of_the_thread() {
+        let mut stats = LoopStats::default();
+        stats.sample(100, 7_000_000);
+        (1..=16).for_each(|i| stats.sample(100, 7_000_000 + i * 25_000));
+        assert!((stats.busy_share() - 0.25).abs() < 1e-9);
         // A late sample must not show a load above 1.
-        (1..=16).for_each(|i| rounds.sample(100, 9_000_000 + i * 250_000));
-        assert!((rounds.busy_share() - 1.0).abs() < 1e-9);
+        (1..=16).for_each(|i| stats.sample(100, 9_000_000 + i * 250_000));
+        assert!((stats.busy_share() - 1.0).abs() < 1e-9);
     }
 }

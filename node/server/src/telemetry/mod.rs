@@ -62,7 +62,7 @@ pub struct Telemetry {
     #[deprecated = "telemetry: use telemetry.timer()"]
     pub command_timer: CommandTimer,
     /// A script has written and counted its error reply itself, so its command must be counted as failed.
-    error_counted: bool,
+    script_failed: bool,
 }
 
 part!(pub trait HasTelemetry { fn telemetry / telemetry_mut -> Telemetry });

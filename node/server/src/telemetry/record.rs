@@ -114,11 +114,11 @@ impl Telemetry {
     /// its command will be counted as failed although the handler returns no error.
     pub fn count_script_errors(&mut self, codes: &[impl AsRef<str>], failed: bool) {
         codes.iter().for_each(|code| self.stats.script_error(code.as_ref()));
-        self.error_counted = failed;
+        self.script_failed = failed;
     }
 
     /// Whether a script has failed whose command is not counted yet. It says so only once.
     pub fn take_script_failure(&mut self) -> bool {
-        std::mem::take(&mut self.error_counted)
+        std::mem::take(&mut self.script_failed)
     }
 }

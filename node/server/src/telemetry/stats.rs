@@ -130,7 +130,7 @@ pub struct Stats {
     /// Commands run for the ingress clients of siblings.
     pub run_for_siblings: u64,
     /// Active expiry cycles that reached their time limit.
-    pub expire_cycles_cut: u64,
+    pub expire_time_cap_reached: u64,
     /// Maximum memory in bytes.
     peak_memory: Cell<u64>,
     /// Receives from clients.

@@ -23,8 +23,8 @@ const COUNT: usize = 10;
 
 /// The entries for SLOWLOG GET [count] and COMMANDLOG GET count type, newest first. A count of -1 means all.
 pub fn entries(telemetry: &Telemetry, command: ServerCommand, args: &Args<'_>) -> Result<Vec<Entry>, Error> {
-    let (count, why) = (count(args)?, log_of(command, args)?);
-    Ok(telemetry.commandlog.entries(why).take(count).cloned().collect())
+    let (count, reason) = (count(args)?, log_of(command, args)?);
+    Ok(telemetry.commandlog.entries(reason).take(count).cloned().collect())
 }
 
 /// The log's length, for SLOWLOG LEN and COMMANDLOG LEN type.
@@ -48,7 +48,7 @@ fn count(args: &Args<'_>) -> Result<usize, Error> {
 
 fn parse_type(word: &[u8]) -> Result<LogReason, Error> {
     let named = LogReason::NAMED.iter().find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes()));
-    named.map(|(_, why)| *why).ok_or(BAD_TYPE)
+    named.map(|(_, reason)| *reason).ok_or(BAD_TYPE)
 }
 
 /// Writes the newest entries, as many as were asked for. `entries` may come from several cores; `max` is the maximum
@@ -82,8 +82,8 @@ fn log_of(command: ServerCommand, args: &Args<'_>) -> Result<LogReason, Error> {
 
 /// SLOWLOG RESET, COMMANDLOG RESET type
 pub fn reset(host: &mut impl HasTelemetry, call: &mut Call<'_>) -> CommandResult {
-    let why = log_of(call.kind, call.args)?;
-    host.telemetry_mut().commandlog.clear(why);
+    let reason = log_of(call.kind, call.args)?;
+    host.telemetry_mut().commandlog.clear(reason);
     call.client.reply_mut().ok();
     Ok(())
 }

@@ -88,8 +88,8 @@ impl CommandLog {
 
     /// Whether a command of this duration in nanoseconds, or of this size in bytes, is logged.
     #[inline]
-    pub fn is_over_threshold(&self, why: LogReason, nanoseconds_or_bytes: u64) -> bool {
-        nanoseconds_or_bytes >= self.logs[why as usize].threshold
+    pub fn is_over_threshold(&self, reason: LogReason, nanoseconds_or_bytes: u64) -> bool {
+        nanoseconds_or_bytes >= self.logs[reason as usize].threshold
     }
 
     /// Marks the current end of the logs. [`CommandLog::set_client`] applies to all later entries.
@@ -98,8 +98,8 @@ impl CommandLog {
         self.next_serial
     }
 
-    pub fn add(&mut self, why: LogReason, id: u64, at_s: u64, value: u64, args: &Args<'_>) {
-        let (log, serial) = (&mut self.logs[why as usize], self.next_serial);
+    pub fn add(&mut self, reason: LogReason, id: u64, at_s: u64, value: u64, args: &Args<'_>) {
+        let (log, serial) = (&mut self.logs[reason as usize], self.next_serial);
         self.next_serial += 1;
         let (peer, name) = (Box::default(), Box::default());
         log.entries.push_front(Entry { id, serial, at_s, value, args: shorten(args), peer, name });
@@ -122,18 +122,18 @@ impl CommandLog {
     }
 
     /// The entries of a log, newest first.
-    pub fn entries(&self, why: LogReason) -> impl ExactSizeIterator<Item = &Entry> {
-        self.logs[why as usize].entries.iter()
+    pub fn entries(&self, reason: LogReason) -> impl ExactSizeIterator<Item = &Entry> {
+        self.logs[reason as usize].entries.iter()
     }
 
     /// Maximum length of a log.
-    pub fn max(&self, why: LogReason) -> usize {
-        self.logs[why as usize].max
+    pub fn max(&self, reason: LogReason) -> usize {
+        self.logs[reason as usize].max
     }
 
     /// Deletes all entries of a log.
-    pub fn clear(&mut self, why: LogReason) {
-        self.logs[why as usize].entries.clear();
+    pub fn clear(&mut self, reason: LogReason) {
+        self.logs[reason as usize].entries.clear();
     }
 }
 

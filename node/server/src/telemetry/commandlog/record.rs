@@ -17,15 +17,15 @@ impl Telemetry {
     pub(in crate::telemetry) fn log_command(
         &mut self,
         env: &Env,
-        why: LogReason,
+        reason: LogReason,
         command: CommandRef,
         args: &Args<'_>,
         value: u64,
     ) {
         if !command.has(SKIP_SLOWLOG) {
             let words = without_secrets(command, args);
-            let id = env.process().next_log_id(why);
-            self.commandlog.add(why, id, clock::unix_ms() / 1000, value, &Args::new(&words));
+            let id = env.process().next_log_id(reason);
+            self.commandlog.add(reason, id, clock::unix_ms() / 1000, value, &Args::new(&words));
         }
     }
 

@@ -73,8 +73,9 @@ pub fn start(host: &mut impl HasHotKeyTracker, call: &mut Call<'_>) -> CommandRe
 /// Starts tracking on this core, or on all cores of the process. If it is refused, no core starts.
 pub fn start_tracking(host: &mut impl HasHotKeyTracker, args: &Args<'_>, of_process: bool) -> CommandResult {
     let HotKeyTracker { env, telemetry, mesh, cluster } = host.hot_key_tracker();
-    let plan = parse(args)?;
-    let foreign = plan.slots.iter().flat_map(SlotSet::iter).find(|slot| !serves(cluster, *slot, of_process));
+    let options = parse(args)?;
+    let foreign =
+        options.slots.iter().flat_map(SlotSet::iter).find(|slot| !serves(cluster, *slot, of_process));
     if let Some(slot) = foreign {
         return Err(Error::text(format!("ERR slot {} not handled by this node", slot.number())));
     }
@@ -84,9 +85,9 @@ pub fn start_tracking(host: &mut impl HasHotKeyTracker, args: &Args<'_>, of_proc
         return Err(STARTED);
     }
     if of_process {
-        mesh.send_to_all_in_order(|| Message::StartHotkeys(Box::new(plan.clone())));
+        mesh.send_to_all_in_order(|| Message::StartHotkeys(Box::new(options.clone())));
     }
-    telemetry.start_hot_keys(plan);
+    telemetry.start_hot_keys(options);
     Ok(())
 }
 
@@ -128,36 +129,37 @@ fn parse(args: &Args<'_>) -> Result<TrackingOptions, Error> {
     if !args.is(2, "metrics") || args.len() < 4 {
         return Err(NO_METRICS);
     }
-    let mut plan =
+    let mut options =
         TrackingOptions { cpu: false, net: false, count: COUNT, duration_ms: None, ratio: 1, slots: None };
-    let mut at = parse_metrics(args, &mut plan)?;
+    let mut at = parse_metrics(args, &mut options)?;
     while at < args.len() {
         let number = args.get(at + 1).and_then(|word| parse_integer(word));
         let positive = number.and_then(|number| u64::try_from(number).ok());
         if args.is(at, "slots") && at + 1 < args.len() {
-            at = parse_slots(args, at, &mut plan)?;
+            at = parse_slots(args, at, &mut options)?;
             continue;
         } else if at + 1 >= args.len() {
             return Err(error::SYNTAX);
         } else if args.is(at, "count") {
             let count = positive.map(|count| count as usize).filter(|count| (1..=COUNT_MAX).contains(count));
-            plan.count = count.ok_or(BAD_COUNT)?;
+            options.count = count.ok_or(BAD_COUNT)?;
         } else if args.is(at, "duration") {
             let seconds = positive.filter(|seconds| *seconds <= u32::MAX.into()).ok_or(BAD_DURATION)?;
-            plan.duration_ms = (seconds > 0).then_some(seconds * 1000);
+            options.duration_ms = (seconds > 0).then_some(seconds * 1000);
         } else if args.is(at, "sample") {
-            plan.ratio = positive.filter(|ratio| (1..=i32::MAX as u64).contains(ratio)).ok_or(BAD_RATIO)?;
+            options.ratio =
+                positive.filter(|ratio| (1..=i32::MAX as u64).contains(ratio)).ok_or(BAD_RATIO)?;
         } else {
             return Err(error::SYNTAX);
         }
         at += 2;
     }
-    Ok(plan)
+    Ok(options)
 }
 
 /// Parses `METRICS count metric ...` and returns the index of the next argument. Unknown metrics are ignored, so that
 /// clients may ask for metrics of newer servers.
-fn parse_metrics(args: &Args<'_>, plan: &mut TrackingOptions) -> Result<usize, Error> {
+fn parse_metrics(args: &Args<'_>, options: &mut TrackingOptions) -> Result<usize, Error> {
     let count =
         parse_integer(args[3]).and_then(|count| usize::try_from(count).ok()).filter(|count| *count > 0);
     let end = 4usize.saturating_add(count.ok_or(BAD_METRICS_COUNT)?);
@@ -165,25 +167,25 @@ fn parse_metrics(args: &Args<'_>, plan: &mut TrackingOptions) -> Result<usize, E
         return Err(FEWER_METRICS);
     }
     for at in 4..end {
-        if args.is(at, "cpu") && std::mem::replace(&mut plan.cpu, true) {
+        if args.is(at, "cpu") && std::mem::replace(&mut options.cpu, true) {
             return Err(CPU_TWICE);
         }
-        if args.is(at, "net") && std::mem::replace(&mut plan.net, true) {
+        if args.is(at, "net") && std::mem::replace(&mut options.net, true) {
             return Err(NET_TWICE);
         }
     }
-    if plan.cpu || plan.net { Ok(end) } else { Err(UNKNOWN_METRICS) }
+    if options.cpu || options.net { Ok(end) } else { Err(UNKNOWN_METRICS) }
 }
 
 /// Parses `SLOTS count slot ...` at index `at` and returns the index of the next argument.
-fn parse_slots(args: &Args<'_>, at: usize, plan: &mut TrackingOptions) -> Result<usize, Error> {
-    if plan.slots.is_some() {
+fn parse_slots(args: &Args<'_>, at: usize, options: &mut TrackingOptions) -> Result<usize, Error> {
+    if options.slots.is_some() {
         return Err(SLOTS_TWICE);
     }
     let count = parse_integer(args[at + 1]).and_then(|count| usize::try_from(count).ok());
     let count = count.filter(|count| (1..=SLOT_COUNT).contains(count)).ok_or(BAD_SLOTS_COUNT)?;
     let words = args.get(at + 2..at + 2 + count).ok_or(FEWER_SLOTS)?;
-    let slots = plan.slots.insert(SlotSet::default());
+    let slots = options.slots.insert(SlotSet::default());
     for word in words {
         let number = parse_integer(word).and_then(|number| u16::try_from(number).ok());
         if !slots.insert(number.and_then(Slot::new).ok_or(BAD_SLOT)?) {
@@ -197,7 +199,7 @@ fn parse_slots(args: &Args<'_>, at: usize, plan: &mut TrackingOptions) -> Result
 mod tests {
     use super::*;
 
-    fn plan(line: &str) -> Result<TrackingOptions, String> {
+    fn parsed(line: &str) -> Result<TrackingOptions, String> {
         let line = format!("HOTKEYS START {line}");
         let words: Vec<&[u8]> = line.split_whitespace().map(str::as_bytes).collect();
         parse(&Args::new(&words)).map_err(|error| error.as_str().to_owned())
@@ -205,10 +207,10 @@ mod tests {
 
     #[test]
     fn options_in_any_order() {
-        let both = plan("METRICS 2 cpu NET SLOTS 3 7 5 6 sample 100 COUNT 64 DURATION 0").unwrap();
+        let both = parsed("METRICS 2 cpu NET SLOTS 3 7 5 6 sample 100 COUNT 64 DURATION 0").unwrap();
         assert!(both.cpu && both.net && both.duration_ms.is_none());
         assert_eq!((both.count, both.ratio, both.slots.unwrap().len()), (64, 100, 3));
-        let one = plan("METRICS 2 GPU NET DURATION 3").unwrap();
+        let one = parsed("METRICS 2 GPU NET DURATION 3").unwrap();
         assert!(!one.cpu && one.net && one.slots.is_none());
         assert_eq!((one.count, one.ratio, one.duration_ms), (10, 1, Some(3000)));
     }
@@ -237,7 +239,7 @@ mod tests {
             ("METRICS 1 CPU SLOTS 1 x", BAD_SLOT),
             ("METRICS 1 CPU SLOTS 1 0 SLOTS 1 5", SLOTS_TWICE),
         ] {
-            assert_eq!(plan(line).err().as_deref(), Some(why.as_str()), "{line}");
+            assert_eq!(parsed(line).err().as_deref(), Some(why.as_str()), "{line}");
         }
     }
 }

@@ -68,7 +68,7 @@ impl ResourceUsage {
 
 /// A HOTKEYS session.
 struct Session {
-    plan: TrackingOptions,
+    options: TrackingOptions,
     start: ResourceUsage,
     /// `None` while tracking continues.
     end: Option<ResourceUsage>,
@@ -101,9 +101,9 @@ impl Hotkeys {
     }
 
     /// Starts a session. `net_bytes` is the core's network traffic so far.
-    pub fn start(&mut self, plan: TrackingOptions, net_bytes: u64) {
+    pub fn start(&mut self, options: TrackingOptions, net_bytes: u64) {
         let session = Session {
-            plan,
+            options,
             start: ResourceUsage::now(net_bytes),
             end: None,
             by_cpu: HeavyHitters::default(),
@@ -128,7 +128,7 @@ impl Hotkeys {
     pub fn is_overdue(&self, now_ms: u64) -> bool {
         self.session.as_ref().filter(|_| self.is_on).is_some_and(|session| {
             let spent = now_ms.saturating_sub(session.start.at_ms);
-            session.plan.duration_ms.is_some_and(|duration_ms| spent >= duration_ms)
+            session.options.duration_ms.is_some_and(|duration_ms| spent >= duration_ms)
         })
     }
 
@@ -141,21 +141,21 @@ impl Hotkeys {
         let _ = command.each_key(args, &mut |i| {
             keys += 1;
             is_selected &=
-                session.plan.slots.as_ref().is_none_or(|slots| slots.contains(base::key_slot(args[i])));
+                session.options.slots.as_ref().is_none_or(|slots| slots.contains(base::key_slot(args[i])));
         });
         if keys == 0 || !is_selected {
             return;
         }
         session.selected += cost;
-        if session.plan.ratio > 1 && session.random.below(session.plan.ratio) != 0 {
+        if session.options.ratio > 1 && session.random.below(session.options.ratio) != 0 {
             return;
         }
         session.sampled += cost;
         let _ = command.each_key(args, &mut |i| {
-            if session.plan.cpu {
+            if session.options.cpu {
                 session.by_cpu.add(args[i], cost.ns / keys);
             }
-            if session.plan.net {
+            if session.options.net {
                 session.by_net.add(args[i], cost.bytes / keys);
             }
         });

@@ -40,7 +40,7 @@ impl Report {
     }
 
     fn fields(&self) -> Vec<(&'static str, Field<'_>)> {
-        let TrackingOptions { cpu, net, ratio, ref slots, .. } = self.plan;
+        let TrackingOptions { cpu, net, ratio, ref slots, .. } = self.options;
         let selects = slots.is_some();
         let rows = [
             (true, "tracking-active", Field::Number(self.is_on.into())),

@@ -10,7 +10,7 @@ use crate::telemetry::hotkeys::{Cost, ResourceUsage, TrackingOptions};
 #[derive(Debug)]
 pub struct Report {
     /// Its options.
-    pub plan: TrackingOptions,
+    pub options: TrackingOptions,
     /// Whether tracking continues.
     pub is_on: bool,
     pub start_ms: u64,
@@ -38,21 +38,21 @@ impl Telemetry {
         let session = self.hotkeys.session.as_ref()?;
         let now = ResourceUsage::now(self.stats.net_bytes());
         let (start, end) = (&session.start, session.end.as_ref().unwrap_or(&now));
-        let plan = session.plan.clone();
+        let options = session.options.clone();
         Some(Report {
             is_on: self.hotkeys.is_on,
             start_ms: start.at_ms,
             duration_ms: end.at_ms.saturating_sub(start.at_ms),
-            slots: plan.slots.clone().unwrap_or_else(|| shard_slots.clone()),
+            slots: options.slots.clone().unwrap_or_else(|| shard_slots.clone()),
             all: session.all,
             selected: session.selected,
             sampled: session.sampled,
             user_us: end.cpu.user_us.saturating_sub(start.cpu.user_us),
             system_us: end.cpu.system_us.saturating_sub(start.cpu.system_us),
             net_bytes: end.net_bytes.saturating_sub(start.net_bytes),
-            by_cpu: session.by_cpu.top(plan.count),
-            by_net: session.by_net.top(plan.count),
-            plan,
+            by_cpu: session.by_cpu.top(options.count),
+            by_net: session.by_net.top(options.count),
+            options,
         })
     }
 }
@@ -60,8 +60,8 @@ impl Telemetry {
 impl Report {
     /// Adds the results of another core.
     pub fn merge(&mut self, other: Report) {
-        self.plan.cpu |= other.plan.cpu;
-        self.plan.net |= other.plan.net;
+        self.options.cpu |= other.options.cpu;
+        self.options.net |= other.options.net;
         self.is_on |= other.is_on;
         self.start_ms = self.start_ms.min(other.start_ms);
         self.duration_ms = self.duration_ms.max(other.duration_ms);
@@ -80,7 +80,7 @@ impl Report {
                     None => own.push((key, sum)),
                 }
             }
-            *own = largest_sums(std::mem::take(own), self.plan.count);
+            *own = largest_sums(std::mem::take(own), self.options.count);
         }
     }
 }

@@ -70,9 +70,9 @@ impl Latency {
         self.events.iter().map(|(name, series)| (*name, series))
     }
 
-    /// Deletes the events for which `wrong` is true, and returns their names.
-    pub fn reset_events(&mut self, mut wrong: impl FnMut(&str) -> bool) -> Vec<&'static str> {
-        let gone: Vec<&'static str> = self.events.keys().copied().filter(|name| wrong(name)).collect();
+    /// Deletes the events for which `is_selected` is true, and returns their names.
+    pub fn reset_events(&mut self, mut is_selected: impl FnMut(&str) -> bool) -> Vec<&'static str> {
+        let gone: Vec<&'static str> = self.events.keys().copied().filter(|name| is_selected(name)).collect();
         gone.iter().for_each(|name| drop(self.events.remove(name)));
         gone
     }

@@ -26,15 +26,15 @@ const BAD_LIMIT: Error = Error::new("ERR Limit has to lie in between 1 and 16384
 
 const TWICE: Error = Error::new("ERR Multiple filters of the same type are disallowed.");
 
-/// The names of a slot's figures.
-const FIGURES: [&str; 4] = ["key-count", "cpu-usec", "network-bytes-in", "network-bytes-out"];
+/// The names of a slot's metrics.
+const METRICS: [&str; 4] = ["key-count", "cpu-usec", "network-bytes-in", "network-bytes-out"];
 
 /// Index of the key count. If a master and its replica are in the same process, both have the same keys, so merging
-/// takes the larger count. The other figures are added up.
+/// takes the larger count. The other metrics are added up.
 const KEY_COUNT: usize = 0;
 
-/// A slot and its figures.
-pub type Row = (Slot, [u64; FIGURES.len()]);
+/// A slot and its metrics.
+pub type Row = (Slot, [u64; METRICS.len()]);
 
 view! {
     /// Reads the key counts and the costs of the slots of this shard.
@@ -50,7 +50,7 @@ view! {
 /// The parsed arguments.
 enum Query {
     Range(RangeInclusive<Slot>),
-    Order { figure: usize, ascending: bool, limit: usize },
+    Order { metric: usize, ascending: bool, limit: usize },
 }
 
 impl SlotReader<'_> {
@@ -60,12 +60,12 @@ impl SlotReader<'_> {
     }
 }
 
-/// How many of the figures are available.
+/// How many of the metrics are available.
 fn known(env: &Env) -> usize {
-    if env.config().insight.cluster_slot_stats_enabled { FIGURES.len() } else { 1 }
+    if env.config().insight.cluster_slot_stats_enabled { METRICS.len() } else { 1 }
 }
 
-/// The figures of this core for the requested slots, ordered by slot.
+/// The metrics of this core for the requested slots, ordered by slot.
 pub fn collect(reader: &SlotReader<'_>, args: &Args<'_>) -> Result<Vec<Row>, Error> {
     let query = parse(reader.env, args)?;
     let is_asked = |slot: &Slot| match &query {
@@ -79,16 +79,16 @@ pub fn collect(reader: &SlotReader<'_>, args: &Args<'_>) -> Result<Vec<Row>, Err
     Ok(reader.cluster.shard_slots().iter().filter(is_asked).map(row).collect())
 }
 
-/// Merges the figures of another core.
+/// Merges the metrics of another core.
 pub fn merge(rows: &mut Vec<Row>, other: Vec<Row>) {
     rows.extend(other);
     rows.sort_by_key(|(slot, _)| *slot);
-    rows.dedup_by(|(slot, more), (kept, figures)| {
+    rows.dedup_by(|(slot, more), (kept, metrics)| {
         let is_same = slot == kept;
         if is_same {
-            let keys = figures[KEY_COUNT].max(more[KEY_COUNT]);
-            figures.iter_mut().zip(more).for_each(|(figure, more)| *figure += *more);
-            figures[KEY_COUNT] = keys;
+            let keys = metrics[KEY_COUNT].max(more[KEY_COUNT]);
+            metrics.iter_mut().zip(more).for_each(|(metric, more)| *metric += *more);
+            metrics[KEY_COUNT] = keys;
         }
         is_same
     });
@@ -97,23 +97,23 @@ pub fn merge(rows: &mut Vec<Row>, other: Vec<Row>) {
 /// Writes the reply: sorts and limits `rows` as requested.
 pub fn write(rows: &[Row], env: &Env, args: &Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let mut rows: Vec<&Row> = rows.iter().collect();
-    if let Query::Order { figure, ascending, limit } = parse(env, args)? {
-        // The sort is stable, so slots with equal figures stay ordered by number.
+    if let Query::Order { metric, ascending, limit } = parse(env, args)? {
+        // The sort is stable, so slots with equal metrics stay ordered by number.
         match ascending {
-            true => rows.sort_by_key(|(_, figures)| figures[figure]),
-            false => rows.sort_by_key(|(_, figures)| Reverse(figures[figure])),
+            true => rows.sort_by_key(|(_, metrics)| metrics[metric]),
+            false => rows.sort_by_key(|(_, metrics)| Reverse(metrics[metric])),
         }
         rows.truncate(limit);
     }
     let known = known(env);
     reply.array(rows.len());
-    for (slot, figures) in rows {
+    for (slot, metrics) in rows {
         reply.array(2);
         reply.integer(i64::from(slot.number()));
         reply.map(known);
-        for (name, figure) in FIGURES.iter().zip(figures).take(known) {
+        for (name, metric) in METRICS.iter().zip(metrics).take(known) {
             reply.bulk(name.as_bytes());
-            reply.integer(*figure as i64);
+            reply.integer(*metric as i64);
         }
     }
     Ok(())
@@ -148,7 +148,7 @@ fn range(args: &Args<'_>) -> Result<Query, Error> {
 }
 
 fn order(env: &Env, args: &Args<'_>) -> Result<Query, Error> {
-    let figure = FIGURES[..known(env)].iter().position(|name| args.is(3, name)).ok_or(BAD_METRIC)?;
+    let metric = METRICS[..known(env)].iter().position(|name| args.is(3, name)).ok_or(BAD_METRIC)?;
     let (mut limit, mut ascending, mut at) = (None, None, 4);
     while at < args.len() {
         let twice = if args.is(at, "limit") && at + 1 < args.len() {
@@ -165,7 +165,7 @@ fn order(env: &Env, args: &Args<'_>) -> Result<Query, Error> {
         }
         at += 1;
     }
-    Ok(Query::Order { figure, ascending: ascending == Some(true), limit: limit.unwrap_or(SLOT_COUNT) })
+    Ok(Query::Order { metric, ascending: ascending == Some(true), limit: limit.unwrap_or(SLOT_COUNT) })
 }
 
 #[cfg(test)]
