@@ -205,7 +205,7 @@ fn update_listeners(
     process.wake_cores();
     if changed.contains(&"port") && process.core_count() > 1 {
         warning!(
-            "The cores' folders keep the names of the old ports: rename them before a start with the new ones"
+            "The directories of the cores are still named after the old ports. Rename them before you restart the server with the new ports."
         );
     }
     Ok(())

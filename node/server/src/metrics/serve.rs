@@ -76,7 +76,7 @@ async fn accept(
                 });
             }
             Err(e) => {
-                warning!("Error accepting a connection for metrics: {e}");
+                warning!("Error accepting a connection on the metrics port: {e}");
                 executor::sleep(ACCEPT_PAUSE).await;
             }
         }
