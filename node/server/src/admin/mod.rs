@@ -18,3 +18,5 @@ pub mod memory;
 pub mod modules;
 pub mod report;
 pub mod server;
+#[cfg(test)]
+mod tests;

@@ -54,3 +54,37 @@ pub(super) fn report(host: &impl ReadMetrics, scope: Scope) -> Report {
     };
     METRICS.iter().map(|row| if row.scope == scope { read(&row.read) } else { Vec::new() }).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::Core;
+
+    #[test]
+    fn each_field_that_a_metric_names_is_in_the_sections_of_its_scope() {
+        let core = Core::for_test();
+        for metric in METRICS {
+            let Read::Info(name) = metric.read else { continue };
+            let info = info::fields(&core, sections(metric.scope));
+            assert_eq!(
+                info.iter().flat_map(|fields| fields.names()).filter(|it| *it == name).count(),
+                1,
+                "{name}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_core_reports_its_own_metrics_and_only_those_that_apply() {
+        let mut core = Core::for_test();
+        let client = core.connect();
+        core.request(client, "SET a 1");
+        let report = report(&core, Scope::Core);
+        let samples = |name| &report[METRICS.iter().position(|metric| metric.name == name).unwrap()][..];
+        assert_eq!(samples("keys"), [Sample::plain(1.0)]);
+        assert_eq!(samples("command_calls_total"), [Sample::labelled("command", "set", 1.0)]);
+        for name in ["uptime_seconds", "aof_size_bytes", "aof_write_ok", "replication_link_up"] {
+            assert!(samples(name).is_empty(), "{name}");
+        }
+    }
+}

@@ -26,6 +26,8 @@ pub mod secrets;
 mod shims;
 pub mod slot_stats;
 pub mod stats;
+#[cfg(test)]
+mod tests;
 pub mod value;
 
 use config::{Config, SlotBalance};
