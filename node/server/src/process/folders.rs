@@ -39,8 +39,3 @@ pub fn lock_briefly(dir: &Path) -> Result<fs::File, String> {
 
 #[deprecated = "storage: use storage::folders::DataFiles"]
 pub type DataFiles = crate::storage::folders::DataFiles;
-
-#[deprecated = "storage: use storage::folders::make"]
-pub fn make<'a>(dir: &Path, names: impl Iterator<Item = &'a String>) -> Result<(), String> {
-    crate::storage::folders::make(dir, names)
-}

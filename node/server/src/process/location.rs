@@ -6,17 +6,13 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 /// Where a core runs, and what other threads may read or change of it.
 pub struct CoreLocation {
     /// Its bus port.
-    #[deprecated = "storage: use location.bus_port()"]
-    pub bus_port: u16,
+    pub(super) bus_port: u16,
     /// Name of its folder in `dir`; `None` if the core uses `dir` itself.
-    #[deprecated = "storage: use location.folder_name()"]
-    pub folder: Option<String>,
+    pub(super) folder: Option<String>,
     /// The CPU it is pinned to, if any.
-    #[deprecated = "storage: use location.cpu()"]
-    pub cpu: Option<usize>,
+    pub(super) cpu: Option<usize>,
     /// Wakes the core up when written to.
-    #[deprecated = "storage: use location.event_fd()"]
-    pub event_fd: OwnedFd,
+    pub(super) event_fd: OwnedFd,
     /// Bytes that it holds and that count towards `maxmemory`, as it last reported.
     pub(super) held_bytes: AtomicI64,
     /// Whether HOTKEYS tracks its keys; see [`Process::claim_tracking`](super::Process::claim_tracking).

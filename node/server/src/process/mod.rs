@@ -19,7 +19,7 @@ mod location;
 mod logging;
 #[deprecated = "storage: use storage::rdb::dumps"]
 pub mod dumps {
-    pub use crate::storage::rdb::dumps::{Holding, moved_name, sync_folder_of};
+    pub use crate::storage::rdb::dumps::{Holding, moved_name};
 }
 pub mod env;
 pub mod folders;
@@ -32,14 +32,6 @@ pub mod own_address;
 pub mod reload;
 pub mod session;
 pub mod settings;
-pub mod shutdown {
-    #[deprecated = "storage: use shutdown::CoreShutdown"]
-    pub type CoreShutdown = crate::shutdown::state::CoreShutdown;
-    #[deprecated = "storage: use core.shutdown.is_ready()"]
-    pub type Step = crate::shutdown::state::Step;
-    #[deprecated = "storage: use shutdown::abort(env.process())?, which also logs and wakes the cores"]
-    pub const NONE_ASKED: commands::Error = crate::shutdown::state::NONE_ASKED;
-}
 pub mod supervisor;
 pub mod users;
 
@@ -72,14 +64,11 @@ pub const WAKE_MAIN_SIGNAL: libc::c_int = libc::SIGUSR2;
 /// What all cores share.
 pub struct Process {
     /// Random ID of this run, 40 hex digits (`run_id` in INFO).
-    #[deprecated = "storage: use process.run_id()"]
-    pub run_id: String,
+    run_id: String,
     /// Path of the binary.
-    #[deprecated = "storage: use process.executable()"]
-    pub executable: String,
+    executable: String,
     /// The configuration file, as an absolute path.
-    #[deprecated = "storage: use process.config_file()"]
-    pub config_file: Option<PathBuf>,
+    config_file: Option<PathBuf>,
     /// Measures the time since the start.
     #[deprecated = "storage: use process.clock()"]
     pub clock: SteadyClock,
@@ -121,8 +110,7 @@ pub struct Process {
     #[deprecated = "storage: use process.any_core_holds_writes(), or process.count_holding_core(holds) when it changes"]
     pub cores_holding_writes: AtomicUsize,
     /// The number of cores with slots whose state forbids some commands.
-    #[deprecated = "storage: use process.any_core_refuses(), or process.count_refusing_core(refuses) when it changes"]
-    pub cores_refusing: AtomicUsize,
+    cores_refusing: AtomicUsize,
     /// The sum of what the cores last reported of their memory.
     held_bytes: AtomicI64,
     stopping: AtomicBool,

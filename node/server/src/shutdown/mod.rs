@@ -25,7 +25,7 @@
 //! This file has the other subjects act: it cancels imports, pauses writes and stores the data. It calls nothing higher.
 
 mod signals;
-pub mod state;
+mod state;
 mod steps;
 
 use base::NodeId;

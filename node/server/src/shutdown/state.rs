@@ -12,7 +12,7 @@ use crate::process::env::Env;
 use crate::process::session::SessionId;
 
 /// The reply to SHUTDOWN ABORT if no shutdown is in progress.
-pub const NONE_ASKED: Error = Error::new("ERR No shutdown in progress.");
+const NOT_IN_PROGRESS: Error = Error::new("ERR No shutdown in progress.");
 
 /// What requested the shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -160,7 +160,7 @@ part!(pub trait HasShutdown { fn shutdown / shutdown_mut -> CoreShutdown });
 /// There is none, or the process is stopping already.
 pub fn abort(process: &Process) -> Result<(), Error> {
     if !process.shutdown().abort() {
-        return Err(NONE_ASKED);
+        return Err(NOT_IN_PROGRESS);
     }
     notice!("Shutdown manually aborted.");
     process.wake_cores();
@@ -183,8 +183,7 @@ impl CoreShutdown {
 
     /// The last step that this core has taken.
     #[inline]
-    #[deprecated = "storage: use is_ready() or is_in_progress(env)"]
-    pub fn step(&self) -> Step {
+    pub(super) fn step(&self) -> Step {
         self.step
     }
 

@@ -83,8 +83,7 @@ pub struct LoadState {
     #[deprecated = "storage: use loading.is_loading() or loading.progress()"]
     pub progress: Option<Loading>,
     /// Key counts of the snapshot that was loaded last.
-    #[deprecated = "storage: use loading.last_load(); StagedLoad::install sets it by itself"]
-    pub last_load: KeyCounts,
+    pub(super) last_load: KeyCounts,
 }
 
 part!(pub trait HasLoadState { fn loading / loading_mut -> LoadState });

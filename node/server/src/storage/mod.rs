@@ -17,12 +17,12 @@ pub mod debug;
 pub mod folders;
 pub mod handlers;
 pub mod info;
-pub mod load_options;
-pub mod load_progress;
+mod load_options;
+mod load_progress;
 pub mod rdb;
 mod shims;
-pub mod snapshots;
-pub mod staged_load;
+mod snapshots;
+mod staged_load;
 mod startup;
 #[cfg(test)]
 mod tests;
@@ -33,10 +33,9 @@ pub use self::rdb::files::{pause_after_key, rdb_file, temporary_path, write_temp
 pub use self::rdb::gather::{GatherHost, reconcile_slots};
 pub use self::rdb::ownership::{HasSlotFiles, SlotFiles, is_in_process, note_migrated};
 pub use self::rdb::save_state::{HasSaves, Saves};
-pub use self::rdb::saves::{AutoSaveHost, HasSaver, SaveHost, save_despite_running, save_if_due};
+pub use self::rdb::saves::{AutoSaveHost, SaveHost, save_despite_running, save_if_due};
 pub use load_options::{ExistingKeys, ExpiredPolicy, OPEN_SLOTS, Progress};
 pub use load_progress::{HasLoadState, LoadState, Loading, shows_old_data};
-pub use shims::preserve_old_values;
 pub use snapshots::{HasSnapshotter, Snapshotter, slots_where};
 pub use staged_load::{InstallHost, StagedLoad};
 pub use startup::{StartupHost, load_data};

@@ -11,14 +11,14 @@
 //! - `base`: a base file written as commands.
 //! - `load`, `replay`: run the commands in the files again.
 
-pub mod base;
+mod base;
 pub mod commit;
 pub mod files;
-pub mod load;
-pub mod replay;
-pub mod rewrite;
-pub mod rewrite_state;
-pub mod writer;
+pub(super) mod load;
+mod replay;
+pub(super) mod rewrite;
+mod rewrite_state;
+pub(super) mod writer;
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -52,8 +52,7 @@ pub enum State {
 pub struct Aof {
     state: State,
     /// The folder of its files.
-    #[deprecated = "storage: use a method of Aof"]
-    pub folder: Folder,
+    folder: Folder,
     manifest: Manifest,
     /// The file that commands are appended to; `None` while commands are not recorded.
     writer: Option<Writer>,

@@ -22,7 +22,8 @@ use config::Config;
 
 use crate::process::CoreLocation;
 use crate::process::folders::{OWN_FOLDER_CONFIG, folder};
-pub use files::{DataFiles, rename};
+pub use files::DataFiles;
+use files::rename;
 
 /// While a file of this name is in the folder of the first core, a start imports the files in `dir`. So an import that
 /// was interrupted begins again.
@@ -60,7 +61,7 @@ pub fn prepare(config: &Config, port: u16, count: usize) -> Result<Vec<Option<St
 ///
 /// # Errors
 /// Another process has it, or the lock file cannot be opened. The message says which.
-pub fn lock(state: &Path) -> Result<(), String> {
+fn lock(state: &Path) -> Result<(), String> {
     let name = state.file_name().unwrap_or_default().to_string_lossy();
     let path = lock_file(state);
     let file = fs::File::options().create(true).truncate(false).write(true).open(&path);
@@ -108,7 +109,7 @@ fn lock_file(state: &Path) -> PathBuf {
 }
 
 /// Whether a running process has locked the cluster state file `state`.
-pub fn is_locked(state: &Path) -> bool {
+fn is_locked(state: &Path) -> bool {
     let Ok(file) = fs::File::open(lock_file(state)) else { return false };
     // SAFETY: the descriptor is open, and the call takes no pointers.
     unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_SH | libc::LOCK_NB) != 0 }

@@ -9,11 +9,11 @@
 
 pub mod dumps;
 pub mod files;
-pub mod gather;
-pub mod load;
-pub mod ownership;
-pub mod save_state;
-pub mod saves;
+pub(super) mod gather;
+pub(super) mod load;
+pub(super) mod ownership;
+pub(super) mod save_state;
+pub(super) mod saves;
 mod search;
 
 pub mod moved_slots {

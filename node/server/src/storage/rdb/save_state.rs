@@ -90,14 +90,14 @@ impl Saves {
     }
 
     /// With save points, slots that have arrived are saved soon, so that the file of their old owner can go.
-    pub fn schedule_for_new_slots(&mut self, config: &Config) {
+    pub(in crate::storage) fn schedule_for_new_slots(&mut self, config: &Config) {
         if !config.persistence.save.is_empty() {
             self.schedule();
         }
     }
 
     /// Whether a background save is in progress.
-    pub fn is_running(&self) -> bool {
+    pub(in crate::storage) fn is_running(&self) -> bool {
         self.running.is_some()
     }
 
