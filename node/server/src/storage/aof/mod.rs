@@ -106,7 +106,7 @@ impl Aof {
     }
 
     /// The state of its rewrites.
-    pub fn rewrites(&self) -> &Rewrites {
+    pub(super) fn rewrites(&self) -> &Rewrites {
         &self.rewrites
     }
 
@@ -119,17 +119,17 @@ impl Aof {
     }
 
     /// Notes that the AOF is turned on and needs a base file.
-    pub fn wait_for_base(&mut self) {
+    pub(super) fn wait_for_base(&mut self) {
         self.state = State::WaitingForBase;
     }
 
     /// Notes that the AOF stays off, because its first base file could not be begun.
-    pub fn abandon_base(&mut self) {
+    pub(super) fn abandon_base(&mut self) {
         self.state = State::Off;
     }
 
     /// The files that hold the data, as the manifest names them.
-    pub fn manifest(&self) -> &Manifest {
+    pub(super) fn manifest(&self) -> &Manifest {
         &self.manifest
     }
 
@@ -140,13 +140,13 @@ impl Aof {
     }
 
     /// The writer of the current file.
-    pub fn writer(&self) -> Option<&Writer> {
+    pub(super) fn writer(&self) -> Option<&Writer> {
         self.writer.as_ref()
     }
 
     /// The writer of the current file, to write and fsync it.
     #[inline]
-    pub fn writer_mut(&mut self) -> Option<&mut Writer> {
+    pub(super) fn writer_mut(&mut self) -> Option<&mut Writer> {
         self.writer.as_mut()
     }
 
@@ -156,17 +156,17 @@ impl Aof {
     }
 
     /// Bytes of all files in the manifest.
-    pub fn current_bytes(&self) -> u64 {
+    pub(super) fn current_bytes(&self) -> u64 {
         self.other_bytes + self.writer.as_ref().map_or(0, Writer::size)
     }
 
     /// Size of the base file in bytes. The growth of the AOF is measured against it.
-    pub fn base_bytes(&self) -> u64 {
+    pub(super) fn base_bytes(&self) -> u64 {
         self.base_bytes
     }
 
     /// Notes that the AOF consists of a base file of `bytes`, apart from the file being written.
-    pub fn set_base_bytes(&mut self, bytes: u64) {
+    pub(super) fn set_base_bytes(&mut self, bytes: u64) {
         self.base_bytes = bytes;
         self.other_bytes = bytes;
     }
@@ -175,7 +175,7 @@ impl Aof {
     ///
     /// # Errors
     /// One sentence for the log.
-    pub fn find_files(&mut self) -> Result<VecDeque<(String, u64, &'static str)>, String> {
+    pub(super) fn find_files(&mut self) -> Result<VecDeque<(String, u64, &'static str)>, String> {
         self.manifest = self.folder.load_manifest()?;
         self.folder.import_old_file(&mut self.manifest)?;
         let mut files = VecDeque::new();
@@ -195,7 +195,7 @@ impl Aof {
     }
 
     /// Notes that `bytes` were cut off a file. `grows` tells whether it is the file that commands are appended to.
-    pub fn note_truncation(&mut self, bytes: u64, grows: bool) {
+    pub(super) fn note_truncation(&mut self, bytes: u64, grows: bool) {
         if !grows {
             self.other_bytes = self.other_bytes.saturating_sub(bytes);
         }
@@ -219,7 +219,7 @@ impl Aof {
     }
 
     /// Opens the file to append to: the last incremental file that was loaded, or a new one.
-    pub fn open(&mut self, mut manifest: Manifest) -> io::Result<()> {
+    pub(super) fn open(&mut self, mut manifest: Manifest) -> io::Result<()> {
         let opened = manifest.incremental().last().map(|file| file.name.clone());
         let name = match &opened {
             Some(name) => name.clone(),
@@ -249,7 +249,7 @@ impl Aof {
     }
 
     /// Turns the AOF off, after [`Aof::finish`]. The writer is kept until its last fsync completes.
-    pub fn turn_off(&mut self) {
+    pub(super) fn turn_off(&mut self) {
         self.sync_points.clear();
         if let Some(ended) = self.writer.take() {
             self.other_bytes += ended.size();
@@ -265,19 +265,19 @@ impl Aof {
     }
 
     /// Sets the delay before each write (DEBUG AOF-FLUSH-SLEEP).
-    pub fn set_write_delay(&mut self, delay: Duration) {
+    pub(super) fn set_write_delay(&mut self, delay: Duration) {
         self.write_delay = delay;
     }
 
     /// Sleeps before a write if DEBUG AOF-FLUSH-SLEEP asked for it.
-    pub fn debug_delay(&self) {
+    pub(super) fn debug_delay(&self) {
         if !self.write_delay.is_zero() && self.writer.as_ref().is_some_and(|writer| writer.buffered() > 0) {
             std::thread::sleep(self.write_delay);
         }
     }
 
     /// Notes that an fsync of the first `appended` bytes was requested, which hold the stream up to `offset`.
-    pub fn add_sync_point(&mut self, appended: u64, offset: u64) {
+    pub(super) fn add_sync_point(&mut self, appended: u64, offset: u64) {
         self.sync_points.push_back((appended, offset));
     }
 
@@ -290,12 +290,12 @@ impl Aof {
     }
 
     /// Handles the end of fsync `serial` if it is the last one of an AOF that was turned off; false if it is not.
-    pub fn finish_closing_sync(&mut self, serial: u32, result: i32) -> bool {
+    pub(super) fn finish_closing_sync(&mut self, serial: u32, result: i32) -> bool {
         self.closing_writer.take_if(|ended| ended.finish_sync(serial, result)).is_some()
     }
 
     /// Handles the end of fsync `serial`; false if it is not one of the current writer's.
-    pub fn finish_sync(&mut self, serial: u32, result: i32) -> bool {
+    pub(super) fn finish_sync(&mut self, serial: u32, result: i32) -> bool {
         let known = self.writer.as_mut().is_some_and(|writer| writer.finish_sync(serial, result));
         let synced = self.writer.as_ref().map_or(0, Writer::synced);
         while self.sync_points.front().is_some_and(|(appended, _)| *appended <= synced) {

@@ -180,12 +180,12 @@ impl Aof {
     }
 
     /// Notes a failed rewrite.
-    pub fn note_failed_rewrite(&mut self) {
+    pub(super) fn note_failed_rewrite(&mut self) {
         self.rewrites.note_failure(self.needs_rewrite());
     }
 
     /// Closes the current file and begins the next one, in the core's folder `home`.
-    pub fn begin_next_file(&mut self, home: &Path) -> io::Result<()> {
+    pub(super) fn begin_next_file(&mut self, home: &Path) -> io::Result<()> {
         if self.folder.set_home(home) {
             // The files written so far stay in the old folder: the AOF needs a new base file.
             self.manifest = ::aof::Manifest::default();
@@ -236,7 +236,7 @@ impl Aof {
     }
 
     /// Puts the complete base file in its place: renames it, and removes older files from the manifest's active ones.
-    pub fn finish_rewrite(&mut self, format: Format, temporary: &Path) -> io::Result<()> {
+    pub(super) fn finish_rewrite(&mut self, format: Format, temporary: &Path) -> io::Result<()> {
         let prefix = self.folder.prefix().to_owned();
         let mut manifest = self.manifest.clone();
         let base = manifest.begin_base(&prefix, format).to_owned();
@@ -269,7 +269,7 @@ impl Aof {
 
     /// Removes the history from the manifest and returns its files, which the caller deletes. Returns none if the
     /// manifest cannot be saved.
-    pub fn clear_history(&mut self) -> Vec<PathBuf> {
+    pub(super) fn clear_history(&mut self) -> Vec<PathBuf> {
         let paths: Vec<PathBuf> =
             self.manifest.history().iter().map(|entry| self.folder.path(&entry.name)).collect();
         if !paths.is_empty() {

@@ -249,7 +249,7 @@ impl Dumps {
     }
 
     /// Makes all further stamps greater than `stamp`.
-    pub fn note_stamp(&self, stamp: u64) {
+    pub(super) fn note_stamp(&self, stamp: u64) {
         self.last_stamp.fetch_max(stamp, Ordering::SeqCst);
     }
 
@@ -268,22 +268,22 @@ impl Dumps {
     }
 
     /// Locks the stamps of the last MIGRATEs between cores.
-    pub fn migrated(&self) -> MutexGuard<'_, Migrated> {
+    pub(super) fn migrated(&self) -> MutexGuard<'_, Migrated> {
         self.migrated.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Locks the keys that the starting cores have loaded of slots that they import from siblings.
-    pub fn imported(&self) -> MutexGuard<'_, KeyNames> {
+    pub(super) fn imported(&self) -> MutexGuard<'_, KeyNames> {
         self.imported.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Locks the files that the cores have found at the start.
-    pub fn found(&self) -> MutexGuard<'_, Vec<Dump>> {
+    pub(super) fn found(&self) -> MutexGuard<'_, Vec<Dump>> {
         self.found.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Notes that one of `cores` has taken a step of the start. Returns a test whether all have taken it.
-    pub fn take_step(&self, cores: usize) -> impl Fn() -> bool {
+    pub(super) fn take_step(&self, cores: usize) -> impl Fn() -> bool {
         let all = (self.steps.fetch_add(1, Ordering::SeqCst) + 1).next_multiple_of(cores);
         move || self.steps.load(Ordering::SeqCst) >= all
     }

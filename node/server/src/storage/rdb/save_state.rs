@@ -75,7 +75,7 @@ impl Saves {
 
     /// The results of the saves so far.
     #[inline]
-    pub fn results(&self) -> &SaveResults {
+    pub(in crate::storage) fn results(&self) -> &SaveResults {
         &self.results
     }
 
@@ -90,14 +90,14 @@ impl Saves {
     }
 
     /// With save points, slots that have arrived are saved soon, so that the file of their old owner can go.
-    pub(in crate::storage) fn schedule_for_new_slots(&mut self, config: &Config) {
+    pub fn schedule_for_new_slots(&mut self, config: &Config) {
         if !config.persistence.save.is_empty() {
             self.schedule();
         }
     }
 
     /// Whether a background save is in progress.
-    pub(in crate::storage) fn is_running(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         self.running.is_some()
     }
 
@@ -109,13 +109,13 @@ impl Saves {
     }
 
     /// Cancels a scheduled save. Returns whether there was one.
-    pub fn unschedule(&mut self) -> bool {
+    pub(in crate::storage) fn unschedule(&mut self) -> bool {
         std::mem::take(&mut self.scheduled)
     }
 
     /// Whether a background save must begin: one is scheduled, or `dirty` changes reach one of `points`. Logs the save
     /// point.
-    pub fn is_due(&self, dirty: u64, points: &[SavePoint]) -> bool {
+    pub(in crate::storage) fn is_due(&self, dirty: u64, points: &[SavePoint]) -> bool {
         let may_try = self.results.last_ok || self.last_begun.elapsed().as_secs() >= RETRY_S;
         if self.running.is_some() || !may_try {
             return false;
@@ -131,27 +131,27 @@ impl Saves {
     }
 
     /// Notes that the background save of snapshot `id` begins. It includes `dirty` changes.
-    pub fn begin(&mut self, id: SnapshotId, dirty: u64) {
+    pub(in crate::storage) fn begin(&mut self, id: SnapshotId, dirty: u64) {
         let replaceable = self.unschedule();
         self.last_begun = Instant::now();
         self.running = Some(Running { id, started: Instant::now(), dirty, replaceable });
     }
 
     /// Removes the background save in progress if an explicit save replaces it. Returns its snapshot.
-    pub fn take_replaceable(&mut self) -> Option<SnapshotId> {
+    pub(super) fn take_replaceable(&mut self) -> Option<SnapshotId> {
         self.running.take_if(|running| running.replaceable).map(|running| running.id)
     }
 
     /// Ends the background save of snapshot `id`. Returns the number of changes it includes; `None` if another save has
     /// replaced it.
-    pub fn finish(&mut self, id: SnapshotId) -> Option<u64> {
+    pub(super) fn finish(&mut self, id: SnapshotId) -> Option<u64> {
         let running = self.running.take_if(|running| running.id == id)?;
         self.results.last_took_s = Some(running.started.elapsed().as_secs());
         Some(running.dirty)
     }
 
     /// Notes a successful save.
-    pub fn note_success(&mut self, now_s: u64) {
+    pub(in crate::storage) fn note_success(&mut self, now_s: u64) {
         self.results.last_s = now_s;
         self.last_saved = Instant::now();
         self.results.last_ok = true;
@@ -159,13 +159,13 @@ impl Saves {
     }
 
     /// Notes a failed background save.
-    pub fn note_failure(&mut self) {
+    pub(in crate::storage) fn note_failure(&mut self) {
         self.results.last_ok = false;
     }
 
     /// Notes that everything is saved now, so that no scheduled or running save is needed. Returns the snapshot of the
     /// running one.
-    pub fn note_all_saved(&mut self) -> Option<SnapshotId> {
+    pub(super) fn note_all_saved(&mut self) -> Option<SnapshotId> {
         self.scheduled = false;
         self.running.take().map(|running| running.id)
     }
