@@ -10,9 +10,11 @@
 
 use base::{NodeId, Slot};
 
-use crate::core::Core;
+use crate::client::pause::Resume;
+use crate::mesh::Mesh;
 use crate::mesh::message::Message;
-use crate::mesh::sized_message::SizedMessage;
+use crate::migration::Migration;
+use crate::process::env::Env;
 use cluster::SlotSet;
 
 /// Slot moves whose barrier has not returned yet.
@@ -44,36 +46,45 @@ impl SlotMoveBarrier {
     }
 }
 
-impl Core {
-    /// `slots` moved from one sibling to another, or between this core and a sibling.
-    #[deprecated = "migration: use migration::slots_moved(host: impl BarrierHost, ..)"]
-    pub fn slots_moved(&mut self, from: NodeId, to: NodeId, slots: &[Slot]) {
-        let core = |id: NodeId| self.mesh.node_ids.iter().position(|core| *core == id);
-        let (Some(from), Some(to)) = (core(from), core(to)) else { return };
-        // If this core gave the slots away, no barrier is needed: its commands follow the table through the same queue.
-        if self.env.process().ingress_port == 0 || from == usize::from(self.env.index()) {
-            return;
-        }
-        let (origin, id, to) = (self.env.index(), self.migration.barrier.begin(slots), to as u16);
-        self.mesh.send_in_order(from as u16, SizedMessage::new(|| Message::MoveBarrier { origin, id, to }));
+view! {
+    /// Sends barriers through the mesh.
+    pub struct BarrierSender<'a> {
+        env: &'a Env,
+        mesh: &'a mut Mesh,
+        migration: &'a mut Migration,
     }
+    pub trait HasBarrierSender { fn barrier_sender(&mut self); }
+}
 
-    /// Forwards a barrier to the new owner `to`, or returns it to the core `origin` that waits for it.
-    #[deprecated = "migration: use migration::forward_barrier(host: impl BarrierHost, ..)"]
-    pub fn forward_barrier(&mut self, origin: u16, id: u64, to: u16) {
-        if to != self.env.index() {
-            self.mesh.send_in_order(to, SizedMessage::new(|| Message::MoveBarrier { origin, id, to }));
-        } else if origin != self.env.index() {
-            self.mesh.send(origin, SizedMessage::new(|| Message::MoveBarrierReturned(id)));
-        } else {
-            self.barrier_returned(id);
-        }
-    }
+/// What it takes to hold commands behind a barrier, and to resume them.
+pub trait BarrierHost: HasBarrierSender + Resume {}
 
-    /// All earlier commands have arrived: resumes the held ones.
-    #[deprecated = "migration: use migration::barrier_returned(host: impl BarrierHost, ..)"]
-    pub fn barrier_returned(&mut self, id: u64) {
-        self.migration.barrier.end(id);
-        self.resume_paused();
+/// `slots` moved from one sibling to another, or between this core and a sibling.
+pub fn slots_moved(host: &mut impl HasBarrierSender, from: NodeId, to: NodeId, slots: &[Slot]) {
+    let BarrierSender { env, mesh, migration } = host.barrier_sender();
+    let (Some(from), Some(to)) = (mesh.core_of(from), mesh.core_of(to)) else { return };
+    // If this core gave the slots away, no barrier is needed: its commands follow the table through the same queue.
+    if !env.process().has_ingress() || from == env.index() {
+        return;
     }
+    let (origin, id) = (env.index(), migration.barrier.begin(slots));
+    mesh.send_in_order(from, || Message::MoveBarrier { origin, id, to });
+}
+
+/// Forwards a barrier to the new owner `to`, or returns it to the core `origin` that waits for it.
+pub fn forward_barrier(host: &mut impl BarrierHost, origin: u16, id: u64, to: u16) {
+    let BarrierSender { env, mesh, .. } = host.barrier_sender();
+    if to != env.index() {
+        mesh.send_in_order(to, || Message::MoveBarrier { origin, id, to });
+    } else if origin != env.index() {
+        mesh.send(origin, || Message::MoveBarrierReturned(id));
+    } else {
+        barrier_returned(host, id);
+    }
+}
+
+/// All earlier commands have arrived: resumes the held ones.
+pub fn barrier_returned(host: &mut impl BarrierHost, id: u64) {
+    host.barrier_sender().migration.barrier.end(id);
+    host.resume_paused();
 }

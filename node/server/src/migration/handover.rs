@@ -5,29 +5,34 @@
 //! reads the message. No command finds a key on both cores, or on neither:
 //!
 //! - Commands of ingress clients that are still on their way to this core are forwarded after the table
-//!   (`Core::forward_frame`). Later commands wait until these have arrived (`migration::barrier`).
+//!   (`ingress`). Later commands wait until these have arrived (`barrier`).
 //! - Ingress clients that are blocked on a key of the slot move with it and stay blocked there. Clients of this core's
 //!   own port get MOVED, as after any migration.
 //! - For WATCH, all keys of the slot count as changed.
 
-use base::{NodeId, Slot};
-use cluster::SlotSet;
+use base::{NodeId, Random, Slot};
+use cluster::{Cluster, SlotSet};
 use commands::Error;
 use runtime::allocator;
+use store::{DbIndex, SlotTable};
 
-use crate::blocking::Blocked;
-use crate::cluster_node::nodes_file_state::HeldMessage;
-use crate::core::Core;
+use crate::blocking::{self, Blocked, Unblock};
+use crate::cluster_node::ClusterEvents;
+use crate::cluster_node::nodes_file::HasNodesWriter;
+use crate::coordinator::{Coordinate, HasCoordinator};
+use crate::keyspace::{self, ChangeKeys, Data};
 use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
-use crate::migration::log::{Direction, MigrationJob};
+use crate::mesh::{HasMesh, Mesh};
+use crate::migration::Migration;
+use crate::migration::atomic::{ExportHost, MANUAL_MIGRATION, begin_export};
+use crate::migration::log::{Direction, MigrationJob, random_name};
+use crate::process::env::Env;
 use crate::process::session::SessionId;
-use store::DbIndex;
-use store::SlotTable;
+use crate::propagation::Propagate;
+use crate::storage::Saves;
 
 const IN_TRANSACTION: Error = Error::new("ERR a slot cannot change hands inside a transaction or a script");
-
-const KEYS_LEAVING: Error = Error::new("ERR Slots are being manually migrated");
 
 const RECORDED: Error = Error::new(
     "ERR slots of a node with replicas or an append-only file cannot change hands inside the process yet",
@@ -41,199 +46,255 @@ const MEASURED_KEYS: usize = 16 * 1024;
 /// Slots with everything that belongs to them, sent from one core to another.
 pub struct Handover {
     /// The migration's ID, the same in the logs of both cores.
-    pub name: NodeId,
+    name: NodeId,
     /// The sender's current epoch; the receiver claims the slots with a newer one. The sender's own claims wait for
     /// fsync and may arrive after the slots, and must not win against the receiver's claim.
-    pub epoch: u64,
-    pub slots: Vec<Slot>,
+    epoch: u64,
+    slots: Vec<Slot>,
     /// Their tables that have keys.
-    pub tables: Vec<(DbIndex, Slot, SlotTable)>,
+    tables: Vec<(DbIndex, Slot, SlotTable)>,
     /// Ingress clients that are blocked on a key of these slots.
-    pub blocked: Vec<(SessionId, Blocked)>,
+    blocked: Vec<(SessionId, Blocked)>,
     /// The receiver could not take the slots and sends them back.
-    pub returned: bool,
+    returned: bool,
     /// Approximate memory of all of this.
-    pub bytes: isize,
+    bytes: isize,
 }
 
 impl Handover {
-    pub fn into_message(self: Box<Self>) -> SizedMessage {
+    fn into_message(self: Box<Self>) -> SizedMessage {
         let bytes = self.bytes;
         SizedMessage::with_size(Message::Handover(self), bytes)
     }
 }
 
-impl Core {
-    /// Moves `slots` to the node `target`. A sibling gets the tables, unless this core has replicas or an append-only
-    /// file. In all other cases the keys are sent over a connection.
-    ///
-    /// # Errors
-    /// The slots cannot be moved now. Nothing has changed.
-    pub fn move_slots(&mut self, slots: SlotSet, target: NodeId) -> Result<(), Error> {
-        let sibling = self.mesh.node_ids.iter().position(|id| *id == target);
-        // A unit counts on its slots staying until it ends, which they do while a copy is made.
-        let in_unit = self.coordinator.is_open || self.coordinator.is_held;
-        match sibling.filter(|_| !self.data.effects.recording && !in_unit) {
-            Some(core) => self.hand_over(&slots.iter().collect::<Vec<Slot>>(), core as u16),
-            None => self.copy_slots(slots, target),
-        }
+view! {
+    /// The side of a handover that gives the slots.
+    pub struct SlotGiver<'a> {
+        env: &'a Env,
+        random: &'a mut Random,
+        mesh: &'a mut Mesh,
+        cluster: &'a mut Cluster,
+        data: &'a Data,
+        migration: &'a mut Migration,
     }
+    pub trait HasSlotGiver { fn slot_giver(&mut self); }
+}
 
-    fn copy_slots(&mut self, slots: SlotSet, target: NodeId) -> Result<(), Error> {
-        self.check_staying()?;
-        let mut claimed = self.env.process().dumps.claimed();
-        *claimed = claimed.iter().filter(|slot| !slots.contains(*slot)).collect();
-        drop(claimed);
-        self.begin_export(slots, target);
-        Ok(())
+view! {
+    /// The side of a handover that takes the slots.
+    pub struct SlotTaker<'a> {
+        env: &'a Env,
+        mesh: &'a mut Mesh,
+        cluster: &'a mut Cluster,
+        data: &'a mut Data,
+        saves: &'a mut Saves,
+        migration: &'a mut Migration,
     }
+    pub trait HasSlotTaker { fn slot_taker(&mut self); }
+}
 
-    /// No move begins during a shutdown: its keys would be in neither core's final snapshot.
-    fn check_staying(&self) -> Result<(), Error> {
-        if self.is_shutting_down() { Err(SHUTTING_DOWN) } else { Ok(()) }
+/// What it takes to give the tables of slots to a sibling, with the clients that are blocked on their keys.
+pub trait GiveSlots: HasSlotGiver + ChangeKeys + Propagate + Unblock + ClusterEvents {
+    /// Whether the process is shutting down. No move begins then: its keys would be in neither core's final snapshot.
+    fn shutdown_forbids_moves(&self) -> bool;
+}
+
+/// What it takes to give and take slots, and to copy them where their tables cannot move.
+pub trait HandoverHost:
+    GiveSlots + ExportHost + HasSlotTaker + HasMesh + HasNodesWriter + HasCoordinator
+{
+    /// If the blocked command of `session`, which came with a slot, is a large RESTORE: has its payload decoded.
+    fn offload_moved_restore(&self, session: SessionId);
+}
+
+/// Moves `slots` to the node `target`. A sibling gets the tables, unless this core has replicas or an append-only
+/// file. In all other cases the keys are sent over a connection.
+///
+/// # Errors
+/// The slots cannot be moved now. Nothing has changed.
+pub fn move_slots(host: &mut impl HandoverHost, slots: SlotSet, target: NodeId) -> Result<(), Error> {
+    // A cross-core transaction counts on its slots staying until it ends, which they do while a copy is made.
+    let must_copy = host.data().is_recording() || host.coordinator().in_transaction();
+    match host.mesh().core_of(target).filter(|_| !must_copy) {
+        Some(core) => hand_over(host, &slots.iter().collect::<Vec<Slot>>(), core),
+        None => copy_slots(host, slots, target),
     }
+}
 
-    /// Moves the tables of `slots` to the sibling `to`.
-    ///
-    /// # Errors
-    /// The slots cannot be moved now. Nothing has changed.
-    #[deprecated = "migration: use migration::hand_over(host: impl HandoverHost, ..)"]
-    pub fn hand_over(&mut self, slots: &[Slot], to: u16) -> Result<(), Error> {
-        self.check_staying()?;
-        if self.in_batch() {
-            return Err(IN_TRANSACTION);
+fn copy_slots(host: &mut (impl GiveSlots + ExportHost), slots: SlotSet, target: NodeId) -> Result<(), Error> {
+    if host.shutdown_forbids_moves() {
+        return Err(SHUTTING_DOWN);
+    }
+    host.env().process().dumps().release_claim(slots.iter());
+    begin_export(host, slots, target);
+    Ok(())
+}
+
+/// Moves the tables of `slots` to the sibling `to`.
+///
+/// # Errors
+/// The slots cannot be moved now. Nothing has changed.
+pub fn hand_over(host: &mut impl GiveSlots, slots: &[Slot], to: u16) -> Result<(), Error> {
+    if host.shutdown_forbids_moves() {
+        return Err(SHUTTING_DOWN);
+    }
+    if host.in_batch() {
+        return Err(IN_TRANSACTION);
+    }
+    let leaving: SlotSet = slots.iter().copied().collect();
+    host.slot_giver().check(slots, to)?;
+    let name = host.slot_giver().begin(&leaving, to);
+    let blocked = host.blocked().in_slots(|slot| leaving.contains(slot)).into_iter();
+    let waits: Vec<_> = blocked
+        .filter_map(|(session, _)| Some((session, blocking::take_ingress_wait(host, session)?)))
+        .collect();
+    let tables = keyspace::remove_slots(host, &leaving);
+    host.slot_giver().send(name, &leaving, tables, &waits, to);
+    let SlotGiver { env, mesh, cluster, .. } = host.slot_giver();
+    cluster.give_slots(slots, mesh.node_id(to), env.bus_now()).map_err(refusal)?;
+    host.cluster_changed();
+    Ok(())
+}
+
+fn refusal(error: cluster::CommandError) -> Error {
+    Error::text(error.to_string())
+}
+
+impl SlotGiver<'_> {
+    /// Fails if the keys of `slots` or the state of the cluster rule out a handover to the sibling `to`.
+    fn check(&self, slots: &[Slot], to: u16) -> Result<(), Error> {
+        if slots
+            .iter()
+            .any(|slot| self.migration.holds_writes_in(*slot) || self.migration.is_exporting(*slot))
+        {
+            return Err(MANUAL_MIGRATION);
         }
-        if slots.iter().any(|slot| {
-            self.migration.migrate.migrating_keys.holds_slot(*slot)
-                || self.migration.exports.holds_slot(*slot)
-        }) {
-            return Err(KEYS_LEAVING);
-        }
-        if self.data.effects.recording {
+        if self.data.is_recording() {
             return Err(RECORDED);
         }
-        let (from, target) = (self.cluster.my_id(), self.mesh.node_ids[usize::from(to)]);
-        let refused = |e: cluster::CommandError| Error::text(e.to_string());
-        self.cluster.check_handover(slots, target).map_err(refused)?;
-        let name = self.random_name();
-        let job = MigrationJob::new(name, Direction::Export, slots, from, target, self.env.now_ms() / 1000);
-        self.migration.log.begin(
-            job,
-            "failover-granted",
-            self.env.config().cluster.slot_migration_log_max_len,
-        );
-        self.send_slots(name, slots, to);
-        let now = self.env.bus_now();
-        self.cluster.give_slots(slots, target, now).map_err(refused)?;
-        self.cluster_changed();
-        Ok(())
+        self.cluster.check_handover(slots, self.mesh.node_id(to)).map_err(refusal)
     }
 
-    /// Removes slots and their blocked ingress clients from this core and sends them to the sibling `to`.
-    fn send_slots(&mut self, name: NodeId, slots: &[Slot], to: u16) {
-        let leaving: SlotSet = slots.iter().copied().collect();
-        let blocked = self.blocked.in_slots(|slot| leaving.contains(slot)).into_iter();
-        let waits: Vec<_> =
-            blocked.filter_map(|(session, _)| Some((session, self.take_ingress_wait(session)?))).collect();
-        let tables = self.remove_slots(&leaving);
+    /// Adds the handover to the log, and returns its name.
+    fn begin(&mut self, slots: &SlotSet, to: u16) -> NodeId {
+        let name = random_name(self.random);
+        let job =
+            MigrationJob::new(name, Direction::Export, slots, self.cluster.my_id(), self.mesh.node_id(to));
+        self.migration.log.begin(self.env, job, "failover-granted");
+        name
+    }
+
+    /// Sends the tables and the blocked clients that were removed from this core to the sibling `to`.
+    fn send(
+        &mut self,
+        name: NodeId,
+        slots: &SlotSet,
+        tables: Vec<(DbIndex, Slot, SlotTable)>,
+        waits: &[(SessionId, Blocked)],
+        to: u16,
+    ) {
         let count: usize = tables.iter().map(|(_, _, table)| table.len()).sum();
-        let samples = |table: &store::SlotTable| (table.len() * MEASURED_KEYS).div_ceil(count);
+        let samples = |table: &SlotTable| (table.len() * MEASURED_KEYS).div_ceil(count);
         let keys: usize = tables.iter().map(|(_, _, table)| table.memory_usage(samples(table))).sum();
         let moved = allocator::bytes_of(&tables) + keys as isize;
         let epoch = self.cluster.current_epoch();
-        let (mut handover, made) = allocator::measure_allocation(|| {
-            let waits = waits.iter().map(|(session, wait)| (*session, wait.copied())).collect();
-            Box::new(Handover {
-                name,
-                epoch,
-                slots: leaving.iter().collect(),
-                tables,
-                blocked: waits,
-                returned: false,
-                bytes: 0,
-            })
+        let (mut handover, allocated) = allocator::measure_allocation(|| {
+            let blocked = waits.iter().map(|(session, wait)| (*session, wait.copied())).collect();
+            let slots = slots.iter().collect();
+            Box::new(Handover { name, epoch, slots, tables, blocked, returned: false, bytes: 0 })
         });
-        handover.bytes = moved + made;
+        handover.bytes = moved + allocated;
         self.mesh.send(to, handover.into_message());
     }
+}
 
-    /// Takes over slots from the sibling `from`, or takes back slots that it refused. Refuses them if this core is a
-    /// replica, has replicas or has an append-only file.
-    #[deprecated = "migration: use migration::take_handover(host: impl HandoverHost, ..)"]
-    pub fn take_handover(&mut self, from: u16, mut handover: Box<Handover>) {
-        if !handover.returned && (!self.cluster.myself().is_master() || self.data.effects.recording) {
-            handover.returned = true;
-            return self.mesh.send(from, handover.into_message());
+/// The sibling serves the slots, and its claim is on disk.
+pub fn handover_taken(host: &mut (impl HasSlotGiver + ClusterEvents), name: NodeId) {
+    let SlotGiver { env, cluster, .. } = host.slot_giver();
+    cluster.slots_were_taken(env.bus_now());
+    host.cluster_changed();
+    let SlotGiver { env, migration, .. } = host.slot_giver();
+    migration.log.end(env, name, "success", "");
+}
+
+/// Takes over slots from the sibling `from`, or takes back slots that it refused. Refuses them if this core is a
+/// replica, has replicas or has an append-only file.
+pub fn take_handover(host: &mut impl HandoverHost, from: u16, handover: Box<Handover>) {
+    let Some(handover) = host.slot_taker().accept_or_return(from, handover) else { return };
+    let Handover { name, epoch, slots: numbers, tables, blocked, returned, .. } = *handover;
+    let slots: SlotSet = numbers.iter().copied().collect();
+    keyspace::delete_slots(host, &slots);
+    host.slot_taker().put_tables(tables);
+    for (session, wait) in blocked {
+        host.blocked_mut().add(session, wait);
+        blocking::confirm_wait(host, session);
+        host.offload_moved_restore(session);
+    }
+    host.update_event_recording();
+    let SlotTaker { env, mesh, cluster, .. } = host.slot_taker();
+    let sibling = mesh.node_id(from);
+    cluster.raise_current_epoch(epoch);
+    cluster.take_slots(&numbers, sibling, env.bus_now());
+    host.cluster_changed();
+    let SlotTaker { env, cluster, migration, .. } = host.slot_taker();
+    if !returned {
+        let job = MigrationJob::new(name, Direction::Import, &slots, sibling, cluster.my_id());
+        migration.log.begin(env, job, "success");
+        host.nodes_writer().send_when_saved(from, || Message::HandoverTaken(name));
+    } else if cluster.check_handover(&numbers, sibling).is_ok() {
+        migration.log.end(
+            env,
+            name,
+            "cancelled",
+            "Target node records its writes: the slots are copied instead",
+        );
+        if let Err(error) = copy_slots(host, slots, sibling) {
+            let SlotTaker { env, migration, .. } = host.slot_taker();
+            migration.log.end(env, name, "failed", error.as_str());
         }
-        let Handover { name, epoch, slots: numbers, tables, blocked: waits, returned, .. } = *handover;
-        self.delete_slots(&numbers.iter().copied().collect());
+    } else {
+        migration.log.end(env, name, "failed", "Target node is not a master that can take slots");
+    }
+}
+
+impl SlotTaker<'_> {
+    /// Sends the slots back if this core cannot take them. Its own slots it always takes back.
+    fn accept_or_return(&mut self, from: u16, mut handover: Box<Handover>) -> Option<Box<Handover>> {
+        if handover.returned || self.cluster.myself().is_master() && !self.data.is_recording() {
+            return Some(handover);
+        }
+        handover.returned = true;
+        self.mesh.send(from, handover.into_message());
+        None
+    }
+
+    /// Adds the tables to the keys of this core, and counts them as changes that must be saved.
+    fn put_tables(&mut self, tables: Vec<(DbIndex, Slot, SlotTable)>) {
         if !tables.is_empty() {
-            self.schedule_save_of_slots();
+            self.saves.schedule_for_new_slots(self.env.config());
         }
         // That a slot is empty must be saved, too: the file of its old owner may have keys of it.
-        self.data.dirty += 1;
+        self.data.add_dirty(1);
         for (db, slot, table) in tables {
-            self.data.dirty += table.len() as u64;
-            self.in_database(db, |core| core.data.keys.put_slot(slot, table));
+            self.data.add_dirty(table.len() as u64);
+            let selected = self.data.select(db);
+            self.data.keys_mut().put_slot(slot, table);
+            self.data.select(selected);
         }
-        for (session, wait) in waits {
-            self.blocked.add(session, wait);
-            self.confirm_wait(session);
-            self.offload_restore(session);
-        }
-        self.update_event_recording();
-        let (source, now) = (self.mesh.node_ids[usize::from(from)], self.env.bus_now());
-        self.cluster.raise_current_epoch(epoch);
-        self.cluster.take_slots(&numbers, source, now);
-        self.cluster_changed();
-        if returned && self.cluster.check_handover(&numbers, source).is_ok() {
-            let reason = "Target node records its writes: the slots are copied instead";
-            self.migration.log.end(name, "cancelled", reason, self.env.now_ms() / 1000);
-            if let Err(e) = self.copy_slots(numbers.into_iter().collect(), source) {
-                self.migration.log.end(name, "failed", e.as_str(), self.env.now_ms() / 1000);
-            }
-            return;
-        }
-        if returned {
-            let reason = "Target node is not a master that can take slots";
-            return self.migration.log.end(name, "failed", reason, self.env.now_ms() / 1000);
-        }
-        let me = self.cluster.my_id();
-        let job = MigrationJob::new(name, Direction::Import, &numbers, source, me, self.env.now_ms() / 1000);
-        self.migration.log.begin(job, "success", self.env.config().cluster.slot_migration_log_max_len);
-        self.send_when_saved(HeldMessage::Message(from, SizedMessage::new(|| Message::HandoverTaken(name))));
     }
+}
 
-    /// Takes over the slots that have arrived, without handling the messages before them.
-    #[deprecated = "migration: use migration::take_arrived_slots(host: impl HandoverHost, ..)"]
-    pub fn take_arrived_slots(&mut self) {
-        while let Some((from, handover)) = self.mesh.next_handover() {
-            self.take_handover(from, handover);
-        }
+/// Takes over the slots that have arrived, without handling the messages before them.
+pub fn take_arrived_slots(host: &mut impl HandoverHost) {
+    while let Some((from, handover)) = host.mesh_mut().next_handover() {
+        take_handover(host, from, handover);
     }
+}
 
-    /// Within a unit: holds `cores` and completes the handovers between them, so that every key is on a core.
-    #[deprecated = "migration: use migration::collect_moving_slots(host: impl HandoverHost + Coordinate, ..)"]
-    pub fn collect_moving_slots(&mut self, cores: &[u16]) {
-        self.on_cores(cores, |core| core.mesh.send_early());
-        self.on_cores(cores, Core::take_arrived_slots);
-    }
-
-    /// The sibling serves the slots, and its claim is on disk.
-    #[deprecated = "migration: use migration::handover_taken(host: impl HandoverHost, ..)"]
-    pub fn handover_taken(&mut self, name: NodeId) {
-        let now = self.env.bus_now();
-        self.cluster.slots_were_taken(now);
-        self.cluster_changed();
-        self.migration.log.end(name, "success", "", self.env.now_ms() / 1000);
-    }
-
-    /// A random ID for a migration.
-    pub fn random_name(&mut self) -> NodeId {
-        let mut bytes = [0; 20];
-        bytes.chunks_mut(8).for_each(|chunk| {
-            chunk.copy_from_slice(&self.random.next_u64().to_ne_bytes()[..chunk.len()]);
-        });
-        NodeId::from_random(bytes)
-    }
+/// Within a cross-core transaction: holds `cores` and completes the handovers between them, so that every key is on a
+/// core.
+pub fn collect_moving_slots(host: &mut (impl HandoverHost + Coordinate), cores: &[u16]) {
+    host.on_cores(cores, |host| host.mesh_mut().send_early());
+    host.on_cores(cores, take_arrived_slots);
 }

@@ -2,8 +2,10 @@
 
 use std::collections::VecDeque;
 
-use base::{NodeId, Slot};
+use base::{NodeId, Random, Slot};
 use cluster::SlotSet;
+
+use crate::process::env::Env;
 
 /// The state of an import that this node has asked for, until the source begins.
 pub const REQUESTED: &str = "connecting";
@@ -17,51 +19,45 @@ pub enum Direction {
     Export,
 }
 
+/// One slot migration, running or ended.
 #[derive(Debug, Clone)]
 pub struct MigrationJob {
     /// Its ID, the same on both nodes.
-    pub name: NodeId,
-    pub direction: Direction,
-    pub ranges: Vec<(Slot, Slot)>,
-    pub source: NodeId,
-    pub target: NodeId,
+    pub(super) name: NodeId,
+    pub(super) direction: Direction,
+    pub(super) ranges: Vec<(Slot, Slot)>,
+    pub(super) source: NodeId,
+    pub(super) target: NodeId,
     /// Start time, unix seconds.
-    pub created_s: u64,
+    pub(super) created_s: u64,
     /// Time of the last change of `state`, unix seconds.
-    pub updated_s: u64,
-    /// Time of the last message from the other node, unix seconds.
-    pub acked_s: u64,
+    pub(super) updated_s: u64,
     /// The state, as Valkey names it.
-    pub state: &'static str,
+    pub(super) state: &'static str,
     /// Why it failed; empty if it did not.
-    pub message: String,
+    pub(super) message: String,
+}
+
+/// A random name for a migration.
+pub fn random_name(random: &mut Random) -> NodeId {
+    let mut bytes = [0; 20];
+    bytes.chunks_mut(8).for_each(|chunk| {
+        chunk.copy_from_slice(&random.next_u64().to_ne_bytes()[..chunk.len()]);
+    });
+    NodeId::from_random(bytes)
 }
 
 impl MigrationJob {
-    /// A migration that starts at `now_s`, without a state.
+    /// A migration that gets its state and its times from [`MigrationLog::begin`].
     pub fn new(
         name: NodeId,
         direction: Direction,
-        slots: &[Slot],
+        slots: &SlotSet,
         source: NodeId,
         target: NodeId,
-        now_s: u64,
     ) -> MigrationJob {
-        let set: SlotSet = slots.iter().copied().collect();
-        let (created_s, updated_s, acked_s) = (now_s, now_s, now_s);
-        let (ranges, state, message) = (set.ranges(), "", String::new());
-        MigrationJob {
-            name,
-            direction,
-            ranges,
-            source,
-            target,
-            created_s,
-            updated_s,
-            acked_s,
-            state,
-            message,
-        }
+        let (ranges, state, message) = (slots.ranges(), "", String::new());
+        MigrationJob { name, direction, ranges, source, target, created_s: 0, updated_s: 0, state, message }
     }
 
     pub fn has_ended(&self) -> bool {
@@ -74,10 +70,11 @@ impl MigrationJob {
 pub struct MigrationLog(VecDeque<MigrationJob>);
 
 impl MigrationLog {
-    /// Adds a migration and drops the oldest ended ones, so that at most `keep` ended ones remain.
-    pub fn begin(&mut self, job: MigrationJob, state: &'static str, keep: u64) {
+    /// Adds a migration that starts now. Of the ended ones, the newest `cluster-slot-migration-log-max-len` remain.
+    pub fn begin(&mut self, env: &Env, job: MigrationJob, state: &'static str) {
+        let (now_s, keep) = (env.now_ms() / 1000, env.config().cluster.slot_migration_log_max_len);
         self.0.retain(|request| request.name != job.name || request.state != REQUESTED);
-        self.0.push_front(MigrationJob { state, ..job });
+        self.0.push_front(MigrationJob { state, created_s: now_s, updated_s: now_s, ..job });
         let mut ended = 0;
         self.0.retain(|job| {
             ended += u64::from(job.has_ended());
@@ -94,18 +91,21 @@ impl MigrationLog {
     }
 
     /// Sets the state of a running migration.
-    pub fn set_state(&mut self, name: NodeId, state: &'static str, now_s: u64) {
-        if let Some(job) = self.0.iter_mut().find(|job| job.name == name) {
-            (job.state, job.updated_s, job.acked_s) = (state, now_s, now_s);
-        }
+    pub fn set_state(&mut self, env: &Env, name: NodeId, state: &'static str) {
+        self.update(env, name, state);
     }
 
     /// Sets the final state of a migration, and why it failed.
-    pub fn end(&mut self, name: NodeId, state: &'static str, message: &str, now_s: u64) {
-        if let Some(job) = self.0.iter_mut().find(|job| job.name == name) {
-            (job.state, job.updated_s, job.acked_s) = (state, now_s, now_s);
+    pub fn end(&mut self, env: &Env, name: NodeId, state: &'static str, message: &str) {
+        if let Some(job) = self.update(env, name, state) {
             job.message = message.to_owned();
         }
+    }
+
+    fn update(&mut self, env: &Env, name: NodeId, state: &'static str) -> Option<&mut MigrationJob> {
+        let job = self.0.iter_mut().find(|job| job.name == name)?;
+        (job.state, job.updated_s) = (state, env.now_ms() / 1000);
+        Some(job)
     }
 
     /// All migrations, newest first.
@@ -113,6 +113,3 @@ impl MigrationLog {
         self.0.iter()
     }
 }
-
-#[deprecated = "migration: use has_granted_export(), running_imports()"]
-pub type Migration = MigrationJob;

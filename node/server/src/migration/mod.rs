@@ -1,14 +1,29 @@
-//! Moving slots and keys to other cores and other nodes.
+//! Moves keys and slots to other cores and other nodes.
+//!
+//! There are three ways to move them, each with a host of its own:
+//!
+//! - `migrate`: MIGRATE sends single keys to another server.
+//! - `atomic`: CLUSTER MIGRATESLOTS copies whole slots to another node, which then claims them.
+//! - `handover`: between two cores of a process, the tables of the slots move as they are. `barrier` keeps the commands
+//!   of ingress clients in order meanwhile, and `balance` begins such moves when the load of the cores differs.
+//!
+//! `log` remembers slot migrations, `wire` talks to the other server, `handlers` has the commands, and `info` the INFO
+//! field.
+//!
+//! The rest of the server asks [`Migration`] whether a key or a slot is on its way, and reports changed keys to it.
+//! This subject borrows the keys, the cluster state and the mesh. It calls upwards only to run the commands of an
+//! import and to learn of a shutdown, besides resuming commands and blocked clients that have waited for it.
 
 pub mod atomic;
 pub mod balance;
-pub mod barrier;
+mod barrier;
 pub mod handlers;
-pub mod handover;
+mod handover;
 pub mod info;
-pub mod log;
+mod log;
 pub mod migrate;
 mod shims;
+mod wire;
 
 use base::{NodeId, Slot};
 use bytes::Bytes;
@@ -16,12 +31,19 @@ use commands::Args;
 use commands::table::{Command, CommandRef, Flags};
 use store::DbIndex;
 
-pub use self::balance::plan::CoreLoad;
-pub use self::handover::Handover;
+pub use self::atomic::{
+    AbortHost, ExportHost, ImportFileHost, ImportHost, RequestHost, SyncSlotsHost, cancel_migration,
+    fail_hopeless_imports, fail_import, fail_import_of, fail_slot_migrations, run_import,
+};
+pub use self::balance::{CoreLoad, balance_slots};
+pub use self::barrier::{BarrierHost, barrier_returned, forward_barrier, slots_moved};
+pub use self::handover::{
+    GiveSlots, Handover, HandoverHost, collect_moving_slots, hand_over, handover_taken, take_arrived_slots,
+    take_handover,
+};
+pub use self::migrate::{HasStepDetector, MigrateHost, TransferHost, note_listed_keys};
 pub use self::shims::*;
-
-use crate::migration::atomic::exports::Exports;
-use crate::migration::atomic::imports::Imports;
+use crate::migration::atomic::{Exports, Imports};
 use crate::migration::balance::Balance;
 use crate::migration::barrier::SlotMoveBarrier;
 use crate::migration::log::{Direction, MigrationLog};

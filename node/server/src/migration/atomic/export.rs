@@ -2,25 +2,36 @@
 //! slots.
 
 use std::cell::{Cell, RefCell};
-use std::io;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use base::{NodeId, Slot};
+use base::{NodeId, Random, Slot, key_slot};
 use bytes::Bytes;
-use cluster::{Owner, SlotSet};
+use cluster::{Cluster, Owner, SlotSet};
+use rdb::dump::Payload;
+use rdb::format::Family;
 use resp::IntegerText;
 use runtime::executor;
-use runtime::log::warning;
+use runtime::log::{notice, warning};
 use store::DbIndex;
 
-use crate::core::Core;
-use crate::migration::atomic::exports::MigrationError;
-use crate::migration::atomic::link::Link;
-use crate::migration::migrate::transfer::{command_buffers, dump_locked};
-use crate::process::settings;
-use crate::scheduler::BACKGROUND_SLICE;
-use crate::tls::channel::Channel;
+use crate::client::pause::Resume;
+use crate::cluster_node::{ClusterEvents, HasCluster};
+use crate::command::Execute;
+use crate::eviction::{self, EvictionHost};
+use crate::keyspace::{Data, HasData};
+use crate::mesh::Mesh;
+use crate::migration::atomic::exports::{MigrationError, final_state};
+use crate::migration::atomic::link::{Link, connect_to};
+use crate::migration::atomic::role_forbids_migration;
+use crate::migration::log::{Direction, MigrationJob, random_name};
+use crate::migration::wire::{Dumped, command_buffers, dump_slice};
+use crate::migration::{HasMigration, Migration};
+use crate::process::env::Env;
+use crate::scheduler::tasks::Spawn;
+use crate::scheduler::{BACKGROUND_SLICE, HasScheduler};
+use crate::scripts::spawn_between_scripts;
+use crate::tls::HasTls;
 
 /// Minimum number of keys to collect from a slot before they are sent.
 const BATCH_KEYS: usize = 256;
@@ -40,24 +51,127 @@ const OWNER_POLL: Duration = Duration::from_micros(200);
 /// How often to check whether the keys that have left are freed.
 const FREED_POLL: Duration = Duration::from_millis(10);
 
-/// Moves `slots` to `target` and completes the export `name`.
-pub async fn run(core: Rc<RefCell<Core>>, name: NodeId, slots: Vec<Slot>, target: NodeId) {
-    let task = Task {
-        core: core.clone(),
-        name,
-        slots,
-        target,
-        slice: Cell::new(Instant::now()),
-        selected: Cell::new(0),
-        doubled_bytes: Cell::new(0),
-    };
-    let outcome = task.run().await;
-    core.borrow_mut().end_export(task.name, &task.slots, outcome);
-    task.await_freeing().await;
+view! {
+    /// The steps of an export that do not wait.
+    pub struct Exporter<'a> {
+        env: &'a Env,
+        random: &'a mut Random,
+        mesh: &'a Mesh,
+        cluster: &'a mut Cluster,
+        data: &'a Data,
+        migration: &'a mut Migration,
+    }
+    pub trait HasExporter { fn exporter(&mut self); }
 }
 
-struct Task {
-    core: Rc<RefCell<Core>>,
+/// What it takes to send slots in a task, to pause and resume their writes, and to tell `maxmemory` about copies.
+pub trait ExportHost:
+    HasExporter
+    + HasMigration
+    + HasCluster
+    + HasTls
+    + HasScheduler
+    + Spawn
+    + EvictionHost
+    + ClusterEvents
+    + Resume
+    + Execute
+{
+}
+
+/// Starts moving `slots` to the node `target`, which is in another process or cannot take over tables.
+pub fn begin_export(host: &mut impl ExportHost, slots: SlotSet, target: NodeId) {
+    let numbers: Vec<Slot> = slots.iter().collect();
+    let name = host.exporter().begin(slots, target);
+    notice!("Slot migration {name} started: exporting {} slots to node {target}.", numbers.len());
+    host.update_event_recording();
+    spawn_between_scripts(host, move |host| async move {
+        let (slice, selected, doubled_bytes) = (Cell::new(Instant::now()), Cell::new(0), Cell::new(0));
+        let task = Task { host, name, slots: numbers, target, slice, selected, doubled_bytes };
+        let outcome = task.run().await;
+        end_export(&mut *task.host.borrow_mut(), name, &task.slots, outcome);
+        task.await_freeing().await;
+    });
+}
+
+/// Removes the export `name`, and resumes the commands that have waited for it.
+fn end_export(host: &mut impl ExportHost, name: NodeId, slots: &[Slot], outcome: Result<(), MigrationError>) {
+    let Exporter { env, cluster, migration, .. } = host.exporter();
+    migration.exports.end(name);
+    cluster.end_grant(slots, env.bus_now());
+    host.cluster_changed();
+    host.update_event_recording();
+    slots.iter().for_each(|slot| host.migration_mut().migrate.migrating_keys.allow_writes(*slot));
+    host.resume_paused();
+    let (state, message) = final_state(outcome);
+    match message.as_str() {
+        "" => notice!("Slot migration {name} finished. State: {state}"),
+        why => warning!("Slot migration {name} finished. State: {state}, Message: {why}"),
+    }
+    let Exporter { env, migration, .. } = host.exporter();
+    migration.log.end(env, name, state, &message);
+    host.serve_blocked();
+}
+
+/// The next keys of a slot.
+#[derive(Default)]
+struct Batch {
+    keys: Vec<(DbIndex, Bytes)>,
+    /// The memory that the process holds twice once they are sent. It is 0 unless the target is a sibling.
+    doubled_bytes: u64,
+    /// Where the scan continues; 0 at the end of the slot.
+    cursor: u64,
+}
+
+impl Exporter<'_> {
+    /// Adds an export of `slots`, and returns its name.
+    fn begin(&mut self, slots: SlotSet, target: NodeId) -> NodeId {
+        let name = random_name(self.random);
+        let job = MigrationJob::new(name, Direction::Export, &slots, self.cluster.my_id(), target);
+        self.migration.log.begin(self.env, job, "connecting");
+        self.migration.exports.begin(name, slots);
+        name
+    }
+
+    /// Records the new state of an export. Fails if it must stop, or if this node is no longer a master that owns all
+    /// its slots.
+    fn enter(&mut self, name: NodeId, state: &'static str) -> Result<(), MigrationError> {
+        self.migration.exports.check(name)?;
+        let Some(slots) = self.migration.exports.slots(name) else { return Err(MigrationError::Cancelled) };
+        if !slots.iter().all(|slot| self.cluster.serves(slot)) {
+            return Err(MigrationError::Failed("Slots are no longer owned by myself".into()));
+        }
+        if let Some(why) = role_forbids_migration(self.cluster) {
+            return Err(MigrationError::Failed(why.into()));
+        }
+        self.migration.log.set_state(self.env, name, state);
+        Ok(())
+    }
+
+    /// Collects the keys of `slot` that follow `cursor`, to be sent to `target`.
+    fn scan(&mut self, db: DbIndex, slot: Slot, cursor: u64, target: NodeId) -> Batch {
+        let to_sibling = self.mesh.core_of(target).is_some();
+        let mut batch = Batch { cursor, ..Batch::default() };
+        loop {
+            let emit = &mut |entry: &store::Entry| {
+                batch.keys.push((db, Bytes::copy_from_slice(entry.key())));
+                if to_sibling {
+                    batch.doubled_bytes += (entry.memory_usage() + TABLE_BYTES_PER_KEY) as u64;
+                }
+            };
+            batch.cursor = self.data.keys().of(db).map_or(0, |keys| keys.scan_slot(slot, batch.cursor, emit));
+            if batch.cursor == 0 || batch.keys.len() >= BATCH_KEYS {
+                break;
+            }
+        }
+        self.migration.exports.doubled_bytes += batch.doubled_bytes;
+        batch
+    }
+}
+
+/// An export that is running.
+struct Task<H> {
+    host: Rc<RefCell<H>>,
     name: NodeId,
     slots: Vec<Slot>,
     target: NodeId,
@@ -69,20 +183,11 @@ struct Task {
     doubled_bytes: Cell<u64>,
 }
 
-impl From<io::Error> for MigrationError {
-    fn from(error: io::Error) -> MigrationError {
-        MigrationError::Failed(match error.kind() {
-            io::ErrorKind::Other => error.to_string(),
-            _ => format!("Connection to target failed: {error}"),
-        })
-    }
-}
-
-impl Task {
+impl<H: ExportHost> Task<H> {
     async fn run(&self) -> Result<(), MigrationError> {
         let mut link = self.connect().await?;
         self.enter("snapshotting")?;
-        let databases = self.core.borrow().data.keys.in_use();
+        let databases = self.host.borrow().data().keys().in_use();
         for db in databases {
             for slot in &self.slots {
                 self.send_slot(&mut link, db, *slot).await?;
@@ -101,13 +206,15 @@ impl Task {
         }
         self.enter("failover-paused")?;
         let limit = {
-            let mut core = self.core.borrow_mut();
-            self.slots.iter().for_each(|slot| core.migration.migrate.migrating_keys.block_writes(*slot));
-            Duration::from_millis(core.env.config().cluster.manual_failover_timeout)
+            let mut host = self.host.borrow_mut();
+            self.slots
+                .iter()
+                .for_each(|slot| host.migration_mut().migrate.migrating_keys.block_writes(*slot));
+            Duration::from_millis(host.env().config().cluster.manual_failover_timeout)
         };
         let give_up = async { Ok(self.grant_slots(&mut link, Instant::now() + limit / 2).await) };
         executor::with_deadline(limit, give_up).await.unwrap_or_else(|_| {
-            warning!("Slot migration {}: the target has not claimed the slots in time", self.name);
+            warning!("Slot migration {} failed: the target did not claim the slots in time.", self.name);
             Err(MigrationError::Failed("Unpaused before migration completed".into()))
         })
     }
@@ -116,7 +223,7 @@ impl Task {
     /// manual failover.
     ///
     /// The slots are granted no later than `latest`. The target takes them soon after that or not at all (see
-    /// `migration::atomic::import`). Otherwise it could take them after the pause, when this node has acknowledged
+    /// `import`). Otherwise it could take them after the pause, when this node has acknowledged
     /// new writes.
     async fn grant_slots(&self, link: &mut Link, latest: Instant) -> Result<(), MigrationError> {
         self.send_keys(link, self.take_dirty()?).await?;
@@ -126,8 +233,8 @@ impl Task {
             return Err(MigrationError::Failed("Target asked for the slots too late".into()));
         }
         self.enter("failover-granted")?;
-        self.core.borrow_mut().cluster.grant_slots(&self.slots, self.target);
-        let shard = self.core.borrow().cluster.my_shard_id();
+        self.host.borrow_mut().cluster_mut().grant_slots(&self.slots, self.target);
+        let shard = self.host.borrow().cluster().my_shard_id();
         // A write that fails may have arrived all the same, so writes stay paused.
         let _ = link.send_word("FAILOVER-GRANTED").await;
         self.wait_for_claim(shard).await;
@@ -136,24 +243,19 @@ impl Task {
 
     /// Checks that the export may continue, and records its new state.
     fn enter(&self, state: &'static str) -> Result<(), MigrationError> {
-        let mut core = self.core.borrow_mut();
-        core.migration.exports.check(self.name)?;
-        core.check_export(self.name)?;
-        let now_s = core.env.now_ms() / 1000;
-        core.migration.log.set_state(self.name, state, now_s);
-        Ok(())
+        self.host.borrow_mut().exporter().enter(self.name, state)
     }
 
     async fn connect(&self) -> Result<Link, MigrationError> {
         let (me, ranges) = {
-            let core = &mut *self.core.borrow_mut();
-            core.migration.exports.check(self.name)?;
+            let host = &mut *self.host.borrow_mut();
+            host.migration_mut().exports.check(self.name)?;
             (
-                core.cluster.my_id(),
-                core.migration.exports.slots(self.name).map(SlotSet::ranges).unwrap_or_default(),
+                host.cluster().my_id(),
+                host.migration().exports.slots(self.name).map(SlotSet::ranges).unwrap_or_default(),
             )
         };
-        let mut link = connect_to(&self.core, self.target).await?;
+        let mut link = connect_to(&self.host, self.target).await?;
         let mut words: Vec<String> =
             ["CLUSTER", "SYNCSLOTS", "ESTABLISH", "SOURCE"].map(str::to_owned).into();
         words.extend([me.to_string(), "NAME".into(), self.name.to_string(), "SLOTSRANGE".into()]);
@@ -166,31 +268,20 @@ impl Task {
 
     async fn send_slot(&self, link: &mut Link, db: DbIndex, slot: Slot) -> Result<(), MigrationError> {
         let mut cursor = 0;
-        if self.core.borrow().data.keys.total_in_slot(slot) == 0 {
+        if self.host.borrow().data().keys().total_in_slot(slot) == 0 {
             return Ok(());
         }
         loop {
-            let (mut keys, mut bytes) = (Vec::new(), 0);
-            {
-                let mut core = self.core.borrow_mut();
-                core.migration.exports.check(self.name)?;
-                let to_sibling = core.mesh.node_ids.contains(&self.target);
-                loop {
-                    let emit = &mut |entry: &store::Entry| {
-                        keys.push((db, Bytes::copy_from_slice(entry.key())));
-                        bytes +=
-                            if to_sibling { (entry.memory_usage() + TABLE_BYTES_PER_KEY) as u64 } else { 0 };
-                    };
-                    cursor = core.data.keys.of(db).map_or(0, |keys| keys.scan_slot(slot, cursor, emit));
-                    if cursor == 0 || keys.len() >= BATCH_KEYS {
-                        break;
-                    }
-                }
-                self.doubled_bytes.set(self.doubled_bytes.get() + bytes);
-                core.migration.exports.doubled_bytes += bytes;
-                core.publish_memory();
-            }
-            self.send_keys(link, keys).await?;
+            let batch = {
+                let host = &mut *self.host.borrow_mut();
+                host.migration_mut().exports.check(self.name)?;
+                let batch = host.exporter().scan(db, slot, cursor, self.target);
+                self.doubled_bytes.set(self.doubled_bytes.get() + batch.doubled_bytes);
+                eviction::publish_memory(host);
+                batch
+            };
+            cursor = batch.cursor;
+            self.send_keys(link, batch.keys).await?;
             if cursor == 0 {
                 return Ok(());
             }
@@ -199,9 +290,9 @@ impl Task {
 
     /// Takes the keys that were written since the last call.
     fn take_dirty(&self) -> Result<Vec<(DbIndex, Bytes)>, MigrationError> {
-        let mut core = self.core.borrow_mut();
-        core.migration.exports.check(self.name)?;
-        Ok(core.migration.exports.take_dirty(self.name).into_iter().collect())
+        let mut host = self.host.borrow_mut();
+        host.migration_mut().exports.check(self.name)?;
+        Ok(host.migration_mut().exports.take_dirty(self.name).into_iter().collect())
     }
 
     /// Sends the present values of keys, and a DEL for each key that does not exist.
@@ -210,7 +301,7 @@ impl Task {
             if self.selected.replace(db) != db {
                 link.send(&[b"SELECT", db.to_string().as_bytes()]).await?;
             }
-            match dump_locked(&self.core, db, &key).await {
+            match dump_locked(&self.host, db, &key).await {
                 Some((expire_ms, payload)) => {
                     let ttl = IntegerText::new(expire_ms.unwrap_or(0) as i64);
                     let head = [&b"RESTORE"[..], &key, ttl.as_bytes()];
@@ -228,7 +319,7 @@ impl Task {
     async fn yield_if_due(&self, link: &mut Link) -> Result<(), MigrationError> {
         if self.slice.get().elapsed() >= BACKGROUND_SLICE {
             link.flush().await?;
-            self.core.borrow_mut().scheduler.serve_clients_next = true;
+            self.host.borrow_mut().scheduler_mut().serve_clients_first();
             executor::yield_now().await;
             self.slice.set(Instant::now());
         }
@@ -237,10 +328,10 @@ impl Task {
 
     /// Counts the keys that were copied to a sibling towards `maxmemory` again, when one of the copies is freed.
     async fn await_freeing(&self) {
-        while self.doubled_bytes.get() > 0 && !self.core.borrow().data.garbage.is_empty() {
+        while self.doubled_bytes.get() > 0 && !self.host.borrow().data().garbage().is_empty() {
             executor::sleep(FREED_POLL).await;
         }
-        self.core.borrow_mut().migration.exports.doubled_bytes -= self.doubled_bytes.get();
+        self.host.borrow_mut().migration_mut().exports.doubled_bytes -= self.doubled_bytes.get();
     }
 
     /// Waits until the slots have left `shard`: the target's claim has arrived over the bus, or that of a node to which
@@ -248,10 +339,10 @@ impl Task {
     async fn wait_for_claim(&self, shard: NodeId) {
         loop {
             {
-                let core = self.core.borrow();
-                let theirs = |slot: &Slot| match core.cluster.owner(*slot) {
-                    Owner::Node(node) => core
-                        .cluster
+                let host = self.host.borrow();
+                let theirs = |slot: &Slot| match host.cluster().owner(*slot) {
+                    Owner::Node(node) => host
+                        .cluster()
                         .node(node)
                         .is_some_and(|node| node.id == self.target || node.shard_id != shard),
                     _ => false,
@@ -265,25 +356,28 @@ impl Task {
     }
 }
 
-/// Connects to another node, with the endpoint, TLS settings and credentials that a replica uses for its master.
-pub async fn connect_to(core: &Rc<RefCell<Core>>, node: NodeId) -> Result<Link, MigrationError> {
-    let (host, port, tls, config) = {
-        let core = core.borrow();
-        let gone = || MigrationError::Failed("Target node is not known any more".into());
-        let node = core.cluster.find_node(node).ok_or_else(gone)?;
-        let tls = core.tls.to_master.clone();
-        // As for replication: what clients are told may be of no use between nodes.
-        (node.address.ip.clone(), node.main_port(tls.is_some()), tls, core.env.config().clone())
-    };
-    let (address, source) = (executor::resolve(&host, port).await?, settings::source_address(&config));
-    let limit = Duration::from_secs(u64::from(config.replication.repl_timeout));
-    let mut link = Link::new(Channel::connect(address, source, limit, tls).await?, limit);
-    let (user, password) = (&config.replication.masteruser, &config.replication.masterauth);
-    if !password.is_empty() {
-        let words = [&b"AUTH"[..], user.as_bytes(), password.as_bytes()];
-        let words: Vec<&[u8]> = words.into_iter().filter(|word| !word.is_empty()).collect();
-        link.send(&words).await?;
-        link.expect_ok().await?;
+/// The expiry time (unix ms) and the present payload of a key; `None` if it does not exist. Writes to the key are held
+/// while a large value is encoded.
+async fn dump_locked(
+    host: &RefCell<impl HasData + HasMigration + Resume>,
+    db: DbIndex,
+    key: &Bytes,
+) -> Option<(Option<u64>, Payload)> {
+    let (slot, held, mut begun) = (key_slot(key), [key.clone()], None);
+    let mut next_slice = || dump_slice(host.borrow().data(), db, slot, key, Family::Valkey, &mut begun);
+    let mut dumped = next_slice();
+    if matches!(dumped, Dumped::Part) {
+        host.borrow_mut().migration_mut().migrate.migrating_keys.add(slot, &held);
+        while matches!(dumped, Dumped::Part) {
+            executor::yield_now().await;
+            dumped = next_slice();
+        }
+        let mut host = host.borrow_mut();
+        host.migration_mut().migrate.migrating_keys.remove(slot, &held);
+        host.resume_paused();
     }
-    Ok(link)
+    match dumped {
+        Dumped::Whole(expire_ms, payload) => Some((expire_ms, payload)),
+        _ => None,
+    }
 }

@@ -5,6 +5,7 @@
 //! their current values.
 
 use std::collections::HashSet;
+use std::io;
 
 use base::{NodeId, Slot, key_slot};
 use bytes::Bytes;
@@ -27,6 +28,24 @@ struct Export {
 pub enum MigrationError {
     Cancelled,
     Failed(String),
+}
+
+impl From<io::Error> for MigrationError {
+    fn from(error: io::Error) -> MigrationError {
+        MigrationError::Failed(match error.kind() {
+            io::ErrorKind::Other => error.to_string(),
+            _ => format!("Connection to target failed: {error}"),
+        })
+    }
+}
+
+/// The final state and the message in the log, for a migration that ends with `outcome`.
+pub fn final_state(outcome: Result<(), MigrationError>) -> (&'static str, String) {
+    match outcome {
+        Ok(()) => ("success", String::new()),
+        Err(MigrationError::Cancelled) => ("cancelled", String::new()),
+        Err(MigrationError::Failed(why)) => ("failed", why),
+    }
 }
 
 /// All exports of a core.

@@ -1,83 +1,94 @@
 //! Saves the keys that another process has sent, before their source is asked to pause.
 //!
 //! The source drops the slots from its files at its next save, and this core may be killed before its own. So the copy
-//! goes into a file of its own, which a start reads like any other that was kept for its slots (`process::dumps`).
+//! goes into a file of its own, which a start reads like any other that was kept for its slots (`storage`).
 
 use std::cell::RefCell;
 use std::path::Path;
-use std::rc::Rc;
 use std::time::Duration;
 
 use cluster::SlotSet;
 use futures_lite::future;
 use runtime::executor;
 
-use crate::core::Core;
+use crate::client::HasClients;
+use crate::cluster_node::HasCluster;
 use crate::keyspace::snapshots::{OnFlush, SnapshotId, SnapshotOptions};
-use crate::migration::atomic::import::send_word;
-use crate::process::dumps::{self, Holding};
+use crate::mesh::HasMesh;
+use crate::migration::HasMigration;
+use crate::migration::atomic::abort::{AbortHost, drop_import};
+use crate::migration::atomic::imports::send_word;
+use crate::process::env::HasEnv;
 use crate::process::session::SessionId;
-use crate::storage::aof::State;
-use crate::storage::rdb::files::write_temporary;
-use crate::storage::rdb::moved_slots::slots_where;
+use crate::scheduler::tasks::Spawn;
+use crate::storage::rdb::dumps::{self, Holding};
+use crate::storage::{self, AofState, HasAof, HasSnapshotter};
 
-/// Time between two keepalives to the source, and between two looks at whether the import has ended.
+/// Time between two keepalives to the source, and between two checks of whether the import has ended.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-impl Core {
-    /// Begins to save the import of `sender`, and has `answer` sent to it afterwards. False if that is not needed: the
-    /// core keeps no snapshots, its log has the keys, or the file of a sibling does.
-    pub fn begin_saving_import(&mut self, sender: SessionId, answer: &'static str) -> bool {
-        let has_only_snapshots =
-            !self.env.config().persistence.save.is_empty() && self.aof.state() != State::On;
-        let import =
-            self.migration.imports.of(sender).filter(|import| !self.mesh.node_ids.contains(&import.source));
-        let Some(import) = import.filter(|_| has_only_snapshots) else { return false };
-        let holding = Holding::whole(self.env.process().dumps.next_stamp(), import.slots.clone());
-        let id = self.begin_snapshot(SnapshotOptions {
-            slots: Some(slots_where(|slot| holding.slots.contains(slot))),
-            aux: vec![(Holding::FIELD, holding.to_text().into_bytes())],
-            functions: Vec::new(),
-            // Whatever cuts it short fails the import.
-            on_flush: OnFlush::Truncate,
-        });
-        let path = self.env.folder().join(dumps::moved_name(&self.rdb_file(), holding.stamp));
-        self.spawn(move |core| async move {
-            let is_saved = future::or(save(&core, id, sender, &path), keep_alive(&core, sender)).await;
-            if is_saved {
-                core.borrow_mut().tell_source(sender, answer);
-            } else {
-                core.borrow_mut().fail_unsaved_import(sender);
-            }
-            remove_unless_claimed(&core, sender, &holding.slots, &path).await;
-        });
-        true
-    }
+/// What it takes to save an import in a task, and to tell its source how that went.
+pub trait ImportFileHost:
+    AbortHost + HasEnv + HasMesh + HasClients + HasCluster + HasAof + HasSnapshotter + Spawn
+{
+}
 
-    fn fail_unsaved_import(&mut self, sender: SessionId) {
-        if let Some(import) = self.migration.imports.take(|import| import.sender == sender) {
-            self.drop_import(&import, "The imported keys cannot be saved");
+/// Begins to save the import of `sender`, and has `response` sent to it afterwards. False if that is not needed: the
+/// core keeps no snapshots, its append-only file has the keys, or the file of a sibling does.
+pub fn begin_saving_import(
+    host: &mut impl ImportFileHost,
+    sender: SessionId,
+    response: &'static str,
+) -> bool {
+    let has_only_snapshots =
+        !host.env().config().persistence.save.is_empty() && host.aof().state() != AofState::On;
+    let import =
+        host.migration().imports.of(sender).filter(|import| host.mesh().core_of(import.source).is_none());
+    let Some(import) = import.filter(|_| has_only_snapshots) else { return false };
+    let holding = Holding::whole(host.env().process().dumps().next_stamp(), import.slots.clone());
+    let id = host.snapshotter().begin(SnapshotOptions {
+        slots: Some(storage::slots_where(|slot| holding.slots.contains(slot))),
+        aux: vec![(Holding::FIELD, holding.to_text().into_bytes())],
+        functions: Vec::new(),
+        // Whatever cuts it short fails the import.
+        on_flush: OnFlush::Truncate,
+    });
+    let path = host.env().folder().join(dumps::moved_name(&storage::rdb_file(host.env()), holding.stamp));
+    host.spawn(move |host| async move {
+        let is_saved = future::or(save(&host, id, sender, &path), keep_alive(&host, sender)).await;
+        if is_saved {
+            tell_source(&mut *host.borrow_mut(), sender, response);
+        } else {
+            fail_unsaved_import(&mut *host.borrow_mut(), sender);
         }
-    }
+        remove_unless_claimed(&host, sender, &holding.slots, &path).await;
+    });
+    true
+}
 
-    fn tell_source(&mut self, sender: SessionId, word: &str) {
-        if self.migration.imports.of(sender).is_some()
-            && let Some(client) = self.clients.table.get(sender.index)
-        {
-            send_word(client, word);
-            self.queue_flush(sender.index);
-        }
+fn fail_unsaved_import(host: &mut impl AbortHost, sender: SessionId) {
+    if let Some(import) = host.migration_mut().imports.take_of(sender) {
+        drop_import(host, &import, "The imported keys cannot be saved");
+    }
+}
+
+fn tell_source(host: &mut (impl HasMigration + HasClients), sender: SessionId, word: &str) {
+    if host.migration().imports.of(sender).is_some()
+        && let Some(client) = host.clients_mut().get_mut(sender.index)
+    {
+        send_word(client, word);
+        host.clients_mut().queue_flush(sender.index);
     }
 }
 
 /// Writes the snapshot `id` to `path`. Returns whether that worked.
-async fn save(core: &Rc<RefCell<Core>>, id: SnapshotId, sender: SessionId, path: &Path) -> bool {
-    let temporary = core.borrow().temporary_path("temp", id, "rdb");
-    let incremental = core.borrow().env.config().persistence.rdb_save_incremental_fsync;
-    let written = write_temporary(core, id, &temporary, incremental).await;
-    core.borrow_mut().end_snapshot(id);
-    let is_whole = written.is_ok() && core.borrow().migration.imports.of(sender).is_some();
-    // On the helper thread, so behind any removal of files that was decided before the import began.
+async fn save(host: &RefCell<impl ImportFileHost>, id: SnapshotId, sender: SessionId, path: &Path) -> bool {
+    let temporary = storage::temporary_path(host.borrow().env(), host.borrow().cluster(), "temp", id, "rdb");
+    let incremental = host.borrow().env().config().persistence.rdb_save_incremental_fsync;
+    let written = storage::write_temporary(host, id, &temporary, incremental).await;
+    host.borrow_mut().snapshotter().end(id);
+    let is_whole = written.is_ok() && host.borrow().migration().imports.of(sender).is_some();
+    // On the helper thread, so after any removal of files that was decided before the import began.
     let is_saved = is_whole && executor::rename(&temporary, path).await.is_ok();
     if !is_saved {
         // The file may not exist.
@@ -87,18 +98,23 @@ async fn save(core: &Rc<RefCell<Core>>, id: SnapshotId, sender: SessionId, path:
 }
 
 /// Keeps the source from giving up on a long save. Never ends.
-async fn keep_alive(core: &RefCell<Core>, sender: SessionId) -> bool {
+async fn keep_alive(host: &RefCell<impl HasMigration + HasClients>, sender: SessionId) -> bool {
     loop {
         executor::sleep(INTERVAL).await;
-        core.borrow_mut().tell_source(sender, "ACK");
+        tell_source(&mut *host.borrow_mut(), sender, "ACK");
     }
 }
 
-async fn remove_unless_claimed(core: &RefCell<Core>, sender: SessionId, slots: &SlotSet, path: &Path) {
-    while core.borrow().migration.imports.of(sender).is_some() {
+async fn remove_unless_claimed(
+    host: &RefCell<impl HasMigration + HasCluster>,
+    sender: SessionId,
+    slots: &SlotSet,
+    path: &Path,
+) {
+    while host.borrow().migration().imports.of(sender).is_some() {
         executor::sleep(INTERVAL).await;
     }
-    if !slots.iter().any(|slot| core.borrow().is_in_process(slot)) {
+    if !slots.iter().any(|slot| storage::is_in_process(host.borrow().cluster(), slot)) {
         // The file may not exist.
         let _ = executor::remove(path).await;
     }

@@ -3,17 +3,65 @@
 use base::{NodeId, Slot};
 use cluster::SlotSet;
 
+use crate::client::connection::Client;
+use crate::keyspace::Data;
 use crate::process::session::SessionId;
 
 /// Slots whose keys another node is sending.
 pub struct Import {
     /// The ID of the migration.
-    pub name: NodeId,
+    pub(super) name: NodeId,
     /// The node that owns the slots.
-    pub source: NodeId,
-    pub slots: SlotSet,
+    pub(super) source: NodeId,
+    pub(super) slots: SlotSet,
     /// The connection of the source.
-    pub sender: SessionId,
+    pub(super) sender: SessionId,
+    pub(super) progress: Progress,
+}
+
+/// The stages of an import.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+enum Stage {
+    /// The source sends a snapshot of the keys.
+    #[default]
+    Snapshot,
+    /// The source sends the changes since the snapshot, and was asked to pause its writes.
+    Changes,
+    /// The source has paused, and was asked for the slots.
+    Requested,
+}
+
+/// How far the source has got.
+#[derive(Default)]
+pub struct Progress {
+    stage: Stage,
+    /// When this stage began, unix ms.
+    since_ms: u64,
+}
+
+impl Progress {
+    /// Whether the source grants the slots with `word`, after it was asked for them.
+    pub fn is_granted_by(&self, word: &str) -> bool {
+        self.stage == Stage::Requested && word == "failover-granted"
+    }
+
+    /// Enters the stage that follows `word` of the source. Returns the new state of the migration, if it has changed,
+    /// and the word to respond with. `None` if `word` does not fit the present stage.
+    pub fn advance(&mut self, word: &str, now_ms: u64) -> Option<(Option<&'static str>, &'static str)> {
+        let (stage, state, response) = match (self.stage, word) {
+            (_, "ack") => return Some((None, "ACK")),
+            (Stage::Snapshot, "snapshot-eof") => (Stage::Changes, "waiting-for-paused", "REQUEST-PAUSE"),
+            (Stage::Changes, "paused") => (Stage::Requested, "failover-requested", "REQUEST-FAILOVER"),
+            _ => return None,
+        };
+        (self.stage, self.since_ms) = (stage, now_ms);
+        Some((Some(state), response))
+    }
+
+    /// How long the present stage has lasted, in ms.
+    pub fn waited_ms(&self, now_ms: u64) -> u64 {
+        now_ms.saturating_sub(self.since_ms)
+    }
 }
 
 /// All imports of a core.
@@ -35,13 +83,34 @@ impl Imports {
         self.0.iter().find(|import| import.sender == sender)
     }
 
+    /// See [`Imports::of`].
+    pub fn of_mut(&mut self, sender: SessionId) -> Option<&mut Import> {
+        self.0.iter_mut().find(|import| import.sender == sender)
+    }
+
+    /// Removes the import that `sender` feeds.
+    pub fn take_of(&mut self, sender: SessionId) -> Option<Import> {
+        self.take(|import| import.sender == sender)
+    }
+
     /// Whether `slot` is being imported.
     pub fn contains(&self, slot: Slot) -> bool {
         self.0.iter().any(|import| import.slots.contains(slot))
+    }
+
+    /// Hides the keys of the slots that are being imported, and no others. Call this after each change of the imports.
+    pub fn hide_keys(&self, data: &mut Data) {
+        data.keys_mut().hide_slots(self.slots());
     }
 
     /// The slots that are being imported.
     pub fn slots(&self) -> impl Iterator<Item = Slot> {
         self.0.iter().flat_map(|import| import.slots.iter())
     }
+}
+
+/// Sends `CLUSTER SYNCSLOTS word`. The source expects commands, not replies.
+pub fn send_word(source: &mut Client, word: &str) {
+    source.reply_mut().array(3);
+    [&b"CLUSTER"[..], b"SYNCSLOTS", word.as_bytes()].iter().for_each(|word| source.reply_mut().bulk(word));
 }

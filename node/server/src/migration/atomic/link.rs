@@ -1,36 +1,40 @@
-//! The source's connection to the target of an atomic slot migration. Both sides send commands.
+//! The connection between the two nodes of an atomic slot migration, as the node that opens it sees it. Both sides send
+//! commands.
 
+use std::cell::RefCell;
 use std::io;
 use std::time::{Duration, Instant};
 
-use resp::{Limits, Parsed, Parser};
 use runtime::executor;
 
+use crate::cluster_node::HasCluster;
+use crate::migration::atomic::exports::MigrationError;
+use crate::migration::wire::{self, ReplyReader, SEND};
+use crate::process::env::HasEnv;
+use crate::process::settings;
+use crate::tls::HasTls;
 use crate::tls::channel::Channel;
-
-/// The output buffer is sent when it reaches this size, and in writes of at most this size, in bytes.
-const SEND: usize = 64 * 1024;
+use base::NodeId;
+use resp::ParsedReply;
+use resp::ReplyHeader;
 
 /// Minimum interval between keepalives.
 const KEEPALIVE: Duration = Duration::from_secs(1);
 
-const READ: usize = 4 * 1024;
-
-const LIMITS: Limits = Limits { bulk_max: 1024 * 1024, authenticated: true };
-
+/// A connection to another node, with the commands that are queued for it.
 pub struct Link {
     stream: Channel,
     limit: Duration,
     out: Vec<u8>,
-    unread: Vec<u8>,
+    input: ReplyReader,
     /// When the last keepalive was sent.
     last_keepalive: Instant,
 }
 
 impl Link {
     /// Wraps a connection. `limit` is the longest wait for any single read or write.
-    pub fn new(stream: Channel, limit: Duration) -> Link {
-        Link { stream, limit, out: Vec::new(), unread: Vec::new(), last_keepalive: Instant::now() }
+    fn new(stream: Channel, limit: Duration) -> Link {
+        Link { stream, limit, out: Vec::new(), input: ReplyReader::default(), last_keepalive: Instant::now() }
     }
 
     /// Queues a command. The queue is sent when it is large enough.
@@ -62,11 +66,7 @@ impl Link {
 
     /// Sends the queue.
     pub async fn flush(&mut self) -> io::Result<()> {
-        for part in self.out.chunks(SEND) {
-            executor::with_deadline(self.limit, self.stream.write_all(part)).await?;
-        }
-        self.out.clear();
-        Ok(())
+        wire::write(&mut self.stream, &mut self.out, self.limit).await
     }
 
     /// Sends the queue and `CLUSTER SYNCSLOTS word`.
@@ -78,7 +78,7 @@ impl Link {
     /// Waits for `CLUSTER SYNCSLOTS word`, ignoring keepalives.
     pub async fn expect_word(&mut self, word: &str) -> io::Result<()> {
         loop {
-            let words = self.read().await?;
+            let words = self.input.read(&mut self.stream, self.limit, words_of).await?;
             match words.get(2).map(String::as_str) {
                 Some(heard) if heard.eq_ignore_ascii_case(word) => return Ok(()),
                 Some(heard) if heard.eq_ignore_ascii_case("ack") => {}
@@ -90,31 +90,44 @@ impl Link {
     /// Sends the queue and waits for `+OK`.
     pub async fn expect_ok(&mut self) -> io::Result<()> {
         self.flush().await?;
-        let words = self.read().await?;
+        let words = self.input.read(&mut self.stream, self.limit, words_of).await?;
         if words == ["+OK"] { Ok(()) } else { Err(io::Error::other(words.join(" "))) }
     }
+}
 
-    /// The words of the next command or single-line reply. The parser accepts such a reply as an inline command.
-    async fn read(&mut self) -> io::Result<Vec<String>> {
-        loop {
-            let mut parser = Parser::default();
-            match parser.parse(&self.unread, &LIMITS) {
-                Ok(Parsed::Request { consumed }) => {
-                    let words = parser.args(&self.unread[..consumed]);
-                    let words = words.map(|word| String::from_utf8_lossy(word).into_owned()).collect();
-                    self.unread.drain(..consumed);
-                    return Ok(words);
-                }
-                Ok(Parsed::Empty { consumed }) => drop(self.unread.drain(..consumed)),
-                Ok(Parsed::Incomplete) => {
-                    let mut buffer = [0; READ];
-                    match executor::with_deadline(self.limit, self.stream.read(&mut buffer)).await? {
-                        0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-                        count => self.unread.extend_from_slice(&buffer[..count]),
-                    }
-                }
-                Err(_) => return Err(io::ErrorKind::InvalidData.into()),
-            }
+/// The words of a command. Any other reply counts as one word, with its type byte: `+OK`.
+fn words_of(reply: ParsedReply<'_>) -> Vec<String> {
+    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+    match reply.header() {
+        ReplyHeader::Array(_) => {
+            reply.elements().map(|word| text(word.string().unwrap_or_default())).collect()
         }
+        _ => vec![text(reply.raw().trim_ascii_end())],
     }
+}
+
+/// Connects to another node, with the endpoint, TLS settings and credentials that a replica uses for its master.
+pub async fn connect_to(
+    host: &RefCell<impl HasEnv + HasCluster + HasTls>,
+    node: NodeId,
+) -> Result<Link, MigrationError> {
+    let (ip, port, tls, config) = {
+        let host = host.borrow();
+        let gone = || MigrationError::Failed("Target node is not known any more".into());
+        let node = host.cluster().find_node(node).ok_or_else(gone)?;
+        let tls = host.tls().to_master();
+        // As for replication: what clients are told may be of no use between nodes.
+        (node.address.ip.clone(), node.main_port(tls.is_some()), tls, host.env().config().clone())
+    };
+    let (address, source) = (executor::resolve(&ip, port).await?, settings::source_address(&config));
+    let limit = Duration::from_secs(u64::from(config.replication.repl_timeout));
+    let mut link = Link::new(Channel::connect(address, source, limit, tls).await?, limit);
+    let (user, password) = (&config.replication.masteruser, &config.replication.masterauth);
+    if !password.is_empty() {
+        let words = [&b"AUTH"[..], user.as_bytes(), password.as_bytes()];
+        let words: Vec<&[u8]> = words.into_iter().filter(|word| !word.is_empty()).collect();
+        link.send(&words).await?;
+        link.expect_ok().await?;
+    }
+    Ok(link)
 }

@@ -1,15 +1,17 @@
-//! Measures the loads of cores and slots, for `slot-balance`. The procedure is described in `migration::balance::run`.
+//! Measures the loads of cores and slots, for `slot-balance`. The procedure is described in `run`.
 //!
 //! All costs are averages over several measurements, taken once a second.
 
 pub mod plan;
-pub mod run;
+mod run;
 
 use std::collections::VecDeque;
 
 use base::{SLOT_COUNT, Slot};
 
-use crate::migration::balance::plan::{CoreLoad, Move};
+pub use self::plan::CoreLoad;
+pub use self::run::balance_slots;
+use crate::migration::balance::plan::Move;
 use crate::telemetry::slot_stats::SlotCost;
 
 /// Averages cover about this many measurements.
@@ -26,9 +28,9 @@ const MINUTE_MS: u64 = 60_000;
 /// The average cost between two measurements, in microseconds or requests.
 #[derive(Clone, Copy, Default)]
 pub struct Average {
-    pub cost: f32,
+    cost: f32,
     /// Number of measurements in the average, plus one; at most `AVERAGE_SAMPLES`. 0 before the first measurement.
-    pub samples: u16,
+    samples: u16,
 }
 
 impl Average {
@@ -101,7 +103,7 @@ pub struct Balance {
     /// By slot number.
     costs: Vec<Cost>,
     /// The load of this core.
-    pub core_cost: CoreCost,
+    core_cost: CoreCost,
     /// The last known load of each core, by core number; `None` for cores that take no slots.
     loads: Vec<Option<CoreLoad>>,
     /// For how many measurements in a row slots should have been moved.

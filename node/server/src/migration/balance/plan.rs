@@ -33,9 +33,9 @@ const SLOTS_MAX: usize = 512;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CoreLoad {
     /// CPU time for its slots, in microseconds per second.
-    pub load: u64,
+    pub(super) load: u64,
     /// Number of slots.
-    pub slots: usize,
+    pub(super) slots: usize,
 }
 
 /// A decision to give slots to a sibling.

@@ -1,23 +1,21 @@
 //! CLUSTER MIGRATESLOTS, GETSLOTMIGRATIONS, CANCELSLOTMIGRATIONS and SYNCSLOTS: migration of whole slots.
 //!
-//! To another core of this process a slot moves at once, by handing over its table (`migration::handover`), unless replicas
-//! or an append-only file record this core's writes. In that case, and to other processes, the keys are sent
+//! To another core of this process a slot moves at once, by handing over its table (`migration::handover`), unless
+//! replicas or an append-only file record this core's writes. In that case, and to other processes, the keys are sent
 //! (`migration::atomic`).
 //!
 //! Source: <https://valkey.io/commands/cluster-migrateslots/>
 
 use base::{NodeId, Slot};
-use cluster::{Owner, SlotSet};
+use cluster::{Cluster, Owner, SlotSet};
 use commands::{CommandResult, Error, error};
 use resp::parse_integer;
 
 use crate::client::call::Call;
-use crate::core::Core;
+use crate::migration::HasMigration;
+use crate::migration::atomic::{MANUAL_MIGRATION, NOT_A_MASTER, SyncSlotsHost, advance_import, begin_import};
+use crate::migration::handover::{HandoverHost, move_slots};
 use crate::migration::log::Direction;
-
-const NOT_A_MASTER: Error = Error::new("ERR Slot migration can only be used on primary nodes.");
-
-const MANUAL_MIGRATION: Error = Error::new("ERR Slots are being manually migrated");
 
 const NO_RANGES: Error = Error::new("ERR No slot ranges specified");
 
@@ -36,35 +34,35 @@ const NOT_TO_A_MASTER: Error = Error::new("ERR Target node is not a master");
 const NONE_ONGOING: Error = Error::new("ERR No migrations ongoing");
 
 /// CLUSTER MIGRATESLOTS SLOTSRANGE first last [first last ...] NODE id [SLOTSRANGE ... NODE id ...]
-pub fn migrate_slots(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    if !core.cluster.myself().is_master() {
+pub fn migrate_slots(host: &mut impl HandoverHost, call: &mut Call<'_>) -> CommandResult {
+    if !host.cluster().myself().is_master() {
         return Err(NOT_A_MASTER);
     }
-    if core.cluster.has_open_slots() {
+    if host.cluster().has_open_slots() {
         return Err(MANUAL_MIGRATION);
     }
     let (mut groups, mut all, mut at) = (Vec::new(), SlotSet::default(), 2);
     while at < call.args.len() {
         let slots = read_ranges(call, &mut at)?;
-        let target = read_target(core, call, &mut at)?;
-        if slots.iter().any(|slot| core.cluster.owner(slot) != Owner::Me) {
+        let target = read_target(host.cluster(), call, &mut at)?;
+        if slots.iter().any(|slot| host.cluster().owner(slot) != Owner::Me) {
             return Err(NOT_SERVED);
         }
         if !slots.iter().all(|slot| all.insert(slot)) {
             return Err(OVERLAP);
         }
-        if core.cluster.find_node(target).is_none_or(|node| !node.is_master()) {
+        if host.cluster().find_node(target).is_none_or(|node| !node.is_master()) {
             return Err(NOT_TO_A_MASTER);
         }
-        if let Some(slot) = slots.iter().find(|slot| core.migration.exports.holds_slot(*slot)) {
+        if let Some(slot) = slots.iter().find(|slot| host.migration().is_exporting(*slot)) {
             return Err(Error::text(format!("ERR I am already migrating slot {slot}.")));
         }
         groups.push((slots, target));
     }
     for (slots, target) in groups {
-        core.move_slots(slots, target)?;
+        move_slots(host, slots, target)?;
     }
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
@@ -103,7 +101,7 @@ fn read_ranges(call: &Call<'_>, at: &mut usize) -> Result<SlotSet, Error> {
 }
 
 /// Parses `NODE id`. The node must be known and must not be this one.
-fn read_target(core: &Core, call: &Call<'_>, at: &mut usize) -> Result<NodeId, Error> {
+fn read_target(cluster: &Cluster, call: &Call<'_>, at: &mut usize) -> Result<NodeId, Error> {
     let (true, Some(name)) = (call.args.is(*at, "node"), call.args.get(*at + 1)) else {
         return Err(error::SYNTAX);
     };
@@ -111,16 +109,16 @@ fn read_target(core: &Core, call: &Call<'_>, at: &mut usize) -> Result<NodeId, E
     let text = || String::from_utf8_lossy(name);
     let id =
         NodeId::from_bytes(name).map_err(|_| Error::text(format!("ERR Invalid node name: {}", text())))?;
-    if core.cluster.find_node(id).is_none() {
+    if cluster.find_node(id).is_none() {
         return Err(Error::text(format!("ERR Unknown node name: {}", text())));
     }
-    if id == core.cluster.my_id() { Err(TO_MYSELF) } else { Ok(id) }
+    if id == cluster.my_id() { Err(TO_MYSELF) } else { Ok(id) }
 }
 
 /// CLUSTER GETSLOTMIGRATIONS
-pub fn get_slot_migrations(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let jobs = core.migration.log.iter();
-    let reply = &mut call.client.reply;
+pub fn get_slot_migrations(host: &mut impl HasMigration, call: &mut Call<'_>) -> CommandResult {
+    let jobs = host.migration().log.iter();
+    let reply = call.client.reply_mut();
     reply.array(jobs.len());
     for job in jobs {
         let operation = if job.direction == Direction::Import { "IMPORT" } else { "EXPORT" };
@@ -142,7 +140,7 @@ pub fn get_slot_migrations(core: &mut Core, call: &mut Call<'_>) -> CommandResul
         };
         number(reply, "create_time", job.created_s);
         number(reply, "last_update_time", job.updated_s);
-        number(reply, "last_ack_time", job.acked_s);
+        number(reply, "last_ack_time", job.updated_s);
         for (name, value) in [("state", job.state), ("message", &job.message)] {
             reply.bulk(name.as_bytes());
             reply.bulk(value.as_bytes());
@@ -154,26 +152,26 @@ pub fn get_slot_migrations(core: &mut Core, call: &mut Call<'_>) -> CommandResul
 }
 
 /// CLUSTER CANCELSLOTMIGRATIONS. A direct handover between cores cannot be cancelled: it completes within one command.
-pub fn cancel_slot_migrations(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    if !core.migration.exports.cancel_all() {
+pub fn cancel_slot_migrations(host: &mut impl HasMigration, call: &mut Call<'_>) -> CommandResult {
+    if !host.migration_mut().cancel_exports() {
         return Err(NONE_ONGOING);
     }
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
 /// CLUSTER SYNCSLOTS: the protocol between source and target. `ESTABLISH SOURCE id NAME name SLOTSRANGE first last ...`
 /// starts a migration, `CAPA ...` announces capabilities, the other words advance the migration.
-pub fn sync_slots(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn sync_slots(host: &mut impl SyncSlotsHost, call: &mut Call<'_>) -> CommandResult {
     let word = String::from_utf8_lossy(call.args[2]).to_ascii_lowercase();
     match word.as_str() {
-        "establish" => establish(core, call),
+        "establish" => establish(host, call),
         "capa" => {
-            call.client.reply.ok();
+            call.client.reply_mut().ok();
             Ok(())
         }
-        "ack" | "snapshot-eof" | "paused" | "failover-granted" if call.client.import.is_some() => {
-            core.advance_import(call.client, &word);
+        "ack" | "snapshot-eof" | "paused" | "failover-granted" if call.client.is_importing() => {
+            advance_import(host, call.client, &word);
             Ok(())
         }
         "ack" | "snapshot-eof" | "paused" | "failover-granted" | "request-pause" | "request-failover" => {
@@ -186,7 +184,7 @@ pub fn sync_slots(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     }
 }
 
-fn establish(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+fn establish(host: &mut impl SyncSlotsHost, call: &mut Call<'_>) -> CommandResult {
     let (mut source, mut name, mut slots, mut at) = (None, None, None, 3);
     while at < call.args.len() {
         if call.args.is(at, "slotsrange") {
@@ -202,5 +200,5 @@ fn establish(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         at += 2;
     }
     let (Some(source), Some(name), Some(slots)) = (source, name, slots) else { return Err(error::SYNTAX) };
-    core.begin_import(call.client, name, source, slots)
+    begin_import(host, call.client, name, source, slots)
 }

@@ -1,11 +1,11 @@
-//! MIGRATE: checks the request. The transfer itself is in `migration::migrate::run`.
+//! MIGRATE: checks the request. The transfer itself is in `migration::migrate`.
 
 use commands::{CommandResult, Error};
 
-use crate::client::access::Access;
 use crate::client::call::Call;
-use crate::core::Core;
-use crate::migration::migrate::args::MigrateArgs;
+use crate::keyspace;
+use crate::migration::migrate::{HasStepDetector, MigrateArgs, MigrateHost, begin_migrate};
+use crate::propagation::Propagate;
 
 const MOVING: Error = Error::new("ERR The slot is being migrated as a whole");
 
@@ -13,30 +13,32 @@ const IN_TRANSACTION: Error =
     Error::new("ERR MIGRATE waits for another server, which a transaction or a script cannot do");
 
 /// MIGRATE host port key|"" db timeout [COPY] [REPLACE] [AUTH password | AUTH2 user password] [KEYS key ...]
-pub fn migrate(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn migrate(
+    host: &mut (impl MigrateHost + HasStepDetector + Propagate),
+    call: &mut Call<'_>,
+) -> CommandResult {
     let mut args = MigrateArgs::read(call.args)?;
-    let session = core.session(call.client);
-    // Resharding tools get further keys of the slot moved along (`migration::migrate::reshard_tools`). The client did not
-    // name these keys, so it must have permission for all keys.
-    let may_all = call.client.access == Access::Everything;
-    let db = call.client.db;
-    let extra =
-        if may_all { core.in_database(db, |core| core.extra_keys(session, &args)) } else { Vec::new() };
-    let (slot, now_ms) = (args.slot, core.env.now_ms());
-    args.keys
-        .retain(|key| core.data.keys.get_in(db, slot, key).is_some_and(|entry| !entry.is_expired(now_ms)));
+    let (session, db) = (call.client.session(), call.client.db());
+    // Resharding tools get further keys of the slot moved along. The client did not name these keys, so it must have
+    // permission for all keys.
+    let extra = match call.client.may_run_everything() {
+        true => keyspace::in_database(host, db, |host| host.step_detector().extra_keys(session, &args)),
+        false => Vec::new(),
+    };
+    let (keys, slot, now_ms) = (host.data().keys(), args.slot, host.env().now_ms());
+    args.keys.retain(|key| keys.get_in(db, slot, key).is_some_and(|entry| !entry.is_expired(now_ms)));
     if args.keys.is_empty() {
-        call.client.reply.simple("NOKEY");
+        call.client.reply_mut().simple("NOKEY");
         return Ok(());
     }
-    if core.migration.exports.holds_slot(slot) {
+    if host.migration().is_exporting(slot) {
         return Err(MOVING);
     }
-    if !call.may_block || core.in_batch() {
+    if !call.may_block || host.in_batch() {
         return Err(IN_TRANSACTION);
     }
-    let (context, proto) = (core.exec_context(call.client), call.client.proto());
-    core.begin_migrate(args, extra, context, proto);
-    call.client.blocked = true;
+    let (context, proto) = (host.exec_context(call.client), call.client.proto());
+    begin_migrate(host, args, extra, context, proto);
+    call.client.block();
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! CLUSTER MIGRATION: the words of Redis 8.4 for the migrations of `migrate_slots`. There the target begins them.
+//! CLUSTER MIGRATION: the command of Redis 8.4 for atomic slot migrations. In Redis the target begins them.
 //!
 //! Source: <https://redis.io/commands/cluster-migration/>
 
@@ -9,47 +9,47 @@ use resp::Reply;
 
 use crate::client::call::Call;
 use crate::cluster_node::handlers::NOT_ON_INGRESS;
-use crate::core::Core;
+use crate::mesh::HasMesh;
+use crate::migration::atomic::{AbortHost, RequestHost, cancel_migration, request_import};
 use crate::migration::handlers::slot_keys;
 use crate::migration::log::{Direction, MigrationJob};
-use crate::process::listeners::ListenerKind;
 
 const UNKNOWN: Error = Error::new("ERR unknown argument");
 
 /// CLUSTER MIGRATION IMPORT first last [first last ...] | CANCEL ID id | CANCEL ALL | STATUS ID id | STATUS ALL
-pub fn migration(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    if call.client.listener == ListenerKind::Ingress && core.mesh.cores() > 1 {
+pub fn migration(host: &mut (impl RequestHost + AbortHost + HasMesh), call: &mut Call<'_>) -> CommandResult {
+    if call.client.is_ingress() && host.mesh().cores() > 1 {
         return Err(NOT_ON_INGRESS);
     }
     let args = call.args;
     if args.is(2, "import") {
-        return import(core, call);
+        return import(host, call);
     }
     let id = match args.len() {
         4 if args.is(3, "all") => None,
         5 if args.is(3, "id") => Some(args[4]),
         _ => return Err(UNKNOWN),
     };
-    let jobs = core.migration.log.iter().filter(|job| id.is_none_or(|id| id == job.name.as_bytes()));
+    let jobs = host.migration().log.iter().filter(|job| id.is_none_or(|id| id == job.name.as_bytes()));
     if args.is(2, "status") {
         let jobs: Vec<&MigrationJob> = jobs.collect();
-        call.client.reply.array(jobs.len());
-        jobs.into_iter().for_each(|job| write_status(job, &mut call.client.reply));
+        call.client.reply_mut().array(jobs.len());
+        jobs.into_iter().for_each(|job| write_status(job, call.client.reply_mut()));
     } else if args.is(2, "cancel") {
         let names: Vec<NodeId> = jobs.filter(|job| !job.has_ended()).map(|job| job.name).collect();
-        let count = names.into_iter().filter(|name| core.cancel_migration(*name)).count();
-        call.client.reply.integer(count as i64);
+        let count = names.into_iter().filter(|name| cancel_migration(host, *name)).count();
+        call.client.reply_mut().integer(count as i64);
     } else {
         return Err(UNKNOWN);
     }
     Ok(())
 }
 
-fn import(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+fn import(host: &mut impl RequestHost, call: &mut Call<'_>) -> CommandResult {
     if call.args.len().is_multiple_of(2) {
         return Err(error::wrong_arity("cluster|migration"));
     }
-    let (slots, cluster) = (slot_keys::ranges(call, 3)?, &core.cluster);
+    let (slots, cluster) = (slot_keys::ranges(call, 3)?, host.cluster());
     if !cluster.myself().is_master() {
         return Err(Error::new("ERR slot migration not allowed on replica."));
     }
@@ -63,13 +63,13 @@ fn import(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         Owner::None => None,
     };
     let source = source.ok_or_else(|| Error::text(format!("ERR slot has no owner: {first}")))?;
-    let mut moving = core.migration.log.iter().filter(|job| !job.has_ended()).flat_map(|job| &job.ranges);
+    let mut moving = host.migration().log.iter().filter(|job| !job.has_ended()).flat_map(|job| &job.ranges);
     if let Some((a, b)) = moving.find(|(a, b)| slots.iter().any(|slot| (*a..=*b).contains(&slot))) {
         return Err(Error::text(format!("ERR overlapping import exists for slot range: {a}-{b}")));
     }
     drop(moving);
-    let name = core.request_import(slots, source);
-    call.client.reply.bulk(name.as_bytes());
+    let name = request_import(host, slots, source);
+    call.client.reply_mut().bulk(name.as_bytes());
     Ok(())
 }
 

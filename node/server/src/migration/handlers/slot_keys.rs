@@ -1,40 +1,57 @@
 //! Commands on all keys of slots: CLUSTERSCAN, CLUSTER FLUSHSLOT and TRIMSLOTS.
 
-use cluster::{Owner, SlotSet};
+use cluster::{Cluster, Owner, SlotSet};
 use commands::{ClusterScan, CommandResult, Error, error};
 
+use crate::blocking::HasBlocked;
 use crate::client::call::Call;
-use crate::client::connection::Role;
+use crate::cluster_node::HasCluster;
 use crate::cluster_node::handlers::slot_argument;
 use crate::cluster_node::route;
-use crate::core::Core;
+use crate::keyspace::{self, ChangeKeys, HasData};
+use crate::migration::HasMigration;
+use crate::process::env::HasEnv;
+use crate::storage::HasLoadState;
+
+/// What it takes to delete the keys of slots that no migration is working on.
+pub trait DeleteSlots: ChangeKeys + HasBlocked + HasMigration {}
 
 /// CLUSTERSCAN cursor [MATCH pattern] [COUNT count] [TYPE type] [SLOT slot]
-pub fn clusterscan(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn clusterscan(host: &mut (impl HasEnv + HasCluster + HasData), call: &mut Call<'_>) -> CommandResult {
     let scan = ClusterScan::parse(call.args)?;
-    let (cluster, readonly) = (&core.cluster, call.client.readonly);
-    let serves = |slot| cluster.serves(slot) || readonly && cluster.is_mine_or_my_masters(slot);
-    if let Some(slot) = scan.slot.filter(|slot| !serves(*slot)) {
+    let readonly = call.client.is_readonly();
+    let serves =
+        |cluster: &Cluster, slot| cluster.serves(slot) || readonly && cluster.is_mine_or_my_masters(slot);
+    let cluster = host.cluster();
+    if let Some(slot) = scan.slot.filter(|slot| !serves(cluster, *slot)) {
         let Owner::Node(node) = cluster.owner(slot) else { return Err(route::NOT_SERVED) };
-        return Err(route::redirection("MOVED", cluster, slot, node, call.client.transport()));
+        return Err(route::moved(cluster, slot, node, call.client.transport()));
     }
-    let before = core.data.keys.select(call.client.db);
-    scan.run(&core.data.keys, serves, core.env.now_ms(), &mut call.client.reply);
-    core.data.keys.select(before);
+    keyspace::in_database(host, call.client.db(), |host| {
+        scan.run(
+            host.data().keys(),
+            |slot| serves(host.cluster(), slot),
+            host.env().now_ms(),
+            call.client.reply_mut(),
+        )
+    });
     Ok(())
 }
 
 /// CLUSTER FLUSHSLOT slot [ASYNC | SYNC]. Memory is freed in the background either way.
-pub fn flushslot(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn flushslot(host: &mut impl DeleteSlots, call: &mut Call<'_>) -> CommandResult {
     let (args, slot) = (call.args, slot_argument(call, 2)?);
     if args.len() > 4 || args.len() == 4 && !args.is(3, "async") && !args.is(3, "sync") {
         return Err(error::SYNTAX);
     }
-    delete(core, call, &[slot].into_iter().collect())
+    delete(host, call, &[slot].into_iter().collect())
 }
 
 /// TRIMSLOTS RANGES count first last [first last ...]: Redis 8.4 sends it to its replicas after slots have left.
-pub fn trimslots(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+pub fn trimslots(
+    host: &mut (impl DeleteSlots + HasCluster + HasLoadState),
+    call: &mut Call<'_>,
+) -> CommandResult {
     if !call.args.is(1, "ranges") {
         return Err(Error::new("ERR missing ranges argument"));
     }
@@ -42,10 +59,10 @@ pub fn trimslots(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         return Err(Error::new("ERR invalid number of ranges"));
     }
     let slots = ranges(call, 3)?;
-    let is_repeated = call.client.role == Role::Master || core.loading.progress.is_some();
-    match slots.iter().find(|slot| !is_repeated && core.cluster.serves(*slot)) {
+    let is_repeated = call.client.is_master() || host.loading().is_loading();
+    match slots.iter().find(|slot| !is_repeated && host.cluster().serves(*slot)) {
         Some(slot) => Err(Error::text(format!("ERR the slot {slot} is served by this node"))),
-        None => delete(core, call, &slots),
+        None => delete(host, call, &slots),
     }
 }
 
@@ -64,19 +81,17 @@ pub fn ranges(call: &Call<'_>, from: usize) -> Result<SlotSet, Error> {
     Ok(slots)
 }
 
-fn delete(core: &mut Core, call: &mut Call<'_>, slots: &SlotSet) -> CommandResult {
-    let migration = &core.migration;
+fn delete(host: &mut impl DeleteSlots, call: &mut Call<'_>, slots: &SlotSet) -> CommandResult {
+    let migration = host.migration();
     // The other node would keep the keys that it has got, or lack those that it has sent.
     let moves = |slot: &_| {
-        migration.imports.contains(*slot)
-            || migration.exports.holds_slot(*slot)
-            || migration.migrate.migrating_keys.holds_slot(*slot)
+        migration.is_importing(*slot) || migration.is_exporting(*slot) || migration.holds_writes_in(*slot)
     };
     if let Some(slot) = slots.iter().find(moves) {
-        return Err(Error::text(format!("TRYAGAIN Slot {slot} is being migrated")));
+        return Err(route::slot_migrating(slot));
     }
-    core.delete_slots(slots);
-    core.blocked.all_written();
-    call.client.reply.ok();
+    keyspace::delete_slots(host, slots);
+    host.blocked_mut().all_written();
+    call.client.reply_mut().ok();
     Ok(())
 }

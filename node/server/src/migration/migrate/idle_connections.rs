@@ -12,11 +12,11 @@ const KEEP_MS: u64 = 10_000;
 
 /// A connection to another server.
 pub struct Connection {
-    pub stream: Channel,
+    pub(in crate::migration) stream: Channel,
     /// The selected database; `None` if unknown.
-    pub db: Option<i64>,
+    pub(in crate::migration) db: Option<i64>,
     /// Whose payloads the server is taken to read.
-    pub family: rdb::format::Family,
+    pub(in crate::migration) family: rdb::format::Family,
 }
 
 struct Idle {

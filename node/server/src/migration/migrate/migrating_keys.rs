@@ -2,7 +2,7 @@
 //!
 //! A value must not change while it is sent. What is held back depends on where the command comes from:
 //!
-//! - A client of this core pauses at its command (`Client::paused`) and runs it again afterwards.
+//! - A client of this core is postponed at its command (`Client::postpone`) and runs it again afterwards.
 //! - Commands forwarded by siblings are held for the whole slot, including reads (`client::postponed`).
 //! - A client blocked on a key of the slot is not served.
 //!
@@ -56,7 +56,7 @@ impl MigratingKeys {
         self.blocked_slots.remove(&slot);
     }
 
-    /// Whether `slot` is closed or has keys that are being sent.
+    /// Whether writes to `slot` are blocked, or it has keys that are being sent.
     #[inline]
     pub fn holds_slot(&self, slot: Slot) -> bool {
         !self.slots.is_empty() && self.slots.contains_key(&slot)

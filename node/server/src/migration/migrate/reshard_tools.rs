@@ -12,9 +12,12 @@ use std::collections::HashSet;
 use base::Slot;
 use bytes::Bytes;
 
-use crate::core::Core;
+use crate::keyspace::Data;
+use crate::migration::Migration;
 use crate::migration::migrate::args::MigrateArgs;
+use crate::process::env::Env;
 use crate::process::session::SessionId;
+use cluster::Cluster;
 
 /// A client that asks for fewer keys may want to move only these.
 const STEP_MIN: usize = 10;
@@ -36,32 +39,38 @@ pub struct ListedKeys {
 }
 
 impl ListedKeys {
-    /// `session` was given these keys of `slot`.
-    pub fn new(session: SessionId, slot: Slot, keys: Vec<Bytes>) -> ListedKeys {
-        ListedKeys { session, slot, keys }
-    }
-
     /// Whether a MIGRATE of `session` with these arguments names exactly these keys.
-    pub fn are_named(&self, session: SessionId, args: &MigrateArgs) -> bool {
+    fn are_named(&self, session: SessionId, args: &MigrateArgs) -> bool {
         self.session == session && self.slot == args.slot && self.keys == args.keys
     }
 }
 
-impl Core {
-    /// Remembers that CLUSTER GETKEYSINSLOT returned `count` keys of `slot` to `session`, if the slot is migrating.
-    #[deprecated = "migration: use migration::note_listed_keys(host: impl HasStepDetector, ..)"]
-    pub fn note_listed_keys(&mut self, session: SessionId, slot: Slot, count: usize) {
-        self.migration.migrate.expected_migrate = None;
-        if count < STEP_MIN || self.cluster.migrating_to(slot).is_none() {
-            return;
-        }
-        let mut keys = Vec::with_capacity(count);
-        self.data.keys.keys_in_slot(slot, count, |entry| keys.push(Bytes::copy_from_slice(entry.key())));
-        if keys.len() == count {
-            self.migration.migrate.expected_migrate = Some(ListedKeys::new(session, slot, keys));
-        }
+view! {
+    /// Recognizes the steps of a resharding tool. It looks at the keys of the selected database.
+    pub struct StepDetector<'a> {
+        env: &'a Env,
+        cluster: &'a Cluster,
+        data: &'a Data,
+        migration: &'a mut Migration,
     }
+    pub trait HasStepDetector { fn step_detector(&mut self); }
+}
 
+/// Remembers that CLUSTER GETKEYSINSLOT returned `count` keys of `slot` to `session`, if the slot is migrating.
+pub fn note_listed_keys(host: &mut impl HasStepDetector, session: SessionId, slot: Slot, count: usize) {
+    let StepDetector { cluster, data, migration, .. } = host.step_detector();
+    migration.migrate.expected_migrate = None;
+    if count < STEP_MIN || cluster.migrating_to(slot).is_none() {
+        return;
+    }
+    let mut keys = Vec::with_capacity(count);
+    data.keys().keys_in_slot(slot, count, |entry| keys.push(Bytes::copy_from_slice(entry.key())));
+    if keys.len() == count {
+        migration.migrate.expected_migrate = Some(ListedKeys { session, slot, keys });
+    }
+}
+
+impl StepDetector<'_> {
     /// The keys to send along with those of `args`. Empty unless `session` migrates exactly the keys it was just
     /// given.
     pub fn extra_keys(&mut self, session: SessionId, args: &MigrateArgs) -> Vec<Bytes> {
@@ -72,15 +81,12 @@ impl Core {
         }
         let (named, mut bytes): (HashSet<&[u8]>, _) = (args.keys.iter().map(|key| &key[..]).collect(), 0);
         let mut extra = Vec::new();
-        self.data.keys.keys_in_slot(args.slot, named.len() + KEYS_MAX, |entry| {
+        self.data.keys().keys_in_slot(args.slot, named.len() + KEYS_MAX, |entry| {
             let memory = entry.memory_usage();
             let fits = memory <= KEY_BYTES_MAX
                 && bytes + memory <= BYTES_MAX
                 && !entry.is_expired(self.env.now_ms());
-            if fits
-                && !named.contains(entry.key())
-                && !self.migration.migrate.migrating_keys.holds_key(entry.key())
-            {
+            if fits && !named.contains(entry.key()) && !self.migration.holds_key(entry.key()) {
                 bytes += memory;
                 extra.push(Bytes::copy_from_slice(entry.key()));
             }

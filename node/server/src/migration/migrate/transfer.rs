@@ -5,35 +5,31 @@
 //! the transfer is retried once, but not after a timeout.
 
 use std::cell::RefCell;
+use std::io;
 use std::mem::take;
-use std::rc::Rc;
-use std::{io, iter};
 
-use base::{Slot, key_slot};
 use bytes::Bytes;
 use commands::Error;
-use rdb::dump::{Dumper, Payload};
+use rdb::dump::Payload;
 use rdb::format::Family;
-use resp::{IntegerText, write_header, write_words};
+use resp::{IntegerText, ParsedReply};
 use runtime::executor;
-use store::DbIndex;
 
-use crate::core::Core;
+use crate::keyspace::HasData;
+use crate::migration::HasMigration;
+use crate::migration::migrate::Job;
 use crate::migration::migrate::idle_connections::Connection;
-use crate::migration::migrate::run::{Job, io_error};
+use crate::migration::wire::{Dumped, ReplyReader, SEND, command_buffers, dump_slice, write};
+use crate::process::env::HasEnv;
 use crate::process::settings;
+use crate::tls::HasTls;
 use crate::tls::channel::Channel;
 
-/// Bytes to encode before other tasks and clients get their turn.
-const SLICE: usize = 32 * 1024;
-
-/// Maximum size of a write, in bytes.
-const SEND: usize = 64 * 1024;
+/// What it takes to read keys and to send them over a connection that is kept for the next MIGRATE.
+pub trait TransferHost: HasEnv + HasTls + HasData + HasMigration {}
 
 /// How Redis and Valkey refuse a hash in the format of the other.
 const WRONG_VERSION: &str = "ERR DUMP payload version or checksum are wrong";
-
-const READ: usize = 4 * 1024;
 
 /// The result of a MIGRATE.
 pub struct Outcome {
@@ -53,33 +49,24 @@ struct Attempt {
     io_failure: Option<(&'static str, io::Error)>,
 }
 
-/// Transfers the keys and completes the job.
-pub async fn run(core: Rc<RefCell<Core>>, job: Job) {
-    let outcome = transfer(&core, &job).await;
-    let mut core = core.borrow_mut();
-    if !job.args.copy && !outcome.arrived.is_empty() {
-        core.note_migrated(job.args.slot);
-    }
-    core.end_migrate(&job, outcome);
-}
-
-async fn transfer(core: &Rc<RefCell<Core>>, job: &Job) -> Outcome {
+/// Sends the keys of `job`, and finds out which of them have arrived.
+pub(super) async fn transfer(host: &RefCell<impl TransferHost>, job: &Job) -> Outcome {
     let mut may_retry = true;
     loop {
-        let Ok(mut target) = target(core, job).await else {
+        let Ok(mut target) = connect(host, job).await else {
             let error = Some(io_error("connecting to the client"));
             return Outcome { arrived: Vec::new(), error };
         };
         let mut attempt = Attempt::default();
-        if let Err(broken) = attempt.make(core, job, &mut target).await {
+        if let Err(broken) = attempt.make(host, job, &mut target).await {
             attempt.io_failure = Some(broken);
         }
         let Attempt { arrived, error_reply: refused, io_failure: broken } = attempt;
         if broken.is_none() {
             target.db = refused.is_none().then_some(job.args.db);
-            let mut core = core.borrow_mut();
-            let now_ms = core.env.now_ms();
-            core.migration.migrate.idle_connections.give(&job.args.host, job.args.port, target, now_ms);
+            let mut host = host.borrow_mut();
+            let now_ms = host.env().now_ms();
+            host.migration_mut().migrate.idle_connections.give(&job.args.host, job.args.port, target, now_ms);
         }
         let error = match (refused, broken) {
             (Some(text), _) => Some(Error::text(format!("ERR Target instance replied with error: {text}"))),
@@ -96,25 +83,28 @@ async fn transfer(core: &Rc<RefCell<Core>>, job: &Job) -> Outcome {
     }
 }
 
-async fn target(core: &Rc<RefCell<Core>>, job: &Job) -> io::Result<Connection> {
+/// An idle connection to the target, or a new one.
+async fn connect(host: &RefCell<impl TransferHost>, job: &Job) -> io::Result<Connection> {
     let args = &job.args;
-    if let Some(target) = core.borrow_mut().migration.migrate.idle_connections.take(&args.host, args.port) {
+    if let Some(target) =
+        host.borrow_mut().migration_mut().migrate.idle_connections.take(&args.host, args.port)
+    {
         return Ok(target);
     }
     let address = executor::resolve(&args.host, args.port).await?;
     let (source, tls) = {
-        let core = core.borrow();
-        (settings::source_address(core.env.config()), core.tls.to_nodes.clone())
+        let host = host.borrow();
+        (settings::source_address(host.env().config()), host.tls().to_nodes())
     };
     let stream = Channel::connect(address, source, args.timeout, tls).await?;
-    Ok(Connection { stream, db: None, family: core.borrow().data.settings.family })
+    Ok(Connection { stream, db: None, family: host.borrow().data().settings().family })
 }
 
 impl Attempt {
     /// Sends everything and reads the replies. An error says whether it happened while `reading` or `writing`.
     async fn make(
         &mut self,
-        core: &Rc<RefCell<Core>>,
+        host: &RefCell<impl HasData>,
         job: &Job,
         target: &mut Connection,
     ) -> Result<(), (&'static str, io::Error)> {
@@ -133,7 +123,7 @@ impl Attempt {
             job.args.keys.iter().enumerate().map(|(i, key)| (key.clone(), i < job.named)).collect();
         for may_repeat in [true, false] {
             let sent =
-                self.send(core, job, target, take(&mut out), keys).await.map_err(|e| ("writing", e))?;
+                self.send(host, job, target, take(&mut out), keys).await.map_err(|e| ("writing", e))?;
             let replies = self.read_replies(job, &mut target.stream, take(&mut preamble), sent, may_repeat);
             keys = replies.await.map_err(|e| ("reading", e))?;
             if keys.is_empty() {
@@ -148,7 +138,7 @@ impl Attempt {
     /// it.
     async fn send(
         &self,
-        core: &Rc<RefCell<Core>>,
+        host: &RefCell<impl HasData>,
         job: &Job,
         Connection { stream, family, .. }: &mut Connection,
         mut out: Vec<u8>,
@@ -156,19 +146,19 @@ impl Attempt {
     ) -> io::Result<Vec<(Bytes, bool)>> {
         let mut sent = Vec::new();
         for (key, named) in &keys {
-            let Some((ttl_ms, payload)) = dump(core, job, key, *family).await else { continue };
+            let Some((ttl_ms, payload)) = dump(host, job, key, *family).await else { continue };
             let ttl = IntegerText::new(ttl_ms as i64);
             let tail: &[&[u8]] = if job.args.replace { &[b"REPLACE"] } else { &[] };
             for part in command_buffers(&[b"RESTORE-ASKING", key, ttl.as_bytes()], payload, tail) {
                 out.extend_from_slice(&part);
                 if out.len() >= SEND {
-                    write(stream, &mut out, job).await?;
+                    write(stream, &mut out, job.args.timeout).await?;
                     executor::yield_now().await;
                 }
             }
             sent.push((key.clone(), *named));
         }
-        write(stream, &mut out, job).await?;
+        write(stream, &mut out, job.args.timeout).await?;
         Ok(sent)
     }
 
@@ -182,16 +172,16 @@ impl Attempt {
         may_repeat: bool,
     ) -> io::Result<Vec<(Bytes, bool)>> {
         let mut again = Vec::new();
-        let mut lines = ReplyReader { unread: Vec::new(), at: 0 };
+        let mut replies = ReplyReader::default();
         for _ in 0..preamble {
-            if let Err(text) = lines.next(stream, job).await? {
+            if let Err(text) = replies.read(stream, job.args.timeout, status).await? {
                 self.error_reply.get_or_insert(text);
             }
         }
         // If AUTH or SELECT failed, the keys may be in the wrong database, so they do not count as arrived.
         let is_accepted = self.error_reply.is_none();
         for (key, named) in sent {
-            match lines.next(stream, job).await? {
+            match replies.read(stream, job.args.timeout, status).await? {
                 Ok(()) if is_accepted => self.arrived.push(key),
                 Err(text) if is_accepted && may_repeat && text == WRONG_VERSION => again.push((key, named)),
                 Err(text) if named => {
@@ -206,10 +196,10 @@ impl Attempt {
 }
 
 /// The payload of a key and its remaining time to live in ms (0 for none); `None` if the key does not exist any more.
-async fn dump(core: &Rc<RefCell<Core>>, job: &Job, key: &[u8], family: Family) -> Option<(u64, Payload)> {
+async fn dump(host: &RefCell<impl HasData>, job: &Job, key: &[u8], family: Family) -> Option<(u64, Payload)> {
     let mut begun = None;
     loop {
-        match dump_slice(&core.borrow(), job.context.db, job.args.slot, key, family, &mut begun) {
+        match dump_slice(host.borrow().data(), job.context.db, job.args.slot, key, family, &mut begun) {
             Dumped::Gone => return None,
             Dumped::Part => {}
             Dumped::Whole(expire_ms, payload) => {
@@ -221,104 +211,12 @@ async fn dump(core: &Rc<RefCell<Core>>, job: &Job, key: &[u8], family: Family) -
     }
 }
 
-/// The result of encoding one slice.
-enum Dumped {
-    /// The key does not exist or has expired.
-    Gone,
-    /// More slices are needed.
-    Part,
-    /// The expiry time (unix ms) and the complete payload.
-    Whole(Option<u64>, Payload),
+/// `Ok`, or the text of an error reply.
+fn status(reply: ParsedReply<'_>) -> Result<(), String> {
+    reply.error().map_or(Ok(()), |text| Err(String::from_utf8_lossy(text).trim_end().to_owned()))
 }
 
-/// Encodes one slice of a key. The key must not change between slices.
-fn dump_slice(
-    core: &Core,
-    db: DbIndex,
-    slot: Slot,
-    key: &[u8],
-    family: Family,
-    begun: &mut Option<Dumper>,
-) -> Dumped {
-    let Some(entry) = core.data.keys.get_in(db, slot, key) else { return Dumped::Gone };
-    if entry.expire_at().is_some_and(|at_ms| at_ms < runtime::clock::unix_ms()) {
-        return Dumped::Gone;
-    }
-    let new = || Dumper::new(entry, core.data.settings.compress_dumps, family);
-    let mut dumper = begun.take().unwrap_or_else(new);
-    if dumper.step(entry, SLICE) {
-        return Dumped::Whole(entry.expire_at(), dumper.take_payload());
-    }
-    *begun = Some(dumper);
-    Dumped::Part
-}
-
-/// The expiry time (unix ms) and the present payload of a key; `None` if it does not exist. Writes to the key are held
-/// while a large value is encoded.
-pub async fn dump_locked(
-    core: &Rc<RefCell<Core>>,
-    db: DbIndex,
-    key: &Bytes,
-) -> Option<(Option<u64>, Payload)> {
-    let (slot, held, mut begun) = (key_slot(key), [key.clone()], None);
-    let mut dumped = dump_slice(&core.borrow(), db, slot, key, Family::Valkey, &mut begun);
-    if matches!(dumped, Dumped::Part) {
-        core.borrow_mut().migration.migrate.migrating_keys.add(slot, &held);
-        while matches!(dumped, Dumped::Part) {
-            executor::yield_now().await;
-            dumped = dump_slice(&core.borrow(), db, slot, key, Family::Valkey, &mut begun);
-        }
-        let mut core = core.borrow_mut();
-        core.migration.migrate.migrating_keys.remove(slot, &held);
-        core.retry_held();
-    }
-    match dumped {
-        Dumped::Whole(expire_ms, payload) => Some((expire_ms, payload)),
-        _ => None,
-    }
-}
-
-/// A command with the payload as an argument between `head` and `tail`, as a sequence of buffers to send.
-pub fn command_buffers(head: &[&[u8]], payload: Payload, tail: &[&[u8]]) -> impl Iterator<Item = Vec<u8>> {
-    let (mut first, mut last) = (Vec::new(), b"\r\n".to_vec());
-    write_header(&mut first, b'*', head.len() + 1 + tail.len());
-    write_words(&mut first, head.iter());
-    write_header(&mut first, b'$', payload.len());
-    write_words(&mut last, tail.iter());
-    iter::once(first).chain(payload.chunks).chain(iter::once(last))
-}
-
-/// Sends and clears `out`. The client's timeout applies to each write of at most [`SEND`] bytes.
-async fn write(stream: &mut Channel, out: &mut Vec<u8>, job: &Job) -> io::Result<()> {
-    for part in out.chunks(SEND) {
-        executor::with_deadline(job.args.timeout, stream.write_all(part)).await?;
-    }
-    out.clear();
-    Ok(())
-}
-
-/// Reads single-line replies.
-struct ReplyReader {
-    unread: Vec<u8>,
-    at: usize,
-}
-
-impl ReplyReader {
-    /// The next reply: `Ok`, or the text of an error.
-    async fn next(&mut self, stream: &mut Channel, job: &Job) -> io::Result<Result<(), String>> {
-        loop {
-            if let Some(len) = self.unread[self.at..].iter().position(|byte| *byte == b'\n') {
-                let line = &self.unread[self.at..self.at + len];
-                self.at += len + 1;
-                let text = String::from_utf8_lossy(line);
-                return Ok(text.trim_end().strip_prefix('-').map_or(Ok(()), |text| Err(text.to_owned())));
-            }
-            self.unread.drain(..std::mem::take(&mut self.at));
-            let mut buffer = [0; READ];
-            match executor::with_deadline(job.args.timeout, stream.read(&mut buffer)).await? {
-                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-                count => self.unread.extend_from_slice(&buffer[..count]),
-            }
-        }
-    }
+/// The error reply when the target cannot be reached or does not respond in time.
+fn io_error(what: &str) -> Error {
+    Error::text(format!("IOERR error or timeout {what}"))
 }

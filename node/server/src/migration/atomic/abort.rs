@@ -1,0 +1,113 @@
+//! Ends atomic slot migrations that cannot succeed or are not wanted any more. The source keeps the slots.
+//!
+//! An import ends at once: its keys are deleted, and its connection is closed. An export is only marked, and its task
+//! stops at its next step.
+
+use base::NodeId;
+use cluster::{Cluster, SlotSet};
+use commands::Error;
+use runtime::log::warning;
+
+use crate::client::Clients;
+use crate::client::connection::Client;
+use crate::keyspace::{self, ChangeKeys, Data};
+use crate::migration::atomic::imports::Import;
+use crate::migration::atomic::role_forbids_migration;
+use crate::migration::{HasMigration, Migration};
+use crate::process::env::Env;
+use crate::process::session::SessionId;
+
+pub const COMMAND_FAILED: &str =
+    "Failed to process command during slot migration. Check logs for more information";
+
+view! {
+    /// Clears away what is left of an import.
+    pub struct ImportCleaner<'a> {
+        env: &'a Env,
+        clients: &'a mut Clients,
+        cluster: &'a Cluster,
+        data: &'a mut Data,
+        migration: &'a mut Migration,
+    }
+    pub trait HasImportCleaner { fn import_cleaner(&mut self); }
+}
+
+/// What it takes to end a migration early, and to delete the keys that it has brought.
+pub trait AbortHost: HasImportCleaner + HasMigration + ChangeKeys {}
+
+/// Cancels an export or an import. Returns false if its keys are not on their way.
+pub fn cancel_migration(host: &mut impl AbortHost, name: NodeId) -> bool {
+    let Some(import) = host.migration_mut().imports.take(|import| import.name == name) else {
+        return host.migration_mut().exports.cancel(name);
+    };
+    drop_import(host, &import, "Cancelled");
+    let ImportCleaner { env, migration, .. } = host.import_cleaner();
+    migration.log.end(env, name, "cancelled", "");
+    true
+}
+
+/// Fails all exports and imports. Call this before whole databases change: source and target would differ.
+pub fn fail_slot_migrations(host: &mut impl AbortHost) {
+    const WHY: &str = "Data was flushed";
+    host.migration_mut().exports.fail_all(WHY);
+    fail_imports_if(host, WHY, |_, _| true);
+}
+
+/// Fails the imports that the state of the cluster rules out. Call this before the effects of a change are applied: a
+/// master must write nothing during the pause of a failover, and a replica nothing of its own.
+pub fn fail_hopeless_imports(host: &mut impl AbortHost) {
+    match role_forbids_migration(host.import_cleaner().cluster) {
+        Some(why) => fail_imports_if(host, why, |_, _| true),
+        None => fail_imports_if(host, "Slots are no longer owned by source node", |cluster, import| {
+            !owns_all(cluster, import.source, &import.slots)
+        }),
+    }
+}
+
+/// Fails the import of `session`, if it has one, because a command that it had to wait for failed.
+pub fn fail_import_of(host: &mut impl AbortHost, session: SessionId, error: &Error) {
+    if let Some(import) = host.migration_mut().imports.take_of(session) {
+        warning!("A command of a slot migration failed: {error}");
+        drop_import(host, &import, COMMAND_FAILED);
+    }
+}
+
+/// Fails the import of `client`, if it has one. The client has been taken out of the table.
+pub fn fail_import(host: &mut impl AbortHost, client: &mut Client, why: &str) {
+    if let Some(import) = host.migration_mut().imports.take_of(client.session()) {
+        drop_import(host, &import, why);
+        client.shut();
+    }
+}
+
+fn fail_imports_if(host: &mut impl AbortHost, why: &str, fails: impl Fn(&Cluster, &Import) -> bool) {
+    loop {
+        let ImportCleaner { cluster, migration, .. } = host.import_cleaner();
+        let Some(import) = migration.imports.take(|import| fails(cluster, import)) else { return };
+        drop_import(host, &import, why);
+    }
+}
+
+/// Deletes the keys of an import that has been removed, and closes its connection.
+pub fn drop_import(host: &mut impl AbortHost, import: &Import, why: &str) {
+    warning!("Slot migration {} failed: {why}", import.name);
+    let cluster = host.import_cleaner().cluster;
+    // A replica leaves that to its master, which may be the source.
+    if cluster.myself().is_master() {
+        let foreign = import.slots.iter().filter(|slot| !cluster.serves(*slot)).collect();
+        keyspace::delete_slots(host, &foreign);
+    }
+    let ImportCleaner { env, clients, data, migration, .. } = host.import_cleaner();
+    migration.imports.hide_keys(data);
+    migration.log.end(env, import.name, "failed", why);
+    if clients.of(import.sender).is_some() {
+        clients.close(import.sender.index);
+    }
+}
+
+/// Whether `node` is another node that owns all of `slots`.
+pub fn owns_all(cluster: &Cluster, node: NodeId, slots: &SlotSet) -> bool {
+    cluster
+        .find_node(node)
+        .is_some_and(|node| !node.is_myself() && slots.iter().all(|slot| node.slots.contains(slot)))
+}
