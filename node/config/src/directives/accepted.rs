@@ -9,7 +9,7 @@ use crate::row::{
     INT_MAX, LONG_MAX, PORT_MAX, Row, UINT_MAX, memory, number, one_of, optional, special, text, yes_no,
 };
 
-const ALLOCATOR: &str = "the allocator needs no defragmentation";
+const ALLOCATOR: &str = "there is no active defragmentation";
 const FOREGROUND: &str = "the server runs in the foreground; use systemd or a container, or set logfile and start it with 'setsid -f'";
 const MODULES: &str = "modules are not supported";
 const NO_FORK: &str = "the server never forks";
@@ -48,7 +48,7 @@ pub const ROWS: &[Row] = &[
     text("syslog-ident", "ringmaster").fixed().without_effect(SYSLOG),
     one_of("syslog-facility", FACILITIES, "local0").fixed().without_effect(SYSLOG),
     text("locale-collate", "").without_effect("SORT ALPHA compares bytes"),
-    text("ignore-warnings", "").without_effect("none of its warnings prevents startup"),
+    text("ignore-warnings", "").without_effect("the warnings that it suppresses never prevent startup"),
     one_of("oom-score-adj", &["no", "yes", "relative", "absolute"], "no").without_effect(OOM_SCORE),
     special("oom-score-adj-values", Kind::OomScores, "0 200 800").without_effect(OOM_SCORE),
     yes_no("dynamic-hz", "yes").without_effect("background work runs in time slices"),
@@ -59,7 +59,7 @@ pub const ROWS: &[Row] = &[
     yes_no("rdb-del-sync-files", "no").without_effect(NO_SYNC_FILES),
     number("loading-process-events-interval-bytes", 1024, INT_MAX, "2097152")
         .hidden()
-        .without_effect("clients are served at time intervals while data is loaded"),
+        .without_effect("loading pauses for clients after a time, not after a number of bytes"),
     // Threads and CPUs.
     number("io-threads", 1, 128, "1").fixed().without_effect(THREADS),
     yes_no("io-threads-do-reads", "yes").fixed().without_effect(THREADS),
@@ -96,8 +96,7 @@ pub const ROWS: &[Row] = &[
     // Commands and modules.
     one_of("enable-module-command", &["no", "yes", "local"], "no").fixed().without_effect(MODULES),
     // Replication, files and the cluster.
-    yes_no("dual-channel-replication-enabled", "no")
-        .without_effect("a full sync does not buffer a second copy of the replication stream"),
+    yes_no("dual-channel-replication-enabled", "no").without_effect("a full sync uses one connection"),
     one_of("cluster-config-save-behavior", &["sync", "best-effort"], "sync")
         .without_effect("nodes.conf is always synced to disk"),
     memory("slot-migration-max-failover-repl-bytes", 0, LONG_MAX, "0")

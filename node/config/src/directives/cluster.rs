@@ -25,15 +25,19 @@ group! {
     ping_interval: u64 = number("cluster-ping-interval", 0, LONG_MAX, "0").hidden();
     /// Address or hostname to announce. If empty, other nodes use the address that they see.
     announce_ip: String = optional_checked("cluster-announce-ip", checks::announced_ip);
-    /// Client port to announce: that of the first core, or one per core. 0 announces the listening port.
+    /// Client port to announce. Give the port of the first core, or one port for each core. 0 announces the listening
+    /// port.
     announce_port: AnnouncedPorts = special("cluster-announce-port", Kind::Ports, "0");
-    /// TLS port to announce: that of the first core, or one per core. 0 announces the listening port.
+    /// TLS port to announce. Give the port of the first core, or one port for each core. 0 announces the listening
+    /// port.
     announce_tls_port: AnnouncedPorts = special("cluster-announce-tls-port", Kind::Ports, "0");
-    /// Cluster bus port to announce: that of the first core, or one per core. 0 announces the listening port.
+    /// Cluster bus port to announce. Give the port of the first core, or one port for each core. 0 announces the
+    /// listening port.
     announce_bus_port: AnnouncedPorts = special("cluster-announce-bus-port", Kind::Ports, "0");
-    /// Port to announce to clients only: that of the first core, or one per core. 0 means `cluster-announce-port`.
+    /// Port to announce to clients only. Give the port of the first core, or one port for each core. 0 means
+    /// `cluster-announce-port`.
     announce_client_port: AnnouncedPorts = special("cluster-announce-client-port", Kind::Ports, "0");
-    /// TLS port to announce to clients only: that of the first core, or one per core. 0 means
+    /// TLS port to announce to clients only. Give the port of the first core, or one port for each core. 0 means
     /// `cluster-announce-tls-port`.
     announce_client_tls_port: AnnouncedPorts = special("cluster-announce-client-tls-port", Kind::Ports, "0");
     /// Hostname to announce to clients and other nodes.

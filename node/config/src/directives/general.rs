@@ -30,8 +30,8 @@ group! {
     databases: u32 = number("databases", 1, INT_MAX, "16").fixed();
     /// Number of databases on the ports of the cores.
     cluster_databases: u32 = number("cluster-databases", 1, INT_MAX, "1").hidden().fixed();
-    /// No effect: background work runs in the time that requests leave free. INFO shows the value, clamped to the
-    /// range 1 to 500.
+    /// No effect: background work runs in short time slices between client requests. INFO shows the value, clamped to
+    /// the range 1 to 500.
     hz: u32 = number("hz", 0, INT_MAX, "10");
     /// Maximum number of seconds that a shutdown waits for lagging replicas.
     shutdown_timeout: u32 = number("shutdown-timeout", 0, INT_MAX, "10");
@@ -39,7 +39,7 @@ group! {
     shutdown_on_sigint: u32 = special("shutdown-on-sigint", Kind::Flags(SHUTDOWN_NAMES), "default");
     /// Options of the shutdown that SIGTERM starts, as for the SHUTDOWN command.
     shutdown_on_sigterm: u32 = special("shutdown-on-sigterm", Kind::Flags(SHUTDOWN_NAMES), "default");
-    /// Availability zone of this server. INFO and HELLO report it. Other nodes learn it too if the name is valid in
-    /// `nodes.conf`.
+    /// Availability zone of this server. INFO and HELLO report it. Other nodes learn it too unless the name contains
+    /// characters that `nodes.conf` cannot store, such as spaces or commas.
     availability_zone: String = checked("availability-zone", "", checks::zone);
 }

@@ -9,7 +9,7 @@ group! {
 
     /// How much CPU time is spent on finding expired keys. A higher value frees them sooner.
     active_expire_effort: u32 = number("active-expire-effort", 1, 10, "1");
-    /// No effect: background work runs in the time that requests leave free.
+    /// No effect: background work runs in short time slices between client requests.
     activerehashing: bool = yes_no("activerehashing", "yes");
     /// Free evicted keys in the background.
     lazyfree_lazy_eviction: bool = yes_no("lazyfree-lazy-eviction", "yes");

@@ -49,6 +49,6 @@ group! {
     /// Milliseconds that a script may run before other clients get a BUSY error.
     busy_reply_threshold: i64 =
         number("busy-reply-threshold", 0, LONG_MAX, "5000").alias("lua-time-limit");
-    /// Memory limit of each core for Lua scripts. The same limit applies to functions.
+    /// Memory limit of each core for Lua scripts. Functions have a separate limit of the same size.
     lua_memory_limit: usize = memory("lua-memory-limit", MIB, LONG_MAX, "512mb");
 }

@@ -14,13 +14,13 @@ group! {
     /// Maximum number of entries in the slow log.
     slowlog_max_len: u64 =
         number("slowlog-max-len", 0, LONG_MAX, "128").alias("commandlog-slow-execution-max-len");
-    /// Size in bytes from which a request is recorded in COMMANDLOG. -1 disables it.
+    /// Size threshold in bytes for recording a request in COMMANDLOG. -1 disables it.
     commandlog_request_larger_than: i64 =
         number("commandlog-request-larger-than", -1, LONG_MAX, "1048576");
     /// Maximum number of large requests in COMMANDLOG.
     commandlog_large_request_max_len: u64 =
         number("commandlog-large-request-max-len", 0, LONG_MAX, "128");
-    /// Size in bytes from which a reply is recorded in COMMANDLOG. -1 disables it.
+    /// Size threshold in bytes for recording a reply in COMMANDLOG. -1 disables it.
     commandlog_reply_larger_than: i64 = number("commandlog-reply-larger-than", -1, LONG_MAX, "1048576");
     /// Maximum number of large replies in COMMANDLOG.
     commandlog_large_reply_max_len: u64 = number("commandlog-large-reply-max-len", 0, LONG_MAX, "128");

@@ -22,8 +22,8 @@ group! {
     tcp_keepalive: u32 = number("tcp-keepalive", 0, INT_MAX, "300");
     /// Close a client connection after it has been idle for this many seconds. 0 disables the timeout.
     timeout: u32 = number("timeout", 0, INT_MAX, "0");
-    /// Microseconds that a busy core waits to collect requests from many clients, or twice as long for pipelines.
-    /// This saves CPU time and adds latency. 0 disables it.
+    /// Microseconds that a busy core waits to collect requests from many clients. It waits twice as long if they send
+    /// pipelines. This saves CPU time and adds latency. 0 disables it.
     coalesce_usec: u32 = number("coalesce-usec", 0, 10_000, "0");
     /// Path of a Unix socket to listen on. If empty, there is none.
     unixsocket: String = optional("unixsocket").fixed();

@@ -10,7 +10,7 @@ const NO_FORK: &str = "the server never forks";
 const ONE_CERTIFICATE: &str = "only one certificate is supported; see tls-cert-file";
 const ONE_STREAM: &str = "a full sync uses one connection; see client-output-buffer-limit on the master";
 const PRIORITY: &str = "all connections have the same priority; leave headroom in maxclients";
-const SLOWLOG: &str = "the slow log keeps 32 arguments of 128 bytes";
+const SLOWLOG: &str = "the slow log keeps up to 32 arguments, and up to 128 bytes of each";
 const TEMPLATES: &str = "small hashes share common field names automatically";
 
 /// The directives of this group.
@@ -27,7 +27,7 @@ pub const ROWS: &[Row] = &[
     yes_no("cluster-bus-port-protected-mode", "no")
         .without_effect("protect the bus with tls-cluster or a firewall"),
     number("cluster-compatibility-sample-ratio", 0, 100, "0")
-        .without_effect("INFO errorstats counts CROSSSLOT"),
+        .without_effect("see the count of CROSSSLOT errors in INFO errorstats"),
     memory("cluster-slot-migration-handoff-max-lag-bytes", 0, LONG_MAX, "1mb").without_effect(HANDOFF),
     number("cluster-slot-migration-write-pause-timeout", 0, LONG_MAX, "10000").without_effect(HANDOFF),
     number("hash-min-template-entries", 0, LONG_MAX, "0").without_effect(TEMPLATES),
@@ -41,7 +41,7 @@ pub const ROWS: &[Row] = &[
     optional("preload-file")
         .fixed()
         .hidden()
-        .without_effect("copy the file to dir and name it as in dbfilename"),
+        .without_effect("copy the file to dir, under the name that dbfilename sets"),
     yes_no("repl-rdb-channel", "no").hidden().without_effect(ONE_STREAM),
     memory("replica-full-sync-buffer-limit", 0, LONG_MAX, "0").without_effect(ONE_STREAM),
     number("slowlog-entry-max-argc", 2, INT_MAX, "32").without_effect(SLOWLOG),

@@ -49,8 +49,8 @@ group! {
     /// Start a diskless sync without further delay when this many replicas wait. 0 always waits for the full delay.
     repl_diskless_sync_max_replicas: u32 =
         number("repl-diskless-sync-max-replicas", 0, INT_MAX, "0");
-    /// With `swapdb`, INFO on a replica reports a full sync as `async_loading` instead of `loading`. Reads are served
-    /// with any value.
+    /// With `swapdb`, INFO on a replica reports a full sync as `async_loading` instead of `loading`. The replica serves
+    /// reads during a full sync regardless of this setting.
     repl_diskless_load: DisklessLoad =
         one_of("repl-diskless-load", DisklessLoad::WORDS, "disabled").not_while_loading();
     /// Send fewer, larger packets to replicas, at the cost of more replication lag.

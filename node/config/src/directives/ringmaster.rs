@@ -32,19 +32,20 @@ group! {
     slot_balance: SlotBalance = one_of("slot-balance", SlotBalance::WORDS, "off");
     /// Maximum number of moves that each core starts per minute for `slot-balance`.
     slot_balance_moves_per_minute: u64 = number("slot-balance-moves-per-minute", 1, 1000, "10");
-    /// Addresses or hostnames of the processes to meet. They are contacted at startup, and again while a peer is
+    /// Addresses or hostnames of the processes in the cluster. They are contacted at startup, and again while a peer is
     /// missing.
     cluster_seeds: Vec<String> = special("cluster-seeds", Kind::Seeds, "");
-    /// Create a cluster from the empty processes in `cluster-seeds`, with this many replicas per master. -1 disables
-    /// automatic cluster creation.
+    /// Number of replicas per master in a new cluster, which the processes in `cluster-seeds` create if they are all
+    /// empty. -1 disables automatic cluster creation.
     cluster_replicas: i32 = number("cluster-replicas", -1, 100, "-1");
     /// Number of processes that must meet before the cluster is created. 0 means one per entry in `cluster-seeds`.
     cluster_processes: u16 = number("cluster-processes", 0, 16384, "0");
-    /// `auto` promotes replicas until all machines have about the same number of masters. `advise` only logs these
+    /// `auto` promotes replicas until all hosts have about the same number of masters. `advise` only logs these
     /// failovers.
     cluster_role_balance: SlotBalance = one_of("cluster-role-balance", SlotBalance::WORDS, "advise");
     /// Fail over to replicas in other processes before a graceful shutdown.
     shutdown_failover: bool = yes_no("shutdown-failover", "yes");
-    /// Probe a peer as soon as its connections are refused or reset, without waiting for `cluster-node-timeout`.
+    /// Flag a peer as PFAIL as soon as it has closed its connections and refuses new ones, without waiting for
+    /// `cluster-node-timeout`.
     cluster_fast_failure_detection: bool = yes_no("cluster-fast-failure-detection", "yes");
 }
