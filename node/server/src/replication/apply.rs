@@ -42,6 +42,9 @@ use resp::Reply;
 /// The master's own limits have already been applied, so this node sets none.
 const LIMITS: Limits = Limits { bulk_max: i64::MAX, authenticated: true };
 
+/// Minimum interval between warnings about a failing disk, in ms.
+const DISK_WARNING_MS: u64 = 10_000;
+
 /// The part of the master's stream that is not applied yet.
 #[derive(Default)]
 pub struct Inbound {
@@ -294,6 +297,20 @@ impl StreamReader<'_> {
 }
 
 impl Replication {
+    /// The offset including bytes received from the master and not applied yet.
+    pub fn offset_read(&self) -> u64 {
+        self.offset() + self.inbound.len() as u64
+    }
+
+    /// Whether to log now that the disk is failing, which is done once in a while.
+    pub fn is_disk_warning_due(&mut self, now_ms: u64) -> bool {
+        let due = now_ms.saturating_sub(self.disk_warned_ms) > DISK_WARNING_MS;
+        if due {
+            self.disk_warned_ms = now_ms;
+        }
+        due
+    }
+
     /// Appends the request of `input` to this node's own stream; a transaction only when it is complete.
     fn relay(&mut self, inbound: &mut Inbound, input: &Input) {
         if inbound.queue.is_some() {

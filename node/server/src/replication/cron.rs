@@ -6,12 +6,12 @@ use runtime::log::{notice, warning};
 use crate::client::Clients;
 use crate::client::pause::Pause;
 use crate::process::env::Env;
-use crate::replication::PING;
 use crate::replication::Replication;
 use crate::replication::connect::{LinkHost, reconnect};
 use crate::replication::feed::write_to_replica;
 use crate::replication::full_sync::{FullSyncHost, begin_due_full_sync};
 use crate::replication::replicas::{Replica, ReplicaState};
+use crate::replication::stream::PING;
 use crate::replication::upstream::{Link, Upstream};
 use crate::storage::Aof;
 
@@ -138,5 +138,14 @@ impl Heartbeat<'_> {
             notice!("Replication backlog freed after {ttl_s} seconds without connected replicas.");
         }
         is_idle
+    }
+}
+
+impl Replication {
+    /// Counts a run of the replication cron. Returns whether a PING is due, once every `period_s` runs.
+    pub fn count_second(&mut self, period_s: u64) -> bool {
+        let due = self.seconds.is_multiple_of(period_s);
+        self.seconds += 1;
+        due
     }
 }

@@ -2,7 +2,7 @@
 
 use config::BufferLimit;
 use replication::Chunk;
-use runtime::log::warning;
+use runtime::log::{notice, warning};
 
 use crate::client::Clients;
 use crate::client::connection::Client;
@@ -57,6 +57,26 @@ pub(super) fn write_to_replica(clients: &mut Clients, index: u32, bytes: &[u8]) 
 }
 
 impl Replication {
+    /// The number of replicas that have not acknowledged the whole stream.
+    pub fn lagging_replicas(&self) -> usize {
+        self.replicas.len() - self.replicas.acked(self.offset())
+    }
+
+    /// Logs how far each replica is behind, before a shutdown.
+    pub fn log_lagging_replicas(&self, now_ms: u64) {
+        let (all, offset) = (self.replicas.len(), self.offset());
+        for replica in self.replicas.iter().filter(|replica| !replica.has_acked(offset)) {
+            let (name, behind) = (replica.name(), offset.saturating_sub(replica.acked()));
+            let (lag, state) = (replica.lag_s(now_ms), replica.state());
+            warning!(
+                "Lagging replica {name} reported offset {behind} behind master, lag={lag}, state={state}."
+            );
+        }
+        if all > 0 {
+            notice!("{} of {all} replicas are in sync when shutting down.", all - self.lagging_replicas());
+        }
+    }
+
     /// Frees the part of the backlog that is no longer needed.
     pub(super) fn trim_backlog(&mut self, env: &Env) {
         let needed = self.replicas.min_cursor();

@@ -119,6 +119,19 @@ impl Upstream {
 }
 
 impl Replication {
+    /// The progress of the master's snapshot, if one is being received.
+    pub fn incoming_snapshot(&self) -> Option<Loading> {
+        match self.upstream.as_ref()?.link {
+            Link::ReceivingSnapshot(loading) => Some(loading),
+            _ => None,
+        }
+    }
+
+    /// Whether this replica follows its master's stream, or did until the link broke and still has that data.
+    pub fn has_been_in_sync(&self) -> bool {
+        self.upstream.as_ref().is_some_and(|up| up.is_up() || (up.down_since_ms != 0 && up.has_master_data()))
+    }
+
     /// Closes the link, or stops the attempt to connect.
     pub(super) fn close_link(&mut self, clients: &mut Clients) {
         let Some(upstream) = &mut self.upstream else { return };

@@ -107,6 +107,11 @@ impl Waits {
 }
 
 impl Replication {
+    /// Drops the wait of a client that has disconnected.
+    pub fn forget_wait(&mut self, session: SessionId) {
+        self.waits.remove(session);
+    }
+
     /// Begins a wait and asks the replicas for their offsets.
     pub fn begin_wait(&mut self, wait: Wait) {
         self.waits.add(wait);
