@@ -3,6 +3,9 @@
 //! The cluster state machine (`cluster`) decides what to connect to and what to send, and handles what is received.
 //! Links are few and carry little traffic, so they are served by tasks instead of the client code path. Each open link
 //! has a read task and a write task, so a peer that does not read never blocks this core.
+//!
+//! The state machine bounds the send queues: it is told the backlog of each link, and closes a link that exceeds
+//! `cluster-link-sendbuf-limit`.
 
 use std::cell::RefCell;
 use std::io;

@@ -1,13 +1,14 @@
-//! The state of a core as a cluster node.
+//! A core as a cluster node: the I/O and the commands around the state machine in the crate `cluster`.
 //!
-//! - `bus`: send queues of the links to other nodes.
-//! - `nodes_file`: progress of writing `nodes.conf`, and what waits for it.
-//! - `route`: decides whether a command runs on this node.
-//! - `slots_reply`: the last reply to CLUSTER SLOTS.
-//! - `migrate`: keys that MIGRATE is sending, and its connections.
-//! - `exports`, `imports`, `migrations`: atomic slot migrations, and the log of all migrations.
+//! - `route`: decides whether a command runs on this node, and builds all redirections.
+//! - `bus`: the links to other nodes.
+//! - `nodes_file`: saves `nodes.conf`, and holds back what announces a change until it is on disk.
+//! - `seeds`: meets the nodes in `cluster-seeds`.
+//! - `maintenance`: tells clients of failovers and slot moves.
+//! - `handlers`: the CLUSTER command. `slots_reply` caches the reply to CLUSTER SLOTS.
+//! - `info`, `debug`: the INFO fields and the DEBUG subcommands.
 //!
-//! The code that does the work is in `core`.
+//! What the state machine decides concerns many subjects, so the core applies it: see [`ClusterEvents`].
 
 pub mod bus;
 pub mod debug;
@@ -17,13 +18,12 @@ pub mod maintenance;
 pub mod nodes_file;
 pub mod nodes_file_state;
 pub mod route;
-pub mod seeds;
+mod seeds;
 mod shims;
-pub mod slots_reply;
+mod slots_reply;
 
 pub use bus::connect_link;
 pub use seeds::meet_seeds;
-pub use shims::*;
 
 use cluster::Cluster;
 
@@ -37,12 +37,10 @@ pub struct ClusterNode {
     /// Progress of writing `nodes.conf`.
     pub nodes_file: NodesFile,
     /// Links to other nodes.
-    #[deprecated = "cluster: use node.close_link(link); cluster_node/ itself may go on using the field"]
-    pub bus: Bus,
+    bus: Bus,
     /// When this replica was promoted, in bus time (ms). Reset to `None` once all keys in slots that this node does not
     /// own are accounted for.
-    #[deprecated = "cluster: use node.promoted_at(), note_promotion(now), forget_promotion()"]
-    pub replaced_at: Option<u64>,
+    promoted_at: Option<u64>,
     /// When `cluster-seeds` may be looked up next, in bus time (ms); 0 before the first lookup.
     seeds_due: u64,
     /// The last reply to CLUSTER SLOTS.
@@ -57,17 +55,17 @@ impl ClusterNode {
 
     /// When this node was promoted, in bus time (ms), as long as it may have keys of imports that its master began.
     pub fn promoted_at(&self) -> Option<u64> {
-        self.replaced_at
+        self.promoted_at
     }
 
     /// Notes that this node has replaced its master at bus time `now`.
     pub fn note_promotion(&mut self, now: u64) {
-        self.replaced_at = Some(now);
+        self.promoted_at = Some(now);
     }
 
     /// Notes that all keys of the old master's imports are accounted for, or that this node is a replica again.
     pub fn forget_promotion(&mut self) {
-        self.replaced_at = None;
+        self.promoted_at = None;
     }
 }
 

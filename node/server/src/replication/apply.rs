@@ -298,12 +298,12 @@ impl StreamReader<'_> {
 
 impl Replication {
     /// The offset including bytes received from the master and not applied yet.
-    pub fn offset_read(&self) -> u64 {
+    pub(super) fn offset_read(&self) -> u64 {
         self.offset() + self.inbound.len() as u64
     }
 
     /// Whether to log now that the disk is failing, which is done once in a while.
-    pub fn is_disk_warning_due(&mut self, now_ms: u64) -> bool {
+    pub(super) fn is_disk_warning_due(&mut self, now_ms: u64) -> bool {
         let due = now_ms.saturating_sub(self.disk_warned_ms) > DISK_WARNING_MS;
         if due {
             self.disk_warned_ms = now_ms;

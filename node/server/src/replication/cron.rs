@@ -143,7 +143,7 @@ impl Heartbeat<'_> {
 
 impl Replication {
     /// Counts a run of the replication cron. Returns whether a PING is due, once every `period_s` runs.
-    pub fn count_second(&mut self, period_s: u64) -> bool {
+    pub(super) fn count_second(&mut self, period_s: u64) -> bool {
         let due = self.seconds.is_multiple_of(period_s);
         self.seconds += 1;
         due

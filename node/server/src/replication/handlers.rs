@@ -134,7 +134,7 @@ pub fn psync(host: &mut (impl HasSyncAcceptor + Propagate), call: &mut Call<'_>)
         }
         Err(refusal) => {
             acceptor.log_refusal(call, &refusal, id, wanted);
-            acceptor.replication.refused_syncs += u64::from(refusal != FullSyncReason::Requested);
+            acceptor.replication.sync_counts.partial_err += u64::from(refusal != FullSyncReason::Requested);
             acceptor.begin_full_sync(call, true);
             host.update_recording();
             Ok(())
@@ -213,7 +213,7 @@ impl SyncAcceptor<'_> {
                 .as_bytes(),
         );
         call.client.become_replica();
-        self.replication.partial_syncs += 1;
+        self.replication.sync_counts.partial_ok += 1;
         notice!(
             "Partial resynchronization request from {name} accepted. Sending {behind} bytes of backlog starting from offset \
          {from}."
@@ -221,7 +221,7 @@ impl SyncAcceptor<'_> {
     }
 
     fn begin_full_sync(&mut self, call: &mut Call<'_>, acknowledges: bool) {
-        self.replication.full_sync_count += 1;
+        self.replication.sync_counts.full += 1;
         let now_ms = self.env.now_ms();
         let replica = self.replication.replicas.entry_of(call.client, now_ms);
         replica.stage = ReplicaState::Waiting(now_ms);
@@ -240,7 +240,7 @@ impl SyncAcceptor<'_> {
         {
             notice!("Delay next BGSAVE for diskless SYNC");
         } else {
-            self.replication.request_full_sync();
+            self.replication.full_sync.request_now();
         }
     }
 

@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 
 use crate::process::env::Env;
 use crate::process::import::SourceLink;
-use crate::replication::Replica;
 use crate::replication::Replication;
+use crate::replication::replicas::Replica;
 use crate::telemetry::Fields;
 use crate::telemetry::Sample;
 use crate::telemetry::Samples;
@@ -24,7 +24,7 @@ impl ReplicationInfo<'_> {
     pub fn add_role(&self, for_ingress: bool, fields: &mut Fields) {
         self.add_master(for_ingress, fields);
         self.add_master_sync(fields);
-        let (upstream, config) = (self.replication.upstream(), &self.env.config().replication);
+        let (upstream, config) = (self.replication.upstream.as_ref(), &self.env.config().replication);
         let down = upstream.filter(|up| !up.is_up());
         fields.first(
             "master_link_down_since_seconds",
@@ -42,7 +42,8 @@ impl ReplicationInfo<'_> {
     /// The link to the master. The ingress shows the standalone server that the process follows, if there is one.
     fn add_master(&self, for_ingress: bool, fields: &mut Fields) {
         let source = self.env.process().import().source();
-        let (source, upstream) = (source.as_ref().filter(|_| for_ingress), self.replication.upstream());
+        let (source, upstream) =
+            (source.as_ref().filter(|_| for_ingress), self.replication.upstream.as_ref());
         let is_up = source.map(|source| source.link == SourceLink::Up).or(upstream.map(|up| up.is_up()));
         let is_syncing = source
             .map(|source| source.link == SourceLink::ReceivingSnapshot)
@@ -67,7 +68,7 @@ impl ReplicationInfo<'_> {
     /// The progress of a full synchronization with the master. These fields are absent at other times.
     fn add_master_sync(&self, fields: &mut Fields) {
         let snapshot = self.replication.incoming_snapshot();
-        let heard_ms = snapshot.and(self.replication.upstream()).map(|up| up.heard_ms);
+        let heard_ms = snapshot.and(self.replication.upstream.as_ref()).map(|up| up.heard_ms);
         fields.first("master_sync_total_bytes", snapshot.map(|snapshot| snapshot.total_bytes()));
         fields.first("master_sync_read_bytes", snapshot.map(|snapshot| snapshot.loaded_bytes()));
         fields.first("master_sync_left_bytes", snapshot.map(|snapshot| snapshot.left_bytes()));
@@ -95,7 +96,7 @@ impl ReplicationInfo<'_> {
 
     /// The fields after the list of replicas: the replication stream and its backlog.
     pub fn add_stream(&self, fields: &mut Fields) {
-        let (history, backlog) = (self.replication.history(), self.replication.backlog());
+        let (history, backlog) = (&self.replication.history, self.replication.backlog.as_ref());
         fields.sum("replicas_waiting_psync", 0);
         fields.first("master_failover_state", "no-failover");
         fields.first("master_replid", history.id.to_string());
@@ -110,7 +111,7 @@ impl ReplicationInfo<'_> {
 
     /// The numbers of synchronizations that replicas have asked for.
     pub fn add_syncs(&self, fields: &mut Fields) {
-        let counts = self.replication.sync_counts();
+        let counts = self.replication.sync_counts;
         fields.sum("sync_full", counts.full);
         fields.sum("sync_partial_ok", counts.partial_ok);
         fields.sum("sync_partial_err", counts.partial_err);
@@ -124,7 +125,7 @@ impl ReplicationInfo<'_> {
 
     /// Whether the link to the master is up; `None` on a master.
     pub fn is_link_up(&self) -> Option<bool> {
-        self.replication.upstream().map(|up| up.is_up())
+        self.replication.upstream.as_ref().map(|up| up.is_up())
     }
 
     /// The bytes that each replica has not acknowledged.

@@ -1,28 +1,40 @@
-//! The state of replication: the stream of commands, the replicas of this node, and its link to a master.
+//! Replication: the clients, tasks and timers around the protocol in the crate `replication`.
 //!
-//! The stream and its offsets are explained in the crate `replication`. The functions that need the whole core are in
-//! `replication::role`.
+//! On a master, a replica is a client whose replies are the replication stream. Commands are written to the backlog
+//! once, and each replica has its own position in it.
 //!
-//! - `replicas`: the replicas that follow this node.
-//! - `full_sync`: full synchronizations in progress.
-//! - `upstream`: the master that this node follows.
-//! - `inbound`: bytes received from that master and not applied yet.
-//! - `waits`: clients blocked by WAIT and WAITAOF.
+//! - `stream`: the offset, the replication IDs and the backlog.
+//! - `replicas`: the replicas of this node and their progress. `feed` sends them the stream.
+//! - `full_sync`: sends a snapshot to replicas that cannot resume.
+//! - `waits`: clients that wait for replicas, as in WAIT and WAITAOF.
+//!
+//! On a replica, a task connects to the master. The connection then becomes a client too, whose requests are the
+//! master's commands. The replica forwards the same bytes to its own replicas.
+//!
+//! - `upstream`: the state of the link to the master. `connect` opens it and does the handshake.
+//! - `load_snapshot`: loads the master's snapshot.
+//! - `apply`: runs the master's commands.
+//!
+//! `role` switches between the two, and `cron` keeps the connections alive. The commands are in `handlers`, and the
+//! INFO fields in `info`.
+//!
+//! Each file declares a view of the parts that it borrows. The calls to other subjects are those of [`ApplyHost`],
+//! [`LinkHost`] and [`WaitHost`].
 
-pub mod apply;
-pub mod connect;
-pub mod cron;
-pub mod feed;
-pub mod full_sync;
+mod apply;
+mod connect;
+mod cron;
+mod feed;
+mod full_sync;
 pub mod handlers;
 pub mod info;
-pub mod load_snapshot;
-pub mod replicas;
-pub mod role;
+mod load_snapshot;
+mod replicas;
+mod role;
 mod shims;
 mod stream;
 pub mod upstream;
-pub mod waits;
+mod waits;
 
 use replication::{Backlog, History, Id};
 use store::DbIndex;
@@ -31,32 +43,29 @@ use crate::process::random_u64;
 use crate::replication::apply::Inbound;
 use crate::replication::full_sync::FullSyncs;
 use crate::replication::replicas::Replicas;
+use crate::replication::upstream::Upstream;
 use crate::replication::waits::Waits;
 
 pub use apply::{ApplyHost, apply_kept_stream, finish_kept_stream, receive_stream};
 pub use connect::{LinkHost, forget_client, reconnect};
 pub use cron::{abort_lost_full_sync, cron};
-pub use feed::push_stream;
-pub use feed::{HasReplicaFeed, replica_output_limit};
-pub use replicas::Replica;
+pub use feed::{HasReplicaFeed, push_stream, replica_output_limit};
 pub use role::{follow, unfollow};
+#[deprecated = "cluster: use replication::READ_BYTES"]
 pub use upstream as upstream_state;
-pub use upstream::{READ_BYTES, Upstream};
+pub use upstream::READ_BYTES;
 pub use waits::{Wait, WaitHost, WaitKind, answer_wait, answer_waits, refuse_wait};
 
 /// A core's replication state.
 pub struct Replication {
     /// The replication IDs of the stream.
-    #[deprecated = "cluster: use replication.history()"]
-    pub history: History,
+    history: History,
     /// The most recent part of the stream. `None` until replication begins, and after `repl-backlog-ttl`.
-    #[deprecated = "cluster: use replication.backlog(), or backlog_memory()"]
-    pub backlog: Option<Backlog>,
+    backlog: Option<Backlog>,
     /// The offset while there is no backlog.
     offset: u64,
     /// The database that the master of the stream has selected at its end. It outlasts a link, as the offset does.
-    #[deprecated = "cluster: use replication.set_stream_db(db)"]
-    pub master_db: DbIndex,
+    master_db: DbIndex,
     /// The log has said that replicas need further databases.
     warned_of_databases: bool,
     /// SELECT must be written before the next command.
@@ -66,53 +75,42 @@ pub struct Replication {
     /// A client waits for acknowledgements, so the replicas must be asked for them.
     ack_requested: bool,
     /// The replicas that follow this node.
-    #[deprecated = "cluster: use replication.replicas(); for shutdown lagging_replicas() and log_lagging_replicas(now_ms)"]
-    pub replicas: Replicas,
+    replicas: Replicas,
     /// Full synchronizations.
     full_sync: FullSyncs,
     /// The master this node follows; `None` on a master.
-    #[deprecated = "cluster: use replication.upstream(), incoming_snapshot() or has_been_in_sync()"]
-    pub upstream: Option<Upstream>,
+    upstream: Option<Upstream>,
     /// The number of the last attempt to connect to a former master. Numbers are never used again, so that a task of an
     /// earlier link cannot take itself for the current one.
     last_attempt: u64,
     /// Bytes from the master that are not applied yet.
     inbound: Inbound,
     /// Clients blocked by WAIT, WAITAOF or a replicated SETSLOT.
-    #[deprecated = "cluster: use replication.waits(), or forget_wait(session)"]
-    pub waits: Waits,
+    waits: Waits,
     /// Since when this node has had no replicas; Unix time in ms.
     without_replicas_since_ms: u64,
     /// When a failing disk was last logged; Unix time in ms.
     disk_warned_ms: u64,
     /// Number of runs of the replication cron, one per second.
     seconds: u64,
-    /// Full synchronizations (`sync_full` in INFO).
-    #[deprecated = "cluster: use replication.sync_counts().full"]
-    pub full_sync_count: u64,
-    /// Accepted partial synchronizations (`sync_partial_ok`).
-    #[deprecated = "cluster: use replication.sync_counts().partial_ok"]
-    pub partial_syncs: u64,
-    /// Refused partial synchronizations (`sync_partial_err`).
-    #[deprecated = "cluster: use replication.sync_counts().partial_err"]
-    pub refused_syncs: u64,
+    sync_counts: SyncCounts,
 }
 
 part!(pub trait HasReplication { fn replication / replication_mut -> Replication });
 
 /// How many synchronizations replicas have asked for, as INFO reports them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct SyncCounts {
+struct SyncCounts {
     /// Full synchronizations.
-    pub full: u64,
+    full: u64,
     /// Accepted partial resynchronizations.
-    pub partial_ok: u64,
+    partial_ok: u64,
     /// Refused partial resynchronizations.
-    pub partial_err: u64,
+    partial_err: u64,
 }
 
 /// A new random replication ID.
-pub fn random_id() -> Id {
+fn random_id() -> Id {
     let words = [random_u64(), random_u64(), random_u64()];
     let bytes: Vec<u8> = words.iter().flat_map(|word| word.to_ne_bytes()).collect();
     Id::from_random(std::array::from_fn(|i| bytes[i]))
@@ -139,20 +137,8 @@ impl Replication {
             without_replicas_since_ms: now_ms,
             disk_warned_ms: 0,
             seconds: 0,
-            full_sync_count: 0,
-            partial_syncs: 0,
-            refused_syncs: 0,
+            sync_counts: SyncCounts::default(),
         }
-    }
-
-    /// The replication IDs of the stream.
-    pub fn history(&self) -> &History {
-        &self.history
-    }
-
-    /// The most recent part of the stream, if this node keeps it.
-    pub fn backlog(&self) -> Option<&Backlog> {
-        self.backlog.as_ref()
     }
 
     /// The replicas that follow this node.
@@ -160,33 +146,14 @@ impl Replication {
         &self.replicas
     }
 
-    /// The link to the master; `None` on a master.
-    pub fn upstream(&self) -> Option<&Upstream> {
-        self.upstream.as_ref()
-    }
-
     /// The clients that wait for replicas.
     pub fn waits(&self) -> &Waits {
         &self.waits
     }
 
-    /// How many synchronizations replicas have asked for.
-    pub fn sync_counts(&self) -> SyncCounts {
-        SyncCounts {
-            full: self.full_sync_count,
-            partial_ok: self.partial_syncs,
-            partial_err: self.refused_syncs,
-        }
-    }
-
     /// Whether this node follows a master.
     pub fn is_replica(&self) -> bool {
         self.upstream.is_some()
-    }
-
-    /// Begins the next full synchronization without waiting for more replicas.
-    pub fn request_full_sync(&mut self) {
-        self.full_sync.request_now();
     }
 
     /// Whether a full synchronization is in progress.

@@ -23,38 +23,38 @@ pub enum ReplicaState {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Filter {
     /// The keys.
-    pub no_keys: bool,
+    pub(super) no_keys: bool,
     /// The functions.
-    pub no_functions: bool,
+    pub(super) no_functions: bool,
 }
 
 /// A client that sent REPLCONF, SYNC or PSYNC.
 #[derive(Debug, Clone)]
 pub struct Replica {
     /// The client's index.
-    pub index: u32,
+    pub(super) index: u32,
     /// The client's ID.
     id: u64,
     /// Its state.
-    pub stage: ReplicaState,
+    pub(super) stage: ReplicaState,
     /// The port it announced; 0 if none.
-    pub port: u16,
+    pub(super) port: u16,
     /// The address it announced, or that of its socket.
-    pub ip: String,
+    pub(super) ip: String,
     /// It supports snapshots that end with a marker instead of beginning with their length.
-    pub supports_eof_marker: bool,
+    pub(super) supports_eof_marker: bool,
     /// It supports a new replication ID when it resumes (`+CONTINUE` with an ID).
-    pub supports_new_id: bool,
+    pub(super) supports_new_id: bool,
     /// It used PSYNC, so it sends acknowledgements.
-    pub acknowledges: bool,
+    pub(super) acknowledges: bool,
     /// It applies a replicated CLUSTER SETSLOT, as versions after 7.2 do.
-    pub applies_set_slot: bool,
+    pub(super) applies_set_slot: bool,
     /// It wants a snapshot and no stream.
-    pub snapshot_only: bool,
+    pub(super) snapshot_only: bool,
     /// What its snapshot leaves out.
-    pub filter: Filter,
+    pub(super) filter: Filter,
     /// Offset of the next byte to send to it.
-    pub cursor: u64,
+    pub(super) cursor: u64,
     /// The offset it has applied.
     acked: u64,
     /// The offset up to which it has fsynced.

@@ -1,15 +1,4 @@
-//! Replication: the sockets, clients and timers around the protocol in the crate `replication`.
-//!
-//! A replica is a client on the ring whose replies are the replication stream. Commands are written to the backlog
-//! once, and each replica has its own position in it (`replicas`). A full synchronization begins with a snapshot of the
-//! keys (`full_sync`).
-//!
-//! On a replica, a task connects to the master, does the handshake (`upstream`) and loads the snapshot
-//! (`load_snapshot`). After that the connection becomes a client on the ring, too: its requests are the master's
-//! commands (`apply`). The replica forwards the same bytes to its own replicas.
-//!
-//! `cron` runs once a second: it sends PINGs and acknowledgements and closes dead connections. `wait` answers WAIT and
-//! WAITAOF.
+//! The role of this node: becoming a replica or a master, and what the role forbids.
 
 use std::fmt;
 

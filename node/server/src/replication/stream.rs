@@ -54,7 +54,7 @@ impl Replication {
     }
 
     /// Writes a command that serves the stream itself, such as PING. Does nothing on a replica.
-    pub fn feed_control(&mut self, command: &[u8]) {
+    pub(super) fn feed_control(&mut self, command: &[u8]) {
         if let Some(backlog) = self.backlog.as_mut().filter(|_| self.upstream.is_none()) {
             backlog.append(&[command]);
             self.has_new_data = true;
@@ -63,7 +63,7 @@ impl Replication {
 
     /// Appends to the stream as it is. A replica does that with what it has applied.
     #[inline]
-    pub fn feed_stream(&mut self, part: Segment<'_>) {
+    pub(super) fn feed_stream(&mut self, part: Segment<'_>) {
         let Some(backlog) = &mut self.backlog else { return };
         match part {
             Segment::Bytes(bytes) => backlog.append(&[bytes]),
@@ -73,7 +73,7 @@ impl Replication {
     }
 
     /// Writes SELECT before the next command, for a replica that has not selected a database yet.
-    pub fn select_again(&mut self) {
+    pub(super) fn select_again(&mut self) {
         self.select_needed = true;
     }
 
@@ -94,7 +94,7 @@ impl Replication {
 
     /// Notes that the replicas are served now. If their offsets were asked for, it writes the request to the stream,
     /// but not while the stream is `paused`.
-    pub fn begin_serving(&mut self, paused: bool) {
+    pub(super) fn begin_serving(&mut self, paused: bool) {
         if self.ack_requested && !paused {
             self.ack_requested = false;
             self.feed_control(GET_ACK);
@@ -103,13 +103,13 @@ impl Replication {
     }
 
     /// Restarts the stream at `offset` with an empty backlog.
-    pub fn restart_stream(&mut self, history: History, offset: u64) {
+    pub(super) fn restart_stream(&mut self, history: History, offset: u64) {
         self.history = history;
         self.backlog = Some(Backlog::new(offset));
     }
 
     /// Creates the backlog if there is none. What was written before is not in it, so a new history begins.
-    pub fn ensure_backlog(&mut self) {
+    pub(super) fn ensure_backlog(&mut self) {
         if self.backlog.is_none() {
             let offset = self.offset();
             self.restart_stream(History::new(random_id()), offset);
@@ -120,19 +120,19 @@ impl Replication {
 
     /// Frees the backlog. The replication ID changes too, because without a backlog the offset no longer counts every
     /// byte.
-    pub fn drop_backlog(&mut self) {
+    pub(super) fn drop_backlog(&mut self) {
         self.offset = self.offset();
         self.backlog = None;
         self.history = History::new(random_id());
     }
 
     /// Counts the time without replicas from `now_ms` on.
-    pub fn count_idle_from(&mut self, now_ms: u64) {
+    pub(super) fn count_idle_from(&mut self, now_ms: u64) {
         self.without_replicas_since_ms = now_ms;
     }
 
     /// Whether this node has a backlog and, as a master, has had no replicas for more than `ttl_s` seconds.
-    pub fn is_backlog_idle(&self, now_ms: u64, ttl_s: u64) -> bool {
+    pub(super) fn is_backlog_idle(&self, now_ms: u64, ttl_s: u64) -> bool {
         let idle_s = now_ms.saturating_sub(self.without_replicas_since_ms) / 1000;
         self.replicas.len() == 0 && !self.is_replica() && idle_s > ttl_s && self.backlog.is_some()
     }
@@ -153,7 +153,7 @@ impl Replication {
     }
 
     /// The second replication ID as INFO shows it; zeros if there is none.
-    pub fn second_id(&self) -> String {
+    pub(super) fn second_id(&self) -> String {
         self.history.second.as_ref().map_or_else(|| "0".repeat(replication::ID_LEN), |(id, _)| id.to_string())
     }
 }

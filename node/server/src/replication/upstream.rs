@@ -1,4 +1,4 @@
-//! The state of the link to the master that this node follows. `replication::upstream` maintains the link.
+//! The state of the link to the master that this node follows. `connect` opens the link.
 
 use replication::{Backlog, Id};
 use runtime::executor::Stream;
@@ -31,14 +31,11 @@ pub enum Link {
 /// The master this node follows.
 pub struct Upstream {
     /// Its IP address.
-    #[deprecated = "cluster: private soon; replication/info.rs may go on using it, others use replication.incoming_snapshot() or has_been_in_sync()"]
-    pub host: String,
+    pub(super) host: String,
     /// Its client port.
-    #[deprecated = "cluster: private soon; replication/info.rs may go on using it, others use replication.incoming_snapshot() or has_been_in_sync()"]
-    pub port: u16,
+    pub(super) port: u16,
     /// The state of the link.
-    #[deprecated = "cluster: private soon; replication/info.rs may go on using it, others use replication.incoming_snapshot() or has_been_in_sync()"]
-    pub link: Link,
+    pub(super) link: Link,
     /// The number of the current connection task. A task with an older number must not touch the link any more.
     pub(super) attempt: u64,
     /// This node's data are a prefix of the master's history as far as it knows, so it may ask for a partial
@@ -47,17 +44,14 @@ pub struct Upstream {
     /// The master is known to have outlived the stream: it has answered on a later connection, or the stream was stopped.
     pub(super) left_behind: bool,
     /// Why this node follows the stream no longer, until CLUSTER REPLICATE or a new master.
-    #[deprecated = "cluster: private soon; replication/info.rs may go on using it, others use replication.incoming_snapshot() or has_been_in_sync()"]
-    pub stopped: Option<String>,
+    pub(super) stopped: Option<String>,
     /// The connection while a task uses it, kept here so that the task can be stopped.
     pub(super) socket: Option<Stream>,
     /// When the master last sent something, on the clock of the cluster bus.
-    #[deprecated = "cluster: private soon; replication/info.rs may go on using it, others use replication.incoming_snapshot() or has_been_in_sync()"]
-    pub heard_ms: u64,
+    pub(super) heard_ms: u64,
     /// When the master last sent something before the link went down, on the same clock. 0 while the link is up and if
     /// there never was one.
-    #[deprecated = "cluster: private soon; replication/info.rs may go on using it, others use replication.incoming_snapshot() or has_been_in_sync()"]
-    pub down_since_ms: u64,
+    pub(super) down_since_ms: u64,
 }
 
 /// Why a connection task ended without a link.

@@ -44,8 +44,8 @@ pub struct Wait {
 
 /// How far a write has got: whether this node has fsynced it, and how many replicas have applied or fsynced it.
 pub struct WaitProgress {
-    pub local: bool,
-    pub replicas: usize,
+    local: bool,
+    replicas: usize,
 }
 
 impl WaitProgress {

@@ -1,4 +1,4 @@
-//! CLIENT MAINT_NOTIFICATIONS. `cluster_node::maintenance::notify` sends them.
+//! CLIENT MAINT_NOTIFICATIONS, which turns maintenance notifications on or off.
 
 use commands::{CommandResult, Error, error};
 use resp::Proto;

@@ -1,4 +1,5 @@
-//! The clients that sent CLIENT MAINT_NOTIFICATIONS ON, and what they were told last. See `cluster_node::maintenance::notify`.
+//! The clients that sent CLIENT MAINT_NOTIFICATIONS ON, and what they were told last. `notify` sends the
+//! notifications.
 
 pub mod handlers;
 pub mod notify;
