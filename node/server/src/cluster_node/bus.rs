@@ -234,7 +234,7 @@ async fn connect(
         }
         Err(e) => {
             if e.kind() == io::ErrorKind::InvalidData {
-                verbose!("No encrypted link to {ip}:{port}: {e}");
+                verbose!("The TLS handshake with {ip}:{port} on the cluster bus failed: {e}");
             }
             let refused = e.kind() == io::ErrorKind::ConnectionRefused;
             let failure = if refused { ConnectFailure::Refused } else { ConnectFailure::Unreachable };

@@ -50,8 +50,8 @@ async fn meet(host: Rc<RefCell<impl HasSeedFinder>>, seeds: Vec<Seed>, warns: bo
         let now = env.bus_now();
         match addresses {
             Ok(addresses) => addresses.into_iter().for_each(|ip| cluster.meet_seed(ip, ports, now)),
-            Err(e) if warns => warning!("The cluster seed {name} has no address yet: {e}"),
-            Err(e) => verbose!("The cluster seed {name} has no address: {e}"),
+            Err(e) if warns => warning!("Unable to resolve the cluster seed {name}, retrying later: {e}"),
+            Err(e) => verbose!("Unable to resolve the cluster seed {name}: {e}"),
         }
         scheduler.wake_cron_before(cluster.next_deadline());
     }

@@ -146,7 +146,7 @@ pub fn apply_kept_stream(host: &mut impl ApplyHost) {
 pub fn finish_kept_stream(host: &mut impl ApplyHost) {
     while !host.stream_reader().replication.inbound.input.is_empty() && host.scripting_mut().abort() {
         warning!(
-            "The link with the primary ends: killing the script that keeps its last writes from being applied."
+            "The link with the primary is closing. Killing the running script to apply the last writes."
         );
         host.finish_killed_script();
         apply_kept_stream(host);
@@ -183,7 +183,7 @@ fn run_stream(host: &mut impl ApplyHost, client: &mut Client, inbound: &mut Inbo
             Ok(Next::Empty) => {}
             Ok(Next::Incomplete) => return,
             Err(error) => {
-                warning!("Protocol error ({error}) from the master: the link is closed");
+                warning!("Protocol error from the primary: {error}. Closing the link.");
                 return client.shut();
             }
         }

@@ -121,7 +121,7 @@ fn attach_master(
     stream: Channel,
     mut rest: Vec<u8>,
 ) -> Result<(), LinkError> {
-    let unusable = |e| LinkError::Failed(format!("The link cannot be used: {e}"));
+    let unusable = |e| LinkError::Failed(format!("Unable to use the connection to the PRIMARY: {e}"));
     let (socket, secure, unread) = stream.hand_over().map_err(unusable)?;
     rest.extend_from_slice(&unread);
     let MasterLink { env, clients, access, aof, replication, .. } = host.master_link();

@@ -329,7 +329,7 @@ impl FullSyncSender<'_> {
             }
             Err(broken) => {
                 if let SendError::Io(error) = broken {
-                    warning!("SYNC failed. The image could not be written or read: {error}");
+                    warning!("SYNC failed. The snapshot could not be written or read: {error}");
                 }
                 for index in self.receivers(number) {
                     self.end_full_sync_for(index);

@@ -86,7 +86,7 @@ fn failed(why: String) -> LinkError {
 /// functions cannot be loaded, this fails after the old keys were deleted.
 fn install_snapshot(host: &mut impl LinkHost, staged: StagedLoad) -> Result<(), LinkError> {
     if !staged.is_complete() {
-        return Err(LinkError::Failed("The image of the PRIMARY ends too soon".to_owned()));
+        return Err(LinkError::Failed("The snapshot received from the PRIMARY is truncated.".to_owned()));
     }
     let now = host.env().bus_now();
     host.cluster_mut().load_open_slots(staged.open_slots(), now).map_err(failed)?;
