@@ -41,11 +41,11 @@ pub(super) async fn receive_snapshot(
     let mut loading = Loading::new(host.borrow().env().now_ms(), payload.length().unwrap_or(0));
     let (mut len, mut buffer) = (rest.len(), rest);
     loop {
-        let mut image = Vec::new();
-        let end = payload.take(&buffer[..len], &mut image);
+        let mut bytes = Vec::new();
+        let end = payload.take(&buffer[..len], &mut bytes);
         loading.advance_to(payload.received());
         host.borrow_mut().replication_mut().upstream_of(attempt)?.link = Link::ReceivingSnapshot(loading);
-        staged.feed(&image);
+        staged.feed(&bytes);
         while load_slice(&*host.borrow(), &mut staged)? == Progress::More {
             executor::yield_now().await;
             host.borrow_mut().replication_mut().upstream_of(attempt)?;
