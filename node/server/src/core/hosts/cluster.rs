@@ -11,7 +11,7 @@ use crate::mesh::message::Message;
 use crate::process::session::SessionId;
 use crate::replication::handlers::ReplicaofHost;
 use crate::replication::{ApplyHost, LinkHost, WaitHost};
-use crate::{blocking, migration, replication};
+use crate::{blocking, migration, replication, scripts};
 
 impl ChangeHost for Core {
     fn hand_over_slot(&mut self, slot: Slot, to: u16) -> CommandResult {
@@ -35,7 +35,7 @@ impl WaitHost for Core {
 
 impl ApplyHost for Core {
     fn finish_killed_script(&mut self) {
-        self.end_killed_script();
+        scripts::end_killed_script(self);
     }
 }
 
