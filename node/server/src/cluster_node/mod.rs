@@ -21,6 +21,8 @@ pub mod route;
 mod seeds;
 mod shims;
 mod slots_reply;
+#[cfg(test)]
+mod tests;
 
 pub use bus::connect_link;
 pub use seeds::meet_seeds;

@@ -33,6 +33,8 @@ mod replicas;
 mod role;
 mod shims;
 mod stream;
+#[cfg(test)]
+mod tests;
 pub mod upstream;
 mod waits;
 

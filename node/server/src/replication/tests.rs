@@ -1,0 +1,149 @@
+//! The rules of replication, on a core without sockets.
+
+use std::fs::File;
+
+use commands::table::{READONLY, STALE, WRITE};
+use replication::History;
+
+use super::upstream::Link;
+use super::*;
+use crate::core::Core;
+use crate::process::session::SessionId;
+use crate::propagation::Propagate;
+
+/// Commands as they stand in the stream. Their words are separated by spaces.
+fn encode(commands: &[&str]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for command in commands {
+        resp::write_command(&mut bytes, Vec::from_iter(command.split(' ').map(str::as_bytes)).into_iter());
+    }
+    bytes
+}
+
+/// Connects a replica that has the whole stream, and returns the index of its client.
+fn add_replica(core: &mut Core) -> u32 {
+    core.replication.ensure_backlog();
+    Propagate::update_recording(core);
+    let (replica, id, next) = (core.connect(), core.replication.history.id, core.replication.offset() + 1);
+    assert_eq!(core.request(replica, &format!("PSYNC {id} {next}")), "+CONTINUE");
+    replica
+}
+
+/// What the replica is sent next.
+fn stream_of(core: &mut Core, replica: u32) -> String {
+    push_stream(core);
+    core.replica_feed().fill_replica(replica);
+    core.output(replica)
+}
+
+/// A replica at offset 0 whose link is up, and the session of its master.
+fn linked_replica() -> (Core, SessionId) {
+    let mut core = Core::for_test();
+    follow(&mut core, "127.0.0.1".to_owned(), 1, false);
+    core.replication.restart_stream(History::new(random_id()), 0);
+    let (socket, user) =
+        (File::open("/dev/null").unwrap().into(), core.access.users().default_user().clone());
+    let master = core.clients.add_master(socket, None, user, 0);
+    core.replication.upstream.as_mut().unwrap().link = Link::Streaming(master);
+    (core, master)
+}
+
+fn receive(core: &mut Core, master: SessionId, commands: &[&str]) {
+    let mut client = core.clients.take(master).unwrap();
+    receive_stream(core, &mut client, &encode(commands));
+    core.clients.put(client);
+}
+
+#[test]
+fn the_stream_has_only_writes_and_selects_a_database_once() {
+    let mut core = Core::for_test();
+    let (client, replica) = (core.connect(), add_replica(&mut core));
+    for request in ["SET a 1", "GET a", "DEL b", "DEL a"] {
+        core.request(client, request);
+    }
+    assert_eq!(stream_of(&mut core, replica), "*2 $6 SELECT $1 0 *3 $3 SET $1 a $1 1 *2 $3 DEL $1 a");
+    assert_eq!(core.replication.unsent_to_replica(replica), 0);
+}
+
+#[test]
+fn wait_ends_when_a_replica_has_acknowledged_the_write() {
+    let mut core = Core::for_test();
+    let (client, replica) = (core.connect(), add_replica(&mut core));
+    core.request(client, "SET a 1");
+    let offset = core.replication.offset();
+    assert_eq!(core.request(client, "WAIT 1 0"), "");
+    assert!(stream_of(&mut core, replica).ends_with("GETACK $1 *"));
+    core.request(replica, &format!("REPLCONF ACK {}", offset - 1));
+    assert_eq!(core.output(client), "");
+    core.request(replica, &format!("REPLCONF ACK {offset}"));
+    assert_eq!(core.output(client), ":1");
+}
+
+#[test]
+fn a_replica_of_another_history_waits_for_a_snapshot() {
+    let mut core = Core::for_test();
+    let replica = core.connect();
+    assert_eq!(core.request(replica, &format!("PSYNC {} 1", random_id())), "");
+    assert_eq!(core.replication.sync_counts, SyncCounts { full: 1, partial_ok: 0, partial_err: 1 });
+    let id = core.replication.history.id;
+    assert_eq!(stream_of(&mut core, replica), format!("+FULLRESYNC {id} 0"));
+    assert!(core.replication.is_sending_snapshot());
+}
+
+#[test]
+fn writes_are_refused_without_enough_good_replicas() {
+    let mut core = Core::for_test_with(|config| config.replication.min_replicas_to_write = 1);
+    let client = core.connect();
+    assert!(core.request(client, "SET a 1").starts_with("-NOREPLICAS"));
+    assert_eq!(core.request(client, "GET a"), "$-1");
+    add_replica(&mut core);
+    core.replication.count_good_replicas(&core.env);
+    assert_eq!(core.request(client, "SET a 1"), "+OK");
+}
+
+#[test]
+fn a_replica_without_a_link_may_refuse_stale_reads() {
+    let mut core = Core::for_test_with(|config| config.replication.replica_serve_stale_data = false);
+    follow(&mut core, "127.0.0.1".to_owned(), 1, false);
+    let code = |flags| core.replication.role_forbids(&core.env, flags, false).map(|e| e.code().to_owned());
+    assert_eq!(code(WRITE).as_deref(), Some("READONLY"));
+    assert_eq!(code(READONLY).as_deref(), Some("MASTERDOWN"));
+    assert_eq!(code(STALE), None);
+}
+
+#[test]
+fn a_transaction_of_the_master_counts_only_when_it_is_complete() {
+    let (mut core, master) = linked_replica();
+    receive(&mut core, master, &["MULTI", "SET a 1"]);
+    assert!(core.data.keys().is_empty());
+    let received = encode(&["MULTI", "SET a 1"]).len() as u64;
+    assert_eq!((core.replication.offset(), core.replication.offset_read()), (0, received));
+    receive(&mut core, master, &["EXEC"]);
+    assert!(!core.data.keys().is_empty());
+    assert_eq!(core.replication.offset(), received + encode(&["EXEC"]).len() as u64);
+    assert_eq!(core.output(master.index), "");
+}
+
+#[test]
+fn replication_stops_before_an_unknown_command() {
+    let (mut core, master) = linked_replica();
+    receive(&mut core, master, &["PING", "NOSUCHCOMMAND a", "SET a 1"]);
+    assert!(core.replication.is_stopped() && core.data.keys().is_empty());
+    assert_eq!(core.replication.offset(), encode(&["PING"]).len() as u64);
+    let facts = core.replication.facts();
+    assert!(!facts.link_up && facts.left_behind && facts.offset == 0);
+}
+
+#[test]
+fn a_promoted_replica_lets_replicas_of_its_old_master_resume() {
+    let (mut core, master) = linked_replica();
+    receive(&mut core, master, &["SET a 1"]);
+    let (old_id, offset) = (core.replication.history.id, core.replication.offset());
+    unfollow(&mut core);
+    assert!(core.replication.history.id != old_id);
+    let (behind, beyond) = (core.connect(), core.connect());
+    assert_eq!(core.request(behind, &format!("PSYNC {old_id} 1")), "+CONTINUE");
+    assert_eq!(stream_of(&mut core, behind), "*3 $3 SET $1 a $1 1");
+    assert_eq!(core.request(beyond, &format!("PSYNC {old_id} {}", offset + 2)), "");
+    assert_eq!(core.replication.sync_counts, SyncCounts { full: 1, partial_ok: 1, partial_err: 1 });
+}
