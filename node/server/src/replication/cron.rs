@@ -51,7 +51,9 @@ pub fn cron(host: &mut (impl HasHeartbeat + LinkHost + FullSyncHost)) {
 /// than wait for the rest of the snapshot.
 pub fn abort_lost_full_sync(host: &mut (impl HasHeartbeat + LinkHost)) {
     if host.heartbeat().is_full_sync_lost() {
-        warning!("The PRIMARY is silent on the cluster bus, too: its bulk data is given up");
+        warning!(
+            "The PRIMARY does not respond on the cluster bus either. Aborting the full synchronization."
+        );
         reconnect(host);
     }
 }
