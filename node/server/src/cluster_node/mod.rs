@@ -37,7 +37,7 @@ use crate::cluster_node::slots_reply::SlotsReply;
 #[derive(Default)]
 pub struct ClusterNode {
     /// Progress of writing `nodes.conf`.
-    pub nodes_file: NodesFile,
+    nodes_file: NodesFile,
     /// Links to other nodes.
     bus: Bus,
     /// When this replica was promoted, in bus time (ms). Reset to `None` once all keys in slots that this node does not

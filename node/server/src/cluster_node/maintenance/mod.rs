@@ -16,8 +16,7 @@ use crate::process::session::SessionId;
 #[derive(Default)]
 pub struct Maintenance {
     /// The clients that get them.
-    #[deprecated = "cluster: use maintenance.unsubscribe(session)"]
-    pub clients: HashSet<SessionId>,
+    clients: HashSet<SessionId>,
     /// The slots of this node at the last check.
     slots: SlotSet,
     /// The time of the next check, in bus time (ms).
