@@ -107,10 +107,8 @@ pub fn sync(host: &mut (impl HasSyncAcceptor + Propagate), call: &mut Call<'_>) 
     if call.client.is_replica() {
         return Ok(());
     }
-    let mut acceptor = host.sync_acceptor();
-    acceptor.check_sync(call)?;
-    acceptor.begin_full_sync(call, false);
-    host.update_recording();
+    host.sync_acceptor().check_sync(call)?;
+    begin_full_sync(host, call, false);
     Ok(())
 }
 
@@ -135,11 +133,38 @@ pub fn psync(host: &mut (impl HasSyncAcceptor + Propagate), call: &mut Call<'_>)
         Err(refusal) => {
             acceptor.log_refusal(call, &refusal, id, wanted);
             acceptor.replication.sync_counts.partial_err += u64::from(refusal != FullSyncReason::Requested);
-            acceptor.begin_full_sync(call, true);
-            host.update_recording();
+            begin_full_sync(host, call, true);
             Ok(())
         }
     }
+}
+
+/// Lets the client wait for a snapshot. `acknowledges`: it sent PSYNC.
+fn begin_full_sync(host: &mut (impl HasSyncAcceptor + Propagate), call: &mut Call<'_>, acknowledges: bool) {
+    let SyncAcceptor { env, replication, .. } = host.sync_acceptor();
+    replication.sync_counts.full += 1;
+    let now_ms = env.now_ms();
+    let replica = replication.replicas.entry_of(call.client, now_ms);
+    replica.stage = ReplicaState::Waiting(now_ms);
+    replica.acknowledges = acknowledges;
+    let marks = replica.supports_eof_marker;
+    call.client.become_replica();
+    replication.ensure_backlog();
+    if env.config().replication.repl_disable_tcp_nodelay {
+        call.client.set_nodelay(false);
+    }
+    if replication.is_sending_snapshot() {
+        notice!("Current BGSAVE has socket target. Waiting for next BGSAVE for SYNC");
+    } else if env.config().replication.repl_diskless_sync
+        && marks
+        && env.config().replication.repl_diskless_sync_delay > 0
+    {
+        notice!("Delay next BGSAVE for diskless SYNC");
+    } else {
+        replication.full_sync.request_now();
+    }
+    // The backlog may be new, and must get every write from now on.
+    host.update_recording();
 }
 
 impl SyncAcceptor<'_> {
@@ -218,30 +243,6 @@ impl SyncAcceptor<'_> {
             "Partial resynchronization request from {name} accepted. Sending {behind} bytes of backlog starting from offset \
          {from}."
         );
-    }
-
-    fn begin_full_sync(&mut self, call: &mut Call<'_>, acknowledges: bool) {
-        self.replication.sync_counts.full += 1;
-        let now_ms = self.env.now_ms();
-        let replica = self.replication.replicas.entry_of(call.client, now_ms);
-        replica.stage = ReplicaState::Waiting(now_ms);
-        replica.acknowledges = acknowledges;
-        let marks = replica.supports_eof_marker;
-        call.client.become_replica();
-        self.replication.ensure_backlog();
-        if self.env.config().replication.repl_disable_tcp_nodelay {
-            call.client.set_nodelay(false);
-        }
-        if self.replication.is_sending_snapshot() {
-            notice!("Current BGSAVE has socket target. Waiting for next BGSAVE for SYNC");
-        } else if self.env.config().replication.repl_diskless_sync
-            && marks
-            && self.env.config().replication.repl_diskless_sync_delay > 0
-        {
-            notice!("Delay next BGSAVE for diskless SYNC");
-        } else {
-            self.replication.full_sync.request_now();
-        }
     }
 
     /// REPLCONF ACK offset [FACK offset]. Returns whether it was a valid acknowledgement of a replica.
