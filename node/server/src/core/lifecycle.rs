@@ -4,7 +4,7 @@ use config::Config;
 
 use crate::blocking::HasWaiters;
 use crate::client::connection::Client;
-use crate::client::memory_limit;
+use crate::client::limits;
 use crate::client::transaction::Transaction;
 use crate::command::Demand;
 use crate::command::Obstacle;
@@ -27,7 +27,7 @@ impl Core {
         self.data.apply_config(&config);
         self.telemetry.apply_config(&config);
         if config.limits.maxmemory_clients != self.env.config().limits.maxmemory_clients {
-            memory_limit::count_clients(self);
+            limits::count_clients(self);
         }
         self.scripting.set_memory_limit(config.limits.lua_memory_limit);
         self.tls_reloader().adopt(tls::settings(&config));

@@ -1,7 +1,6 @@
 //! Passes each message of a sibling to the subject that handles it.
 
 use crate::blocking;
-use crate::client::held_replies::ReplyGate;
 use crate::client::log_clients::HasLogClients;
 use crate::client::postponed::Postponed;
 use crate::core::Core;
@@ -14,7 +13,6 @@ use crate::pubsub::monitor::HasMonitorFeed;
 use crate::tracking;
 use crate::tracking::HasInvalidator;
 use base::prefetch;
-use runtime::ring::ClientRing;
 
 impl Core {
     /// Handles all received messages. Returns whether there were any.
@@ -82,11 +80,6 @@ impl Core {
             }
         }
         any
-    }
-
-    /// Sends the messages collected during this event loop iteration.
-    pub fn send_messages(&mut self, ring: &mut ClientRing, gate: ReplyGate) {
-        self.mesh.flush(ring, gate);
     }
 
     /// Tries again what was held back, if that is due.

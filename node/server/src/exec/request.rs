@@ -16,7 +16,7 @@ use smallvec::SmallVec;
 use crate::blocking;
 use crate::client::connection::{Client, Closing};
 use crate::client::input::{Input, Next};
-use crate::client::memory_limit;
+use crate::client::limits;
 use crate::cluster_node::route;
 use crate::cluster_node::route::KeySlots;
 use crate::core::Core;
@@ -29,7 +29,6 @@ use crate::prefetch::Prefetcher;
 use crate::process::env::Env;
 use crate::replication;
 use crate::telemetry::Telemetry;
-use crate::tls::session::TlsSession;
 
 /// Maximum number of requests parsed ahead.
 const READ_AHEAD: usize = prefetch::REQUESTS;
@@ -110,21 +109,6 @@ impl Core {
         }
     }
 
-    /// Like [`Core::receive`], for encrypted bytes of a TLS session.
-    pub fn receive_secure(&mut self, client: &mut Client, mut secure: Box<TlsSession>, data: &[u8]) {
-        let fed = secure.feed(data, &mut |plain| self.receive(client, plain));
-        client.secure = Some(secure);
-        match fed {
-            Ok(true) => {}
-            Ok(false) => client.peer_closed(),
-            Err(error) => {
-                verbose!("Error accepting a client connection: {error} (addr={})", client.peer());
-                // The TLS alert that reports the error is still to be sent.
-                client.closing = client.closing.max(Closing::AfterReply);
-            }
-        }
-    }
-
     /// Runs the requests in `data`. What is left is copied to the client's input buffer.
     fn run_in_place(&mut self, client: &mut Client, data: &[u8]) {
         let rest = &data[self.run_complete(client, data)..];
@@ -138,7 +122,7 @@ impl Core {
     fn run_complete(&mut self, client: &mut Client, data: &[u8]) -> usize {
         let (mut ran, mut batch) = (0, Batch::default());
         while client.may_run() {
-            batch.read(&data[ran..], &limits(&self.env, client), &self.prefetcher());
+            batch.read(&data[ran..], &request_limits(&self.env, client), &self.prefetcher());
             ran += self.run_batch(client, &batch);
             if batch.requests.len() < READ_AHEAD || ran == data.len() {
                 break;
@@ -182,7 +166,7 @@ impl Core {
             if !client.may_run() {
                 break;
             }
-            match input.next(&limits(&self.env, client)) {
+            match input.next(&request_limits(&self.env, client)) {
                 Ok(Next::Request) => {
                     let (bytes, parser) = input.request();
                     self.telemetry.begin_request(input.request_len());
@@ -231,7 +215,7 @@ fn resolve_request(args: &Args<'_>, before: Option<(&[u8], ResolvedRequest)>) ->
     Some((command, route::keys_of(&command, args)))
 }
 
-fn limits(env: &Env, client: &Client) -> Limits {
+fn request_limits(env: &Env, client: &Client) -> Limits {
     Limits { bulk_max: env.config().limits.proto_max_bulk_len as i64, authenticated: client.is_logged_in() }
 }
 
@@ -280,7 +264,7 @@ impl Core {
         {
             self.clients.resume_receiving(&mut client);
         }
-        memory_limit::count_client(self, &mut client);
+        limits::count_client(self, &mut client);
         self.clients.put(client);
         self.serve_blocked();
     }

@@ -17,7 +17,6 @@ use crate::cluster_node::maintenance;
 use crate::core::Core;
 use crate::exec::multi;
 use crate::keyspace;
-use crate::migration::{atomic, migrate};
 use crate::process::session::SessionId;
 use crate::pubsub::Kind;
 use crate::pubsub::monitor;
@@ -103,22 +102,22 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         | ServerCommand::ClusterSaveconfig
         | ServerCommand::ClusterSetConfigEpoch
         | ServerCommand::ClusterSetslot => cluster_node::handlers::change(core, call),
-        ServerCommand::ClusterCancelslotmigrations => atomic::handlers::cancel_slot_migrations(core, call),
+        ServerCommand::ClusterCancelslotmigrations => migration::handlers::cancel_slot_migrations(core, call),
         ServerCommand::ClusterCountkeysinslot => keyspace::in_database(core, call.client.db(), |core| {
             cluster_node::handlers::countkeysinslot(core, call)
         }),
         ServerCommand::ClusterGetkeysinslot => keyspace::in_database(core, call.client.db(), |core| {
             cluster_node::handlers::getkeysinslot(core, call)
         }),
-        ServerCommand::ClusterGetslotmigrations => atomic::handlers::get_slot_migrations(core, call),
+        ServerCommand::ClusterGetslotmigrations => migration::handlers::get_slot_migrations(core, call),
         ServerCommand::ClusterInfo => cluster_node::handlers::info(core, call),
         ServerCommand::ClusterKeyslot => cluster_node::handlers::keyslot(call),
-        ServerCommand::ClusterFlushslot => migration::slot_keys::flushslot(core, call),
-        ServerCommand::ClusterMigration => atomic::redis_commands::migration(core, call),
-        ServerCommand::Clusterscan => migration::slot_keys::clusterscan(core, call),
-        ServerCommand::Trimslots => migration::slot_keys::trimslots(core, call),
+        ServerCommand::ClusterFlushslot => migration::handlers::flushslot(core, call),
+        ServerCommand::ClusterMigration => migration::handlers::migration(core, call),
+        ServerCommand::Clusterscan => migration::handlers::clusterscan(core, call),
+        ServerCommand::Trimslots => migration::handlers::trimslots(core, call),
         ServerCommand::ClusterLinks => cluster_node::handlers::links(core, call),
-        ServerCommand::ClusterMigrateslots => atomic::handlers::migrate_slots(core, call),
+        ServerCommand::ClusterMigrateslots => migration::handlers::migrate_slots(core, call),
         ServerCommand::ClusterMyid => cluster_node::handlers::myid(core, call),
         ServerCommand::ClusterMyshardid => cluster_node::handlers::myshardid(core, call),
         ServerCommand::ClusterNodes => cluster_node::handlers::nodes(core, call),
@@ -128,7 +127,7 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         ServerCommand::ClusterShards => cluster_node::handlers::shards(core, call),
         ServerCommand::ClusterSlotStats => report::show(core, call),
         ServerCommand::ClusterSlots => cluster_node::handlers::slots(core, call),
-        ServerCommand::ClusterSyncslots => atomic::handlers::sync_slots(core, call),
+        ServerCommand::ClusterSyncslots => migration::handlers::sync_slots(core, call),
         ServerCommand::Command => command::all(call),
         ServerCommand::CommandCount => command::count(call),
         ServerCommand::CommandDocs => command::docs(call),
@@ -190,7 +189,7 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         ServerCommand::MemoryDoctor | ServerCommand::MemoryStats => report::show(core, call),
         ServerCommand::MemoryMallocStats => memory::malloc_stats(call),
         ServerCommand::MemoryPurge => memory::purge(call),
-        ServerCommand::Migrate => migrate::handlers::migrate(core, call),
+        ServerCommand::Migrate => migration::handlers::migrate(core, call),
         ServerCommand::ModuleList => modules::list(call),
         ServerCommand::ModuleLoad => modules::load(call),
         ServerCommand::ModuleUnload => modules::unload(call),
@@ -211,7 +210,7 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         ServerCommand::Readwrite => connection::readwrite(call),
         ServerCommand::Replconf => replication::handlers::replconf(core, call),
         ServerCommand::Replicaof => replication::handlers::replicaof(core, call),
-        ServerCommand::Reset => connection::reset(core, call),
+        ServerCommand::Reset => reset(core, call),
         ServerCommand::Role => replication::handlers::role(core, call),
         ServerCommand::Save => storage::handlers::save(core, call),
         ServerCommand::Select => connection::select(core, call),
@@ -229,4 +228,16 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         ServerCommand::Waitaof => replication::handlers::waitaof(core, call),
         ServerCommand::Watch => multi::handlers::watch(core, call),
     }
+}
+
+/// RESET: every subject forgets what the client has set up.
+fn reset(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    multi::handlers::drop_transaction(core, call.client);
+    pubsub::forget_subscriptions(core, call.client);
+    monitor::forget_monitor(core, call.client);
+    core.maintenance.unsubscribe(call.client.session());
+    tracking::stop_tracking(core, call.client);
+    call.client.reset(&core.access);
+    call.client.reply_mut().simple("RESET");
+    Ok(())
 }
