@@ -35,6 +35,8 @@ pub mod slot_import;
 pub mod sockets;
 pub mod subscriber_rules;
 pub mod table;
+#[cfg(test)]
+mod tests;
 pub mod transaction;
 
 use crate::client::access::Access;
@@ -180,6 +182,22 @@ impl Clients {
         self.session_at(index)
     }
 
+    /// Adds a client on `/dev/null`, logged in like a new connection, and returns its index.
+    #[cfg(test)]
+    pub fn add_for_test(
+        &mut self,
+        env: &crate::process::env::Env,
+        access: &permissions::AccessControl,
+        listener: ListenerKind,
+    ) -> u32 {
+        let nowhere = std::fs::File::open("/dev/null").expect("/dev/null exists").into();
+        let user = access.users().default_user().clone();
+        let mut client =
+            Client::new(nowhere, listener, "127.0.0.1:1".into(), "127.0.0.1:2".into(), user, env.now_ms());
+        access.set_default_user(&mut client);
+        self.table.insert(Box::new(client))
+    }
+
     /// Closes the client at `index` at once.
     pub fn close(&mut self, index: u32) {
         if let Some(client) = self.get_mut(index) {
@@ -194,13 +212,6 @@ impl Clients {
         self.client_bytes = self.client_bytes.saturating_sub(client.counted_bytes as u64);
         self.give_buffer(std::mem::take(&mut client.reply).into_buffer());
         self.table.remove(client);
-    }
-}
-
-pub mod describe {
-    #[deprecated = "client: use host.describe_client(client) (client::details::ClientDetails)"]
-    pub fn describe(client: &super::Client, host: &impl super::details::ClientDetails) -> String {
-        host.describe_client(client)
     }
 }
 

@@ -101,7 +101,7 @@ impl Client {
     }
 
     /// Takes back replies that were held.
-    pub(super) fn release_replies(&mut self, replies: Reply) {
+    pub(super) fn take_back(&mut self, replies: Reply) {
         let held = self.held.as_mut().expect("a client stays until its held replies are back");
         held.waiting -= replies.len();
         match held.released.is_empty() {
@@ -159,7 +159,7 @@ impl Client {
     /// Frees a part of the replies of a closed client, if there are so many that freeing all at once would take long.
     /// Returns whether there are more.
     pub(super) fn free_some_replies(&mut self, held: &mut HeldReplies) -> bool {
-        held.cancel(self.index()).for_each(|replies| self.release_replies(replies));
+        held.cancel(self.index()).for_each(|replies| self.take_back(replies));
         let is_long = self.ready().len() + self.held.as_ref().map_or(0, |held| held.len()) > SEND_MAX;
         if is_long {
             drop(self.take_first_replies());

@@ -74,12 +74,6 @@ impl PostponedWork {
     }
 }
 
-#[deprecated = "client: use PostponedWork"]
-pub type HeldQueue = PostponedWork;
-
-#[deprecated = "client: use Postponed"]
-pub type Held = Postponed;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -251,7 +251,7 @@ impl crate::mesh::Mesh {
 
 /// RESET
 pub fn reset(core: &mut Core, call: &mut crate::client::call::Call<'_>) -> CommandResult {
-    crate::exec::multi_commands::drop_transaction(core, call);
+    crate::exec::multi::handlers::drop_transaction(core, call.client);
     crate::pubsub::forget_subscriptions(core, call.client);
     crate::pubsub::monitor::forget_monitor(core, call.client);
     core.maintenance.unsubscribe(call.client.session());

@@ -1,6 +1,5 @@
 //! A core for unit tests. It has no thread, no ring and no sockets: requests are passed in, and replies taken out.
 
-use std::fs::File;
 use std::mem;
 use std::sync::Arc;
 
@@ -9,7 +8,6 @@ use config::Config;
 use resp::Reply;
 use runtime::clock;
 
-use crate::client::connection::Client;
 use crate::client::reply_queue::to_bytes;
 use crate::core::Core;
 use crate::mesh::connect_cores;
@@ -53,18 +51,7 @@ impl Core {
 
     /// Adds a client on this kind of port, and returns its index.
     pub fn connect_to(&mut self, listener: ListenerKind) -> u32 {
-        let nowhere = File::open("/dev/null").expect("/dev/null exists").into();
-        let user = self.access.users().default_user().clone();
-        let mut client = Client::new(
-            nowhere,
-            listener,
-            "127.0.0.1:1".into(),
-            "127.0.0.1:2".into(),
-            user,
-            self.env.now_ms(),
-        );
-        self.access.set_default_user(&mut client);
-        self.clients.table.insert(Box::new(client))
+        self.clients.add_for_test(&self.env, &self.access, listener)
     }
 
     /// Lets `client` send one request, whose words are separated by spaces. Returns what it can read then.

@@ -28,7 +28,6 @@ use crate::tls;
 view! {
     /// Moves bytes between the ring and the clients.
     pub struct Sockets<'a> {
-        env: &'a Env,
         scheduler: &'a mut Scheduler,
         telemetry: &'a mut Telemetry,
         mesh: &'a mut Mesh,

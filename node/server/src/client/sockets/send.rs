@@ -162,7 +162,7 @@ impl Sockets<'_> {
     fn release_held_replies(&mut self) {
         self.held_replies.release(self.mesh, |index, replies| {
             let client = self.clients.get_mut(index).expect("no command runs at the end of an iteration");
-            client.release_replies(replies);
+            client.take_back(replies);
             self.clients.queue_flush(index);
         });
     }
