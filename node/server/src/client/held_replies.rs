@@ -136,7 +136,8 @@ impl HeldReplies {
             return;
         }
         self.batches.retain(|recipient, batches| {
-            while let Some((_, replies)) = batches.pop_front_if(|(needed, _)| self.passed.covers(needed)) {
+            let ready = batches.iter().take_while(|(needed, _)| self.passed.covers(needed)).count();
+            for (_, replies) in batches.drain(..ready) {
                 match *recipient {
                     Recipient::Client(index) => release(index, replies),
                     Recipient::Sibling(core) => mesh.send(core, SizedMessage::replies(replies.into_buffer())),
@@ -157,8 +158,6 @@ pub struct ReplyGate;
 
 #[cfg(test)]
 mod tests {
-    use runtime::ring::ClientRing;
-
     use super::*;
     use crate::mesh::connect_cores;
     use crate::mesh::message::Message;
@@ -237,16 +236,16 @@ mod tests {
 
     #[test]
     fn replies_for_a_sibling_wait_like_those_for_a_client() {
-        let (mut held, mut ring) = (HeldReplies::default(), ClientRing::new().unwrap());
+        let mut held = HeldReplies::default();
         let [mut own, mut sibling] = connect_cores(2).try_into().ok().unwrap();
         held.require(Source::Aof, 1);
         own.replies(1).unwrap().extend(b"frames");
         held.hold_for_siblings(&mut own);
-        own.send_collected(&mut ring);
+        own.send_collected(drop);
         assert!(sibling.next().is_none() && !own.has_outgoing());
         held.pass(Source::Aof, 1);
         held.release(&mut own, |_, _| unreachable!("no client waits"));
-        own.send_collected(&mut ring);
+        own.send_collected(drop);
         assert!(matches!(sibling.next(), Some((0, Message::Replies(frames))) if frames == b"frames"));
     }
 }

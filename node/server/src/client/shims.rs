@@ -245,7 +245,7 @@ impl Core {
 impl crate::mesh::Mesh {
     #[deprecated = "client: delete Core::send_messages, which nothing calls"]
     pub fn flush(&mut self, ring: &mut runtime::ring::ClientRing, _: crate::client::held_replies::ReplyGate) {
-        self.send_collected(ring)
+        self.send_collected(|sleeper| ring.wake(sleeper))
     }
 }
 

@@ -14,6 +14,7 @@ pub mod message;
 pub mod sized_message;
 
 use std::collections::VecDeque;
+use std::os::fd::RawFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 
@@ -351,15 +352,15 @@ impl Mesh {
         }
     }
 
-    /// Sends what was collected and wakes up sleeping receivers.
-    pub fn send_collected(&mut self, ring: &mut ClientRing) {
+    /// Sends what was collected, and calls `wake` with the ring of each receiver that sleeps.
+    pub fn send_collected(&mut self, mut wake: impl FnMut(RawFd)) {
         for core in cores_in(std::mem::take(&mut self.addressed), self.cores()) {
             let Some(peer) = &mut self.peers[core] else { continue };
             if peer.flush(self.own, &mut self.spare, true)
                 && peer.waker.waiting.load(Ordering::SeqCst)
                 && peer.waker.waiting.swap(false, Ordering::AcqRel)
             {
-                ring.wake(peer.waker.ring_fd.load(Ordering::Acquire));
+                wake(peer.waker.ring_fd.load(Ordering::Acquire));
             }
             if peer.has_outgoing() {
                 self.addressed |= bit_of(core);
@@ -402,9 +403,9 @@ mod tests {
         for sender in &mut *senders {
             (0..count).for_each(|number| sender.send(129, || Message::MoveBarrierReturned(number)));
         }
-        let (mut ring, mut next) = (ClientRing::new().unwrap(), [0; 129]);
+        let mut next = [0; 129];
         while senders.iter().any(Mesh::has_outgoing) {
-            senders.iter_mut().for_each(|sender| sender.send_collected(&mut ring));
+            senders.iter_mut().for_each(|sender| sender.send_collected(drop));
             assert!(!receiver.announce_wait());
             while let Some((core, Message::MoveBarrierReturned(number))) = receiver.next() {
                 assert_eq!(std::mem::replace(&mut next[usize::from(core)], number + 1), number);

@@ -81,9 +81,10 @@ impl Flusher {
         // Clients may have been queued meanwhile.
         queue.append(&mut sockets.clients.flush_queue);
         sockets.clients.flush_queue = queue;
-        while let Some((index, _)) =
-            self.delayed.pop_front_if(|(_, since)| is_quiet || since.elapsed_ns() >= DELAY_NS)
+        while let Some(&(index, since)) = self.delayed.front()
+            && (is_quiet || since.elapsed_ns() >= DELAY_NS)
         {
+            self.delayed.pop_front();
             if let Some(client) = sockets.clients.get_mut(index) {
                 client.hold_replies(sockets.held_replies);
                 client.start_send(ring);
@@ -171,7 +172,7 @@ impl Sockets<'_> {
     #[inline]
     fn flush_mesh(&mut self, ring: &mut ClientRing) {
         self.held_replies.hold_for_siblings(self.mesh);
-        self.mesh.send_collected(ring);
+        self.mesh.send_collected(|sleeper| ring.wake(sleeper));
     }
 
     /// Tells TLS clients that the end of their connections is intended, at the end of the process.
