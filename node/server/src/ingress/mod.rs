@@ -1,53 +1,122 @@
-//! Data structures of the ingress, the port on which the whole process looks like one server. The procedure is
-//! described in `ingress::forward`.
+//! The ingress: one port on which the whole process looks like a single server, for clients without cluster support.
 //!
-//! - `frame`: the format of commands and replies sent between cores.
-//! - `reply_queue`: keeps the replies of a client in the order of its requests.
-//! - `gather`: merges the replies of several cores into one.
-//! - `pending_report`: the same for reports such as INFO, which are merged before they are written as a reply.
+//! What a command does here stands in its row of the command table (`commands::table::CrossCore`).
+//!
+//! - `request`: chooses the way of a request that is not simply routed by the slot of its keys.
+//! - `forward`, `multi`: send a command, or a transaction on one slot, to the sibling that owns the slot.
+//! - `forwarded`: runs what siblings have sent.
+//! - `answers`, `lent_replies`: bring the reply back, to its place among the other replies of the client.
+//! - `fan_out`: runs a command about the server on all cores, and merges the replies.
+//! - `split`: runs MGET, MSET and the like once for each key, if `ingress-split-commands` is set.
+//! - `cross_core`: runs everything else that uses keys atomically, as a cross-core transaction.
+//! - `import`: takes over the data of a standalone server.
+//!
+//! Each of these jobs has a host of its own, which lists what it borrows. Commands run through `command::Execute`; what
+//! else `exec` must do is returned as [`Next`].
+//!
+//! `node/docs/ingress.md` lists what stays different from a single server.
 
-pub mod answers;
-pub mod cross_core;
-pub mod fan_out;
-pub mod forward;
-pub mod forwarded;
+mod answers;
+mod cross_core;
+mod fan_out;
+mod forward;
+mod forwarded;
 pub mod import;
 pub mod lent_replies;
-pub mod multi;
+mod multi;
+mod request;
+mod shims;
+mod split;
+#[cfg(test)]
+mod tests;
 
-use crate::ingress::lent_replies::LentReplies;
-use crate::mesh::frame::Header;
 use bytes::Bytes;
-use commands::Error;
+use commands::Args;
 use commands::table::CommandRef;
-use resp::Reply;
+use runtime::clock::TscInstant;
 
-/// The ingress does not forward commands that act on a single core, such as MIGRATE.
-pub const NOT_FORWARDED: Error = Error::new(
-    "ERR this command runs only on the port of the core that owns the key's slot, not on the ingress port",
-);
+use crate::ingress::lent_replies::{LentReplies, LentReply};
+use crate::mesh::frame::Header;
+use crate::process::env::Env;
+use crate::process::session::SessionId;
+use crate::propagation::Propagation;
+use crate::scripts::Scripting;
+use crate::telemetry::{CommandRun, Telemetry};
 
-/// For commands that can be split by key: the number of arguments per part, of which the first is a key.
-pub fn part_width(command: CommandRef) -> Option<usize> {
-    match command.name {
-        "mset" => Some(2),
-        "mget" | "del" | "unlink" | "exists" | "touch" => Some(1),
-        _ => None,
-    }
-}
-
-/// The complete reply as one buffer, including values that it only references.
-pub fn to_bytes(reply: &Reply) -> Vec<u8> {
-    let mut out = Vec::with_capacity(reply.len());
-    reply.copy_to(&mut out);
-    out
-}
+pub use answers::{HasAnswerer, take_replies};
+pub use cross_core::{
+    LocateKeys, RunAcrossCores, admit_across_cores, finish_cross_core, rerun_cross_core_wait,
+    run_data_across_cores, run_server_command,
+};
+pub use fan_out::{CollectReports, FanOut, on_report};
+pub use forward::{HasForwarder, forward};
+pub use forwarded::{RunForwarded, run_frames, run_held_frames, run_large_request};
+pub use multi::{forward_transaction, watch_on_process};
+pub use request::{Next, RunRequests, may_use_any_core, run_request};
 
 /// What a core keeps for requests and replies between it and its siblings.
 #[derive(Default)]
 pub struct Ingress {
-    /// Large replies on their way to or from a sibling.
+    #[deprecated = "ingress: use has_lent_replies(), free_returned_replies(), borrow_reply(session, reply_seq, lent)"]
     pub lent_replies: LentReplies,
     /// A large request and the sibling that gets it, until the client's input has let go of its arguments.
-    pub large_request: Option<(u16, Header, Vec<Bytes>)>,
+    large_request: Option<(u16, Header, Vec<Bytes>)>,
+}
+
+impl Ingress {
+    /// Whether a sibling may still be sending a large reply of this core.
+    pub fn has_lent_replies(&self) -> bool {
+        self.lent_replies.has_lent()
+    }
+
+    /// Frees the large replies that siblings have sent.
+    pub fn free_returned_replies(&mut self) {
+        self.lent_replies.free_returned();
+    }
+
+    /// Keeps a large reply of a sibling until its turn among the other replies.
+    pub fn borrow_reply(&mut self, session: SessionId, reply_seq: u32, lent: LentReply) {
+        self.lent_replies.borrow(session, reply_seq, lent);
+    }
+}
+
+view! {
+    /// Counts the commands that the ingress runs in a way of its own.
+    pub struct CallCounter<'a> {
+        env: &'a Env,
+        telemetry: &'a mut Telemetry,
+        propagation: &'a Propagation,
+        scripting: &'a Scripting,
+    }
+    pub trait HasCallCounter { fn call_counter(&mut self); }
+}
+
+impl CallCounter<'_> {
+    fn run<'a>(
+        &self,
+        command: CommandRef,
+        args: &'a Args<'a>,
+        start: TscInstant,
+        failed: bool,
+    ) -> CommandRun<'a> {
+        CommandRun { command, args, start, failed, is_nested: self.propagation.batch().depth() > 0 }
+    }
+
+    /// Counts a server command that began at `start`.
+    fn count(&mut self, command: CommandRef, args: &Args<'_>, start: TscInstant, failed: bool) {
+        self.telemetry.count_command(self.env, self.run(command, args, start, failed));
+    }
+
+    /// Counts a script, whose reply has `bytes_out` bytes.
+    fn count_script(
+        &mut self,
+        command: CommandRef,
+        args: &Args<'_>,
+        start: TscInstant,
+        failed: bool,
+        bytes_out: usize,
+    ) {
+        let run = self.run(command, args, start, failed);
+        self.telemetry.count_server_command(self.env, run, bytes_out, self.scripting.is_running());
+    }
 }

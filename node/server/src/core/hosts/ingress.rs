@@ -1,9 +1,20 @@
 //! What the core does for `coordinator` and `ingress`.
 
-use commands::Error;
+use commands::table::CommandRef;
+use commands::{Args, CommandResult, Error};
+use resp::Reply;
 
+use crate::admin::report::{CoreReport, ReportRequest};
+use crate::client::exec_context::ExecContext;
+use crate::client::permissions::update_users;
+use crate::cluster_node::route::RouteFlags;
 use crate::coordinator::Coordinate;
 use crate::core::Core;
+use crate::ingress::import::{ApplyImport, FollowSource, ImportFiles, ShareFunctions};
+use crate::ingress::{CollectReports, FanOut, LocateKeys, RunAcrossCores, RunForwarded, RunRequests};
+use crate::process::session::SessionId;
+use crate::scripts::Caller;
+use crate::{blocking, eviction, ingress, migration, replication, scripts};
 
 impl Coordinate for Core {
     fn busy_script_error(&self) -> Option<Error> {
@@ -12,22 +23,73 @@ impl Coordinate for Core {
 
     fn prepare_for_job(&mut self, is_first: bool) -> bool {
         if is_first {
-            self.telemetry.command_timer.stop();
-            self.scheduler.idle_sleep.wake();
-            self.update_users();
-            self.make_room();
+            self.telemetry.timer().stop();
+            self.scheduler.wake_cron();
+            update_users(self);
+            eviction::make_room(self);
         }
         // A replica gets no writes from a transaction, and goes on with those of its master while a script is suspended.
         !self.replication.is_replica()
     }
 
     fn serve_local_waiters(&mut self) -> bool {
-        self.serve_waits_in_one_slot()
+        blocking::serve_local_waiters(self)
     }
 
     fn serve_cross_core_waiter(&mut self, core: u16) {
-        if let Some(session) = self.on_core(core, |core| core.blocked.take_due()) {
-            self.rerun_spread_wait(session);
+        if let Some(session) = Coordinate::on_core(self, core, |core| core.blocked.take_due()) {
+            ingress::rerun_cross_core_wait(self, session);
         }
     }
 }
+
+impl LocateKeys for Core {
+    fn adopt_arrived_slots(&mut self) {
+        migration::take_arrived_slots(self);
+    }
+
+    fn settle_moving_slots(&mut self, cores: &[u16]) {
+        migration::collect_moving_slots(self, cores);
+    }
+}
+
+impl CollectReports for Core {
+    fn collect_report(&self, request: ReportRequest<'_>) -> Result<CoreReport, Error> {
+        CoreReport::collect(self, request)
+    }
+}
+
+impl RunForwarded for Core {
+    fn run_forwarded_script(
+        &mut self,
+        context: ExecContext,
+        command: CommandRef,
+        args: &Args<'_>,
+        reply: &mut Reply,
+    ) -> CommandResult {
+        scripts::run_script(
+            self,
+            Caller { context, route_flags: RouteFlags::default() },
+            command,
+            args,
+            reply,
+        )
+    }
+
+    fn forget_forwarded_session(&mut self, session: SessionId) {
+        self.forget_session(session);
+    }
+}
+
+impl ShareFunctions for Core {
+    fn connect_after_loading(&mut self) {
+        replication::reconnect(self);
+    }
+}
+
+impl FanOut for Core {}
+impl RunRequests for Core {}
+impl RunAcrossCores for Core {}
+impl ApplyImport for Core {}
+impl FollowSource for Core {}
+impl ImportFiles for Core {}

@@ -2,25 +2,25 @@
 //! cores that own them, and asks these whether the command may run.
 //!
 //! What this core knows of its siblings' slots may be out of date, so the owner confirms. It is held from then on, and
-//! its answer stays true until the unit ends.
-
-use std::sync::atomic::Ordering;
+//! its answer stays true until the transaction ends.
 
 use base::{Slot, key_slot};
+use cluster::Cluster;
+use commands::table::CommandRef;
 use commands::{Args, table};
 use smallvec::SmallVec;
 
 use crate::client::exec_context::ExecContext;
-use crate::client::pause::MAY_WRITE;
-use crate::cluster_node::route;
-use crate::cluster_node::route::{KeysPresent, Route, RouteFlags};
-use crate::command::{Demand, Obstacle};
-use crate::coordinator::{Cores, distinct};
-use crate::core::Core;
-use crate::ingress::cross_core::all_cores::is_on_all_keys;
+use crate::client::pause::{MAY_WRITE, Pause};
+use crate::cluster_node::route::{self, KeysPresent, Route, RouteFlags};
+use crate::command::{Admit, Demand, Obstacle};
+use crate::coordinator::{Coordinate, Cores, distinct};
 use crate::ingress::cross_core::keys::keys_of;
-use crate::ingress::forward::is_script;
+use crate::ingress::fan_out::plan_of;
+use crate::keyspace::Data;
 use crate::mesh::sized_message::Parcel;
+use crate::migration::Migration;
+use crate::process::env::Env;
 
 /// How many cores are asked for one key. The limit breaks a loop of cores that each take the other for the owner.
 const HOPS_MAX: usize = 64;
@@ -28,147 +28,210 @@ const HOPS_MAX: usize = 64;
 /// What a core is asked about.
 #[derive(Clone, Copy)]
 struct Question {
-    leader: u16,
+    coordinator: u16,
     demand: Demand,
     context: ExecContext,
 }
 
-impl Core {
+view! {
+    /// What a core knows of where keys are, and whether they stay there.
+    pub struct Locator<'a> {
+        env: &'a Env,
+        pause: &'a Pause,
+        cluster: &'a Cluster,
+        data: &'a Data,
+        migration: &'a Migration,
+    }
+    pub trait HasLocator { fn locator(&self); }
+}
+
+/// Finds the owners of keys, and asks them whether a command may run.
+pub trait LocateKeys: HasLocator + Coordinate + Admit {
+    /// Takes the slots that siblings have handed over to this core, ahead of its other messages.
+    fn adopt_arrived_slots(&mut self);
+
+    /// Brings the slots that are on their way between `cores` to their new owners.
+    fn settle_moving_slots(&mut self, cores: &[u16]);
+}
+
+impl Locator<'_> {
+    /// The sibling that this core takes for the owner of `slot`.
+    pub fn serving_sibling(&self, slot: Slot) -> Option<u16> {
+        self.cluster.serving_sibling(slot)
+    }
+
     /// Whether this core serves `slot`, and no keys of it are on their way out.
     pub fn serves_settled(&self, slot: Slot) -> bool {
         self.cluster.serves(slot) && self.cluster.migrating_to(slot).is_none()
     }
 
-    /// Asks the cores that a command needs whether it may run.
-    pub fn admit(&mut self, demand: Demand, args: &Args<'_>, context: ExecContext) -> Result<(), Obstacle> {
-        let (command, question) = (demand.command, Question { leader: self.env.index(), demand, context });
-        // A message touches no data, and scripts send many.
-        let spans = self.spans_process(command, args) && !command.has(table::PUBSUB);
-        if spans || is_on_all_keys(command) || self.counts_moving_keys(command) {
-            return self.ask_all_cores(question);
-        }
-        if is_script(command)
-            && (self.env.process().cores_holding_writes.load(Ordering::Relaxed) > 0
-                || self.env.process().shutdown.is_asked())
-        {
-            self.ask_all_cores(question)?;
-        }
-        match &keys_of(command, args)[..] {
-            [] => self.check_owner(demand, false),
-            keys => self.locate(demand, keys, context).map(drop),
-        }
+    /// Whether keys of `slot` are being sent away.
+    #[inline]
+    pub fn is_migrating(&self, slot: Slot) -> bool {
+        self.migration.holds_writes_in(slot)
     }
 
-    fn ask_all_cores(&mut self, question: Question) -> Result<(), Obstacle> {
-        let answers = self.on_cores(&self.all_cores(), |core| {
-            let writes = question.demand.command.flags & MAY_WRITE != 0;
-            // Keys that are granted, or that MIGRATE is sending, would be seen on two cores.
-            let cluster = &core.cluster;
-            let is_migrating = (writes || cluster.has_open_slots())
-                && core.migration.migrate.migrating_keys.holds_any()
-                || cluster.has_granted_to_sibling();
-            let answer = match core.obstacle(question, is_migrating) {
-                // The script may never come to this core.
-                Err(Obstacle::State(_)) if is_script(question.demand.command) => Ok(()),
-                answer => answer,
-            };
-            Parcel::new(|| answer.clone())
-        });
-        let answers: Vec<_> = answers.into_iter().map(Parcel::open).collect();
-        answers.into_iter().collect()
-    }
-
-    /// The core of each of `keys`, if all of them admit the command.
-    pub fn locate(
-        &mut self,
-        demand: Demand,
-        keys: &[&[u8]],
-        context: ExecContext,
-    ) -> Result<Cores, Obstacle> {
-        let slots: SmallVec<[Slot; 12]> = keys.iter().map(|key| key_slot(key)).collect();
-        self.confirm_owners(&slots);
-        let question = Question { leader: self.env.index(), demand, context };
-        let owner = |(key, slot): (&&[u8], Slot)| match self.coordinator.confirmed_owner(slot) {
-            Some(core) => Ok(core),
-            None => self.follow_key(question, key),
-        };
-        keys.iter().zip(slots).map(owner).collect()
-    }
-
-    /// The usual case, in one job for all: the cores that this one takes for the owners are, and admit any command.
-    pub fn confirm_owners(&mut self, slots: &[Slot]) {
-        let new = slots.iter().filter(|slot| self.coordinator.confirmed_owner(**slot).is_none());
-        let guesses: SmallVec<[(Slot, u16); 12]> = new
-            .map(|slot| (*slot, self.cluster.serving_sibling(*slot).unwrap_or(self.env.index())))
-            .collect();
-        let cores = distinct(guesses.iter().map(|(_, core)| *core));
-        let confirmed = self.on_cores(&cores, |core| {
-            core.holds_nothing_back()
-                && !core.refuses_commands()
-                && guesses
-                    .iter()
-                    .all(|(slot, owner)| *owner != core.env.index() || core.serves_settled(*slot))
-        });
-        let is_confirmed =
-            |(_, core): &(Slot, u16)| cores.binary_search(core).is_ok_and(|place| confirmed[place]);
-        self.coordinator.confirm_owners(guesses.into_iter().filter(is_confirmed));
+    /// Whether earlier commands may still be following `slot` to its new owner.
+    pub fn waits_for_barrier(&self, slot: Slot) -> bool {
+        self.migration.waits_for_barrier(slot)
     }
 
     /// Whether the cluster is up, and no pause or migration holds commands back.
     pub fn holds_nothing_back(&self) -> bool {
         self.cluster.is_ok()
             && self.pause.until_ms(self.env.now_ms()).is_none()
-            && !self.migration.migrate.migrating_keys.holds_any()
+            && !self.migration.holds_writes()
     }
 
-    /// Asks one core after another for `key`, as a cluster client follows MOVED and ASK.
-    fn follow_key(&mut self, question: Question, key: &[u8]) -> Result<u16, Obstacle> {
-        let (mut at, mut asking) = (self.env.index(), false);
-        for _ in 0..HOPS_MAX {
-            let answer = self.on_core(at, |core| {
-                let answer = core.next_hop(question, key, asking);
-                Parcel::new(|| answer.clone())
-            });
-            let Some(next) = answer.open()? else { return Ok(at) };
-            (at, asking) = next;
-        }
-        Err(Obstacle::Later)
+    /// Whether a command for all cores must wait. Keys that are granted, or that MIGRATE is sending, would be seen twice.
+    fn has_keys_in_transit(&self, writes: bool) -> bool {
+        (writes || self.cluster.has_open_slots()) && self.migration.holds_writes()
+            || self.cluster.has_granted_to_sibling()
     }
 
     /// The sibling to ask for `key`, and whether with ASKING. `None` if it is here.
-    fn next_hop(
-        &mut self,
+    fn route_key(
+        &self,
         question: Question,
         key: &[u8],
         asking: bool,
     ) -> Result<Option<(u16, bool)>, Obstacle> {
-        self.take_arrived_slots();
-        self.mesh.send_early();
         let (slot, route_flags) = (key_slot(key), RouteFlags { asking, ..RouteFlags::default() });
-        let route = route::route(&self.cluster, &question.demand.command, slot, route_flags, || {
+        let route = route::route(self.cluster, &question.demand.command, slot, route_flags, || {
             let (mut presence, entry) =
-                (KeysPresent::default(), self.data.keys.get_in(question.context.db, slot, key));
+                (KeysPresent::default(), self.data.keys().get_in(question.context.db, slot, key));
             presence.add(key, entry.is_some_and(|entry| !entry.is_expired(self.env.now_ms())));
             presence
         });
         if let Route::Node(node) | Route::Ask(node) = route
-            && let Some(core) = self.core_of_node(node)
+            && let Some(core) = route::core_of_node(self.cluster, node)
         {
             return Ok(Some((core, matches!(route, Route::Ask(_)))));
         }
-        if route != Route::Here {
-            return Err(Obstacle::Route(route::refusal(route, &self.cluster, slot, route_flags.transport)));
+        match route {
+            Route::Here => Ok(None),
+            _ => Err(Obstacle::Route(route::refusal(route, self.cluster, slot, route_flags.transport))),
         }
-        // Reads wait too: the new owner may already take writes.
-        self.obstacle(question, self.migration.migrate.migrating_keys.holds_slot(slot)).map(|()| None)
     }
+}
 
-    /// Checks a command on this core. If it has to wait, its leader is told when to try again.
-    fn obstacle(&mut self, question: Question, is_migrating: bool) -> Result<(), Obstacle> {
-        let admitted = self.check_owner(question.demand, is_migrating);
-        if let Err(Obstacle::Later) = admitted {
-            self.coordinator.postpone(question.leader);
-        }
-        admitted
+/// Whether a server command counts the keys of all cores while some may be on their way from one to another. It must then
+/// see all cores at one moment.
+pub fn counts_moving_keys(env: &Env, command: CommandRef) -> bool {
+    command.has_rule(table::COUNTS_KEYS) && env.process().any_core_holds_writes()
+}
+
+/// Asks the cores that a command needs whether it may run.
+pub fn admit_across_cores(
+    host: &mut impl LocateKeys,
+    demand: Demand,
+    args: &Args<'_>,
+    context: ExecContext,
+) -> Result<(), Obstacle> {
+    let (command, question) = (demand.command, Question { coordinator: host.env().index(), demand, context });
+    // A message touches no data, and scripts send many.
+    let spans = plan_of(host.env(), command, args).is_some() && !command.has(table::PUBSUB);
+    if spans || command.is_on_all_keys() || counts_moving_keys(host.env(), command) {
+        return ask_all_cores(host, question);
     }
+    if command.is_script()
+        && (host.env().process().any_core_holds_writes() || host.env().process().is_shutdown_requested())
+    {
+        ask_all_cores(host, question)?;
+    }
+    match &keys_of(command, args)[..] {
+        [] => host.check_owner(demand, false),
+        keys => locate(host, demand, keys, context).map(drop),
+    }
+}
+
+fn ask_all_cores(host: &mut impl LocateKeys, question: Question) -> Result<(), Obstacle> {
+    let answers = host.on_cores(&host.all_cores(), |core| {
+        let writes = question.demand.command.flags & MAY_WRITE != 0;
+        let is_migrating = core.locator().has_keys_in_transit(writes);
+        let answer = match obstacle(core, question, is_migrating) {
+            // The script may never come to this core.
+            Err(Obstacle::State(_)) if question.demand.command.is_script() => Ok(()),
+            answer => answer,
+        };
+        Parcel::new(|| answer.clone())
+    });
+    let answers: Vec<_> = answers.into_iter().map(Parcel::open).collect();
+    answers.into_iter().collect()
+}
+
+/// The core of each of `keys`, if all of them admit the command.
+pub(super) fn locate(
+    host: &mut impl LocateKeys,
+    demand: Demand,
+    keys: &[&[u8]],
+    context: ExecContext,
+) -> Result<Cores, Obstacle> {
+    let slots: SmallVec<[Slot; 12]> = keys.iter().map(|key| key_slot(key)).collect();
+    confirm_owners(host, &slots);
+    let question = Question { coordinator: host.env().index(), demand, context };
+    let owner = |(key, slot): (&&[u8], Slot)| match host.coordinator().confirmed_owner(slot) {
+        Some(core) => Ok(core),
+        None => follow_key(host, question, key),
+    };
+    keys.iter().zip(slots).map(owner).collect()
+}
+
+/// The usual case, in one job for all: the cores that this one takes for the owners are, and admit any command.
+pub fn confirm_owners(host: &mut impl LocateKeys, slots: &[Slot]) {
+    let new = slots.iter().filter(|slot| host.coordinator().confirmed_owner(**slot).is_none());
+    let guesses: SmallVec<[(Slot, u16); 12]> = new
+        .map(|slot| (*slot, host.locator().serving_sibling(*slot).unwrap_or(host.env().index())))
+        .collect();
+    let cores = distinct(guesses.iter().map(|(_, core)| *core));
+    let confirmed = host.on_cores(&cores, |core| {
+        core.locator().holds_nothing_back()
+            && !core.refuses_commands()
+            && guesses
+                .iter()
+                .all(|(slot, owner)| *owner != core.env().index() || core.locator().serves_settled(*slot))
+    });
+    let is_confirmed =
+        |(_, core): &(Slot, u16)| cores.binary_search(core).is_ok_and(|place| confirmed[place]);
+    host.coordinator_mut().confirm_owners(guesses.into_iter().filter(is_confirmed));
+}
+
+/// Asks one core after another for `key`, as a cluster client follows MOVED and ASK.
+fn follow_key(host: &mut impl LocateKeys, question: Question, key: &[u8]) -> Result<u16, Obstacle> {
+    let (mut at, mut asking) = (host.env().index(), false);
+    for _ in 0..HOPS_MAX {
+        let answer = host.on_core(at, |core| {
+            let answer = next_hop(core, question, key, asking);
+            Parcel::new(|| answer.clone())
+        });
+        let Some(next) = answer.open()? else { return Ok(at) };
+        (at, asking) = next;
+    }
+    Err(Obstacle::Later)
+}
+
+/// Routes `key` on this core, and checks the command if the key is here.
+fn next_hop(
+    host: &mut impl LocateKeys,
+    question: Question,
+    key: &[u8],
+    asking: bool,
+) -> Result<Option<(u16, bool)>, Obstacle> {
+    host.adopt_arrived_slots();
+    host.mesh_mut().send_early();
+    let next = host.locator().route_key(question, key, asking)?;
+    if next.is_none() {
+        // Reads wait too: the new owner may already take writes.
+        obstacle(host, question, host.locator().is_migrating(key_slot(key)))?;
+    }
+    Ok(next)
+}
+
+/// Checks a command on this core. If it has to wait, its coordinator is told when to try again.
+fn obstacle(host: &mut impl LocateKeys, question: Question, is_migrating: bool) -> Result<(), Obstacle> {
+    let admitted = host.check_owner(question.demand, is_migrating);
+    if let Err(Obstacle::Later) = admitted {
+        host.coordinator_mut().postpone(question.coordinator);
+    }
+    admitted
 }

@@ -4,11 +4,11 @@
 //! that names a core would not. Every core scans from there. The reply goes as far as all of them have got.
 
 use base::{SLOT_COUNT, key_slot};
-use resp::{Reply, parse_integer};
+use resp::{ParsedReply, Reply, parse_integer};
 
-use crate::client::gather::{array, line_number};
-use crate::core::Core;
-use crate::ingress::cross_core::keys::{Outcome, Request};
+use crate::ingress::cross_core::RunAcrossCores;
+use crate::ingress::cross_core::all_cores::run_on_each_core;
+use crate::ingress::cross_core::keys::{Outcome, Request, run_at};
 
 /// How far a cursor has got: twice its slot, and one more if it is inside that slot.
 fn progress(cursor: u64) -> usize {
@@ -16,49 +16,44 @@ fn progress(cursor: u64) -> usize {
     if cursor == 0 { usize::MAX } else { 2 * (cursor % slots) as usize + usize::from(cursor >= slots) }
 }
 
-/// The content of a bulk string.
-fn content(bulk: &[u8]) -> &[u8] {
-    &bulk[line_number(bulk).1..bulk.len() - 2]
-}
-
 /// The cursor and the array of keys of a reply; `None` if it is an error.
-fn read_page(resp: &[u8]) -> Option<(u64, &[u8])> {
-    let mut parts = array(resp)?;
-    Some((parse_integer(content(parts.next()?))? as u64, parts.next()?))
+fn read_page(page: &Outcome) -> Option<(u64, ParsedReply<'_>)> {
+    let mut parts = page.parsed()?.elements();
+    Some((parse_integer(parts.next()?.string()?)? as u64, parts.next()?))
 }
 
-impl Core {
-    /// Runs SCAN. All cores are held.
-    pub fn scan_cores(&mut self, request: Request<'_>) -> Outcome {
-        let mut pages = self.run_on_each_core(request);
-        let cursors: Option<Vec<u64>> = pages.iter().map(|page| Some(read_page(&page.resp)?.0)).collect();
-        let Some(mut cursors) = cursors else { return pages.swap_remove(0) };
-        let next = loop {
-            let least = cursors.iter().copied().min_by_key(|cursor| progress(*cursor)).unwrap_or(0);
-            let is_last = |core: &usize| progress(cursors[*core]) == progress(least);
-            let last: Vec<usize> = (0..cursors.len()).filter(is_last).collect();
-            if last.len() == 1 || least < SLOT_COUNT as u64 {
-                break least;
+/// Runs SCAN. All cores are held.
+pub(super) fn scan_cores(host: &mut impl RunAcrossCores, request: Request<'_>) -> Outcome {
+    host.settle_moving_slots(&host.all_cores());
+    let mut pages = run_on_each_core(host, request);
+    let cursors: Option<Vec<u64>> = pages.iter().map(|page| Some(read_page(page)?.0)).collect();
+    let Some(mut cursors) = cursors else { return pages.swap_remove(0) };
+    let next = loop {
+        let least = cursors.iter().copied().min_by_key(|cursor| progress(*cursor)).unwrap_or(0);
+        let is_last = |core: &usize| progress(cursors[*core]) == progress(least);
+        let last: Vec<usize> = (0..cursors.len()).filter(is_last).collect();
+        if last.len() == 1 || least < SLOT_COUNT as u64 {
+            break least;
+        }
+        // MIGRATE has split this slot between cores. One position cannot stand for two tables, so it is finished.
+        for core in last {
+            while progress(cursors[core]) == progress(least) {
+                let text = cursors[core].to_string();
+                let words = [&[request.words[0], text.as_bytes()], &request.words[2..]].concat();
+                let page = run_at(host, core as u16, request.step(request.command, &words));
+                cursors[core] = read_page(&page).map_or(0, |(cursor, _)| cursor);
+                pages.push(page);
             }
-            // MIGRATE has split this slot between cores. One position cannot stand for two tables, so it is finished.
-            for core in last {
-                while progress(cursors[core]) == progress(least) {
-                    let text = cursors[core].to_string();
-                    let words = [&[request.words[0], text.as_bytes()], &request.words[2..]].concat();
-                    let page = self.run_at(core as u16, request.step(request.command, &words));
-                    cursors[core] = read_page(&page.resp).map_or(0, |(cursor, _)| cursor);
-                    pages.push(page);
-                }
-            }
-        };
-        let is_reached = |key: &&[u8]| 2 * key_slot(content(key)).index() < progress(next);
-        let found = pages.iter().filter_map(|page| array(read_page(&page.resp)?.1));
-        let keys: Vec<&[u8]> = found.flat_map(|keys| keys.take_while(is_reached)).collect();
-        let mut reply = Reply::new(request.proto);
-        reply.array(2);
-        reply.bulk(next.to_string().as_bytes());
-        reply.array(keys.len());
-        keys.into_iter().for_each(|key| reply.raw(key));
-        reply.into()
-    }
+        }
+    };
+    let is_reached = |key: &&[u8]| 2 * key_slot(key).index() < progress(next);
+    let found =
+        pages.iter().filter_map(|page| Some(read_page(page)?.1.elements().filter_map(ParsedReply::string)));
+    let keys: Vec<&[u8]> = found.flat_map(|keys| keys.take_while(is_reached)).collect();
+    let mut reply = Reply::new(request.proto);
+    reply.array(2);
+    reply.bulk(next.to_string().as_bytes());
+    reply.array(keys.len());
+    keys.into_iter().for_each(|key| reply.bulk(key));
+    reply.into()
 }

@@ -7,8 +7,8 @@ use rdb::load::{Event, Key, Loader};
 use store::types::Limits;
 use store::{DbIndex, Entry};
 
-/// The number of commands after which a unit ends, unless they are one transaction.
-const UNIT_COMMANDS: usize = 64;
+/// The number of commands after which a batch ends, unless they are one transaction.
+const BATCH_COMMANDS: usize = 64;
 
 /// The name and the arguments of a command.
 pub type Command = Vec<Vec<u8>>;
@@ -21,9 +21,9 @@ fn command(words: &[&[u8]]) -> Command {
 #[derive(Default)]
 pub struct Feed {
     /// The selected database.
-    pub db: DbIndex,
+    pub(super) db: DbIndex,
     /// The position in the stream behind the commands that were given out. It is never within a transaction.
-    pub offset: u64,
+    pub(super) offset: u64,
     snapshot: Option<Loader>,
     /// The database in which the stream goes on behind the snapshot.
     stream_db: Option<Vec<u8>>,
@@ -69,12 +69,12 @@ impl Feed {
         }
     }
 
-    /// The commands for the next unit; none if more bytes are needed.
+    /// The commands for the next batch; none if more bytes are needed.
     ///
     /// # Errors
     /// What is wrong with the bytes, as part of a sentence.
     pub fn next_commands(&mut self, limits: &Limits) -> Result<Vec<Command>, String> {
-        while self.ready.len() < UNIT_COMMANDS && self.read_one(limits)? {}
+        while self.ready.len() < BATCH_COMMANDS && self.read_one(limits)? {}
         Ok(mem::take(&mut self.ready))
     }
 

@@ -6,24 +6,26 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use config::{Config, reason};
-use rdb::load::Loader;
+
 use runtime::log::{notice, warning};
 
-use crate::core::Core;
-use crate::ingress::import::apply;
 use crate::ingress::import::feed::Feed;
-use crate::process::folders::DataFiles;
-use crate::process::import::unfinished_mark;
-use crate::replication::upstream_state::READ_BYTES;
+use crate::ingress::import::{ApplyImport, apply, snapshot_loader};
+use crate::replication::READ_BYTES;
 use crate::storage::aof::files::Folder;
+use crate::storage::folders::{DataFiles, unfinished_import_mark};
+use crate::storage::{HasAof, HasLoadState, SaveHost, save_despite_running};
+
+/// Imports files, and has the cores store the data.
+pub trait ImportFiles: ApplyImport + HasAof + HasLoadState + SaveHost {}
 
 /// Imports the files in `dir` and has the cores store what they got. All cores answer LOADING until then.
 ///
 /// # Errors
 /// One sentence for the log.
-pub async fn import_files(core: &RefCell<Core>) -> Result<(), String> {
-    let (files, mut feed) = (files_to_import(core.borrow().env.config())?, Feed::replacing_all());
-    let may_truncate = core.borrow().env.config().persistence.aof_load_truncated;
+pub async fn import_files(core: &RefCell<impl ImportFiles>) -> Result<(), String> {
+    let (files, mut feed) = (files_to_import(core.borrow().env().config())?, Feed::replacing_all());
+    let may_truncate = core.borrow().env().config().persistence.aof_load_truncated;
     for path in &files {
         let failure = |why: &str| format!("{} cannot be imported: {why}. Exiting.", path.display());
         read_file(core, path, &mut feed).await.map_err(|why| failure(&why))?;
@@ -39,8 +41,8 @@ pub async fn import_files(core: &RefCell<Core>) -> Result<(), String> {
             path.display()
         );
     }
-    warn_of_others(core.borrow().env.config(), &files);
-    core.borrow_mut().finish_import()
+    warn_of_others(core.borrow().env().config(), &files);
+    finish_import(&mut *core.borrow_mut())
 }
 
 /// The append-only files or the dump: of the two, what a single server with this configuration would load.
@@ -67,13 +69,13 @@ fn warn_of_others(config: &Config, imported: &[PathBuf]) {
     }
 }
 
-async fn read_file(core: &RefCell<Core>, path: &Path, feed: &mut Feed) -> Result<(), String> {
+async fn read_file(core: &RefCell<impl ImportFiles>, path: &Path, feed: &mut Feed) -> Result<(), String> {
     let (mut file, mut buffer) = (fs::File::open(path).map_err(|e| reason(&e))?, vec![0; READ_BYTES]);
     let mut len = file.read(&mut buffer).map_err(|e| reason(&e))?;
     if rdb::load::begins_file(&buffer[..len])
-        || path.ends_with(&core.borrow().env.config().persistence.dbfilename)
+        || path.ends_with(&core.borrow().env().config().persistence.dbfilename)
     {
-        feed.expect_snapshot(core.borrow().snapshot_loader());
+        feed.expect_snapshot(snapshot_loader(&*core.borrow()));
     }
     loop {
         feed.push(&buffer[..len]);
@@ -85,32 +87,24 @@ async fn read_file(core: &RefCell<Core>, path: &Path, feed: &mut Feed) -> Result
     }
 }
 
-impl Core {
-    /// A reader of snapshots that checks them as the configuration says.
-    pub fn snapshot_loader(&self) -> Loader {
-        Loader::new(self.env.config().persistence.rdbchecksum, self.data.settings.restore_checks.versions)
-    }
-
-    fn finish_import(&mut self) -> Result<(), String> {
-        self.begin_unit(true).map_err(|error| error.to_string())?;
-        let stored = self.on_cores(&self.all_cores(), |core| {
-            core.end_loading();
-            core.finish_aof();
-            if core.env.config().persistence.appendonly {
-                core.aof_error().is_none()
-            } else {
-                core.save_despite_running().is_ok()
-            }
-        });
-        if stored.contains(&false) {
-            return Err("The imported data cannot be stored: see above. Exiting.".to_owned());
+fn finish_import(host: &mut impl ImportFiles) -> Result<(), String> {
+    host.begin_cross_core(true).map_err(|error| error.to_string())?;
+    let stored = host.on_cores(&host.all_cores(), |core| {
+        core.loading_mut().end();
+        core.aof_mut().finish();
+        if core.env().config().persistence.appendonly {
+            core.aof().error().is_none()
+        } else {
+            save_despite_running(core).is_ok()
         }
-        // If the mark came back after a power failure, the next start would drop all that was written since.
-        let mark = unfinished_mark(self.env.config(), &self.env.process().cores);
-        let removed =
-            fs::remove_file(&mark).and_then(|()| fs::File::open(mark.with_file_name("."))?.sync_all());
-        removed.map_err(|e| format!("{} cannot be removed: {}. Exiting.", mark.display(), reason(&e)))?;
-        self.end_unit(true);
-        Ok(())
+    });
+    if stored.contains(&false) {
+        return Err("The imported data cannot be stored: see above. Exiting.".to_owned());
     }
+    // If the mark came back after a power failure, the next start would drop all that was written since.
+    let mark = unfinished_import_mark(host.env().config(), host.env().process().cores());
+    let removed = fs::remove_file(&mark).and_then(|()| fs::File::open(mark.with_file_name("."))?.sync_all());
+    removed.map_err(|e| format!("{} cannot be removed: {}. Exiting.", mark.display(), reason(&e)))?;
+    host.end_cross_core(true);
+    Ok(())
 }

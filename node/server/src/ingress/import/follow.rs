@@ -17,12 +17,15 @@ use replication::{Handshake, Id, ReplicaInfo, SnapshotReceiver, SyncReply};
 use runtime::executor;
 use runtime::log::{notice, warning};
 
-use crate::core::Core;
-use crate::ingress::import::apply;
+use crate::client::pause::Resume;
+use crate::cluster_node::HasCluster;
 use crate::ingress::import::feed::Feed;
+use crate::ingress::import::{ApplyImport, apply, snapshot_loader};
 use crate::process::import::{Source, SourceLink};
-use crate::process::settings;
-use crate::process::{Process, random_u64};
+use crate::process::{Process, random_u64, settings};
+use crate::replication::HasReplication;
+use crate::scheduler::tasks::Spawn;
+use crate::tls::HasTls;
 use crate::tls::channel::Channel;
 
 /// Bytes per read.
@@ -36,6 +39,9 @@ const ACK_INTERVAL: Duration = Duration::from_millis(100);
 
 const NOT_ALL_SLOTS: Error =
     Error::new("ERR REPLICAOF needs a process whose cores are masters and serve all slots");
+
+/// Follows a standalone server.
+pub trait FollowSource: ApplyImport + HasCluster + HasReplication + HasTls + Resume + Spawn {}
 
 /// Why a link has ended.
 enum Ended {
@@ -51,40 +57,38 @@ impl From<io::Error> for Ended {
     }
 }
 
-impl Core {
-    /// Within a unit: follows the server at this address from now on, or none.
-    ///
-    /// # Errors
-    /// Keys of the source would belong to other processes.
-    pub fn set_source(&mut self, address: Option<(String, u16)>) -> Result<(), Error> {
-        let (cores, follows, id) = (self.all_cores(), address.is_some(), random_u64());
-        let has_replica = self.on_cores(&cores, |core| core.cluster.myself().is_replica()).contains(&true);
-        let is_ours = |slot| self.cluster.serves(slot) || self.cluster.serving_sibling(slot).is_some();
-        if follows && (has_replica || !Slot::all().all(is_ours)) {
-            return Err(NOT_ALL_SLOTS);
-        }
-        let source = address.map(|(host, port)| Source { id, host, port, link: SourceLink::Down, offset: 0 });
-        match std::mem::replace(&mut *self.env.process().import.source(), source) {
-            Some(Source { link: SourceLink::Up, offset, .. }) => {
-                notice!("The import ends at offset {offset}")
-            }
-            Some(_) => {
-                warning!("The import ends while its link is not up: data of the source may be missing")
-            }
-            None => {}
-        }
-        self.on_cores(&cores, |core| {
-            core.data.is_imported = follows;
-            core.update_expired_keys_mode();
-        });
-        let process = self.env.process().clone();
-        self.spawn(move |core| Follower { core, process, id, feed: Feed::default(), history: None }.run());
-        Ok(())
+/// Within a cross-core transaction: follows the server at this address from now on, or none.
+///
+/// # Errors
+/// Keys of the source would belong to other processes.
+pub fn set_source(host: &mut impl FollowSource, address: Option<(String, u16)>) -> Result<(), Error> {
+    let (cores, follows, id) = (host.all_cores(), address.is_some(), random_u64());
+    let has_replica = host.on_cores(&cores, |core| core.cluster().myself().is_replica()).contains(&true);
+    let is_ours = |slot| host.cluster().serves(slot) || host.cluster().serving_sibling(slot).is_some();
+    if follows && (has_replica || !Slot::all().all(is_ours)) {
+        return Err(NOT_ALL_SLOTS);
     }
+    let source = address.map(|(host, port)| Source { id, host, port, link: SourceLink::Down, offset: 0 });
+    match std::mem::replace(&mut *host.env().process().import().source(), source) {
+        Some(Source { link: SourceLink::Up, offset, .. }) => {
+            notice!("The import ends at offset {offset}")
+        }
+        Some(_) => {
+            warning!("The import ends while its link is not up: data of the source may be missing")
+        }
+        None => {}
+    }
+    host.on_cores(&cores, |core| {
+        core.data_mut().set_imported(follows);
+        core.update_expired_keys_mode();
+    });
+    let process = host.env().process().clone();
+    host.spawn(move |core| Follower { core, process, id, feed: Feed::default(), history: None }.run());
+    Ok(())
 }
 
-struct Follower {
-    core: Rc<RefCell<Core>>,
+struct Follower<H> {
+    core: Rc<RefCell<H>>,
     process: Arc<Process>,
     /// See [`Source::id`].
     id: u64,
@@ -93,9 +97,10 @@ struct Follower {
     history: Option<Id>,
 }
 
-impl Follower {
+impl<H: FollowSource> Follower<H> {
     async fn run(mut self) {
-        while let Some(Source { host, port, .. }) = self.process.import.with(self.id, |source| source.clone())
+        while let Some(Source { host, port, .. }) =
+            self.process.import().with(self.id, |source| source.clone())
         {
             notice!("Importing from {host}:{port}");
             let Err(ended) = self.link(&host, port).await;
@@ -114,22 +119,25 @@ impl Follower {
     fn report(&self, link: SourceLink) -> io::Result<()> {
         let reported = self
             .process
-            .import
+            .import()
             .with(self.id, |source| (source.link, source.offset) = (link, self.feed.offset));
         reported.ok_or(io::ErrorKind::ConnectionAborted.into())
     }
 
     fn timeout(&self) -> Duration {
-        Duration::from_secs(u64::from(self.core.borrow().env.config().replication.repl_timeout))
+        Duration::from_secs(u64::from(self.core.borrow().env().config().replication.repl_timeout))
     }
 
     async fn link(&mut self, host: &str, port: u16) -> Result<Infallible, Ended> {
         let (own, tls, greeting) = {
             let core = self.core.borrow();
             let resume = self.history.map(|id| (id, self.feed.offset));
-            let greeting =
-                ReplicaInfo { port: core.env.process().ingress_port, resume, ..core.replica_info() };
-            (settings::source_address(core.env.config()), core.tls.to_master.clone(), greeting)
+            let greeting = ReplicaInfo {
+                port: core.env().process().ingress_port(),
+                resume,
+                ..core.replication().replica_info(core.env())
+            };
+            (settings::source_address(core.env().config()), core.tls().to_master(), greeting)
         };
         let mut stream =
             Channel::connect(executor::resolve(host, port).await?, own, self.timeout(), tls).await?;
@@ -176,7 +184,7 @@ impl Follower {
 
     async fn apply(&mut self, bytes: &[u8], link: SourceLink) -> Result<(), Ended> {
         self.feed.push(bytes);
-        let is_wanted = |core: &Core| core.env.process().import.with(self.id, |_| ()).is_some();
+        let is_wanted = |core: &H| core.env().process().import().with(self.id, |_| ()).is_some();
         apply(&self.core, &mut self.feed, is_wanted).await.map_err(Ended::Unusable)?;
         Ok(self.report(link)?)
     }
@@ -189,7 +197,7 @@ impl Follower {
         bytes: &mut Vec<u8>,
     ) -> Result<(), Ended> {
         (self.feed, self.history) = (Feed::replacing_all(), None);
-        self.feed.expect_snapshot(self.core.borrow().snapshot_loader());
+        self.feed.expect_snapshot(snapshot_loader(&*self.core.borrow()));
         loop {
             let mut part = Vec::new();
             let end = payload.take(bytes, &mut part);
@@ -221,7 +229,7 @@ impl Follower {
 
 /// Tells the source the offset until the link breaks or the import ends, then closes the link.
 async fn acknowledge(process: Arc<Process>, id: u64, mut stream: Channel) {
-    while let Some(offset) = process.import.with(id, |source| source.offset.to_string()) {
+    while let Some(offset) = process.import().with(id, |source| source.offset.to_string()) {
         let mut ack = Vec::new();
         resp::write_command(&mut ack, ["REPLCONF", "ACK", &offset].iter());
         if stream.write_all(&ack).await.is_err() {
