@@ -84,6 +84,8 @@ fn large_requests_and_replies_are_noted() {
     let mut client = Client::connect(ingress);
     let big = "x".repeat(2000);
     client.line("CONFIG SET commandlog-request-larger-than 1000 commandlog-reply-larger-than 1500");
+    // On a busy machine any command can be slow.
+    client.line("CONFIG SET slowlog-log-slower-than 60000000");
     // Keys on both cores.
     for key in ["a", "b"] {
         client.call(&["SET", key, &big]);

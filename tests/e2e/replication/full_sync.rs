@@ -67,7 +67,7 @@ fn the_image_of_a_lost_master_is_given_up() {
     assert_eq!(replica.info("async_loading"), "1");
     master.freeze();
     wait_until("the image is given up", || replica.info("async_loading") == "0");
-    assert!(replica.log().contains("bulk data is given up"));
+    assert!(replica.log().contains("Aborting the full synchronization"));
     assert_ne!(replica.info("master_link_status"), "up");
     // This master is the only one, so without it there is no majority.
     ask(&replica, "CONFIG SET cluster-allow-reads-when-down yes");
