@@ -7,8 +7,9 @@ use commands::{Args, Block, TimeoutReply};
 use resp::Proto;
 use store::Type;
 
-use crate::blocking::{Blocked, BlockedClients};
+use crate::blocking::{Blocked, BlockedClients, time_out_blocked, unblock};
 use crate::client::exec_context::ExecContext;
+use crate::core::Core;
 use crate::process::session::SessionId;
 
 fn session(index: u32) -> SessionId {
@@ -72,4 +73,30 @@ fn the_end_of_an_earlier_wait_leaves_the_copy_of_a_later_one() {
     assert!(!blocked.is_empty());
     blocked.remove_copy(session(1), 2);
     assert!(blocked.is_empty());
+}
+
+#[test]
+fn a_client_is_served_after_the_transaction_that_wrote_its_key() {
+    let mut core = Core::for_test();
+    let (first, second, writer) = (core.connect(), core.connect(), core.connect());
+    assert_eq!(core.request(first, "BLPOP a 0") + &core.request(second, "BLPOP a 0"), "");
+    for request in ["MULTI", "RPUSH a x y", "LPOP a"] {
+        core.request(writer, request);
+    }
+    assert_eq!(core.request(writer, "EXEC"), "*2 :2 $1 x");
+    assert_eq!((core.output(first), core.output(second)), ("*2 $1 a $1 y".into(), "".into()));
+}
+
+#[test]
+fn a_wait_ends_by_its_timeout_or_by_client_unblock() {
+    let mut core = Core::for_test();
+    let (timed, endless) = (core.connect(), core.connect());
+    core.request(timed, "BLPOP a 1000");
+    core.request(endless, "BLPOP a 0");
+    core.env.set_clock(core.env.now_ms() + 2_000_000);
+    time_out_blocked(&mut core);
+    assert_eq!((core.output(timed), core.output(endless)), ("*-1".into(), "".into()));
+    let session = core.clients.session_at(endless);
+    unblock(&mut core, session, true);
+    assert!(core.output(endless).starts_with("-UNBLOCKED") && core.blocked.is_empty());
 }

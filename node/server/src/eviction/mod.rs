@@ -18,6 +18,8 @@ pub mod info;
 mod memory;
 mod pool;
 mod shims;
+#[cfg(test)]
+mod tests;
 
 use std::time::{Duration, Instant};
 

@@ -21,6 +21,8 @@ pub mod long_replies;
 mod route;
 mod shims;
 pub mod snapshots;
+#[cfg(test)]
+mod tests;
 pub mod watch;
 
 use cluster::{Cluster, SlotSet};

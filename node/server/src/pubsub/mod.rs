@@ -20,6 +20,8 @@ mod notify;
 mod replies;
 mod shims;
 mod subscriptions;
+#[cfg(test)]
+mod tests;
 
 use cluster::Cluster;
 

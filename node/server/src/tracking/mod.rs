@@ -22,6 +22,8 @@ mod prefixes;
 mod remote;
 mod shims;
 mod table;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeSet, HashMap};
 
