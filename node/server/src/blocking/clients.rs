@@ -26,13 +26,10 @@ pub enum Spread {
 /// A blocked command.
 pub struct Blocked {
     /// Its row in the command table.
-    #[deprecated = "keys: wait.command()"]
-    pub command: CommandRef,
+    pub(super) command: CommandRef,
     /// Its arguments.
-    #[deprecated = "keys: wait.args()"]
-    pub args: Vec<Bytes>,
-    #[deprecated = "keys: wait.is_cross_core(); blocked.cross_core_wait(session) -> (number, cores), new if there is none; Blocked::new(..).at_home(number, cores) or .into_copy(number), then blocked.add_cross_core(session, wait)"]
-    pub spread: Spread,
+    pub(super) args: Vec<Bytes>,
+    pub(super) spread: Spread,
     /// The slot of its keys, unless it is spread.
     pub(super) slot: Slot,
     /// The keys it waits for; none if it is a RESTORE whose payload is being decoded.
@@ -42,17 +39,13 @@ pub struct Blocked {
     /// Its reply on timeout.
     pub(super) on_timeout: TimeoutReply,
     /// The protocol version of the reply.
-    #[deprecated = "keys: wait.proto()"]
-    pub proto: Proto,
+    pub(super) proto: Proto,
     /// On whose behalf it runs, and where its reply goes.
-    #[deprecated = "keys: wait.context()"]
-    pub context: ExecContext,
+    pub(super) context: ExecContext,
     /// The time its runs without a result have taken so far, in nanoseconds.
-    #[deprecated = "keys: blocking::block_client(host, Blocked::new(..), spent_ns) does all of blocking a client"]
-    pub spent_ns: u64,
+    pub(super) spent_ns: u64,
     /// Length of the request, in bytes.
-    #[deprecated = "keys: blocking::block_client(host, Blocked::new(..), spent_ns) does all of blocking a client"]
-    pub bytes: usize,
+    pub(super) bytes: usize,
     /// How often in a row it has come to a core that could not keep it.
     pub(super) hops: u8,
     /// Its place among the waits that this core has had.
@@ -208,17 +201,6 @@ impl BlockedClients {
     /// Whether a client is blocked here on keys, which may never be written. A RESTORE is not: its wait ends by itself.
     pub fn can_unblock(&self, session: SessionId) -> bool {
         self.get(session).is_some_and(|blocked| blocked.payload().is_none() && !blocked.is_copy())
-    }
-
-    #[deprecated = "keys: add_cross_core"]
-    pub fn add_spread(&mut self, session: SessionId, blocked: Blocked) {
-        self.add_cross_core(session, blocked)
-    }
-
-    #[deprecated = "keys: cross_core_wait(session)"]
-    pub fn next_spread(&mut self) -> u64 {
-        self.last_spread += 1;
-        self.last_spread
     }
 
     /// Adds a spread wait or its copy. If it was here already, it keeps its timeout, and at the same keys its place.

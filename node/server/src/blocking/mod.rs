@@ -48,7 +48,7 @@ use crate::scripts::HasScripts;
 use crate::telemetry::Telemetry;
 use crate::tracking::HasInvalidator;
 
-pub use clients::{Blocked, BlockedClients, Spread};
+pub use clients::{Blocked, BlockedClients};
 pub use moving::{adopt_wait, confirm_wait, end_hopeless_waits, end_unwanted_wait, take_ingress_wait};
 pub use restore_offload::{is_restore, offload_restore};
 pub use serve::{block_client, rerun_blocked, serve_local_waiters, time_out_blocked};

@@ -3,7 +3,8 @@
 use commands::{Error, TimeoutReply};
 use resp::Reply;
 
-use crate::blocking::{Blocked, Spread, Unblock, Waiters};
+use crate::blocking::clients::Spread;
+use crate::blocking::{Blocked, Unblock, Waiters};
 use crate::mesh::message::Message;
 use crate::process::session::SessionId;
 

@@ -17,7 +17,6 @@ pub mod evict;
 pub mod info;
 mod memory;
 mod pool;
-mod shims;
 #[cfg(test)]
 mod tests;
 
@@ -42,10 +41,10 @@ pub struct Eviction {
     pool: Pool,
     /// Since when memory has been over the limit.
     over_since: Option<Instant>,
-    #[deprecated = "keys: eviction.is_out_of_memory(); eviction::HasEviction lends the part"]
-    pub out_of_memory: bool,
-    #[deprecated = "keys: eviction.startup_memory(), eviction.note_startup_memory(env, data)"]
-    pub startup_memory: u64,
+    /// Memory was over the limit and nothing could be evicted when the running command began.
+    out_of_memory: bool,
+    /// Memory used after startup, in bytes.
+    startup_memory: u64,
 }
 
 impl Eviction {

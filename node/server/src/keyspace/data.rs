@@ -21,32 +21,23 @@ use crate::process::settings::{data_settings, rdb_family};
 /// The keys of a core, and everything about storing them.
 pub struct Data {
     /// The keys. Database 0 is selected, except within a command or `in_database`.
-    #[deprecated = "keys: data.keys() / keys_mut() / select(db); a host lends data() and data_mut() by keyspace::HasData"]
-    pub keys: Databases,
+    pub(super) keys: Databases,
     /// Removed entries that are not freed yet.
-    #[deprecated = "keys: data.garbage() / garbage_mut()"]
-    pub garbage: LazyFreeQueue,
+    pub(super) garbage: LazyFreeQueue,
     /// Snapshots of the keys that are being written.
-    #[deprecated = "keys: data.snapshots() to read; data.begin_snapshot, wanted_snapshot, end_snapshot (frees flushed keys too), preserve_old_values, before_slot_change(slot), before_reload() (was write_all), has_room_for_long_reply, begin_long_reply, advance_long_reply, has_long_reply_for; keyspace::delete_migrated"]
-    pub snapshots: Snapshots,
+    pub(super) snapshots: Snapshots,
     /// The effects of the running command.
-    #[deprecated = "keys: data.effects() / effects_mut() / is_recording() / set_recording(b); data.begin_command(..) builds the Ctx; key_writer().populate(key, value)"]
-    pub effects: Effects,
+    pub(super) effects: Effects,
     /// The part of the configuration that data commands need.
-    #[deprecated = "keys: data.settings(); apply_config, set_family, set_packed_threshold, set_skip_checksum, set_expired_keys(mode) -> old, deletes_expired_keys, is_replaying"]
-    pub settings: Settings,
+    pub(super) settings: Settings,
     /// The value for the running RESTORE, if a helper thread has decoded it.
-    #[deprecated = "keys: data.begin_command(..) builds the Ctx"]
-    pub decoded: Option<Decoded>,
+    pub(super) decoded: Option<Decoded>,
     /// Number of changes to keys since the last save.
-    #[deprecated = "keys: data.dirty() / add_dirty(n) / note_saved(n) / clear_dirty()"]
-    pub dirty: u64,
+    pub(super) dirty: u64,
     /// The process follows a standalone server, which alone changes and expires keys.
-    #[deprecated = "keys: data.is_imported() / set_imported(b)"]
-    pub is_imported: bool,
+    pub(super) is_imported: bool,
     /// Whether active expiry is on (DEBUG SET-ACTIVE-EXPIRE).
-    #[deprecated = "keys: data.set_active_expire(b)"]
-    pub active_expire: bool,
+    pub(super) active_expire: bool,
 }
 
 /// The keys and their settings.

@@ -75,7 +75,7 @@ pub struct Snapshots {
     active: Vec<Active>,
     last_id: u64,
     /// Those of single keys.
-    pub replies: LongReplies,
+    pub(super) replies: LongReplies,
 }
 
 impl Snapshots {

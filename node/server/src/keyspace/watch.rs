@@ -21,11 +21,11 @@ pub struct Watch {
 
 /// A key that a client watches.
 pub struct WatchedKey {
-    pub key: Bytes,
-    pub db: DbIndex,
-    pub slot: Slot,
+    pub(super) key: Bytes,
+    pub(super) db: DbIndex,
+    pub(super) slot: Slot,
     /// It had already expired at WATCH, but was not deleted yet.
-    pub was_expired: bool,
+    pub(super) was_expired: bool,
 }
 
 impl WatchedKey {

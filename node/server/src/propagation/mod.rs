@@ -47,8 +47,7 @@ pub struct Propagation {
     pub batch: PropagationBatch,
     /// Which targets get the running command. It differs from the default only while a script excludes one
     /// (`redis.set_repl`).
-    #[deprecated = "keys: host.propagation_targets() / host.set_propagation_targets(to) -> old, of Propagate"]
-    pub propagate_to: PropagateTo,
+    propagate_to: PropagateTo,
 }
 
 impl Propagation {
@@ -142,6 +141,7 @@ pub trait Propagate: HasPropagation + HasBatchWriter {
 
     /// Adds commands to the open batch that give `key` of the selected database its present value, or delete it.
     fn propagate_value(&mut self, key: &[u8]) {
+        debug_assert!(self.in_batch(), "only the end of a batch sends these commands");
         let BatchWriter { data, propagation, .. } = self.batch_writer();
         let Some(entry) = data.keys().get(key_slot(key), key) else { return self.propagate(&[b"DEL", key]) };
         let (db, targets) = (data.keys().selected(), propagation.propagate_to);

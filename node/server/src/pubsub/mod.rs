@@ -18,7 +18,6 @@ pub mod interests;
 pub mod monitor;
 mod notify;
 mod replies;
-mod shims;
 mod subscriptions;
 #[cfg(test)]
 mod tests;

@@ -20,7 +20,6 @@ pub mod info;
 mod invalidate;
 mod prefixes;
 mod remote;
-mod shims;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -88,15 +87,13 @@ pub enum Mode {
 #[derive(Debug, Clone, Default)]
 pub struct TrackingMode {
     /// Which reads are remembered.
-    #[deprecated = "keys: is_broadcasting()"]
-    pub mode: Mode,
+    mode: Mode,
     /// NOLOOP: it is not notified of its own writes.
     no_loop: bool,
     /// REDIRECT: the connection that receives the messages, by client ID and session.
     redirect: Option<(u64, SessionId)>,
     /// That connection has closed.
-    #[deprecated = "keys: has_broken_redirect()"]
-    pub broken: bool,
+    broken: bool,
     /// CLIENT CACHING was sent: it applies to the next command.
     caching: bool,
     /// The prefixes in broadcasting mode.
@@ -126,8 +123,7 @@ pub struct Tracking {
     held_invalidations: Option<(SessionId, Vec<u8>)>,
     /// The tracking clients of this core, by index.
     clients: HashMap<u32, TrackingMode>,
-    #[deprecated = "keys: tracking.remember(key, session); tracking::HasTracking lends the part"]
-    pub table: Table,
+    table: Table,
     prefixes: Prefixes,
 }
 
@@ -230,11 +226,6 @@ impl Tracking {
 
     /// Whether there are changes to broadcast.
     pub fn has_pending_broadcasts(&self) -> bool {
-        self.prefixes.has_pending()
-    }
-
-    #[deprecated = "keys: tracking.has_pending_broadcasts()"]
-    pub fn has_news(&self) -> bool {
         self.prefixes.has_pending()
     }
 

@@ -8,6 +8,7 @@ use crate::blocking::{HasWaiters, SlotTransfer, Unblock};
 use crate::client::exec_context::ExecContext;
 use crate::core::Core;
 use crate::eviction::EvictionHost;
+use crate::ingress::HasAnswerer;
 use crate::keyspace::expiry::ExpiryHost;
 use crate::migration;
 use crate::process::session::SessionId;
@@ -61,7 +62,7 @@ impl Unblock for Core {
     fn send_blocked_reply(&mut self, context: ExecContext, reply: &Reply, counts: bool) {
         let offset = self.replication.offset();
         match context.reply_seq {
-            Some(reply_seq) => self.answer(context.session, reply_seq, reply),
+            Some(reply_seq) => self.answerer().answer(context.session, reply_seq, reply),
             None => self.waiters().resume_client(context.session, reply, counts, offset),
         }
     }
