@@ -12,11 +12,11 @@ use store::Type;
 use crate::client::exec_context::ExecContext;
 use crate::process::session::SessionId;
 
-/// Whether a wait is spread. The number tells it from earlier waits of the same client.
+/// Where the keys of a wait are. The number tells a cross-core wait from earlier waits of the same client.
 #[derive(Clone, PartialEq, Eq)]
-pub enum Spread {
+pub enum Scope {
     /// Its keys are in one slot.
-    No,
+    OneSlot,
     /// The wait on the core of its client, with the cores that have copies.
     Home(u64, Vec<u16>),
     /// A copy, which only keeps the client's place at the keys.
@@ -29,8 +29,8 @@ pub struct Blocked {
     pub(super) command: CommandRef,
     /// Its arguments.
     pub(super) args: Vec<Bytes>,
-    pub(super) spread: Spread,
-    /// The slot of its keys, unless it is spread.
+    pub(super) scope: Scope,
+    /// The slot of its keys, unless it is a cross-core wait.
     pub(super) slot: Slot,
     /// The keys it waits for; none if it is a RESTORE whose payload is being decoded.
     keys: Vec<Bytes>,
@@ -62,10 +62,10 @@ pub struct BlockedClients {
     ready: VecDeque<Bytes>,
     /// Clients to run again, in order, if their key has what they wait for. Those without a key run in any case.
     due: VecDeque<(SessionId, Option<Bytes>)>,
-    /// Spread waits that a pause or a migration kept from running again.
+    /// Cross-core waits that a pause or a migration kept from running again.
     postponed: Vec<SessionId>,
-    /// The number of the last spread wait of a client of this core.
-    last_spread: u64,
+    /// The number of the last cross-core wait of a client of this core.
+    last_cross_core: u64,
     last_serial: u64,
 }
 
@@ -85,7 +85,7 @@ impl Blocked {
         Blocked {
             command,
             args,
-            spread: Spread::No,
+            scope: Scope::OneSlot,
             slot,
             keys,
             deadline_ms,
@@ -101,12 +101,12 @@ impl Blocked {
 
     /// Makes this the cross-core wait with this `number` on the core of its client. `cores` have it or a copy.
     pub fn at_home(self, number: u64, cores: Vec<u16>) -> Blocked {
-        Blocked { spread: Spread::Home(number, cores), ..self }
+        Blocked { scope: Scope::Home(number, cores), ..self }
     }
 
     /// Makes this a copy of the cross-core wait with this `number`.
     pub fn into_copy(self, number: u64) -> Blocked {
-        Blocked { spread: Spread::Copy(number), ..self }
+        Blocked { scope: Scope::Copy(number), ..self }
     }
 
     pub fn command(&self) -> CommandRef {
@@ -129,13 +129,13 @@ impl Blocked {
 
     /// Whether it has keys in several slots.
     pub fn is_cross_core(&self) -> bool {
-        self.spread != Spread::No
+        self.scope != Scope::OneSlot
     }
 
     /// A copy for another core, which shares no memory with this one.
     pub fn copied(&self) -> Blocked {
         let copy = |words: &[Bytes]| words.iter().map(|word| Bytes::copy_from_slice(word)).collect();
-        Blocked { args: copy(&self.args), keys: copy(&self.keys), spread: self.spread.clone(), ..*self }
+        Blocked { args: copy(&self.args), keys: copy(&self.keys), scope: self.scope.clone(), ..*self }
     }
 
     /// Whether to run again if one of its keys now has a value of type `kind`, or none. Other types than the expected
@@ -152,12 +152,12 @@ impl Blocked {
 
     /// Whether it is the copy of a wait on another core.
     pub fn is_copy(&self) -> bool {
-        matches!(self.spread, Spread::Copy(_))
+        matches!(self.scope, Scope::Copy(_))
     }
 
     /// The payload of a RESTORE that waits until it is decoded (`blocking::restore_offload`).
     pub fn payload(&self) -> Option<&Bytes> {
-        (self.keys.is_empty() && self.spread == Spread::No).then(|| self.args.get(3)).flatten()
+        (self.keys.is_empty() && self.scope == Scope::OneSlot).then(|| self.args.get(3)).flatten()
     }
 
     /// Whether it is XREADGROUP, which is also unblocked if the stream is deleted or replaced by another type.
@@ -191,11 +191,11 @@ impl BlockedClients {
     /// The number of the cross-core wait of a client of this core, and the cores that have it or a copy. If the client
     /// has none, this is a new number without cores.
     pub fn cross_core_wait(&mut self, session: SessionId) -> (u64, &[u16]) {
-        if let Some(Blocked { spread: Spread::Home(number, cores), .. }) = self.sessions.get(&session) {
+        if let Some(Blocked { scope: Scope::Home(number, cores), .. }) = self.sessions.get(&session) {
             return (*number, cores);
         }
-        self.last_spread += 1;
-        (self.last_spread, &[])
+        self.last_cross_core += 1;
+        (self.last_cross_core, &[])
     }
 
     /// Whether a client is blocked here on keys, which may never be written. A RESTORE is not: its wait ends by itself.
@@ -203,9 +203,9 @@ impl BlockedClients {
         self.get(session).is_some_and(|blocked| blocked.payload().is_none() && !blocked.is_copy())
     }
 
-    /// Adds a spread wait or its copy. If it was here already, it keeps its timeout, and at the same keys its place.
+    /// Adds a cross-core wait or its copy. If it was here already, it keeps its timeout, and at the same keys its place.
     pub fn add_cross_core(&mut self, session: SessionId, mut blocked: Blocked) {
-        let is_same = |old: &&mut Blocked| !blocked.is_copy() || old.spread == blocked.spread;
+        let is_same = |old: &&mut Blocked| !blocked.is_copy() || old.scope == blocked.scope;
         if let Some(old) = self.sessions.get_mut(&session).filter(is_same) {
             blocked.deadline_ms = old.deadline_ms;
             if old.keys == blocked.keys {
@@ -217,7 +217,7 @@ impl BlockedClients {
 
     /// Removes the copy of the wait with this number, if it is still here.
     pub fn remove_copy(&mut self, session: SessionId, number: u64) {
-        if self.get(session).is_some_and(|blocked| blocked.spread == Spread::Copy(number)) {
+        if self.get(session).is_some_and(|blocked| blocked.scope == Scope::Copy(number)) {
             self.remove(session);
         }
     }
@@ -300,7 +300,7 @@ impl BlockedClients {
         self.due.pop_front().map(|(session, _)| session)
     }
 
-    /// Keeps a spread wait until [`BlockedClients::retry_postponed`].
+    /// Keeps a cross-core wait until [`BlockedClients::retry_postponed`].
     pub fn postpone(&mut self, session: SessionId) {
         self.postponed.push(session);
     }
@@ -310,10 +310,10 @@ impl BlockedClients {
         self.due.extend(self.postponed.drain(..).map(|session| (session, None)));
     }
 
-    /// Has the spread waits run again that have a key in a slot that `is_gone`: they follow it, or fail.
-    pub fn retry_spread(&mut self, is_gone: impl Fn(Slot) -> bool) {
+    /// Has the cross-core waits run again that have a key in a slot that `is_gone`: they follow it, or fail.
+    pub fn retry_cross_core(&mut self, is_gone: impl Fn(Slot) -> bool) {
         let is_hit = |blocked: &Blocked| {
-            blocked.spread != Spread::No && blocked.keys.iter().any(|key| is_gone(key_slot(key)))
+            blocked.scope != Scope::OneSlot && blocked.keys.iter().any(|key| is_gone(key_slot(key)))
         };
         self.due.extend(
             self.sessions.iter().filter(|(_, blocked)| is_hit(blocked)).map(|(session, _)| (*session, None)),
@@ -339,12 +339,12 @@ impl BlockedClients {
         self.sessions.values().filter_map(|blocked| blocked.deadline_ms).min()
     }
 
-    /// Clients blocked on keys of the slots for which `wrong` returns true, oldest first, without spread ones.
+    /// Clients blocked on keys of the slots for which `wrong` returns true, oldest first, without cross-core waits.
     pub fn in_slots(&self, wrong: impl Fn(Slot) -> bool) -> Vec<(SessionId, Slot)> {
         let slots = self
             .sessions
             .iter()
-            .filter(|(_, blocked)| blocked.spread == Spread::No)
+            .filter(|(_, blocked)| blocked.scope == Scope::OneSlot)
             .map(|(session, blocked)| (*session, blocked.slot));
         let mut found: Vec<_> = slots.filter(|(_, slot)| wrong(*slot)).collect();
         found.sort_by_key(|(session, _)| self.sessions[session].serial);

@@ -100,7 +100,7 @@ pub fn end_hopeless_waits(host: &mut impl Unblock) {
         end_wait_if_hopeless(host, session, slot);
     }
     let Waiters { cluster, blocked, .. } = host.waiters();
-    blocked.retry_spread(|slot| !cluster.is_ok() || !cluster.serves(slot));
+    blocked.retry_cross_core(|slot| !cluster.is_ok() || !cluster.serves(slot));
 }
 
 /// The same for one wait, unless it can go on at a sibling.

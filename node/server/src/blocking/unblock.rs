@@ -3,7 +3,7 @@
 use commands::{Error, TimeoutReply};
 use resp::Reply;
 
-use crate::blocking::clients::Spread;
+use crate::blocking::clients::Scope;
 use crate::blocking::{Blocked, Unblock, Waiters};
 use crate::mesh::message::Message;
 use crate::process::session::SessionId;
@@ -78,10 +78,10 @@ pub fn finish_blocked(host: &mut impl Unblock, session: SessionId, reply: &Reply
 impl Waiters<'_> {
     /// Removes the blocked command of a client, and has its copies removed. A copy stays until its own wait ends.
     pub fn remove_blocked(&mut self, session: SessionId) -> Option<Blocked> {
-        match &self.blocked.get(session)?.spread {
-            Spread::No => {}
-            Spread::Copy(_) => return None,
-            Spread::Home(number, copies) => {
+        match &self.blocked.get(session)?.scope {
+            Scope::OneSlot => {}
+            Scope::Copy(_) => return None,
+            Scope::Home(number, copies) => {
                 for core in copies {
                     self.mesh.send_in_order(*core, || Message::EndWait(session, *number));
                 }
