@@ -287,7 +287,7 @@ async fn load_and_serve(core: Rc<RefCell<Core>>) {
         core.key_reader().check_loaded_databases().unwrap_or_else(|sentence| fatal(&sentence));
         Propagate::update_recording(core);
         let imports = folders::unfinished_import_mark(core.env.config(), core.env.process().cores()).exists();
-        if imports || core.awaits_functions(had_files) {
+        if imports || crate::ingress::import::awaits_functions(core, had_files) {
             core.loading.begin(core.env.now_ms(), 0)
         } else {
             core.loading.end()

@@ -19,7 +19,6 @@ pub mod nodes_file;
 pub mod nodes_file_state;
 pub mod route;
 mod seeds;
-mod shims;
 mod slots_reply;
 #[cfg(test)]
 mod tests;

@@ -212,8 +212,7 @@ pub fn refusal(route: Route, cluster: &Cluster, slot: Slot, transport: ClientTra
 }
 
 /// A redirection to `node`; `kind` is `MOVED` or `ASK`.
-#[deprecated = "cluster: use route::moved(cluster, slot, node, transport)"]
-pub fn redirection(
+fn redirection(
     kind: &str,
     cluster: &Cluster,
     slot: Slot,

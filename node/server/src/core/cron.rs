@@ -13,6 +13,7 @@ use runtime::executor;
 use store::Keyspace;
 
 use crate::blocking;
+use crate::client::limits;
 use crate::core::Core;
 use crate::eviction;
 use crate::eviction::evict::evict;
@@ -64,7 +65,7 @@ impl Core {
         !self.has_client_deadline()
             && !self.loading.is_loading()
             && !may_expire
-            && !self.ingress.lent_replies.has_lent()
+            && !self.ingress.has_lent_replies()
             && !self.env.process().is_shutdown_requested()
     }
 
@@ -102,7 +103,7 @@ impl Core {
         self.invalidator().limit_tracking();
         let ms = since.as_millis() as u64;
         self.telemetry.sample_rates(ms);
-        self.ingress.lent_replies.free_returned();
+        self.ingress.free_returned_replies();
         eviction::publish_memory(self);
         self.telemetry.note_memory(eviction::used_memory(&self.env));
         if self.env.now_ms() / 1000 != (self.env.now_ms() - ms.min(self.env.now_ms())) / 1000 {
@@ -111,7 +112,7 @@ impl Core {
             if self.pause.until_ms(self.env.now_ms()).is_none() {
                 self.resume_paused();
             }
-            self.close_idle_clients();
+            limits::close_idle_clients(self);
             self.migration.close_idle_connections(self.env.now_ms());
             if is_whole {
                 if let Some(since) = self.node.promoted_at() {

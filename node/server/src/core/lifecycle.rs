@@ -10,6 +10,7 @@ use crate::command::Demand;
 use crate::command::Obstacle;
 use crate::core::Core;
 use crate::exec::admission::HasAdmission;
+use crate::ingress::HasForwarder;
 use crate::migration;
 use crate::process::session::SessionId;
 use crate::pubsub;
@@ -59,11 +60,11 @@ impl Core {
         tracking::stop_tracking(self, &mut client);
         replication::forget_client(self, &client);
         for core in client.transaction().into_iter().flat_map(Transaction::watched_siblings) {
-            self.forget_remote(&client, *core);
+            self.forwarder().forget_remote(&client, *core);
         }
         if client.has_reply_queue() {
             // Commands of this client may be pending on any sibling.
-            self.mesh.siblings().for_each(|core| self.forget_remote(&client, core));
+            self.mesh.siblings().for_each(|core| self.forwarder().forget_remote(&client, core));
         }
         self.clients.remove(client);
     }

@@ -4,6 +4,7 @@ use crate::blocking;
 use crate::client::log_clients::HasLogClients;
 use crate::client::postponed::Postponed;
 use crate::core::Core;
+use crate::ingress;
 use crate::mesh::message::Message;
 use crate::metrics;
 use crate::migration;
@@ -23,17 +24,17 @@ impl Core {
             match message {
                 Message::Requests(frames) => {
                     prefetch::bytes(&frames);
-                    self.run_frames(&frames);
+                    ingress::run_frames(self, &frames);
                     self.mesh.recycle(frames);
                 }
-                Message::LargeRequest(request) => self.run_large_request(&request.0, request.1),
+                Message::LargeRequest(request) => ingress::run_large_request(self, &request.0, request.1),
                 Message::Replies(frames) => {
                     prefetch::bytes(&frames);
-                    self.take_replies(&frames);
+                    ingress::take_replies(self, &frames);
                     self.mesh.recycle(frames);
                 }
                 Message::LentReply(session, reply_seq, lent) => {
-                    self.ingress.lent_replies.borrow(session, reply_seq, lent)
+                    self.ingress.borrow_reply(session, reply_seq, lent)
                 }
                 Message::Config(version, config) => self.adopt_config(version, *config),
                 Message::Cluster(message) => self.on_sibling_message(core, *message),
@@ -60,7 +61,9 @@ impl Core {
                 Message::AllInvalid { in_unit } => self.invalidator().on_all_invalid(in_unit),
                 Message::Ask(id, question) => metrics::answer_sibling(self, core, id, question),
                 Message::Answer(id, answer) => self.questions.answered(id, core, *answer),
-                Message::Report(session, reply_seq, report) => self.on_report(session, reply_seq, report),
+                Message::Report(session, reply_seq, report) => {
+                    ingress::on_report(self, session, reply_seq, report)
+                }
                 Message::Unblock { session, with_error } => blocking::unblock(self, session, with_error),
                 Message::AskSender(session, serials) => {
                     self.log_clients().send_log_client(core, session, serials)
@@ -90,7 +93,7 @@ impl Core {
         }
         for held in self.postponed.take() {
             match held {
-                Postponed::Frames(frames) => self.run_held_frames(&frames),
+                Postponed::Frames(frames) => ingress::run_held_frames(self, &frames),
                 Postponed::Wait(session) => blocking::rerun_blocked(self, session),
                 Postponed::Barrier { origin, id, to } => self.pass_barrier(origin, id, to),
             }

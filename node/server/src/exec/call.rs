@@ -13,6 +13,7 @@ use crate::client::exec_context::ExecContext;
 use crate::core::Core;
 use crate::exec::long_reply::Begun;
 use crate::exec::long_reply::complete_reply;
+use crate::ingress;
 use crate::keyspace;
 use crate::keyspace::HasKeyReader;
 use crate::propagation::HasBatchWriter;
@@ -193,7 +194,7 @@ impl Core {
         self.clients.begin_command(client);
         let outcome = match command.run {
             Run::Data(_) if self.coordinator.is_open() => {
-                self.run_data_in_unit(client.reply_mut(), command, args, context)
+                ingress::run_data_across_cores(self, client.reply_mut(), command, args, context)
             }
             Run::Data(_) => self.run_data(client.reply_mut(), command, args, slot, context),
             Run::Server(kind) => {
@@ -201,7 +202,7 @@ impl Core {
                 self.telemetry.timer().stop();
                 let (start, before) = (TscInstant::now(), client.reply().len());
                 let was_suspended = self.scripting.is_suspended();
-                let outcome = self.run_server_command(client, kind, command, args, context);
+                let outcome = ingress::run_server_command(self, client, kind, command, args, context);
                 if was_suspended || !self.scripting.is_suspended() {
                     let bytes_out = client.reply().len().saturating_sub(before);
                     let run = CommandRun {

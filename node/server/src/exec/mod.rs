@@ -16,21 +16,7 @@ pub mod admission;
 mod call;
 pub mod long_reply;
 pub mod multi;
-#[deprecated = "lead: RESET needs an up-call for exec::multi::handlers::drop_transaction(core, call.client)"]
-pub mod multi_commands {
-    pub fn drop_transaction(core: &mut crate::core::Core, call: &mut crate::client::call::Call<'_>) {
-        super::multi::handlers::drop_transaction(core, call.client)
-    }
-}
 mod place;
-pub mod prefetch_batch {
-    #[deprecated = "lead: use crate::prefetch::REQUESTS"]
-    pub const REQUESTS: usize = crate::prefetch::REQUESTS;
-    #[deprecated = "lead: use crate::prefetch::PrefetchBatch"]
-    pub type PrefetchBatch<'a> = crate::prefetch::PrefetchBatch<'a>;
-    #[deprecated = "lead: use crate::prefetch::PrefetchKey"]
-    pub type PrefetchKey<'a> = crate::prefetch::PrefetchKey<'a>;
-}
 pub mod request;
 pub mod server_commands;
 #[cfg(test)]
@@ -56,6 +42,8 @@ use crate::exec::multi::{exec_flags, is_exec, passes_multi};
 use crate::exec::place::HasRouter;
 use crate::exec::place::Place;
 use crate::exec::request::ResolvedRequest;
+use crate::ingress;
+use crate::ingress::Next;
 use crate::migration;
 use crate::pubsub::HasPubSub;
 use crate::pubsub::monitor;
@@ -129,7 +117,7 @@ impl Core {
                 return Ok(());
             }
         }
-        let place = match client.is_ingress() && self.may_use_any_core(command, args, keys) {
+        let place = match client.is_ingress() && ingress::may_use_any_core(&self.env, command, args, keys) {
             true => Ok(Place::AnyCore),
             false => self.router().place(client, command, args, keys, asking),
         };
@@ -156,24 +144,38 @@ impl Core {
         match (place, command.run) {
             (Place::Here(slot), Run::Data(_)) => self.call(client, command, args, slot),
             (Place::Sibling { core, slot, asking }, _) => {
-                self.forward(client, command, args, slot, core, asking)
+                ingress::forward(self, client, command, args, slot, core, asking)
             }
-            _ if client.is_ingress() => self.run_for_ingress(client, command, args, place.slot()),
-            _ => self.run_here(client, command, args, place.slot()),
+            _ => self.run_unrouted(client, command, args, place.slot()),
         }
     }
 
-    /// Runs an admitted request that needs no more than one core.
-    pub fn run_here(
+    /// Runs an admitted request that is no data command on one slot.
+    fn run_unrouted(
         &mut self,
         client: &mut Client,
         command: CommandRef,
         args: &Args<'_>,
         slot: Option<Slot>,
     ) -> CommandResult {
-        match is_exec(command) {
-            true => self.run_exec(client, command, args),
-            false => self.call(client, command, args, slot),
+        let next = if client.is_ingress() {
+            ingress::run_request(self, client, command, args, slot)
+        } else {
+            Next::RunHere
+        };
+        match next {
+            Next::Done(outcome) => outcome,
+            Next::RunHere if is_exec(command) => self.run_exec(client, command, args),
+            Next::RunHere => self.call(client, command, args, slot),
+            Next::TurnAway(obstacle) => self.turn_away(client, command, obstacle),
+            Next::RunCrossCore(request) => {
+                let mark = client.reply().mark();
+                if let Err(error) = self.call(client, command, args, None) {
+                    self.telemetry.fail(client.reply_mut(), mark, &error);
+                }
+                ingress::finish_cross_core(self, client, request);
+                Ok(())
+            }
         }
     }
 
@@ -263,7 +265,7 @@ impl Core {
 
     pub fn ask_owners(&mut self, client: &Client, demand: Demand, args: &Args<'_>) -> Result<(), Obstacle> {
         self.begin_cross_core(true).map_err(Obstacle::State)?;
-        let admitted = self.admit(demand, args, self.exec_context(client));
+        let admitted = ingress::admit_across_cores(self, demand, args, self.exec_context(client));
         self.end_cross_core(true);
         admitted
     }
@@ -272,7 +274,7 @@ impl Core {
     pub fn run_exec(&mut self, client: &mut Client, command: CommandRef, args: &Args<'_>) -> CommandResult {
         match self.router().place_transaction(client, command, &self.admission()) {
             Ok(Some((core, slot))) => {
-                self.forward_transaction(client, command, core, slot);
+                ingress::forward_transaction(self, client, command, core, slot);
                 monitor::notify_monitors(self, client, command, args, core);
                 Ok(())
             }

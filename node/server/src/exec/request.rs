@@ -20,6 +20,7 @@ use crate::client::limits;
 use crate::cluster_node::route;
 use crate::cluster_node::route::KeySlots;
 use crate::core::Core;
+use crate::ingress::HasForwarder;
 use crate::mesh::message::Message;
 use crate::prefetch;
 use crate::prefetch::HasPrefetcher;
@@ -178,7 +179,7 @@ impl Core {
                     // A paused request is not consumed: it runs again later.
                     if !client.is_postponed() {
                         input.advance();
-                        self.send_large_request();
+                        self.forwarder().send_large_request();
                     }
                     client.ready_mut().split_long_output();
                     ran += 1;

@@ -6,47 +6,20 @@
 //! On the ingress port the process acts as one server. A command that concerns all cores runs as a part on each of them
 //! ([`run_part`]), or collects a report from each ([`report`]), and the results are merged.
 
-use commands::table::{CommandRef, ServerCommand};
-use commands::{Args, CommandResult};
+use commands::CommandResult;
+use commands::table::ServerCommand;
 
 use crate::admin::{command, config, debug, help, memory, modules, report, server};
 use crate::client::call::Call;
-use crate::client::connection::Client;
 use crate::client::handlers::{acl, client, connection};
 use crate::cluster_node::maintenance;
 use crate::core::Core;
 use crate::exec::multi;
 use crate::keyspace;
-use crate::process::session::SessionId;
 use crate::pubsub::Kind;
 use crate::pubsub::monitor;
 use crate::telemetry::{commandlog, hotkeys, latency};
 use crate::{cluster_node, migration, pubsub, replication, scripts, storage, tracking};
-
-/// Runs this core's part of a command for the whole process. `place` is the client's session and the number of its
-/// reply. A part that blocks writes nothing now and fills in its reply later.
-pub fn run_part(
-    core: &mut Core,
-    client: &mut Client,
-    kind: ServerCommand,
-    command: CommandRef,
-    args: &Args<'_>,
-    place: (SessionId, u32),
-) -> CommandResult {
-    run_call(core, &mut Call { client, kind, command, args, may_block: false, part: Some(place) })
-}
-
-/// Runs `command` for `client`.
-pub fn run(
-    core: &mut Core,
-    client: &mut Client,
-    kind: ServerCommand,
-    command: CommandRef,
-    args: &Args<'_>,
-    may_block: bool,
-) -> CommandResult {
-    run_call(core, &mut Call { client, kind, command, args, may_block, part: None })
-}
 
 pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     match call.kind {

@@ -25,7 +25,6 @@ pub mod import;
 pub mod lent_replies;
 mod multi;
 mod request;
-mod shims;
 mod split;
 #[cfg(test)]
 mod tests;
@@ -57,8 +56,7 @@ pub use request::{Next, RunRequests, may_use_any_core, run_request};
 /// What a core keeps for requests and replies between it and its siblings.
 #[derive(Default)]
 pub struct Ingress {
-    #[deprecated = "ingress: use has_lent_replies(), free_returned_replies(), borrow_reply(session, reply_seq, lent)"]
-    pub lent_replies: LentReplies,
+    lent_replies: LentReplies,
     /// A large request and the sibling that gets it, until the client's input has let go of its arguments.
     large_request: Option<(u16, Header, Vec<Bytes>)>,
 }

@@ -5,7 +5,6 @@
 //! requests at once, so that their misses overlap.
 
 mod batch;
-mod shims;
 
 use std::iter;
 

@@ -36,6 +36,3 @@ pub fn lock_briefly(dir: &Path) -> Result<fs::File, String> {
     unsafe { libc::flock(folder.as_raw_fd(), libc::LOCK_EX) };
     Ok(folder)
 }
-
-#[deprecated = "storage: use storage::folders::DataFiles"]
-pub type DataFiles = crate::storage::folders::DataFiles;

@@ -53,8 +53,3 @@ impl Import {
         self.source().as_mut().filter(|source| source.id == id).map(work)
     }
 }
-
-#[deprecated = "storage: use storage::folders::unfinished_import_mark(config, cores)"]
-pub fn unfinished_mark(config: &Config, cores: &[CoreLocation]) -> PathBuf {
-    crate::storage::folders::unfinished_import_mark(config, cores)
-}

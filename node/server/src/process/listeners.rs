@@ -59,7 +59,6 @@ static UNIX: Port = Port { directive: "unixsocket", kind: ListenerKind::Unix, tl
 pub struct Listener {
     port: &'static Port,
     /// The socket, which is already listening.
-    #[deprecated = "storage: use listener.socket()"]
     pub listener: Arc<OwnedFd>,
 }
 

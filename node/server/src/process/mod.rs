@@ -15,12 +15,6 @@
 //! - `session`: how cores refer to one another's clients.
 
 pub mod descriptors;
-mod location;
-mod logging;
-#[deprecated = "storage: use storage::rdb::dumps"]
-pub mod dumps {
-    pub use crate::storage::rdb::dumps::{Holding, moved_name};
-}
 pub mod env;
 pub mod folders;
 pub mod host_warnings;
@@ -28,6 +22,8 @@ pub mod import;
 pub mod info;
 pub mod listen;
 pub mod listeners;
+mod location;
+mod logging;
 pub mod own_address;
 pub mod reload;
 pub mod session;
@@ -70,45 +66,33 @@ pub struct Process {
     /// The configuration file, as an absolute path.
     config_file: Option<PathBuf>,
     /// Measures the time since the start.
-    #[deprecated = "storage: use process.clock()"]
-    pub clock: SteadyClock,
+    clock: SteadyClock,
     /// The ingress port; 0 when there is none.
-    #[deprecated = "storage: use process.ingress_port() (or has_ingress())"]
-    pub ingress_port: u16,
+    ingress_port: u16,
     /// The ports for clients.
-    #[deprecated = "storage: use process.listeners()"]
-    pub listeners: Listeners,
+    listeners: Listeners,
     /// The configuration.
-    #[deprecated = "storage: use process.shared_config()"]
-    pub config: SharedConfig,
+    config: SharedConfig,
     /// The users and their permissions.
-    #[deprecated = "storage: use process.users()"]
-    pub users: SharedUsers,
+    users: SharedUsers,
     /// The next entry IDs of the command logs (slow and large commands), by log. IDs are unique in the process.
     log_ids: [AtomicU64; LogReason::NAMED.len()],
     /// The next entry ID of ACL LOG, also unique in the process.
     acl_log_ids: AtomicU64,
     /// Ports, folder and CPU of each core.
-    #[deprecated = "storage: use process.cores() (or core_count())"]
-    pub cores: Vec<CoreLocation>,
+    cores: Vec<CoreLocation>,
     /// The state of a requested shutdown.
-    #[deprecated = "storage: use process.shutdown(); below the subject shutdown, is_shutdown_requested()"]
-    pub shutdown: Shutdown,
+    shutdown: Shutdown,
     /// What the cores share about their RDB files.
-    #[deprecated = "storage: use process.dumps()"]
-    pub dumps: Dumps,
+    dumps: Dumps,
     /// The state of a requested reload.
-    #[deprecated = "storage: use process.reload()"]
-    pub reload: Reload,
+    reload: Reload,
     /// The standalone server that the process follows.
-    #[deprecated = "storage: use process.import()"]
-    pub import: Import,
+    import: Import,
     /// Which core may hold others, for a cross-core transaction.
-    #[deprecated = "storage: use process.coordinator_lock()"]
-    pub lead: Lead,
+    lead: Lead,
     /// The number of cores that hold back writes or may do so soon.
-    #[deprecated = "storage: use process.any_core_holds_writes(), or process.count_holding_core(holds) when it changes"]
-    pub cores_holding_writes: AtomicUsize,
+    cores_holding_writes: AtomicUsize,
     /// The number of cores with slots whose state forbids some commands.
     cores_refusing: AtomicUsize,
     /// The sum of what the cores last reported of their memory.

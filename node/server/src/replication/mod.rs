@@ -31,11 +31,10 @@ pub mod info;
 mod load_snapshot;
 mod replicas;
 mod role;
-mod shims;
 mod stream;
 #[cfg(test)]
 mod tests;
-pub mod upstream;
+mod upstream;
 mod waits;
 
 use replication::{Backlog, History, Id};
@@ -53,8 +52,6 @@ pub use connect::{LinkHost, forget_client, reconnect};
 pub use cron::{abort_lost_full_sync, cron};
 pub use feed::{HasReplicaFeed, push_stream, replica_output_limit};
 pub use role::{follow, unfollow};
-#[deprecated = "cluster: use replication::READ_BYTES"]
-pub use upstream as upstream_state;
 pub use upstream::READ_BYTES;
 pub use waits::{Wait, WaitHost, WaitKind, answer_wait, answer_waits, refuse_wait};
 

@@ -8,7 +8,6 @@
 
 pub mod coalesce;
 pub mod idle_sleep;
-mod shims;
 pub mod tasks;
 
 use std::mem;
@@ -32,19 +31,13 @@ pub const INTERVAL: Duration = Duration::from_millis(100);
 /// The state of the current iteration of the event loop.
 pub struct Scheduler {
     /// Work is pending, so the event loop must not sleep.
-    #[deprecated = "lead: use keep_awake(); the event loop: take_wishes()"]
-    pub has_background_work: bool,
+    has_background_work: bool,
     /// A background slice has ended, so clients are served before the next one.
-    #[deprecated = "lead: use serve_clients_first(), or serves_clients_first() to read"]
-    pub serve_clients_next: bool,
-    #[deprecated = "lead: use iteration_ns(); the event loop: begin_iteration(env, commands)"]
-    pub started: TscInstant,
-    #[deprecated = "lead: use wake_cron() or wake_cron_before(deadline)"]
-    pub idle_sleep: IdleSleep,
-    #[deprecated = "lead: use received(first), sibling_message(), coalescing(env)"]
-    pub coalescer: Coalescer,
-    #[deprecated = "lead: use pause_cron(bool)"]
-    pub cron_paused: bool,
+    serve_clients_next: bool,
+    started: TscInstant,
+    idle_sleep: IdleSleep,
+    coalescer: Coalescer,
+    cron_paused: bool,
 }
 
 part!(pub trait HasScheduler { fn scheduler / scheduler_mut -> Scheduler });

@@ -30,7 +30,6 @@ mod nested;
 mod prepare;
 mod resume;
 mod running;
-mod shims;
 #[cfg(test)]
 mod tests;
 
@@ -99,8 +98,7 @@ const UNKILLABLE: Error = Error::new(
 /// The scripting state of a core.
 pub struct Scripting {
     /// The Lua engine with all loaded scripts and functions.
-    #[deprecated = "lead: use library_codes(), usage(), reset_statistics(), set_memory_limit()"]
-    pub engine: Engine,
+    engine: Engine,
     /// The current script, also while it is suspended.
     running: Option<RunningScript>,
     /// How to resume the current script; `None` unless it is suspended.
@@ -118,8 +116,7 @@ pub struct Scripting {
     /// A client without a connection, for server commands called by scripts.
     internal_client: Option<Box<Client>>,
     /// Set by DEBUG SET-DISABLE-DENY-SCRIPTS: scripts may call commands that are otherwise denied.
-    #[deprecated = "lead: use allow_denied_commands(bool)"]
-    pub allows_denied_commands: bool,
+    allows_denied_commands: bool,
     /// The frozen clock of the script while it runs, in unix microseconds.
     frozen_us: Option<u64>,
 }
@@ -269,8 +266,7 @@ impl Scripting {
 
     /// The current script.
     #[inline]
-    #[deprecated = "lead: use running_kind()"]
-    pub fn running(&self) -> Option<&RunningScript> {
+    fn running(&self) -> Option<&RunningScript> {
         self.running.as_ref()
     }
 

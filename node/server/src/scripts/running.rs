@@ -18,7 +18,7 @@ use store::DbIndex;
 
 /// The current script.
 pub struct RunningScript {
-    pub origin: ScriptKind,
+    pub(super) origin: ScriptKind,
     /// SHA-1 of the script, or name of the function.
     pub(super) name: Rc<str>,
     pub(super) caller: Caller,

@@ -76,13 +76,6 @@ impl Shutdown {
 
     /// Whether a shutdown was requested.
     #[inline]
-    #[deprecated = "storage: use process.is_shutdown_requested()"]
-    pub fn is_asked(&self) -> bool {
-        self.is_requested()
-    }
-
-    /// Whether a shutdown was requested.
-    #[inline]
     pub fn is_requested(&self) -> bool {
         self.is_requested.load(Ordering::Relaxed)
     }

@@ -80,8 +80,7 @@ impl Loading {
 #[derive(Default)]
 pub struct LoadState {
     /// The progress of loading the core's files; `None` once that is done.
-    #[deprecated = "storage: use loading.is_loading() or loading.progress()"]
-    pub progress: Option<Loading>,
+    pub(super) progress: Option<Loading>,
     /// Key counts of the snapshot that was loaded last.
     pub(super) last_load: KeyCounts,
 }

@@ -20,7 +20,6 @@ pub mod info;
 mod load_options;
 mod load_progress;
 pub mod rdb;
-mod shims;
 mod snapshots;
 mod staged_load;
 mod startup;

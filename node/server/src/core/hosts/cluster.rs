@@ -7,6 +7,8 @@ use resp::Reply;
 use crate::cluster_node::handlers::{ChangeHost, finish_set_slot};
 use crate::cluster_node::nodes_file::HasNodesWriter;
 use crate::core::Core;
+use crate::ingress;
+use crate::ingress::HasAnswerer;
 use crate::mesh::message::Message;
 use crate::process::session::SessionId;
 use crate::replication::handlers::ReplicaofHost;
@@ -29,7 +31,7 @@ impl WaitHost for Core {
     }
 
     fn answer_wait_part(&mut self, session: SessionId, reply_seq: u32, reply: &Reply) {
-        self.answer(session, reply_seq, reply);
+        self.answerer().answer(session, reply_seq, reply);
     }
 }
 
@@ -43,7 +45,7 @@ impl LinkHost for Core {}
 
 impl ReplicaofHost for Core {
     fn follow_standalone(&mut self, address: Option<(String, u16)>) -> CommandResult {
-        self.set_source(address)
+        ingress::import::set_source(self, address)
     }
 }
 

@@ -26,6 +26,7 @@ use crate::cluster_node::ClusterEvents;
 use crate::command::{Admit, Demand, Execute, Obstacle};
 use crate::core::Core;
 use crate::exec::multi::resume_transaction;
+use crate::ingress::{admit_across_cores, run_data_across_cores, run_server_command};
 use crate::process::env::{Env, HasEnv};
 use crate::scheduler::tasks::Spawn;
 use crate::scripts::Caller;
@@ -122,7 +123,7 @@ impl RunScripts for Core {
         context: ExecContext,
     ) -> CommandResult {
         match self.coordinator.is_open() {
-            true => self.run_data_in_unit(reply, command, args, context),
+            true => run_data_across_cores(self, reply, command, args, context),
             false => self.run_data(reply, command, args, slot, context),
         }
     }
@@ -135,7 +136,7 @@ impl RunScripts for Core {
         args: &Args<'_>,
         context: ExecContext,
     ) -> CommandResult {
-        self.run_server_command(client, kind, command, args, context)
+        run_server_command(self, client, kind, command, args, context)
     }
 
     fn check_owners(
@@ -144,7 +145,7 @@ impl RunScripts for Core {
         args: &Args<'_>,
         context: ExecContext,
     ) -> Result<(), Obstacle> {
-        self.admit(demand, args, context)
+        admit_across_cores(self, demand, args, context)
     }
 
     fn writes_migrating_keys(&self, slot: Slot, command: CommandRef, args: &Args<'_>) -> bool {

@@ -11,6 +11,8 @@ use crate::client::connection::Client;
 use crate::client::transaction::EXEC_ABORT;
 use crate::exec::multi::RunQueue;
 use crate::exec::multi::run_transaction;
+use crate::ingress;
+use crate::ingress::HasForwarder;
 use crate::keyspace;
 use crate::keyspace::KeyEvents;
 
@@ -23,18 +25,9 @@ const EXEC_WITHOUT_MULTI: Error = Error::new("ERR EXEC without MULTI");
 const DISCARD_WITHOUT_MULTI: Error = Error::new("ERR DISCARD without MULTI");
 
 /// What it takes to watch keys, on this core and on its siblings.
-pub trait Watches: KeyEvents + HasForwarder {}
+pub trait Watches: HasForwarder + KeyEvents {}
 
-impl<H: KeyEvents + HasForwarder> Watches for H {}
-
-pub trait HasForwarder {
-    fn forwarder(&mut self) -> &mut crate::core::Core;
-}
-impl HasForwarder for crate::core::Core {
-    fn forwarder(&mut self) -> &mut crate::core::Core {
-        self
-    }
-}
+impl<H: HasForwarder + KeyEvents> Watches for H {}
 
 /// MULTI
 pub fn multi(call: &mut Call<'_>) -> CommandResult {
@@ -52,7 +45,7 @@ pub fn watch(host: &mut impl Watches, call: &mut Call<'_>) -> CommandResult {
         return Err(WATCH_IN_MULTI);
     }
     if call.client.is_ingress() {
-        return host.forwarder().watch_on_process(call.client, call.command, call.args);
+        return ingress::watch_on_process(host, call.client, call.command, call.args);
     }
     call.client.open_transaction().watch_here();
     let session = call.client.session();

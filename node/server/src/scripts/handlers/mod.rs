@@ -68,16 +68,3 @@ pub fn manage(host: &mut impl ManageScripts, call: &mut Call<'_>) -> CommandResu
         _ => Ok(()),
     }
 }
-
-/// Whether `command` runs a script.
-pub fn runs_script(command: ServerCommand) -> bool {
-    matches!(
-        command,
-        ServerCommand::Eval
-            | ServerCommand::EvalRo
-            | ServerCommand::Evalsha
-            | ServerCommand::EvalshaRo
-            | ServerCommand::Fcall
-            | ServerCommand::FcallRo
-    )
-}

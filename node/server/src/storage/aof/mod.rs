@@ -59,8 +59,7 @@ pub struct Aof {
     /// The writer of an AOF that was turned off, kept until its last fsync completes.
     closing_writer: Option<Writer>,
     /// AOF rewrites.
-    #[deprecated = "storage: use aof.rewrites()"]
-    pub rewrites: Rewrites,
+    rewrites: Rewrites,
     /// Bytes of the files in the manifest other than the one being written.
     other_bytes: u64,
     /// Size of the base file in bytes. The growth of the AOF is measured against it.

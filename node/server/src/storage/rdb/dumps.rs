@@ -254,8 +254,7 @@ impl Dumps {
     }
 
     /// Locks the slots that were claimed after a copy, and have not begun to move again.
-    #[deprecated = "storage: use dumps.release_claim(slots)"]
-    pub fn claimed(&self) -> MutexGuard<'_, SlotSet> {
+    pub(super) fn claimed(&self) -> MutexGuard<'_, SlotSet> {
         self.claimed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

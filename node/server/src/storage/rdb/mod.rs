@@ -15,7 +15,3 @@ pub(super) mod ownership;
 pub(super) mod save_state;
 pub(super) mod saves;
 mod search;
-
-pub mod moved_slots {
-    pub use crate::storage::slots_where;
-}
