@@ -19,7 +19,6 @@ pub mod info;
 mod moving;
 pub mod restore_offload;
 mod serve;
-mod shims;
 #[cfg(test)]
 mod tests;
 pub mod unblock;

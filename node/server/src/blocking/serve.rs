@@ -15,12 +15,18 @@ use crate::process::session::SessionId;
 
 /// Keeps a command that has found nothing, after it ran for `spent_ns`. A blocked client whose command has run again
 /// keeps its place in the queue.
-pub fn block_client(host: &mut impl ServeBlocked, mut wait: Blocked, spent_ns: u64) {
-    let (Waiters { telemetry, blocked, .. }, session) = (host.waiters(), wait.context.session);
+pub fn block_client(
+    host: &mut impl ServeBlocked,
+    session: SessionId,
+    spent_ns: u64,
+    new_wait: impl FnOnce() -> Blocked,
+) {
+    let Waiters { telemetry, blocked, .. } = host.waiters();
     if let Some(earlier) = blocked.get_mut(session) {
         earlier.spent_ns += spent_ns;
         return;
     }
+    let mut wait = new_wait();
     (wait.spent_ns, wait.bytes) = (spent_ns, telemetry.request_bytes());
     blocked.add(session, wait);
     host.update_event_recording();

@@ -7,8 +7,11 @@ use config::{Config, SlotBalance};
 use runtime::log;
 use runtime::log::{Level, warning};
 
+use crate::blocking;
+use crate::client::pause::Resume;
 use crate::client::pause::{PauseReason, PauseScope};
 use crate::cluster_node;
+use crate::cluster_node::ClusterEvents;
 use crate::cluster_node::maintenance::HasMaintenanceNotifier;
 use crate::cluster_node::nodes_file::HasNodesWriter;
 use crate::core::Core;
@@ -21,6 +24,7 @@ use crate::pubsub::Kind;
 use crate::pubsub::interests::Audience;
 use crate::replication;
 use crate::storage;
+use base::NodeId;
 
 impl Core {
     /// Runs the due timers of the cluster state machine and applies their effects.
@@ -58,25 +62,6 @@ impl Core {
         }
         if config.cluster_role_balance != SlotBalance::Off {
             self.cluster.balance_roles(config.cluster_role_balance == SlotBalance::Auto, now);
-        }
-    }
-
-    /// Applies all effects that the cluster state machine has queued, in order.
-    pub fn apply_cluster_effects(&mut self) {
-        while self.cluster.has_effects() {
-            migration::fail_hopeless_imports(self);
-            log::set_replica(self.cluster.myself().is_replica());
-            let effects: Vec<Effect> = iter::from_fn(|| self.cluster.poll_effect()).collect();
-            // One save covers all effects of a batch, and it comes first: packets may leave only after the state that
-            // they announce is saved.
-            let saves = effects.iter().filter_map(|effect| match effect {
-                Effect::SaveConfig { save } => Some(*save),
-                _ => None,
-            });
-            if let Some(save) = saves.max() {
-                self.nodes_writer().save_nodes_conf(save);
-            }
-            effects.into_iter().for_each(|effect| self.apply_cluster_effect(effect));
         }
     }
 
@@ -202,5 +187,42 @@ impl Core {
             warning!("CONFIG SET appendonly: {why}");
         }
         self.apply_cluster_effects();
+    }
+}
+
+impl ClusterEvents for Core {
+    fn apply_cluster_effects(&mut self) {
+        while self.cluster.has_effects() {
+            migration::fail_hopeless_imports(self);
+            log::set_replica(self.cluster.myself().is_replica());
+            let effects: Vec<Effect> = iter::from_fn(|| self.cluster.poll_effect()).collect();
+            // One save covers all effects of a batch, and it comes first: packets may leave only after the state that
+            // they announce is saved.
+            let saves = effects.iter().filter_map(|effect| match effect {
+                Effect::SaveConfig { save } => Some(*save),
+                _ => None,
+            });
+            if let Some(save) = saves.max() {
+                self.nodes_writer().save_nodes_conf(save);
+            }
+            effects.into_iter().for_each(|effect| self.apply_cluster_effect(effect));
+        }
+    }
+
+    fn cluster_changed(&mut self) {
+        self.apply_cluster_effects();
+        blocking::end_hopeless_waits(self);
+        let id: NodeId = self.cluster.my_id();
+        if self.mesh.node_id(self.env.index()) != id {
+            self.mesh.set_node_id(self.env.index(), id);
+            for core in self.mesh.siblings() {
+                self.nodes_writer().send_when_saved(core, || Message::Identity(id));
+            }
+            self.announce_siblings();
+        }
+    }
+
+    fn update_cluster_facts(&mut self) {
+        self.cluster.set_replication(self.replication.facts());
     }
 }

@@ -14,6 +14,7 @@ use store::Keyspace;
 
 use crate::blocking;
 use crate::client::limits;
+use crate::client::pause::Resume;
 use crate::core::Core;
 use crate::eviction;
 use crate::eviction::evict::evict;
@@ -134,14 +135,5 @@ impl Core {
             self.update_expired_keys_mode();
             self.resume_paused();
         }
-    }
-
-    /// Resumes all clients that were held back, by a pause or because their slot or key was moving, and the
-    /// requests that siblings forwarded meanwhile. Those that must still wait are held back again.
-    pub fn resume_paused(&mut self) {
-        self.clients.resume_postponed();
-        self.blocked.retry_postponed();
-        self.coordinator.retry_postponed(&mut self.mesh);
-        self.postponed.retry();
     }
 }

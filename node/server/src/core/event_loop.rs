@@ -23,7 +23,9 @@ use runtime::ring::{ClientRing, Completion, Op, Wait};
 
 use crate::client::permissions;
 use crate::client::sockets::{self, Acceptor, Flusher, HasAdmitter, HasSockets};
+use crate::cluster_node::ClusterEvents;
 use crate::cluster_node::nodes_file::HasNodesWriter;
+use crate::command::Execute;
 use crate::coordinator::Coordinate;
 use crate::core::Core;
 use crate::prefetch::{self, HasPrefetcher};

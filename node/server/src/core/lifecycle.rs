@@ -5,14 +5,17 @@ use config::Config;
 use crate::blocking::HasWaiters;
 use crate::client::connection::Client;
 use crate::client::limits;
+use crate::client::pause::Resume;
 use crate::client::transaction::Transaction;
-use crate::command::Demand;
-use crate::command::Obstacle;
+use crate::cluster_node::ClusterEvents;
+use crate::command::Execute;
 use crate::core::Core;
 use crate::exec::admission::HasAdmission;
 use crate::ingress::HasForwarder;
+use crate::keyspace::KeyEvents;
 use crate::migration;
 use crate::process::session::SessionId;
+use crate::propagation::Propagate;
 use crate::pubsub;
 use crate::pubsub::monitor;
 use crate::replication;
@@ -21,6 +24,7 @@ use crate::tls;
 use crate::tls::reload::HasTlsReloader;
 use crate::tracking;
 use crate::tracking::HasInvalidator;
+use commands::ExpiredKeys;
 
 impl Core {
     /// Replaces the configuration and updates everything derived from it.
@@ -78,9 +82,7 @@ impl Core {
             || self.tracking.has_pending_broadcasts()
             || self.replication.must_serve_replicas()
     }
-}
 
-impl Core {
     /// Lets the process know whether this core refuses commands, and whether it holds back writes or is about to. A
     /// script cannot wait once it has begun, so it asks all cores beforehand as long as there is such a core.
     #[inline]
@@ -113,14 +115,20 @@ impl Core {
             self.resume_paused();
         }
     }
+}
 
-    pub fn check_owner(&self, demand: Demand, is_migrating: bool) -> Result<(), Obstacle> {
-        self.admission().check_owner(demand, is_migrating)
+impl Resume for Core {
+    fn resume_paused(&mut self) {
+        self.clients.resume_postponed();
+        self.blocked.retry_postponed();
+        self.coordinator.retry_postponed(&mut self.mesh);
+        self.postponed.retry();
     }
-    pub fn refuses_commands(&self) -> bool {
-        self.admission().refuses_commands(&self.cluster)
-    }
-    pub fn process_refuses_commands(&self) -> bool {
-        self.admission().process_refuses_commands(&self.cluster)
+
+    fn update_expired_keys_mode(&mut self) {
+        let keeps = self.data.is_imported()
+            || self.replication.is_replica()
+            || self.pause.until_ms(self.env.now_ms()).is_some();
+        self.data.set_expired_keys(if keeps { ExpiredKeys::Hide } else { ExpiredKeys::Delete });
     }
 }

@@ -2,9 +2,11 @@
 
 use crate::blocking;
 use crate::client::log_clients::HasLogClients;
+use crate::client::pause::Resume;
 use crate::client::postponed::Postponed;
 use crate::core::Core;
 use crate::ingress;
+use crate::keyspace::KeyEvents;
 use crate::mesh::message::Message;
 use crate::metrics;
 use crate::migration;

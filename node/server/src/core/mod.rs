@@ -42,6 +42,7 @@ use crate::mesh::Mesh;
 use crate::metrics::questions::Questions;
 use crate::migration::Migration;
 use crate::process::env::Env;
+use crate::process::env::HasEnv;
 use crate::process::{Process, folders, random_u64};
 use crate::propagation::Propagation;
 use crate::pubsub::PubSub;
@@ -49,6 +50,7 @@ use crate::pubsub::interests::SiblingInterests;
 use crate::pubsub::monitor::Monitors;
 use crate::replication::Replication;
 use crate::scheduler::Scheduler;
+use crate::scheduler::tasks::Spawn;
 use crate::scripts::Scripting;
 use crate::shutdown::CoreShutdown;
 use crate::storage::Aof;
@@ -154,13 +156,21 @@ impl Core {
         core
     }
 
-    /// Stores a reference to the core in itself. [`Core::spawn`] works only after this.
+    /// Stores a reference to the core in itself. Tasks can be started only after this.
     pub fn set_self_ref(core: &Rc<RefCell<Core>>) {
         core.borrow_mut().own = Rc::downgrade(core);
     }
+}
 
-    /// Starts a task on this core.
-    pub fn spawn<T>(&self, task: impl FnOnce(Rc<RefCell<Core>>) -> T + 'static)
+impl HasEnv for Core {
+    #[inline(always)]
+    fn env(&self) -> &Env {
+        &self.env
+    }
+}
+
+impl Spawn for Core {
+    fn spawn<T>(&self, task: impl FnOnce(Rc<RefCell<Core>>) -> T + 'static)
     where
         T: Future<Output = ()> + 'static,
     {

@@ -8,38 +8,170 @@ use runtime::clock::TscInstant;
 
 use crate::blocking;
 use crate::blocking::Blocked;
+use crate::client::call::Call;
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
+use crate::command::Execute;
+use crate::coordinator::Coordinate;
 use crate::core::Core;
 use crate::exec::long_reply::Begun;
 use crate::exec::long_reply::complete_reply;
+use crate::exec::server_commands::run_call;
 use crate::ingress;
 use crate::keyspace;
 use crate::keyspace::HasKeyReader;
+use crate::keyspace::KeyEvents;
 use crate::propagation::HasBatchWriter;
+use crate::propagation::Propagate;
 use crate::pubsub::monitor;
 use crate::telemetry::CommandRun;
 use crate::tracking::HasInvalidator;
 use commands::DatabaseChange;
 
 impl Core {
-    /// Runs a data command, counts it, and applies and propagates its effects. `slot` is that of all its keys, if they
-    /// share one.
-    #[inline]
-    pub fn run_data(
+    /// Applies the effects of the last command: statistics, key events, flushes, and blocking its client.
+    #[inline(always)]
+    fn apply_effects(
         &mut self,
-        reply: &mut Reply,
+        command: CommandRef,
+        args: &Args<'_>,
+        slot: Option<Slot>,
+        context: ExecContext,
+        proto: resp::Proto,
+        start: TscInstant,
+    ) {
+        let effects = self.data.effects();
+        self.telemetry.count_lookups(effects.hits, effects.misses);
+        self.telemetry.count_expired_keys(effects.expired.len());
+        let (dirty, is_observed) = (effects.dirty, effects.listening);
+        self.data.add_dirty(dirty);
+        if is_observed && dirty > 0 {
+            self.migration.command_wrote(context.db, &command, args);
+        }
+        self.notify_key_events(Some(context.session));
+        let effects = self.data.effects_mut();
+        if let Some(change) = effects.databases {
+            keyspace::change_databases(self, change);
+            // The RDB file must not restore the flushed keys.
+            if change == DatabaseChange::FlushAll && !self.env.config().persistence.save.is_empty() {
+                self.saves.schedule();
+            }
+            return;
+        }
+        if let (Some(block), Some(slot)) = (effects.block.take(), slot) {
+            let spent_ns = start.elapsed_ns();
+            let copies = || (0..args.len()).map(|i| args.to_bytes(i)).collect();
+            blocking::block_client(self, context.session, spent_ns, || {
+                Blocked::new(command, copies(), slot, block, proto, context)
+            });
+        }
+    }
+
+    /// Runs a command that passed all checks, then the blocked clients that it unblocked.
+    #[inline(always)]
+    pub fn call(
+        &mut self,
+        client: &mut Client,
+        command: CommandRef,
+        args: &Args<'_>,
+        slot: Option<Slot>,
+    ) -> CommandResult {
+        let context = self.exec_context(client);
+        let before = self.telemetry.commands_processed();
+        let noted = self.telemetry.log_mark();
+        self.telemetry.log_large_request(&self.env, command, args);
+        self.telemetry.set_log_client(noted, client.peer(), client.name());
+        let outcome = self.call_once(client, command, args, slot, context);
+        // Includes the commands of a transaction or script. A command that blocks is counted when its wait ends.
+        client.count_commands(self.telemetry.commands_processed().saturating_sub(before));
+        if !self.blocked.is_empty() && self.blocked.get(context.session).is_some()
+            || self.data.has_long_reply_for(context.session)
+        {
+            client.block();
+        }
+        if self.data.is_recording() {
+            client.set_write_offset(self.replication.offset());
+        }
+        // Serving others may serve this client too, which must be back in the table for that.
+        if !client.is_blocked() {
+            self.serve_blocked();
+        }
+        outcome
+    }
+}
+
+impl Execute for Core {
+    #[inline(always)]
+    fn exec_context(&self, client: &Client) -> ExecContext {
+        let user = (!client.may_run_everything()).then(|| client.user().id());
+        let session = client.session();
+        let tracks = client.tracks_reads() && self.tracking.remembers(client.index());
+        ExecContext {
+            session,
+            reply_seq: None,
+            db: client.db(),
+            origin: client.origin(),
+            may_block: true,
+            no_touch: client.is_no_touch(),
+            user,
+            tracks,
+            counts: true,
+        }
+    }
+
+    #[inline(always)]
+    fn call_once(
+        &mut self,
+        client: &mut Client,
         command: CommandRef,
         args: &Args<'_>,
         slot: Option<Slot>,
         context: ExecContext,
     ) -> CommandResult {
-        self.run_data_then(reply, command, args, slot, context, |_| ())
+        let noted = self.telemetry.log_mark();
+        self.clients.begin_command(client);
+        let outcome = match command.run {
+            Run::Data(_) if self.coordinator.is_open() => {
+                ingress::run_data_across_cores(self, client.reply_mut(), command, args, context)
+            }
+            Run::Data(_) => self.run_data(client.reply_mut(), command, args, slot, context),
+            Run::Server(kind) => {
+                // Commands that this one runs in turn are timed on their own.
+                self.telemetry.timer().stop();
+                let (start, before) = (TscInstant::now(), client.reply().len());
+                let was_suspended = self.scripting.is_suspended();
+                let outcome = ingress::run_server_command(self, client, kind, command, args, context);
+                if was_suspended || !self.scripting.is_suspended() {
+                    let bytes_out = client.reply().len().saturating_sub(before);
+                    let run = CommandRun {
+                        command,
+                        args,
+                        start,
+                        failed: outcome.is_err(),
+                        is_nested: self.propagation.batch().depth() > 0,
+                    };
+                    self.telemetry.count_server_command(
+                        &self.env,
+                        run,
+                        bytes_out,
+                        self.scripting.is_running(),
+                    );
+                }
+                outcome
+            }
+            Run::Container => Err(commands::error::wrong_arity(command.name)),
+        };
+        monitor::notify_monitors(self, client, command, args, self.env.index());
+        self.telemetry.set_log_client(noted, client.peer(), client.name());
+        outcome
     }
 
-    /// Like [`Core::run_data`], but `amend` may change the effects before they are applied.
+    fn run_handler(&mut self, call: &mut Call<'_>) -> CommandResult {
+        run_call(self, call)
+    }
+
     #[inline(always)]
-    pub fn run_data_then(
+    fn run_data_then(
         &mut self,
         reply: &mut Reply,
         command: CommandRef,
@@ -110,140 +242,10 @@ impl Core {
         outcome
     }
 
-    /// Applies the effects of the last command: statistics, key events, flushes, and blocking its client.
     #[inline(always)]
-    fn apply_effects(
-        &mut self,
-        command: CommandRef,
-        args: &Args<'_>,
-        slot: Option<Slot>,
-        context: ExecContext,
-        proto: resp::Proto,
-        start: TscInstant,
-    ) {
-        let effects = self.data.effects();
-        self.telemetry.count_lookups(effects.hits, effects.misses);
-        self.telemetry.count_expired_keys(effects.expired.len());
-        let (dirty, is_observed) = (effects.dirty, effects.listening);
-        self.data.add_dirty(dirty);
-        if is_observed && dirty > 0 {
-            self.migration.command_wrote(context.db, &command, args);
-        }
-        self.notify_key_events(Some(context.session));
-        let effects = self.data.effects_mut();
-        if let Some(change) = effects.databases {
-            keyspace::change_databases(self, change);
-            // The RDB file must not restore the flushed keys.
-            if change == DatabaseChange::FlushAll && !self.env.config().persistence.save.is_empty() {
-                self.saves.schedule();
-            }
-            return;
-        }
-        if let (Some(block), Some(slot)) = (effects.block.take(), slot) {
-            let spent_ns = start.elapsed_ns();
-            let args = (0..args.len()).map(|i| args.to_bytes(i)).collect();
-            blocking::block_client(self, Blocked::new(command, args, slot, block, proto, context), spent_ns);
-        }
-    }
-}
-
-impl Core {
-    /// Runs a command that passed all checks, then the blocked clients that it unblocked.
-    #[inline(always)]
-    pub fn call(
-        &mut self,
-        client: &mut Client,
-        command: CommandRef,
-        args: &Args<'_>,
-        slot: Option<Slot>,
-    ) -> CommandResult {
-        let context = self.exec_context(client);
-        let before = self.telemetry.commands_processed();
-        let noted = self.telemetry.log_mark();
-        self.telemetry.log_large_request(&self.env, command, args);
-        self.telemetry.set_log_client(noted, client.peer(), client.name());
-        let outcome = self.call_once(client, command, args, slot, context);
-        // Includes the commands of a transaction or script. A command that blocks is counted when its wait ends.
-        client.count_commands(self.telemetry.commands_processed().saturating_sub(before));
-        if !self.blocked.is_empty() && self.blocked.get(context.session).is_some()
-            || self.data.has_long_reply_for(context.session)
-        {
-            client.block();
-        }
-        if self.data.is_recording() {
-            client.set_write_offset(self.replication.offset());
-        }
-        // Serving others may serve this client too, which must be back in the table for that.
-        if !client.is_blocked() {
-            self.serve_blocked();
-        }
-        outcome
-    }
-
-    /// Runs one command and counts it. EXEC calls this for each queued command.
-    #[inline(always)]
-    pub fn call_once(
-        &mut self,
-        client: &mut Client,
-        command: CommandRef,
-        args: &Args<'_>,
-        slot: Option<Slot>,
-        context: ExecContext,
-    ) -> CommandResult {
-        let noted = self.telemetry.log_mark();
-        self.clients.begin_command(client);
-        let outcome = match command.run {
-            Run::Data(_) if self.coordinator.is_open() => {
-                ingress::run_data_across_cores(self, client.reply_mut(), command, args, context)
-            }
-            Run::Data(_) => self.run_data(client.reply_mut(), command, args, slot, context),
-            Run::Server(kind) => {
-                // Commands that this one runs in turn are timed on their own.
-                self.telemetry.timer().stop();
-                let (start, before) = (TscInstant::now(), client.reply().len());
-                let was_suspended = self.scripting.is_suspended();
-                let outcome = ingress::run_server_command(self, client, kind, command, args, context);
-                if was_suspended || !self.scripting.is_suspended() {
-                    let bytes_out = client.reply().len().saturating_sub(before);
-                    let run = CommandRun {
-                        command,
-                        args,
-                        start,
-                        failed: outcome.is_err(),
-                        is_nested: self.propagation.batch().depth() > 0,
-                    };
-                    self.telemetry.count_server_command(
-                        &self.env,
-                        run,
-                        bytes_out,
-                        self.scripting.is_running(),
-                    );
-                }
-                outcome
-            }
-            Run::Container => Err(commands::error::wrong_arity(command.name)),
-        };
-        monitor::notify_monitors(self, client, command, args, self.env.index());
-        self.telemetry.set_log_client(noted, client.peer(), client.name());
-        outcome
-    }
-
-    /// The context for commands sent by `client` itself.
-    #[inline(always)]
-    pub fn exec_context(&self, client: &Client) -> ExecContext {
-        let user = (!client.may_run_everything()).then(|| client.user().id());
-        let session = client.session();
-        let tracks = client.tracks_reads() && self.tracking.remembers(client.index());
-        ExecContext {
-            session,
-            reply_seq: None,
-            db: client.db(),
-            origin: client.origin(),
-            may_block: true,
-            no_touch: client.is_no_touch(),
-            user,
-            tracks,
-            counts: true,
+    fn serve_blocked(&mut self) {
+        if self.blocked.has_due() {
+            self.serve_waiters();
         }
     }
 }

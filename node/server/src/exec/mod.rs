@@ -31,6 +31,8 @@ use crate::client::connection::Client;
 use crate::client::push::HasPusher;
 use crate::client::transaction::Queued;
 use crate::client::transaction::exec_abort_for;
+use crate::command::Admit;
+use crate::command::Execute;
 use crate::command::OUT_OF_MEMORY;
 use crate::command::{Demand, Obstacle};
 use crate::coordinator::Coordinate;
@@ -203,43 +205,6 @@ impl Core {
         self.telemetry.reject_command(command, if is_redirection { error } else { aborted })
     }
 
-    /// The flags of a command that runs now: those of its table row, or those that a script declares.
-    #[inline]
-    pub fn flags_of(&self, command: CommandRef, args: &Args<'_>) -> Flags {
-        self.scripting.flags_of(command, args)
-    }
-}
-
-/// Handles a request without a table row: an unknown command or a wrong number of arguments. Closes the connection
-/// on POST and `Host:`, which are signs of cross-protocol scripting.
-fn reject_unknown(telemetry: &mut Telemetry, client: &mut Client, args: &Args<'_>) -> CommandResult {
-    client.set_last_command(None);
-    if let Some(command) = table::find(args[0]) {
-        telemetry.count_rejected(command);
-    }
-    if args[0].eq_ignore_ascii_case(b"post") || args[0].eq_ignore_ascii_case(b"host:") {
-        runtime::log::warning!(
-            "Possible SECURITY ATTACK detected. It looks like somebody is sending POST or Host: commands \
-                 to Redis. This is likely due to an attacker attempting to use Cross Protocol Scripting to \
-                 compromise your Redis instance. Connection from {} aborted.",
-            client.peer()
-        );
-        client.shut();
-        return Ok(());
-    }
-    CommandRef::resolve(args).map(drop)
-}
-
-/// Writes the messages that have arrived for `client` while its command ran.
-#[inline(always)]
-fn write_deferred_pushes(host: &mut (impl HasClients + HasPusher + HasPubSub), client: &mut Client) {
-    if host.clients().has_deferred_pushes() {
-        let has_subscriptions = host.pubsub().of(client.index()).is_some();
-        host.pusher().write_deferred_pushes(client, has_subscriptions);
-    }
-}
-
-impl Core {
     /// Queues a command between MULTI and EXEC, unless it would be refused now.
     fn queue(&mut self, client: &mut Client, demand: Demand, args: &Args<'_>, place: Place) -> CommandResult {
         let Demand { command, flags, .. } = demand;
@@ -281,5 +246,55 @@ impl Core {
             Ok(None) => self.call(client, command, args, None),
             Err(obstacle) => self.turn_away(client, command, obstacle),
         }
+    }
+}
+
+/// Handles a request without a table row: an unknown command or a wrong number of arguments. Closes the connection
+/// on POST and `Host:`, which are signs of cross-protocol scripting.
+fn reject_unknown(telemetry: &mut Telemetry, client: &mut Client, args: &Args<'_>) -> CommandResult {
+    client.set_last_command(None);
+    if let Some(command) = table::find(args[0]) {
+        telemetry.count_rejected(command);
+    }
+    if args[0].eq_ignore_ascii_case(b"post") || args[0].eq_ignore_ascii_case(b"host:") {
+        runtime::log::warning!(
+            "Possible SECURITY ATTACK detected. It looks like somebody is sending POST or Host: commands \
+                 to Redis. This is likely due to an attacker attempting to use Cross Protocol Scripting to \
+                 compromise your Redis instance. Connection from {} aborted.",
+            client.peer()
+        );
+        client.shut();
+        return Ok(());
+    }
+    CommandRef::resolve(args).map(drop)
+}
+
+/// Writes the messages that have arrived for `client` while its command ran.
+#[inline(always)]
+fn write_deferred_pushes(host: &mut (impl HasClients + HasPusher + HasPubSub), client: &mut Client) {
+    if host.clients().has_deferred_pushes() {
+        let has_subscriptions = host.pubsub().of(client.index()).is_some();
+        host.pusher().write_deferred_pushes(client, has_subscriptions);
+    }
+}
+
+impl Admit for Core {
+    #[inline(always)]
+    fn check_owner(&self, demand: Demand, is_migrating: bool) -> Result<(), Obstacle> {
+        self.admission().check_owner(demand, is_migrating)
+    }
+
+    fn refuses_commands(&self) -> bool {
+        self.admission().refuses_commands(&self.cluster)
+    }
+
+    #[inline]
+    fn process_refuses_commands(&self) -> bool {
+        self.admission().process_refuses_commands(&self.cluster)
+    }
+
+    #[inline]
+    fn flags_of(&self, command: CommandRef, args: &Args<'_>) -> Flags {
+        self.scripting.flags_of(command, args)
     }
 }

@@ -19,6 +19,7 @@ use crate::client::input::{Input, Next};
 use crate::client::limits;
 use crate::cluster_node::route;
 use crate::cluster_node::route::KeySlots;
+use crate::command::Execute;
 use crate::core::Core;
 use crate::ingress::HasForwarder;
 use crate::mesh::message::Message;
@@ -197,45 +198,7 @@ impl Core {
             check_query_buffer(&self.env, &mut self.telemetry, client);
         }
     }
-}
 
-/// The table row of a request and the slot of its keys, or `None` if it has no row.
-///
-/// `before` is the name and row of the previous request. Pipelines mostly repeat one command, and the same name has the
-/// same row unless it has subcommands: this saves the lookup.
-#[inline(always)]
-fn resolve_request(args: &Args<'_>, before: Option<(&[u8], ResolvedRequest)>) -> ResolvedRequest {
-    let same = before.and_then(|(name, read)| {
-        let (command, _) = read.filter(|_| name.iter().eq(args[0]))?;
-        (command.subcommands.is_empty() && command.container.is_none()).then_some(command)
-    });
-    let command = match same {
-        Some(command) => command.arity_fits(args.len()).then_some(command)?,
-        None => CommandRef::resolve(args).ok()?,
-    };
-    Some((command, route::keys_of(&command, args)))
-}
-
-fn request_limits(env: &Env, client: &Client) -> Limits {
-    Limits { bulk_max: env.config().limits.proto_max_bulk_len as i64, authenticated: client.is_logged_in() }
-}
-
-fn protocol_error(telemetry: &mut Telemetry, client: &mut Client, error: ProtocolError) {
-    verbose!("Protocol error ({error}) from client: {}", client.peer());
-    telemetry.reply_error(client.reply_mut(), &commands::Error::text(format!("ERR Protocol error: {error}")));
-    client.close(Closing::AfterReply);
-}
-
-/// Closes a client whose unfinished request exceeds `client-query-buffer-limit`.
-fn check_query_buffer(env: &Env, telemetry: &mut Telemetry, client: &mut Client) {
-    if client.input_len() > env.config().limits.client_query_buffer_limit {
-        runtime::log::warning!("Closing client that reached max query buffer length: {}", client.peer());
-        telemetry.count_query_buffer_disconnection();
-        client.shut();
-    }
-}
-
-impl Core {
     /// Runs requests that had to wait and may run now.
     pub fn resume_clients(&mut self) {
         // Running them may add further clients. If a later client unblocks an earlier one, that one comes up again.
@@ -291,5 +254,41 @@ impl Core {
             blocking::unblock(self, session, false);
         }
         is_blocked && self.clients.get(index).is_some_and(|client| !client.is_blocked())
+    }
+}
+
+/// The table row of a request and the slot of its keys, or `None` if it has no row.
+///
+/// `before` is the name and row of the previous request. Pipelines mostly repeat one command, and the same name has the
+/// same row unless it has subcommands: this saves the lookup.
+#[inline(always)]
+fn resolve_request(args: &Args<'_>, before: Option<(&[u8], ResolvedRequest)>) -> ResolvedRequest {
+    let same = before.and_then(|(name, read)| {
+        let (command, _) = read.filter(|_| name.iter().eq(args[0]))?;
+        (command.subcommands.is_empty() && command.container.is_none()).then_some(command)
+    });
+    let command = match same {
+        Some(command) => command.arity_fits(args.len()).then_some(command)?,
+        None => CommandRef::resolve(args).ok()?,
+    };
+    Some((command, route::keys_of(&command, args)))
+}
+
+fn request_limits(env: &Env, client: &Client) -> Limits {
+    Limits { bulk_max: env.config().limits.proto_max_bulk_len as i64, authenticated: client.is_logged_in() }
+}
+
+fn protocol_error(telemetry: &mut Telemetry, client: &mut Client, error: ProtocolError) {
+    verbose!("Protocol error ({error}) from client: {}", client.peer());
+    telemetry.reply_error(client.reply_mut(), &commands::Error::text(format!("ERR Protocol error: {error}")));
+    client.close(Closing::AfterReply);
+}
+
+/// Closes a client whose unfinished request exceeds `client-query-buffer-limit`.
+fn check_query_buffer(env: &Env, telemetry: &mut Telemetry, client: &mut Client) {
+    if client.input_len() > env.config().limits.client_query_buffer_limit {
+        runtime::log::warning!("Closing client that reached max query buffer length: {}", client.peer());
+        telemetry.count_query_buffer_disconnection();
+        client.shut();
     }
 }

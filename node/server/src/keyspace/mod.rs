@@ -19,7 +19,6 @@ pub mod expiry;
 pub mod info;
 pub mod long_replies;
 mod route;
-mod shims;
 pub mod snapshots;
 #[cfg(test)]
 mod tests;

@@ -25,7 +25,6 @@
 //! `batch` encodes the commands. The targets are higher subjects, so the core feeds them.
 
 pub mod batch;
-mod shims;
 
 use std::mem;
 

@@ -49,6 +49,7 @@ pub fn run_slice(host: &mut impl ResumeScripts) {
     else {
         return;
     };
+    debug_assert!(!host.coordinator().is_open(), "no transaction begins while a script is suspended");
     if is_cross_core {
         host.resume_cross_core();
     }

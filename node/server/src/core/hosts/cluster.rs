@@ -48,33 +48,3 @@ impl ReplicaofHost for Core {
         ingress::import::set_source(self, address)
     }
 }
-
-impl Core {
-    /// Must be called after each change of the cluster state: applies its effects, ends waits that became hopeless, and
-    /// tells siblings if this node has a new ID.
-    pub fn cluster_changed(&mut self) {
-        self.apply_cluster_effects();
-        blocking::end_hopeless_waits(self);
-        let id: NodeId = self.cluster.my_id();
-        if self.mesh.node_id(self.env.index()) != id {
-            self.mesh.set_node_id(self.env.index(), id);
-            for core in self.mesh.siblings() {
-                self.nodes_writer().send_when_saved(core, || Message::Identity(id));
-            }
-            self.announce_siblings();
-        }
-    }
-
-    /// Updates how expired keys are treated, after a change of role or pause.
-    pub fn update_expired_keys_mode(&mut self) {
-        let keeps = self.data.is_imported()
-            || self.replication.is_replica()
-            || self.pause.until_ms(self.env.now_ms()).is_some();
-        self.data.set_expired_keys(if keeps { ExpiredKeys::Hide } else { ExpiredKeys::Delete });
-    }
-
-    /// Tells the cluster state machine how far replication has come.
-    pub fn update_cluster_facts(&mut self) {
-        self.cluster.set_replication(self.replication.facts());
-    }
-}

@@ -1,0 +1,81 @@
+//! What the core does for `scripts`.
+
+use crate::blocking::Unblock;
+use crate::client::connection::Client;
+use crate::client::exec_context::ExecContext;
+use crate::command::{Admit, Demand, Execute, Obstacle};
+use crate::core::Core;
+use crate::exec::multi::resume_transaction;
+use crate::ingress::{admit_across_cores, run_data_across_cores, run_server_command};
+use crate::scripts::Caller;
+use crate::scripts::RemainingExec;
+use crate::scripts::ResumeScripts;
+use crate::scripts::RunScripts;
+use base::Slot;
+use commands::table::CommandRef;
+use commands::table::ServerCommand;
+use commands::{Args, CommandResult};
+use resp::Reply;
+
+impl RunScripts for Core {
+    #[inline]
+    fn run_data_for_script(
+        &mut self,
+        reply: &mut Reply,
+        command: CommandRef,
+        args: &Args<'_>,
+        slot: Option<Slot>,
+        context: ExecContext,
+    ) -> CommandResult {
+        match self.coordinator.is_open() {
+            true => run_data_across_cores(self, reply, command, args, context),
+            false => self.run_data(reply, command, args, slot, context),
+        }
+    }
+
+    fn run_server_command_for_script(
+        &mut self,
+        client: &mut Client,
+        kind: ServerCommand,
+        command: CommandRef,
+        args: &Args<'_>,
+        context: ExecContext,
+    ) -> CommandResult {
+        run_server_command(self, client, kind, command, args, context)
+    }
+
+    fn check_owners(
+        &mut self,
+        demand: Demand,
+        args: &Args<'_>,
+        context: ExecContext,
+    ) -> Result<(), Obstacle> {
+        admit_across_cores(self, demand, args, context)
+    }
+
+    fn writes_migrating_keys(&self, slot: Slot, command: CommandRef, args: &Args<'_>) -> bool {
+        self.migration.holds_command(slot, command, args, || self.scripting.flags_of(command, args))
+    }
+
+    fn is_out_of_memory(&self) -> bool {
+        self.eviction.is_out_of_memory()
+    }
+}
+
+impl ResumeScripts for Core {
+    fn complete_request(
+        &mut self,
+        caller: Caller,
+        reply: Reply,
+        rest: Option<RemainingExec>,
+        is_demoted: bool,
+    ) {
+        let whole = match rest {
+            Some(rest) => resume_transaction(self, caller, rest, &reply, is_demoted),
+            None => Some(reply),
+        };
+        if let Some(whole) = whole {
+            self.send_blocked_reply(caller.context, &whole, true);
+        }
+    }
+}
