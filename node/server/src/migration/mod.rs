@@ -23,6 +23,8 @@ pub mod info;
 mod log;
 pub mod migrate;
 mod shims;
+#[cfg(test)]
+mod tests;
 mod wire;
 
 use base::{NodeId, Slot};

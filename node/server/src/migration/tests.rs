@@ -1,0 +1,222 @@
+//! Migrations between two cores without sockets. Their tasks never run, so a transfer stays at its first step.
+
+use std::fs;
+use std::path::PathBuf;
+
+use base::key_slot;
+
+use super::atomic::begin_export;
+use super::*;
+use crate::core::Core;
+use crate::mesh::message::Message;
+
+/// The slot of the hash tag `{b}`, which the first core serves.
+const SLOT: Slot = Slot::new(3300).unwrap();
+
+/// Two siblings, each with a client whose index is 0, and the folder for their `nodes.conf`.
+struct Pair {
+    source: Core,
+    target: Core,
+    folder: PathBuf,
+}
+
+impl Pair {
+    fn new(test: &str) -> Pair {
+        assert_eq!(key_slot(b"b"), SLOT);
+        let folder = std::env::temp_dir().join(format!("ringmaster-migration-{}-{test}", std::process::id()));
+        let mut cores = Core::siblings_for_test(2, |config| {
+            config.general.dir = folder.display().to_string();
+            config.ringmaster.ingress_port = 6000;
+            config.cluster.slot_migration_log_max_len = 2;
+        });
+        for core in &mut cores {
+            fs::create_dir_all(core.env.folder()).unwrap();
+            assert_eq!(core.connect(), 0);
+        }
+        Pair { target: cores.remove(1), source: cores.remove(0), folder }
+    }
+
+    /// Asks the source to move the slot to the target.
+    fn migrate_slot(&mut self) -> String {
+        let target = self.target.cluster.my_id();
+        self.source.request(0, &format!("CLUSTER MIGRATESLOTS SLOTSRANGE {SLOT} {SLOT} NODE {target}"))
+    }
+
+    /// Begins an import at the target, sends the key `{b}1`, and returns the connection of the source.
+    fn begin_import(&mut self) -> u32 {
+        let (link, id) = (self.target.connect(), self.source.cluster.my_id());
+        let establish = format!("CLUSTER SYNCSLOTS ESTABLISH SOURCE {id} NAME {id} SLOTSRANGE {SLOT} {SLOT}");
+        assert_eq!(self.target.request(link, &establish), "+OK");
+        assert_eq!(self.target.request(link, "SET {b}1 v"), "", "the source expects no replies");
+        link
+    }
+
+    /// Takes an import to the point where the target has asked for the slot.
+    fn pause_import(&mut self) -> u32 {
+        let link = self.begin_import();
+        assert!(self.target.request(link, "CLUSTER SYNCSLOTS SNAPSHOT-EOF").ends_with("REQUEST-PAUSE"));
+        assert!(self.target.request(link, "CLUSTER SYNCSLOTS PAUSED").ends_with("REQUEST-FAILOVER"));
+        link
+    }
+
+    /// Asserts that the import has failed with `message`, and has left nothing behind.
+    fn assert_import_failed(&self, link: u32, message: &str) {
+        assert_eq!(newest_job(&self.target), ("failed", message));
+        assert!(!self.target.migration.is_importing(SLOT) && !self.target.cluster.serves(SLOT));
+        assert_eq!(self.target.data.keys().total_in_slot(SLOT), 0);
+        assert!(!self.target.clients.get(link).unwrap().is_open());
+    }
+}
+
+impl Drop for Pair {
+    fn drop(&mut self) {
+        fs::remove_dir_all(&self.folder).unwrap();
+    }
+}
+
+/// The state and the message of the newest entry in the log.
+fn newest_job(core: &Core) -> (&str, &str) {
+    core.migration.log.iter().next().map(|job| (job.state, job.message.as_str())).unwrap()
+}
+
+/// The first message from `from` to `to` that `wanted` accepts. Those before it are dropped.
+fn message<T>(from: &mut Core, to: &mut Core, wanted: impl Fn(Message) -> Option<T>) -> T {
+    from.mesh.send_early();
+    std::iter::from_fn(|| to.mesh.next()).find_map(|(_, message)| wanted(message)).expect("it was sent")
+}
+
+fn pass_handover(from: &mut Core, to: &mut Core) {
+    let handover =
+        message(from, to, |m| if let Message::Handover(handover) = m { Some(handover) } else { None });
+    take_handover(to, from.env.index(), handover);
+}
+
+#[test]
+fn a_handover_moves_the_keys_and_fails_their_watchers() {
+    let mut pair = Pair::new("handover");
+    let watcher = pair.source.connect();
+    pair.source.request(0, "SET {b}1 v");
+    pair.source.request(watcher, "WATCH {b}missing");
+    assert_eq!(pair.migrate_slot(), "+OK");
+    assert!(pair.source.request(0, "GET {b}1").starts_with("-MOVED 3300"));
+    assert!(pair.source.migration.has_granted_export());
+    pair.source.request(watcher, "MULTI");
+    assert_eq!(pair.source.request(watcher, "EXEC"), "*-1");
+    pass_handover(&mut pair.source, &mut pair.target);
+    assert_eq!(pair.target.request(0, "GET {b}1"), "$1 v");
+    assert_eq!(newest_job(&pair.target), ("success", ""));
+    assert!(pair.target.data.dirty() > 0, "the next save must include the keys");
+}
+
+#[test]
+fn a_sibling_that_records_its_writes_returns_the_tables_and_gets_a_copy() {
+    let mut pair = Pair::new("returned");
+    pair.source.request(0, "SET {b}1 v");
+    pair.target.data.set_recording(true);
+    assert_eq!(pair.migrate_slot(), "+OK");
+    pass_handover(&mut pair.source, &mut pair.target);
+    assert!(!pair.target.cluster.serves(SLOT));
+    pass_handover(&mut pair.target, &mut pair.source);
+    assert_eq!(pair.source.request(0, "GET {b}1"), "$1 v");
+    assert!(pair.source.migration.is_exporting(SLOT) && !pair.source.migration.has_granted_export());
+}
+
+#[test]
+fn keys_that_migrate_is_sending_can_be_read_but_neither_written_nor_moved() {
+    let mut pair = Pair::new("migrate");
+    let (sender, writer) = (pair.source.connect(), pair.source.connect());
+    pair.source.request(0, "SET {b}1 v");
+    assert_eq!(pair.source.request(sender, "MIGRATE 127.0.0.1 1 {b}2 0 5"), "+NOKEY");
+    assert_eq!(pair.source.request(sender, "MIGRATE 127.0.0.1 1 {b}1 0 5"), "");
+    assert_eq!(pair.source.request(writer, "SET {b}1 w"), "");
+    assert_eq!(pair.source.request(0, "GET {b}1"), "$1 v");
+    assert_eq!(pair.source.request(0, "SET {b}2 v"), "+OK");
+    assert_eq!(pair.migrate_slot(), "-ERR Slots are being manually migrated");
+    assert_eq!(pair.source.request(0, "CLUSTER FLUSHSLOT 3300"), "-TRYAGAIN Slot 3300 is being migrated");
+}
+
+#[test]
+fn an_export_learns_of_changes_in_its_slots_and_fails_on_a_flush() {
+    let Pair { source, target, .. } = &mut Pair::new("export");
+    begin_export(source, [SLOT].into_iter().collect(), target.cluster.my_id());
+    let name = source.migration.log.iter().next().unwrap().name;
+    for line in ["SET {b}1 v", "SET {b}1 w", "GET {b}2", "SET f v"] {
+        assert!(!source.request(0, line).starts_with('-'), "{line}");
+    }
+    assert_eq!(Vec::from_iter(source.migration.exports.take_dirty(name)), [(0, Bytes::from("{b}1"))]);
+    assert!(source.request(0, "MIGRATE 127.0.0.1 1 {b}1 0 5").contains("migrated as a whole"));
+    assert!(source.migration.exports.check(name).is_ok());
+    assert_eq!(source.request(0, "FLUSHALL"), "+OK");
+    assert!(source.migration.exports.check(name).is_err());
+}
+
+#[test]
+fn imported_keys_are_hidden_until_their_slot_is_granted() {
+    let mut pair = Pair::new("import");
+    let link = pair.pause_import();
+    assert_eq!(pair.target.request(0, "DBSIZE"), ":0");
+    assert!(pair.target.request(0, "GET {b}1").starts_with("-MOVED 3300"));
+    pair.target.request(link, "CLUSTER SYNCSLOTS FAILOVER-GRANTED");
+    assert_eq!(newest_job(&pair.target), ("success", ""));
+    assert!(pair.target.cluster.serves(SLOT));
+    assert_eq!(pair.target.data.keys().len(), 1);
+}
+
+#[test]
+fn slots_that_are_granted_late_or_unasked_are_not_claimed() {
+    let mut pair = Pair::new("grant");
+    let link = pair.begin_import();
+    pair.target.request(link, "CLUSTER SYNCSLOTS FAILOVER-GRANTED");
+    pair.assert_import_failed(link, "Unexpected state machine transition");
+
+    let link = pair.pause_import();
+    let env = &pair.target.env;
+    env.set_clock(env.now_ms() + env.config().cluster.manual_failover_timeout / 4 + 1);
+    pair.target.request(link, "CLUSTER SYNCSLOTS FAILOVER-GRANTED");
+    pair.assert_import_failed(link, "Slots were granted too late");
+}
+
+#[test]
+fn an_import_fails_on_a_key_of_another_slot_and_on_a_flush() {
+    let mut pair = Pair::new("abort");
+    let link = pair.begin_import();
+    pair.target.request(link, "SET f v");
+    let message = "Failed to process command during slot migration. Check logs for more information";
+    pair.assert_import_failed(link, message);
+
+    let link = pair.begin_import();
+    assert_eq!(pair.target.request(0, "FLUSHALL"), "+OK");
+    pair.assert_import_failed(link, "Data was flushed");
+}
+
+#[test]
+fn the_log_drops_the_oldest_ended_migrations_and_no_running_one() {
+    let Pair { source: Core { env, random, .. }, .. } = &mut Pair::new("log");
+    let mut log = MigrationLog::default();
+    for state in ["snapshotting", "failed", "cancelled", "success"] {
+        let name = log::random_name(random);
+        let slots = [SLOT].into_iter().collect();
+        log.begin(env, log::MigrationJob::new(name, Direction::Export, &slots, name, name), state);
+    }
+    assert_eq!(Vec::from_iter(log.iter().map(|job| job.state)), ["success", "cancelled", "snapshotting"]);
+}
+
+#[test]
+fn ingress_commands_wait_until_the_barrier_has_passed_the_old_owner() {
+    let Pair { source, target, .. } = &mut Pair::new("barrier");
+    let (from, to) = (source.cluster.my_id(), target.cluster.my_id());
+    slots_moved(source, from, to, &[SLOT]);
+    assert!(!source.migration.waits_for_barrier(SLOT), "its commands follow the table");
+    slots_moved(target, from, to, &[SLOT]);
+    let pass = |from: &mut Core, to: &mut Core| {
+        let (origin, id, owner) = message(from, to, |message| match message {
+            Message::MoveBarrier { origin, id, to } => Some((origin, id, to)),
+            _ => None,
+        });
+        forward_barrier(to, origin, id, owner);
+    };
+    pass(target, source);
+    assert!(target.migration.waits_for_barrier(SLOT) && !target.migration.waits_for_barrier(Slot::ZERO));
+    pass(source, target);
+    assert!(!target.migration.waits_for_barrier(SLOT));
+}
