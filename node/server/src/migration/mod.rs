@@ -160,7 +160,7 @@ impl Migration {
 
     /// The memory of the keys that the process holds twice while they are copied to a sibling, in bytes.
     pub fn duplicated_bytes(&self) -> u64 {
-        self.exports.doubled_bytes
+        self.exports.duplicated_bytes
     }
 
     /// Records that `key` was written or deleted, so that its export sends it again.

@@ -86,8 +86,8 @@ pub fn begin_export(host: &mut impl ExportHost, slots: SlotSet, target: NodeId) 
     notice!("Slot migration {name} started: exporting {} slots to node {target}.", numbers.len());
     host.update_event_recording();
     spawn_between_scripts(host, move |host| async move {
-        let (slice, selected, doubled_bytes) = (Cell::new(Instant::now()), Cell::new(0), Cell::new(0));
-        let task = Task { host, name, slots: numbers, target, slice, selected, doubled_bytes };
+        let (slice, selected, duplicated_bytes) = (Cell::new(Instant::now()), Cell::new(0), Cell::new(0));
+        let task = Task { host, name, slots: numbers, target, slice, selected, duplicated_bytes };
         let outcome = task.run().await;
         end_export(&mut *task.host.borrow_mut(), name, &task.slots, outcome);
         task.await_freeing().await;
@@ -118,7 +118,7 @@ fn end_export(host: &mut impl ExportHost, name: NodeId, slots: &[Slot], outcome:
 struct Batch {
     keys: Vec<(DbIndex, Bytes)>,
     /// The memory that the process holds twice once they are sent. It is 0 unless the target is a sibling.
-    doubled_bytes: u64,
+    duplicated_bytes: u64,
     /// Where the scan continues; 0 at the end of the slot.
     cursor: u64,
 }
@@ -156,7 +156,7 @@ impl Exporter<'_> {
             let emit = &mut |entry: &store::Entry| {
                 batch.keys.push((db, Bytes::copy_from_slice(entry.key())));
                 if to_sibling {
-                    batch.doubled_bytes += (entry.memory_usage() + TABLE_BYTES_PER_KEY) as u64;
+                    batch.duplicated_bytes += (entry.memory_usage() + TABLE_BYTES_PER_KEY) as u64;
                 }
             };
             batch.cursor = self.data.keys().of(db).map_or(0, |keys| keys.scan_slot(slot, batch.cursor, emit));
@@ -164,7 +164,7 @@ impl Exporter<'_> {
                 break;
             }
         }
-        self.migration.exports.doubled_bytes += batch.doubled_bytes;
+        self.migration.exports.duplicated_bytes += batch.duplicated_bytes;
         batch
     }
 }
@@ -179,8 +179,8 @@ struct Task<H> {
     slice: Cell<Instant>,
     /// The database that is selected at the target.
     selected: Cell<DbIndex>,
-    /// This task's part of `Exports::doubled_bytes`.
-    doubled_bytes: Cell<u64>,
+    /// This task's part of `Exports::duplicated_bytes`.
+    duplicated_bytes: Cell<u64>,
 }
 
 impl<H: ExportHost> Task<H> {
@@ -276,7 +276,7 @@ impl<H: ExportHost> Task<H> {
                 let host = &mut *self.host.borrow_mut();
                 host.migration_mut().exports.check(self.name)?;
                 let batch = host.exporter().scan(db, slot, cursor, self.target);
-                self.doubled_bytes.set(self.doubled_bytes.get() + batch.doubled_bytes);
+                self.duplicated_bytes.set(self.duplicated_bytes.get() + batch.duplicated_bytes);
                 eviction::publish_memory(host);
                 batch
             };
@@ -328,10 +328,10 @@ impl<H: ExportHost> Task<H> {
 
     /// Counts the keys that were copied to a sibling towards `maxmemory` again, when one of the copies is freed.
     async fn await_freeing(&self) {
-        while self.doubled_bytes.get() > 0 && !self.host.borrow().data().garbage().is_empty() {
+        while self.duplicated_bytes.get() > 0 && !self.host.borrow().data().garbage().is_empty() {
             executor::sleep(FREED_POLL).await;
         }
-        self.host.borrow_mut().migration_mut().exports.doubled_bytes -= self.doubled_bytes.get();
+        self.host.borrow_mut().migration_mut().exports.duplicated_bytes -= self.duplicated_bytes.get();
     }
 
     /// Waits until the slots have left `shard`: the target's claim has arrived over the bus, or that of a node to which
