@@ -15,7 +15,7 @@
 //! import and to learn of a shutdown, besides resuming commands and blocked clients that have waited for it.
 
 pub mod atomic;
-pub mod balance;
+mod balance;
 mod barrier;
 pub mod handlers;
 mod handover;
@@ -57,18 +57,15 @@ pub struct Migration {
     /// The state of MIGRATE.
     #[deprecated = "migration: use the methods of Migration: holds_writes_in(slot), holds_writes(), holds_key(key), holds_command(..), may_hold_writes()"]
     pub migrate: Migrate,
-    /// Slots that are being migrated to other processes.
-    #[deprecated = "migration: use the methods of Migration: is_exporting(slot), has_exports(), key_changed(..), command_wrote(..), duplicated_bytes(), cancel_exports()"]
-    pub exports: Exports,
+    /// Slots that are being copied to other nodes.
+    exports: Exports,
     /// Slots that are being migrated to this node.
     #[deprecated = "migration: use the methods of Migration: is_importing(slot), importing_slots()"]
     pub imports: Imports,
     /// The log of slot migrations.
-    #[deprecated = "migration: use the methods of Migration: has_granted_export(), running_imports()"]
-    pub log: MigrationLog,
+    log: MigrationLog,
     /// The state of `slot-balance`.
-    #[deprecated = "migration: use the methods of Migration: record_load(core, load)"]
-    pub balance: Balance,
+    balance: Balance,
     /// Slot moves during which the ingress must hold commands.
     #[deprecated = "migration: use the methods of Migration: waits_for_barrier(slot)"]
     pub barrier: SlotMoveBarrier,

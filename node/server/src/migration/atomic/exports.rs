@@ -53,7 +53,7 @@ pub fn final_state(outcome: Result<(), MigrationError>) -> (&'static str, String
 pub struct Exports {
     running: Vec<Export>,
     /// Memory of the keys that the process has twice, because they are being copied to a sibling, in bytes.
-    pub duplicated_bytes: u64,
+    pub(in crate::migration) duplicated_bytes: u64,
 }
 
 impl Exports {

@@ -50,7 +50,7 @@ pub struct Migrate {
     pub migrating_keys: MigratingKeys,
     /// The MIGRATE that a resharding tool is expected to send next.
     expected_migrate: Option<ListedKeys>,
-    pub idle_connections: IdleConnections,
+    pub(super) idle_connections: IdleConnections,
 }
 
 /// What it takes to send keys in a task, to delete them afterwards, and to resume whoever has waited for that.
