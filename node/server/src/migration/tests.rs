@@ -48,6 +48,8 @@ impl Pair {
         let establish = format!("CLUSTER SYNCSLOTS ESTABLISH SOURCE {id} NAME {id} SLOTSRANGE {SLOT} {SLOT}");
         assert_eq!(self.target.request(link, &establish), "+OK");
         assert_eq!(self.target.request(link, "SET {b}1 v"), "", "the source expects no replies");
+        // The source yields at the end of its time slice, and here no event loop resumes it.
+        self.target.clients.resume_yielded();
         link
     }
 
