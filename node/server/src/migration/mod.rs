@@ -14,15 +14,14 @@
 //! This subject borrows the keys, the cluster state and the mesh. It calls upwards only to run the commands of an
 //! import and to learn of a shutdown, besides resuming commands and blocked clients that have waited for it.
 
-pub mod atomic;
+mod atomic;
 mod balance;
 mod barrier;
 pub mod handlers;
 mod handover;
 pub mod info;
 mod log;
-pub mod migrate;
-mod shims;
+mod migrate;
 #[cfg(test)]
 mod tests;
 mod wire;
@@ -44,7 +43,6 @@ pub use self::handover::{
     take_handover,
 };
 pub use self::migrate::{HasStepDetector, MigrateHost, TransferHost, note_listed_keys};
-pub use self::shims::*;
 use crate::migration::atomic::{Exports, Imports};
 use crate::migration::balance::Balance;
 use crate::migration::barrier::SlotMoveBarrier;
@@ -55,20 +53,17 @@ use crate::migration::migrate::Migrate;
 #[derive(Default)]
 pub struct Migration {
     /// The state of MIGRATE.
-    #[deprecated = "migration: use the methods of Migration: holds_writes_in(slot), holds_writes(), holds_key(key), holds_command(..), may_hold_writes()"]
-    pub migrate: Migrate,
+    migrate: Migrate,
     /// Slots that are being copied to other nodes.
     exports: Exports,
     /// Slots that are being migrated to this node.
-    #[deprecated = "migration: use the methods of Migration: is_importing(slot), importing_slots()"]
-    pub imports: Imports,
+    imports: Imports,
     /// The log of slot migrations.
     log: MigrationLog,
     /// The state of `slot-balance`.
     balance: Balance,
     /// Slot moves during which the ingress must hold commands.
-    #[deprecated = "migration: use the methods of Migration: waits_for_barrier(slot)"]
-    pub barrier: SlotMoveBarrier,
+    barrier: SlotMoveBarrier,
 }
 
 part!(pub trait HasMigration { fn migration / migration_mut -> Migration });

@@ -25,18 +25,10 @@
 mod abort;
 mod export;
 mod exports;
-#[deprecated = "migration: use migration::handlers::X (same names)"]
-pub mod handlers {
-    pub use crate::migration::handlers::*;
-}
 mod import;
 mod import_file;
 mod imports;
 mod link;
-#[deprecated = "migration: use migration::handlers::X (same names)"]
-pub mod redis_commands {
-    pub use crate::migration::handlers::*;
-}
 mod request;
 
 use cluster::Cluster;

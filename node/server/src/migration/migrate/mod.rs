@@ -13,10 +13,6 @@
 //! `args` parses the arguments, and `reshard_tools` speeds up tools that move a slot with many small MIGRATEs.
 
 mod args;
-#[deprecated = "migration: use migration::handlers::X (same names)"]
-pub mod handlers {
-    pub use crate::migration::handlers::*;
-}
 mod idle_connections;
 mod migrating_keys;
 mod reshard_tools;
@@ -47,7 +43,7 @@ use crate::telemetry::HasTelemetry;
 #[derive(Default)]
 pub struct Migrate {
     /// Keys that are being sent.
-    pub migrating_keys: MigratingKeys,
+    pub(super) migrating_keys: MigratingKeys,
     /// The MIGRATE that a resharding tool is expected to send next.
     expected_migrate: Option<ListedKeys>,
     pub(super) idle_connections: IdleConnections,
