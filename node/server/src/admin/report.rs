@@ -10,13 +10,12 @@ use commands::{Args, CommandResult, Error};
 use resp::Reply;
 use store::DbIndex;
 
-use crate::admin::debug;
 use crate::admin::info::memory::Memory;
 use crate::admin::info::{Info, ReadInfo};
 use crate::admin::memory;
 use crate::client::call::Call;
 use crate::client::connection::Client;
-use crate::client::handlers::acl::{is_log_reset, log_entries, write_log};
+use crate::client::handlers::acl::{log_entries, write_log};
 use crate::client::handlers::client;
 use crate::keyspace::HasData;
 use crate::keyspace::debug::digest::{self, Digest};
@@ -82,32 +81,6 @@ pub struct ReportRequest<'a> {
     pub of_process: bool,
 }
 
-/// Whether a command shows a report.
-pub fn is_report(command: ServerCommand, args: &Args<'_>) -> bool {
-    match command {
-        ServerCommand::AclLog => !is_log_reset(args),
-        ServerCommand::Debug => debug::is_report(args),
-        ServerCommand::ClientList
-        | ServerCommand::ClusterSlotStats
-        | ServerCommand::CommandlogGet
-        | ServerCommand::CommandlogLen
-        | ServerCommand::FunctionStats
-        | ServerCommand::HotkeysGet
-        | ServerCommand::HotkeysStart
-        | ServerCommand::Info
-        | ServerCommand::LatencyDoctor
-        | ServerCommand::LatencyGraph
-        | ServerCommand::LatencyHistogram
-        | ServerCommand::LatencyHistory
-        | ServerCommand::LatencyLatest
-        | ServerCommand::MemoryDoctor
-        | ServerCommand::MemoryStats
-        | ServerCommand::SlowlogGet
-        | ServerCommand::SlowlogLen => true,
-        _ => false,
-    }
-}
-
 /// Replies with this core's report.
 pub fn show(host: &impl Reports, call: &mut Call<'_>) -> CommandResult {
     let (command, args) = (call.kind, call.args);
@@ -119,7 +92,7 @@ pub fn show(host: &impl Reports, call: &mut Call<'_>) -> CommandResult {
 }
 
 impl CoreReport {
-    /// Collects the report of this core. The command must be one for which [`is_report`] holds.
+    /// Collects the report of this core. The command must be one that shows a report.
     ///
     /// # Errors
     /// The arguments are invalid.

@@ -69,7 +69,7 @@ impl Telemetry {
         *match reason {
             Reason::Command => &mut self.stats.denied_commands,
             Reason::Key | Reason::Database => &mut self.stats.denied_keys,
-            Reason::Auth => &mut self.stats.denied_log_ins,
+            Reason::Auth => &mut self.stats.denied_logins,
             Reason::Channel => &mut self.stats.denied_channels,
         } += 1;
     }

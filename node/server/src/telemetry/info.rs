@@ -89,7 +89,7 @@ impl TelemetryInfo<'_> {
         fields.sum("eventloop_duration_cmd_sum", stats.commands_us);
         fields.sum("instantaneous_eventloop_cycles_per_sec", stats.loop_stats.per_second() as u64);
         fields.max("instantaneous_eventloop_duration_usec", stats.loop_stats.average_us() as u64);
-        fields.sum("acl_access_denied_auth", stats.denied_log_ins);
+        fields.sum("acl_access_denied_auth", stats.denied_logins);
         fields.sum("acl_access_denied_cmd", stats.denied_commands);
         fields.sum("acl_access_denied_key", stats.denied_keys);
         fields.sum("acl_access_denied_channel", stats.denied_channels);
@@ -224,7 +224,7 @@ impl TelemetryInfo<'_> {
     pub fn denial_samples(&self) -> Samples {
         let stats = &self.telemetry.stats;
         let lacked = [
-            ("login", stats.denied_log_ins),
+            ("login", stats.denied_logins),
             ("command", stats.denied_commands),
             ("key", stats.denied_keys),
             ("channel", stats.denied_channels),

@@ -9,17 +9,17 @@ use crate::telemetry::stats::Rate;
 #[derive(Default)]
 pub struct LoopStats {
     /// Number of iterations.
-    pub count: u64,
+    pub(super) count: u64,
     /// Total duration in nanoseconds.
-    pub nanoseconds: u64,
+    pub(super) nanoseconds: u64,
     /// The part of it spent in the background task, in nanoseconds.
-    pub cron_ns: u64,
+    pub(super) cron_ns: u64,
     /// Longest iteration in nanoseconds.
-    pub longest_ns: u64,
+    pub(super) longest_ns: u64,
     /// Most commands run in one iteration.
-    pub most_commands: u64,
+    pub(super) most_commands: u64,
     /// CPU time of the core's thread in microseconds, at the last sample.
-    pub cpu_us: u64,
+    pub(super) cpu_us: u64,
     /// Iterations per second, microseconds in iterations per second, and CPU time per second.
     count_rate: Rate,
     us_rate: Rate,

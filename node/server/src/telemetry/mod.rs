@@ -23,7 +23,6 @@ mod record;
 mod run_times;
 pub mod sample;
 pub mod secrets;
-mod shims;
 pub mod slot_stats;
 pub mod stats;
 #[cfg(test)]
@@ -48,21 +47,17 @@ use crate::telemetry::stats::Stats;
 #[derive(Default)]
 pub struct Telemetry {
     /// Counters for INFO.
-    #[deprecated = "telemetry: use the methods of Telemetry in telemetry/counters.rs and record.rs (count_input, count_write, count_lookups, count_error(&error), count_rejected, count_call, add_run_time, commands_processed...)"]
-    pub stats: Stats,
+    stats: Stats,
     /// Cost of each slot.
-    #[deprecated = "telemetry: use the methods of Telemetry in telemetry/slot_stats/record.rs (counts_slots, begin_request, resume_request, bill_slot, finish_request, slot_cost...), and telemetry.apply_config(&config)"]
-    pub slot_stats: SlotStats,
+    slot_stats: SlotStats,
     /// Slow commands, and those with large requests or replies.
-    #[deprecated = "telemetry: use telemetry.log_mark(), telemetry.set_log_client(mark, peer, name) (it compares the mark itself), set_log_client_of, apply_config(&config)"]
-    pub commandlog: CommandLog,
+    commandlog: CommandLog,
     /// Hot keys tracked by HOTKEYS.
     hotkeys: Hotkeys,
     /// Samples of the latency monitor.
     latency: Latency,
     /// Measures the run times of a pipeline's commands.
-    #[deprecated = "telemetry: use telemetry.timer()"]
-    pub command_timer: CommandTimer,
+    command_timer: CommandTimer,
     /// A script has written and counted its error reply itself, so its command must be counted as failed.
     script_failed: bool,
 }

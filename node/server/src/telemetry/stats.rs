@@ -82,75 +82,75 @@ impl Rate {
 #[derive(Default)]
 pub struct Stats {
     /// Accepted connections.
-    pub connections: u64,
+    pub(super) connections: u64,
     /// Connections rejected because of `maxclients` or protected mode.
-    pub rejected_connections: u64,
+    pub(super) rejected_connections: u64,
     /// Commands run.
-    pub commands: u64,
+    pub(super) commands: u64,
     /// Bytes received from clients.
-    pub net_input_bytes: u64,
+    pub(super) net_input_bytes: u64,
     /// Bytes sent to clients.
-    pub net_output_bytes: u64,
+    pub(super) net_output_bytes: u64,
     /// The part of `net_input_bytes` that came from the master.
-    pub net_repl_input_bytes: u64,
+    pub(super) net_repl_input_bytes: u64,
     /// The part of `net_output_bytes` that went to replicas.
-    pub net_repl_output_bytes: u64,
+    pub(super) net_repl_output_bytes: u64,
     /// Expired keys that were deleted.
-    pub expired_keys: u64,
+    pub(super) expired_keys: u64,
     /// Expired hash fields that were deleted.
-    pub expired_fields: u64,
+    pub(super) expired_fields: u64,
     /// Keys evicted because of `maxmemory`.
-    pub evicted_keys: u64,
+    pub(super) evicted_keys: u64,
     /// Time for which memory exceeded `maxmemory`, in microseconds.
-    pub eviction_exceeded_us: u64,
+    pub(super) eviction_exceeded_us: u64,
     /// Clients closed because of `maxmemory-clients`.
-    pub evicted_clients: u64,
+    pub(super) evicted_clients: u64,
     /// Lookups that found a key.
-    pub hits: u64,
+    pub(super) hits: u64,
     /// Lookups that found no key.
-    pub misses: u64,
+    pub(super) misses: u64,
     /// Error replies.
-    pub errors: u64,
+    pub(super) errors: u64,
     /// Error replies by code.
-    pub errors_by_code: BTreeMap<String, u64>,
+    pub(super) errors_by_code: BTreeMap<String, u64>,
     /// Clients closed because of their query buffer.
-    pub query_buffer_disconnections: u64,
+    pub(super) query_buffer_disconnections: u64,
     /// Clients closed because of their output buffer.
-    pub output_buffer_disconnections: u64,
+    pub(super) output_buffer_disconnections: u64,
     /// Failed logins.
-    pub denied_log_ins: u64,
+    pub(super) denied_logins: u64,
     /// Commands denied by ACL rules.
-    pub denied_commands: u64,
+    pub(super) denied_commands: u64,
     /// Commands denied because of a key.
-    pub denied_keys: u64,
+    pub(super) denied_keys: u64,
     /// Commands denied because of a channel.
-    pub denied_channels: u64,
+    pub(super) denied_channels: u64,
     /// Commands of ingress clients forwarded to siblings.
-    pub forwarded: u64,
+    pub(super) forwarded: u64,
     /// Commands run for the ingress clients of siblings.
-    pub run_for_siblings: u64,
+    pub(super) run_for_siblings: u64,
     /// Active expiry cycles that reached their time limit.
-    pub expire_time_cap_reached: u64,
+    pub(super) expire_time_cap_reached: u64,
     /// Maximum memory in bytes.
     peak_memory: Cell<u64>,
     /// Receives from clients.
-    pub reads: u64,
+    pub(super) reads: u64,
     /// Sends to clients.
-    pub writes: u64,
+    pub(super) writes: u64,
     /// Event loop iterations.
-    pub loop_stats: LoopStats,
+    pub(super) loop_stats: LoopStats,
     /// Total run time of commands in microseconds.
-    pub commands_us: u64,
+    pub(super) commands_us: u64,
     /// Commands per second.
-    pub ops: Rate,
+    pub(super) ops: Rate,
     /// Bytes received per second.
-    pub input_rate: Rate,
+    pub(super) input_rate: Rate,
     /// Bytes sent per second.
-    pub output_rate: Rate,
+    pub(super) output_rate: Rate,
     /// Rate of `net_repl_input_bytes`.
-    pub repl_input_rate: Rate,
+    pub(super) repl_input_rate: Rate,
     /// Rate of `net_repl_output_bytes`.
-    pub repl_output_rate: Rate,
+    pub(super) repl_output_rate: Rate,
     /// Run time not counted yet, less than a microsecond, in nanoseconds.
     remainder_ns: u64,
     commands_by_id: Vec<CommandStats>,
