@@ -123,3 +123,13 @@ fn metrics_of_the_pages_exist() {
         assert!(known, "{}: there is no metric ringmaster_{name}", page.display());
     }
 }
+
+#[test]
+fn paths_of_the_architecture_page_exist() {
+    let page = read(&root().join("ARCHITECTURE.md"));
+    let paths = page.lines().flat_map(spans).filter(|span| span.contains('/') && !span.starts_with('/'));
+    for path in paths {
+        let exists = ["", "node", "node/server/src"].iter().any(|base| root().join(base).join(path).exists());
+        assert!(exists, "ARCHITECTURE.md names {path}, which does not exist");
+    }
+}

@@ -1,26 +1,10 @@
 //! Ringmaster: one process with many cores, each of which is a complete master of a Redis Cluster.
 //!
-//! The path of a request:
-//!
-//! 1. `client::accept` accepts the connection, and `runtime::ring` receives its bytes.
-//! 2. `exec::request` splits the bytes into requests, with the parser of `resp`.
-//! 3. `dispatch` looks the command up in `commands::table` and checks whether the client may run it.
-//! 4. `cluster_node::route` decides where it runs: on this core, on another core of the process (through `mesh` and
-//!    `ingress`), or on another node (MOVED).
-//! 5. The handler in `commands` runs it on `store`.
-//! 6. `client::output` sends the reply.
-//!
-//! `event_loop` drives all of this. Only `runtime::executor` runs tasks, and only `runtime::ring` uses io_uring.
-//!
-//! Modules import one another in one direction. From the bottom to the top: `tls`, `telemetry` and `transaction`;
-//! `process` and `data`; `ingress`; `connections`; `observers` and `propagation`; `siblings`; `node`; `scripts` and
-//! `turn`; `core`; `event_loop` and `server_commands`; `dispatch` and `metrics`; `start`. Up to `turn` they hold state
-//! and do not use `core::Core`; the methods of `Core` are in `core` and above.
+//! Each module is one subject. `core` owns their state and runs the event loop, and `exec` takes a request through
+//! them. ARCHITECTURE.md lists the subjects in their order, and `view` explains how they borrow state.
 
 #[macro_use]
 mod view;
-
-mod prefetch;
 
 mod admin;
 mod blocking;
@@ -36,6 +20,7 @@ mod keyspace;
 mod mesh;
 mod metrics;
 mod migration;
+mod prefetch;
 mod process;
 mod propagation;
 mod pubsub;

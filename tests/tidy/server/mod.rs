@@ -110,7 +110,8 @@ fn a_subject_names_only_lower_ones() {
     for file in files().iter().filter(|file| !GATHERERS.contains(&file.path.as_str())) {
         let is_front = file.path.split(['/', '.']).skip(1).any(|module| FRONTS.contains(&module));
         for path in &file.paths {
-            let is_lower = rank(&path[0]) <= rank(file.subject());
+            let is_lower = rank(&path[0]) <= rank(file.subject())
+                || path[0] == "core" && WIRING.contains(&file.subject());
             let names_front = path[1..].iter().any(|module| FRONTS.contains(&module.as_str()));
             let is_allowed = match is_front {
                 true => is_lower || !WIRING.contains(&path[0].as_str()),

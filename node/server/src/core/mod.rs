@@ -1,18 +1,19 @@
 //! One core: a complete cluster node on one thread.
 //!
-//! [`Core`] holds the whole state of the node. Commands run to completion without `await`, and no other thread accesses
-//! the state, so it needs no locks.
+//! [`Core`] owns the state of all subjects. Commands run to completion without `await`, and no other thread accesses
+//! the state, so it needs no locks. The files here are the places where subjects meet:
 //!
-//! The parts of the state are defined in lower modules (`connections`, `data`, `observers`, `propagation`, `node`,
-//! `siblings`, `turn`). The files here implement the work that involves several of these parts. `event_loop` and
-//! `dispatch` call it.
+//! - `event_loop` and `cron` call each subject in turn.
+//! - `messages` and `cluster_effects` pass on what siblings and the cluster state machine ask for.
+//! - `lifecycle` tells the subjects about a new configuration, a closed client, or the end of a pause or a script.
+//! - `hosts` answers the calls that lower subjects make to higher ones.
 
-pub mod cluster_effects;
+mod cluster_effects;
 pub mod cron;
 pub mod event_loop;
-pub mod hosts;
-pub mod lifecycle;
-pub mod messages;
+mod hosts;
+mod lifecycle;
+mod messages;
 #[cfg(test)]
 mod testing;
 
@@ -63,7 +64,7 @@ use base::NodeId;
 use cluster::Cluster;
 use runtime::clock;
 
-/// The whole state of one core.
+/// The whole state of one core. Each field is a part that views can borrow by its name; see [`crate::view`].
 pub struct Core {
     /// Reference to itself, for the tasks it starts.
     own: Weak<RefCell<Core>>,
