@@ -92,7 +92,7 @@ impl CommandLog {
         nanoseconds_or_bytes >= self.logs[reason as usize].threshold
     }
 
-    /// Marks the current end of the logs. [`CommandLog::set_client`] applies to all later entries.
+    /// The serial number of the next entry.
     #[inline]
     pub fn mark(&self) -> u64 {
         self.next_serial
@@ -104,11 +104,6 @@ impl CommandLog {
         let (peer, name) = (Box::default(), Box::default());
         log.entries.push_front(Entry { id, serial, at_s, value, args: shorten(args), peer, name });
         log.entries.truncate(log.max);
-    }
-
-    /// Sets the client of all entries since `mark`.
-    pub fn set_client(&mut self, mark: u64, peer: &str, name: &[u8]) {
-        self.set_client_of(mark..self.next_serial, peer, name);
     }
 
     /// Sets the client of the entries with these serial numbers.
