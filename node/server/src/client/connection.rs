@@ -271,7 +271,7 @@ impl Client {
     #[deprecated = "client: use Client::internal(env, user), Client::for_replay(env, user) or clients.add_master(..)"]
     pub fn new(
         socket: OwnedFd,
-        door: ListenerKind,
+        listener: ListenerKind,
         peer: Box<str>,
         local: Box<str>,
         user: Arc<User>,
@@ -285,7 +285,7 @@ impl Client {
             socket,
             secure: None,
             tls: false,
-            listener: door,
+            listener,
             role: Role::Client,
             peer,
             local,

@@ -1,7 +1,7 @@
 //! Pauses, during which a core holds back writes or all commands.
 //!
 //! CLIENT PAUSE starts one; so do a manual failover and a shutdown. A client of this core stops at the command that is
-//! held back (`Client::paused`), and runs it after the pause. Commands that other cores have forwarded are kept in
+//! held back (`Client::postpone`), and runs it after the pause. Commands that other cores have forwarded are kept in
 //! `client::postponed`.
 
 use commands::table;

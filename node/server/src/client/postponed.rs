@@ -1,15 +1,15 @@
-//! Work that a pause or a migration holds back on this core, other than the requests of its own clients, which stay in
-//! their input (`Client::paused`).
+//! Work that a pause or a migration postpones on this core, other than the requests of its own clients, which stay in
+//! their input (`Client::postpone`).
 //!
 //! There is one queue for all reasons, so that nothing overtakes. After one forwarded command of a client, all its later
-//! ones are held back too, even if the reason has ended meanwhile.
+//! ones are postponed too, even if the reason has ended meanwhile.
 
 use std::collections::HashSet;
 use std::mem;
 
 use crate::process::session::SessionId;
 
-/// Something that was held back.
+/// Something that was postponed.
 #[derive(Debug, PartialEq)]
 pub enum Postponed {
     /// Commands that other cores have forwarded, in the format of [`crate::mesh::frame`].
@@ -20,7 +20,7 @@ pub enum Postponed {
     Barrier { origin: u16, id: u64, to: u16 },
 }
 
-/// Everything that is held back, oldest first.
+/// Everything that is postponed, oldest first.
 #[derive(Default)]
 pub struct PostponedWork {
     items: Vec<Postponed>,

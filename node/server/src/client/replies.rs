@@ -91,27 +91,27 @@ impl Client {
     /// Reserves an entry for the reply of a command that other cores run. Returns its sequence number, which the reply
     /// brings back.
     #[deprecated = "client: use clients.reserve_reply(client, entry), or clients.reserve_reply_of(session, entry) for one in the table"]
-    pub fn reserve_reply(&mut self, place: ReplyEntry, spare: &mut SpareQueues) -> u32 {
+    pub fn reserve_reply(&mut self, entry: ReplyEntry, spare: &mut SpareQueues) -> u32 {
         let is_muted = self.is_muted();
-        let pending = self.reply_queue.get_or_insert_with(|| {
-            let mut pending = spare.take();
-            self.reply.swap_contents(&mut pending.ready);
-            pending
+        let queue = self.reply_queue.get_or_insert_with(|| {
+            let mut queue = spare.take();
+            self.reply.swap_contents(&mut queue.ready);
+            queue
         });
-        pending.push(place, &self.reply, is_muted)
+        queue.push(entry, &self.reply, is_muted)
     }
 
-    /// Discards what was written to the client's buffer since `mark`. `had_places` tells whether the client had a queue
+    /// Discards what was written to the client's buffer since `mark`. `had_queue` tells whether the client had a queue
     /// at that time. Replies that have an entry by now are left alone: the queue drops them itself if they are not
     /// wanted.
-    pub fn discard_reply(&mut self, mark: Mark, had_places: bool) {
+    pub fn discard_reply(&mut self, mark: Mark, had_queue: bool) {
         let from = match &self.reply_queue {
-            Some(pending) if had_places => {
-                let recorded = pending.recorded_end();
+            Some(queue) if had_queue => {
+                let recorded = queue.recorded_end();
                 (mark.0.max(recorded.0), mark.1.max(recorded.1))
             }
-            Some(pending) => pending.recorded_end(),
-            None if had_places => return,
+            Some(queue) => queue.recorded_end(),
+            None if had_queue => return,
             None => mark,
         };
         self.reply.truncate(from);
@@ -121,38 +121,38 @@ impl Client {
     #[inline]
     #[deprecated = "client: use clients.release_ready(client)"]
     pub fn release_ready(&mut self, spare: &mut SpareQueues) {
-        let Some(pending) = self.reply_queue.as_mut().filter(|pending| pending.has_ready_places()) else {
+        let Some(queue) = self.reply_queue.as_mut().filter(|queue| queue.has_ready_entries()) else {
             return;
         };
-        pending.drain(&mut self.reply);
-        if pending.is_empty()
-            && let Some(mut pending) = self.reply_queue.take()
+        queue.drain(&mut self.reply);
+        if queue.is_empty()
+            && let Some(mut queue) = self.reply_queue.take()
         {
-            self.reply.swap_contents(&mut pending.ready);
-            spare.give(pending);
+            self.reply.swap_contents(&mut queue.ready);
+            spare.give(queue);
         }
     }
 
     /// The replies that may be sent.
     pub fn ready(&self) -> &Reply {
-        self.reply_queue.as_ref().map_or(&self.reply, |pending| &pending.ready)
+        self.reply_queue.as_ref().map_or(&self.reply, |queue| &queue.ready)
     }
 
     /// See [`Client::ready`].
     pub fn ready_mut(&mut self) -> &mut Reply {
-        self.reply_queue.as_mut().map_or(&mut self.reply, |pending| &mut pending.ready)
+        self.reply_queue.as_mut().map_or(&mut self.reply, |queue| &mut queue.ready)
     }
 
     /// Bytes of replies that were not taken for a send yet.
     pub fn unsent_replies(&self) -> usize {
         match &self.reply_queue {
-            Some(pending) => pending.unsent(&self.reply),
+            Some(queue) => queue.unsent(&self.reply),
             None => self.reply.len(),
         }
     }
 
     /// Memory of the reply buffers and the queue, in bytes.
     pub fn reply_memory(&self) -> usize {
-        self.reply.capacity() + self.reply_queue.as_ref().map_or(0, |pending| pending.memory())
+        self.reply.capacity() + self.reply_queue.as_ref().map_or(0, |queue| queue.memory())
     }
 }

@@ -24,7 +24,8 @@ pub enum ReplyEntry {
     Gather(Box<PartialReply>),
     /// Several cores will send parts of a report.
     Report(Box<PendingReport>),
-    /// No reply, but the place before that of a unit: so many cores have yet to say that their append-only files have it.
+    /// No reply. It precedes that of a cross-core transaction, until so many more cores have said that their append-only
+    /// files have it.
     Commit(usize),
     /// A complete reply that waits for earlier ones.
     Done(Vec<u8>),
@@ -87,17 +88,17 @@ const LEFTOVER: Mark = (16 * 1024, 16);
 
 impl Default for ReplyQueue {
     fn default() -> ReplyQueue {
-        let places = VecDeque::with_capacity(CAPACITY);
+        let entries = VecDeque::with_capacity(CAPACITY);
         let (ready, muted) = (Reply::default(), VecDeque::new());
-        ReplyQueue { ready, first_seq: 0, entries: places, released_end: (0, 0), recorded_end: (0, 0), muted }
+        ReplyQueue { ready, first_seq: 0, entries, released_end: (0, 0), recorded_end: (0, 0), muted }
     }
 }
 
 impl ReplyQueue {
     /// Adds an entry after everything written to `own`, the client's buffer. Returns its sequence number.
-    pub fn push(&mut self, place: ReplyEntry, own: &Reply, muted: bool) -> u32 {
+    pub fn push(&mut self, entry: ReplyEntry, own: &Reply, muted: bool) -> u32 {
         self.record_own(own);
-        self.entries.push_back(place);
+        self.entries.push_back(entry);
         let reply_seq = self.end().wrapping_sub(1);
         if muted {
             self.muted.push_back(reply_seq);
@@ -132,11 +133,11 @@ impl ReplyQueue {
     #[inline]
     fn record_own(&mut self, own: &Reply) {
         if own.mark() != self.recorded_end {
-            self.note_more(own);
+            self.record_more(own);
         }
     }
 
-    fn note_more(&mut self, own: &Reply) {
+    fn record_more(&mut self, own: &Reply) {
         let end = own.mark();
         let (bytes, blobs) = (end.0 - self.recorded_end.0, end.1 - self.recorded_end.1);
         self.recorded_end = end;
@@ -180,9 +181,9 @@ impl ReplyQueue {
     pub fn fill(&mut self, reply_seq: u32, resp: &[u8], proto: Proto) {
         let at = reply_seq.wrapping_sub(self.first_seq) as usize;
         match self.entries.get_mut(at) {
-            Some(place @ (ReplyEntry::Pending | ReplyEntry::Report(_))) => *place = ReplyEntry::done(resp),
-            Some(place @ ReplyEntry::Element) => {
-                *place = ReplyEntry::done(resp.strip_prefix(b"*1\r\n").unwrap_or(resp))
+            Some(entry @ (ReplyEntry::Pending | ReplyEntry::Report(_))) => *entry = ReplyEntry::done(resp),
+            Some(entry @ ReplyEntry::Element) => {
+                *entry = ReplyEntry::done(resp.strip_prefix(b"*1\r\n").unwrap_or(resp))
             }
             Some(&mut ReplyEntry::Commit(missing)) => self.expect_commits(reply_seq, missing - 1),
             Some(ReplyEntry::Gather(gather)) => {
@@ -198,37 +199,37 @@ impl ReplyQueue {
     /// Like [`ReplyQueue::fill`], for a large reply.
     pub fn fill_long(&mut self, reply_seq: u32, long: Reply, proto: Proto) {
         match self.entries.get_mut(reply_seq.wrapping_sub(self.first_seq) as usize) {
-            Some(place @ ReplyEntry::Pending) => *place = ReplyEntry::Long(Box::new(long)),
+            Some(entry @ ReplyEntry::Pending) => *entry = ReplyEntry::Long(Box::new(long)),
             _ => self.fill(reply_seq, &to_bytes(&long), proto),
         }
     }
 
     /// Sets the number of cores that a [`ReplyEntry::Commit`] waits for.
     pub fn expect_commits(&mut self, reply_seq: u32, missing: usize) {
-        if let Some(place) = self.entries.get_mut(reply_seq.wrapping_sub(self.first_seq) as usize) {
-            *place = if missing == 0 { ReplyEntry::done(&[]) } else { ReplyEntry::Commit(missing) };
+        if let Some(entry) = self.entries.get_mut(reply_seq.wrapping_sub(self.first_seq) as usize) {
+            *entry = if missing == 0 { ReplyEntry::done(&[]) } else { ReplyEntry::Commit(missing) };
         }
     }
 
-    /// Whether a command may still have to run on another core. None before the last unit has.
+    /// Whether a command may still have to run on another core. None before the last cross-core transaction has.
     pub fn awaits_commands(&self) -> bool {
-        let last = self.entries.iter().rfind(|place| {
+        let last = self.entries.iter().rfind(|entry| {
             !matches!(
-                place,
+                entry,
                 ReplyEntry::Done(_) | ReplyEntry::Short(_) | ReplyEntry::Long(_) | ReplyEntry::Local(_)
             )
         });
-        last.is_some_and(|place| !matches!(place, ReplyEntry::Commit(_)))
+        last.is_some_and(|entry| !matches!(entry, ReplyEntry::Commit(_)))
     }
 
     /// Adds a core's part of a report. After the last part, returns the report, and the entry waits for the reply.
     pub fn add_report_part(&mut self, reply_seq: u32, part: ReportPart) -> Option<PendingReport> {
-        let place = self.entries.get_mut(reply_seq.wrapping_sub(self.first_seq) as usize)?;
-        let ReplyEntry::Report(pending_report) = place else { return None };
+        let entry = self.entries.get_mut(reply_seq.wrapping_sub(self.first_seq) as usize)?;
+        let ReplyEntry::Report(pending_report) = entry else { return None };
         if !pending_report.add(part) {
             return None;
         }
-        match std::mem::replace(place, ReplyEntry::Pending) {
+        match std::mem::replace(entry, ReplyEntry::Pending) {
             ReplyEntry::Report(pending_report) => Some(*pending_report),
             _ => None,
         }
@@ -237,9 +238,9 @@ impl ReplyQueue {
     /// Adds a push message. It must not overtake replies that are complete but wait for earlier ones, because it may
     /// refer to them.
     pub fn push_message(&mut self, own: &mut Reply, write: impl FnOnce(&mut Reply)) {
-        let answer = |place: &ReplyEntry| {
+        let answer = |entry: &ReplyEntry| {
             matches!(
-                place,
+                entry,
                 ReplyEntry::Done(_)
                     | ReplyEntry::Short(_)
                     | ReplyEntry::Long(_)
@@ -258,7 +259,7 @@ impl ReplyQueue {
     }
 
     /// Whether [`ReplyQueue::drain`] has something to do: the first entry is complete, or there are no entries.
-    pub fn has_ready_places(&self) -> bool {
+    pub fn has_ready_entries(&self) -> bool {
         matches!(
             self.entries.front(),
             None | Some(
@@ -340,8 +341,8 @@ impl SpareQueues {
 
     /// Keeps a queue for reuse, unless it is too large or there are enough.
     pub fn give(&mut self, pending: Box<ReplyQueue>) {
-        if self.0.len() < SpareQueues::KEEP && pending.memory() <= SpareQueues::KEEP_BYTES {
-            self.0.push(pending);
+        if self.0.len() < SpareQueues::KEEP && queue.memory() <= SpareQueues::KEEP_BYTES {
+            self.0.push(queue);
         }
     }
 }
@@ -362,8 +363,8 @@ mod tests {
     struct Queue(ReplyQueue, Reply);
 
     impl Queue {
-        fn push(&mut self, place: ReplyEntry) -> u32 {
-            self.0.push(place, &self.1, false)
+        fn push(&mut self, entry: ReplyEntry) -> u32 {
+            self.0.push(entry, &self.1, false)
         }
 
         fn fill(&mut self, reply_seq: u32, resp: &[u8]) {
@@ -396,24 +397,24 @@ mod tests {
     }
 
     #[test]
-    fn replies_behind_an_open_place_of_any_size() {
+    fn replies_behind_a_pending_entry_of_any_size() {
         let (mut queue, mut all) = (Queue::default(), Vec::<u8>::new());
-        let mut tickets = vec![queue.push(ReplyEntry::Pending)];
+        let mut sequence_numbers = vec![queue.push(ReplyEntry::Pending)];
         for len in [5, Short::ROOM, 3 * LEFTOVER.0, Short::ROOM + 1, 10_000, 1, LEFTOVER.0] {
             // One reply from this core, shared if it is large, and one from a sibling.
             let resp = vec![b'a' + len as u8 % 26; len];
             queue.1.shared(resp.clone().into());
             all.extend(&resp);
-            tickets.push(queue.push(ReplyEntry::Pending));
-            queue.fill(*tickets.last().unwrap(), &resp);
+            sequence_numbers.push(queue.push(ReplyEntry::Pending));
+            queue.fill(*sequence_numbers.last().unwrap(), &resp);
             all.extend(&resp);
-            tickets.push(queue.push(ReplyEntry::Pending));
+            sequence_numbers.push(queue.push(ReplyEntry::Pending));
         }
         assert_eq!(queue.ready(), "");
-        for reply_seq in tickets {
+        for reply_seq in sequence_numbers {
             queue.fill(reply_seq, b"");
             let waits = queue.1.len() - queue.1.len_at(queue.0.released_end);
-            let shorts = queue.0.entries.iter().map(|place| match place {
+            let shorts = queue.0.entries.iter().map(|entry| match entry {
                 ReplyEntry::Done(resp) => resp.len(),
                 ReplyEntry::Short(short) => short.bytes().len(),
                 _ => 0,

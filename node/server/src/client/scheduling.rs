@@ -45,12 +45,12 @@ impl Clients {
 
     /// Resumes the clients that have yielded.
     pub fn resume_yielded(&mut self) {
-        let mut rested = std::mem::take(&mut self.yielded);
+        let mut yielded = std::mem::take(&mut self.yielded);
         // The first client gets most of the iteration's time, so another one is first each time.
-        if !rested.is_empty() {
-            rested.rotate_left(1);
+        if !yielded.is_empty() {
+            yielded.rotate_left(1);
         }
-        for index in rested {
+        for index in yielded {
             let Some(client) = self.table.get(index) else { continue };
             client.yielded = false;
             self.queue_flush(index);

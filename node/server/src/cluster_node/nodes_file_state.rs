@@ -190,26 +190,27 @@ impl NodesFile {
 /// That file cannot be kept. The message names it.
 pub fn restore_lost(
     config: &Config,
-    places: &[CoreLocation],
+    locations: &[CoreLocation],
     cores: &mut [Cluster],
     now: u64,
 ) -> Result<(), String> {
     let files = &config.persistence;
     let data = if files.appendonly { &files.appenddirname } else { &files.dbfilename };
-    let has_data = |place: &CoreLocation| folders::folder(config, place).join(data).exists();
-    let is_stored = places.iter().any(has_data);
-    let look = |place| Found {
-        state: fs::metadata(folders::cluster_file(config, place)).is_ok_and(|m| m.is_file() && m.len() > 0),
-        data: has_data(place) || !is_stored,
+    let has_data = |location: &CoreLocation| folders::folder(config, location).join(data).exists();
+    let is_stored = locations.iter().any(has_data);
+    let look = |location| Found {
+        state: fs::metadata(folders::cluster_file(config, location))
+            .is_ok_and(|m| m.is_file() && m.len() > 0),
+        data: has_data(location) || !is_stored,
     };
-    let found: Vec<Found> = places.iter().map(look).collect();
+    let found: Vec<Found> = locations.iter().map(look).collect();
     for i in cluster::restore_identities(cores, &found, now).into_iter().filter(|i| found[*i].state) {
-        let file = folders::cluster_file(config, &places[i]);
+        let file = folders::cluster_file(config, &locations[i]);
         let kept = file.with_extension(format!("conf.kept-{now}"));
         fs::copy(&file, &kept)
             .map_err(|e| format!("{} cannot be written: {}", kept.display(), reason(&e)))?;
         warning!(
-            "{} is not that of core {i}, as its siblings know it. It is kept as {}",
+            "The node ID in {} is not the one that the other cores have for core {i}. The file is kept as {}",
             file.display(),
             kept.display()
         );

@@ -8,10 +8,10 @@
 //! request: kind u8 | flags u8 | row u16 | slot u16 | words u32 | index u32 | generation u32 | reply_seq u32
 //!          | user u32 | core u16 | hops u8 | db u16 | length u64 of what follows: `words` times length u32, bytes
 //! reply:   index u32 | generation u32 | reply_seq u32 | length u32 | RESP bytes
-//! news:    index u32 | generation u32, highest bit set | kind u32 | length u32, then keys: length u32, bytes
+//! keys:    index u32 | generation u32, highest bit set | kind u32 | length u32, then keys: length u32, bytes
 //! ```
 //!
-//! News are invalidations for client-side caching. They are sent among the replies, because they must not overtake
+//! Frames of keys are invalidations for client-side caching. They are sent among the replies, because they must not overtake
 //! them.
 
 use acl::UserId;
@@ -112,7 +112,7 @@ const NO_TOUCH: u8 = 8;
 /// Flag for [`Header::is_admitted`].
 const ADMITTED: u8 = 16;
 
-/// Marks a news frame. The bit is free because generations of sessions have 24 bits.
+/// Marks an invalidation. The bit is free because generations of sessions have 24 bits.
 const IS_INVALIDATION: u32 = 1 << 31;
 
 /// A frame read by [`read_reply`].
@@ -253,8 +253,8 @@ pub fn begin_reply(out: &mut Vec<u8>, session: SessionId, reply_seq: u32, len: u
     out.reserve(16 + len);
     let mut header = [0u8; 16];
     let numbers = [session.index, session.generation, reply_seq, len as u32];
-    for (place, number) in header.chunks_exact_mut(4).zip(numbers) {
-        place.copy_from_slice(&number.to_le_bytes());
+    for (field, number) in header.chunks_exact_mut(4).zip(numbers) {
+        field.copy_from_slice(&number.to_le_bytes());
     }
     out.extend_from_slice(&header);
 }
@@ -263,14 +263,14 @@ pub fn begin_reply(out: &mut Vec<u8>, session: SessionId, reply_seq: u32, len: u
 pub fn write_invalidation_frame(
     out: &mut Vec<u8>,
     session: SessionId,
-    news: InvalidationKind,
+    kind: InvalidationKind,
     keys: &[Bytes],
 ) {
     let len = keys.iter().map(|key| 4 + key.len()).sum();
     begin_reply(
         out,
         SessionId { generation: session.generation | IS_INVALIDATION, ..session },
-        news as u32,
+        kind as u32,
         len,
     );
     for key in keys {
@@ -281,20 +281,20 @@ pub fn write_invalidation_frame(
 
 /// Takes a reply off the front if it is for this session. Returns its position and its bytes.
 pub fn next_reply<'a>(session: SessionId, rest: &mut &'a [u8]) -> Option<(u32, &'a [u8])> {
-    let mut ahead = *rest;
-    if ahead.is_empty() || u32::from_le_bytes(take(&mut ahead)) != session.index {
+    let mut after = *rest;
+    if after.is_empty() || u32::from_le_bytes(take(&mut after)) != session.index {
         return None;
     }
-    // A news frame does not match either, because of its highest bit.
-    if u32::from_le_bytes(take(&mut ahead)) != session.generation {
+    // An invalidation does not match either, because of its highest bit.
+    if u32::from_le_bytes(take(&mut after)) != session.generation {
         return None;
     }
-    let reply = (u32::from_le_bytes(take(&mut ahead)), take_bytes(&mut ahead));
-    *rest = ahead;
+    let reply = (u32::from_le_bytes(take(&mut after)), take_bytes(&mut after));
+    *rest = after;
     Some(reply)
 }
 
-/// Takes a reply or news off the front. Returns the client's index and generation, too.
+/// Takes a reply or an invalidation off the front. Returns the client's index and generation, too.
 pub fn read_reply<'a>(rest: &mut &'a [u8]) -> (u32, u32, Answer<'a>) {
     let (index, generation) = (u32::from_le_bytes(take(rest)), u32::from_le_bytes(take(rest)));
     let number = u32::from_le_bytes(take(rest));
@@ -302,7 +302,7 @@ pub fn read_reply<'a>(rest: &mut &'a [u8]) -> (u32, u32, Answer<'a>) {
     if generation & IS_INVALIDATION == 0 {
         return (index, generation, Answer::Reply(number, bytes));
     }
-    let news = match number {
+    let kind = match number {
         0 => InvalidationKind::Read,
         1 => InvalidationKind::Own,
         _ => InvalidationKind::Broadcast,
@@ -311,7 +311,7 @@ pub fn read_reply<'a>(rest: &mut &'a [u8]) -> (u32, u32, Answer<'a>) {
     while !bytes.is_empty() {
         keys.push(Bytes::copy_from_slice(take_bytes(&mut bytes)));
     }
-    (index, generation & !IS_INVALIDATION, Answer::News(news, keys))
+    (index, generation & !IS_INVALIDATION, Answer::News(kind, keys))
 }
 
 #[cfg(test)]
@@ -375,6 +375,6 @@ mod tests {
         let mut rest = &out[..];
         assert_eq!(next_reply(SessionId { index: 8, ..session }, &mut rest), None);
         assert_eq!(next_reply(session, &mut rest), Some((5, &b"+x\n"[..])));
-        assert_eq!(next_reply(session, &mut rest), None, "news");
+        assert_eq!(next_reply(session, &mut rest), None, "an invalidation is no reply");
     }
 }

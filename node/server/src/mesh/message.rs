@@ -117,7 +117,7 @@ pub enum Message {
     ConfirmWait(SessionId),
     /// The wait with this number of a client of the sender has ended, so its copy is not needed any more.
     EndWait(SessionId, u64),
-    /// What made the sender hold back a unit of the receiver may be over.
+    /// What made the sender postpone a cross-core transaction of the receiver may be over.
     RetryUnits,
     /// HOTKEYS START for the whole process. The sender has already reserved the receiver for it.
     StartHotkeys(Box<TrackingOptions>),

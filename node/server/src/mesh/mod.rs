@@ -8,6 +8,10 @@
 //! flag. Whichever comes second sees what the other did, so no wake-up is lost.
 //!
 //! An iteration visits only the siblings that have sent something or get something, so it costs the same with any number.
+//!
+//! - `message`: what cores send one another. It names the payload types of higher subjects.
+//! - `frame`: the format of forwarded commands and of their replies.
+//! - `sized_message`: keeps the memory count of each core right.
 
 pub mod frame;
 pub mod message;
@@ -56,7 +60,7 @@ const NEW_BUFFER: usize = 4096;
 /// What the siblings need to wake up a core. It shares its cache lines with nothing else.
 #[derive(Default)]
 #[repr(align(128))]
-pub struct CoreWaker {
+struct CoreWaker {
     /// The siblings that have sent something since the core last looked.
     mail: AtomicU64,
     waiting: AtomicBool,
@@ -65,12 +69,12 @@ pub struct CoreWaker {
 
 impl CoreWaker {
     /// A waker without a ring; see [`CoreWaker::attach`].
-    pub fn new() -> CoreWaker {
+    fn new() -> CoreWaker {
         CoreWaker { ring_fd: AtomicI32::new(-1), ..CoreWaker::default() }
     }
 
     /// Sets the file descriptor of the core's ring.
-    pub fn attach(&self, ring_fd: i32) {
+    fn attach(&self, ring_fd: i32) {
         self.ring_fd.store(ring_fd, Ordering::Release);
     }
 }
@@ -299,8 +303,8 @@ impl Mesh {
         self.passed_over.pop_front().or_else(|| self.receive())
     }
 
-    /// Sends commands and messages now, so that they come before the jobs of a unit. Their receivers are woken by the next
-    /// [`Mesh::send_collected`].
+    /// Sends commands and messages now, so that they come before the jobs of a cross-core transaction. Their receivers
+    /// are woken by the next [`Mesh::send_collected`].
     pub fn send_early(&mut self) {
         for core in cores_in(self.addressed, self.cores()) {
             let Some(peer) = &mut self.peers[core] else { continue };

@@ -50,7 +50,7 @@ impl SizedMessage {
     }
 
     /// Request frames.
-    pub fn requests(frames: Vec<u8>) -> SizedMessage {
+    pub(super) fn requests(frames: Vec<u8>) -> SizedMessage {
         let bytes = allocator::bytes_of(&frames);
         SizedMessage { message: Message::Requests(frames), bytes }
     }
@@ -69,7 +69,8 @@ impl SizedMessage {
         SizedMessage { message: Message::Replies(frames), bytes }
     }
 
-    pub fn bytes(&self) -> isize {
+    /// The memory that it holds, in bytes.
+    pub(super) fn bytes(&self) -> isize {
         self.bytes
     }
 
@@ -80,7 +81,8 @@ impl SizedMessage {
     }
 }
 
-/// A value that a job has made for the leader of a unit, with its size. It must share no memory with its core.
+/// A value that a job has made for the coordinator of a cross-core transaction, with its size. It must share no memory
+/// with its core.
 pub struct Parcel<T>(T, isize);
 
 impl<T> Parcel<T> {
