@@ -184,40 +184,6 @@ fn integer(value: ParsedReply<'_>) -> i64 {
     value.integer().unwrap_or(0)
 }
 
-/// The elements of an array, as RESP; `None` if `resp` is not an array.
-#[deprecated = "client: use resp::ParsedReply"]
-pub fn array(resp: &[u8]) -> Option<impl Iterator<Item = &[u8]>> {
-    let (count, end) = line_number(resp);
-    let mut rest = &resp[end..];
-    let next = move || {
-        let (element, behind) = rest.split_at_checked(value_len(rest)?)?;
-        rest = behind;
-        Some(element)
-    };
-    (resp.starts_with(b"*") && count >= 0).then(|| std::iter::from_fn(next))
-}
-
-/// The length in bytes of the first value in `resp`.
-fn value_len(resp: &[u8]) -> Option<usize> {
-    let (number, end) = line_number(resp);
-    let parts = match resp.first()? {
-        b'$' | b'=' | b'!' if number >= 0 => return Some(end + number as usize + 2),
-        b'*' | b'~' | b'>' => number,
-        b'%' => 2 * number,
-        // An attribute precedes the value that it belongs to.
-        b'|' => 2 * number + 1,
-        _ => 0,
-    };
-    (0..parts).try_fold(end, |len, _| Some(len + value_len(resp.get(len..)?)?))
-}
-
-/// The integer on the first line (`:N`, `*N`, `$N`), and the offset of the next line.
-#[deprecated = "client: use resp::ParsedReply or resp::parse_header"]
-pub fn line_number(resp: &[u8]) -> (i64, usize) {
-    let end = resp.iter().position(|b| *b == b'\r').unwrap_or(resp.len());
-    (resp::parse_integer(resp.get(1..end).unwrap_or_default()).unwrap_or(0), (end + 2).min(resp.len()))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

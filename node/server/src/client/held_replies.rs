@@ -153,9 +153,6 @@ impl HeldReplies {
     }
 }
 
-#[deprecated = "client: delete Core::send_messages, which nothing calls"]
-pub struct ReplyGate;
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -241,11 +238,11 @@ mod tests {
         held.require(Source::Aof, 1);
         own.replies(1).unwrap().extend(b"frames");
         held.hold_for_siblings(&mut own);
-        own.send_collected(drop);
+        own.flush(drop);
         assert!(sibling.next().is_none() && !own.has_outgoing());
         held.pass(Source::Aof, 1);
         held.release(&mut own, |_, _| unreachable!("no client waits"));
-        own.send_collected(drop);
+        own.flush(drop);
         assert!(matches!(sibling.next(), Some((0, Message::Replies(frames))) if frames == b"frames"));
     }
 }

@@ -57,7 +57,7 @@ pub(super) fn check_output(host: &mut (impl HasLimiter + ReplicaOutput), index: 
 
 /// Closes a client that exceeds its output buffer limit, because it does not read fast enough.
 pub(super) fn close_slow_reader(client: &mut Client) {
-    warning!("Client {} closed for overcoming of output buffer limits.", client.peer);
+    warning!("Client {} closed for overcoming of output buffer limits.", client.endpoint.peer);
     client.shut();
 }
 
@@ -149,14 +149,14 @@ impl Limiter<'_> {
         };
         let mut by_size: Vec<(usize, u32)> = Vec::new();
         let open = self.clients.table.iter().filter(|client| client.is_served() && client.is_evictable());
-        open.for_each(|client| by_size.push((client.counted_bytes, client.index)));
+        open.for_each(|client| by_size.push((client.counted_bytes, client.index())));
         by_size.sort_unstable_by_key(|(bytes, _)| Reverse(*bytes));
         for (bytes, index) in by_size {
             if self.clients.client_bytes <= limit {
                 break;
             }
             let Some(client) = self.clients.table.get(index) else { continue };
-            notice!("Evicting client: id={} addr={} tot-mem={bytes}", client.id, client.peer);
+            notice!("Evicting client: id={} addr={} tot-mem={bytes}", client.id, client.endpoint.peer);
             client.counted_bytes = 0;
             client.shut();
             self.clients.client_bytes -= bytes as u64;

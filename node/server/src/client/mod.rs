@@ -1,18 +1,34 @@
-//! A core's client connections: state, permissions, input and output.
+//! The connections of a core: their state, their permissions, and the way of their bytes from and to the ring.
 //!
-//! - `client`, `clients`: one connection, and the table of all.
+//! One connection is a [`Client`]:
+//!
+//! - `connection`: the client itself, its role and how it closes.
+//! - `endpoint`, `options`, `activity`, `wait`, `transaction`: the parts of its state.
 //! - `input`: received bytes of incomplete or waiting requests.
-//! - `output`, `replies`, `pushes`: replies on their way to the socket, replies that wait for other cores, and messages
-//!   that answer no request.
-//! - `access`, `subscriber_rules`, `pause`, `held`: which commands a client may run, and when.
-//! - `exec_context`: on whose behalf a data command runs.
-//! - `slot_import`: a connection on which another node sends slots.
+//! - `reply_queue`, `replies`, `gather`, `pending_report`: replies that other cores have yet to send.
+//! - `output`: replies on their way to the socket.
+//!
+//! All of them are in [`Clients`]:
+//!
+//! - `table`, `buffers`, `scheduling`: the connections by index, spare buffers, and when requests run.
+//! - `sockets`: their part of the event loop.
+//! - `held_replies`: replies that wait for the disk.
+//! - `push`: messages that answer no request.
+//! - `permissions`, `subscriber_rules`: which commands a client may run.
+//! - `pause`, `postponed`: pauses, and the work that waits for their end.
+//! - `limits`: closing clients that are idle, slow or large.
+//! - `call`, `exec_context`, `log_clients`: on whose behalf a command runs.
+//! - `handlers`, `info`: CLIENT, ACL and the other commands about connections, and the fields of INFO.
+//!
+//! The subject calls upwards through three traits: [`details::ClientDetails`] for what higher subjects keep for a client,
+//! [`limits::ReplicaOutput`] for the replication stream, and [`sockets::ServeClients`] to have requests run.
 
-pub mod access;
-pub mod buffers;
+mod activity;
+mod buffers;
 pub mod call;
 pub mod connection;
 pub mod details;
+mod endpoint;
 pub mod exec_context;
 pub mod gather;
 pub mod handlers;
@@ -21,26 +37,32 @@ pub mod info;
 pub mod input;
 pub mod limits;
 pub mod log_clients;
-pub mod output;
+mod options;
+mod output;
 pub mod pause;
 pub mod pending_report;
 pub mod permissions;
 pub mod postponed;
 pub mod push;
-pub mod replies;
+mod replies;
 pub mod reply_queue;
-pub mod scheduling;
-pub mod shims;
-pub mod slot_import;
+mod scheduling;
 pub mod sockets;
 pub mod subscriber_rules;
-pub mod table;
+mod table;
 #[cfg(test)]
 mod tests;
 pub mod transaction;
+mod wait;
 
-use crate::client::access::Access;
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+
+use acl::User;
+
 use crate::client::connection::{Client, Role};
+use crate::client::endpoint::Endpoint;
+use crate::client::permissions::Login;
 use crate::client::push::{DeferredPushes, ResumedPushes};
 use crate::client::reply_queue::SpareQueues;
 use crate::client::table::ClientTable;
@@ -48,38 +70,28 @@ use crate::process::listen::addresses;
 use crate::process::listeners::ListenerKind;
 use crate::process::session::SessionId;
 use crate::tls::session::TlsSession;
-use acl::User;
-use std::os::fd::OwnedFd;
-use std::sync::Arc;
 
 /// The connections of a core, and what they share.
 pub struct Clients {
     /// All connections.
-    #[deprecated = "client: use clients.get(index), get_mut(index), of(session), of_mut(session), take(session), take_at(index), put(client), remove(client), iter(), count(), is_current(session), close(index), add_master(..), resume_postponed()"]
-    pub table: ClientTable,
+    table: ClientTable,
     /// Empty reply buffers for reuse.
-    #[deprecated = "client: use take_buffer(), give_buffer(buffer)"]
-    pub spare_buffers: Vec<Vec<u8>>,
+    spare_buffers: Vec<Vec<u8>>,
     /// Empty reply queues for reuse.
-    #[deprecated = "client: use clients.reserve_reply(client, entry), reserve_reply_of(session, entry), release_ready(client), release_replies(client)"]
-    pub spare_queues: SpareQueues,
-    /// ClientTable, by index, for which the event loop must start to receive: the core made the connection itself,
+    spare_queues: SpareQueues,
+    /// Clients, by index, for which the event loop must start to receive: the core made the connection itself,
     /// receiving was paused, or others came first because this client had used up the receive buffers.
-    #[deprecated = "client: use start_receiving(index), resume_receiving(client), resume_receiving_at(index), has_work()"]
-    pub recv_rearm: Vec<u32>,
-    /// ClientTable, by index, that have replies to send or are closing.
-    #[deprecated = "client: use queue_flush(index), visit_queued(at), has_work()"]
-    pub flush_queue: Vec<u32>,
-    /// ClientTable, by index, whose further requests run in the next event loop iteration.
-    #[deprecated = "client: private"]
-    pub yielded: Vec<u32>,
+    recv_rearm: Vec<u32>,
+    /// Clients, by index, that have replies to send or are closing.
+    flush_queue: Vec<u32>,
+    /// Clients, by index, whose further requests run in the next event loop iteration.
+    yielded: Vec<u32>,
     /// Push messages for the client whose command is running.
     deferred_pushes: DeferredPushes,
     /// Push messages for a blocked client whose command runs again.
     resumed_pushes: ResumedPushes,
     /// Memory of all connections in bytes; counted only if `maxmemory-clients` limits it.
-    #[deprecated = "client: clients.remove(client) subtracts it, and keeps the reply buffer too"]
-    pub client_bytes: u64,
+    client_bytes: u64,
 }
 
 part!(pub trait HasClients { fn clients / clients_mut -> Clients });
@@ -114,7 +126,7 @@ impl Clients {
     /// See [`Clients::get`].
     #[inline]
     pub fn get_mut(&mut self, index: u32) -> Option<&mut Client> {
-        self.table.get(index).map(|client| &mut **client)
+        self.table.get(index)
     }
 
     /// The client of a session, unless it is gone, taken out or on another core.
@@ -173,11 +185,13 @@ impl Clients {
         now_ms: u64,
     ) -> SessionId {
         let (peer, local, _) = addresses(&socket, ListenerKind::Node);
-        let mut client = Client::new(socket, ListenerKind::Node, peer.into(), local.into(), user, now_ms);
+        let mut client = Client::new(
+            Endpoint::new(socket, ListenerKind::Node, &peer, &local),
+            Login::trusted(user),
+            now_ms,
+        );
         client.role = Role::Master;
-        client.secure = tls;
-        client.authenticated = true;
-        client.access = Access::Everything;
+        client.endpoint.secure = tls;
         let index = self.table.insert(Box::new(client));
         self.session_at(index)
     }
@@ -191,11 +205,8 @@ impl Clients {
         listener: ListenerKind,
     ) -> u32 {
         let nowhere = std::fs::File::open("/dev/null").expect("/dev/null exists").into();
-        let user = access.users().default_user().clone();
-        let mut client =
-            Client::new(nowhere, listener, "127.0.0.1:1".into(), "127.0.0.1:2".into(), user, env.now_ms());
-        access.set_default_user(&mut client);
-        self.table.insert(Box::new(client))
+        let endpoint = Endpoint::new(nowhere, listener, "127.0.0.1:1", "127.0.0.1:2");
+        self.table.insert(Box::new(Client::new(endpoint, access.default_login(), env.now_ms())))
     }
 
     /// Closes the client at `index` at once.
@@ -213,9 +224,4 @@ impl Clients {
         self.give_buffer(std::mem::take(&mut client.reply).into_buffer());
         self.table.remove(client);
     }
-}
-
-#[deprecated = "client: use client::limits"]
-pub mod memory_limit {
-    pub use super::limits::*;
 }

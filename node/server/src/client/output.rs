@@ -92,7 +92,7 @@ impl Client {
         // The replication stream acknowledges nothing, so it need not wait for what other clients have done.
         let needed = if self.is_replica() { Marks::default() } else { held.required() };
         let (needed, recipient) =
-            (needed.raised(Source::NodesConf, self.awaited_save), Recipient::Client(self.index()));
+            (needed.raised(Source::NodesConf, self.awaited_save()), Recipient::Client(self.index()));
         if held.must_hold(recipient, needed) && !self.ready().is_empty() && !self.is_closed() {
             let replies = self.ready_mut().take_front(usize::MAX);
             self.held.get_or_insert_default().waiting += replies.len();
@@ -121,7 +121,7 @@ impl Client {
     pub(super) fn has_to_send(&self) -> bool {
         !self.ready().is_empty()
             || self.has_released_replies()
-            || self.secure.as_ref().is_some_and(|secure| secure.wants_send())
+            || self.endpoint.secure.as_ref().is_some_and(|secure| secure.wants_send())
     }
 
     /// Hands the first replies to the ring, unless an earlier send is in progress. The caller must have called
@@ -131,7 +131,7 @@ impl Client {
             return;
         }
         let plain = self.take_first_replies();
-        let reply = match &mut self.secure {
+        let reply = match &mut self.endpoint.secure {
             Some(secure) => Reply::from_encoded(secure.encrypt(&plain), plain.proto),
             None => plain,
         };
@@ -208,7 +208,7 @@ impl Client {
         }
         let sent = result.max(0) as usize;
         sending.done += sent;
-        self.bytes_out += sent as u64;
+        self.activity.bytes_out += sent as u64;
         if sending.len() > 0 && self.closing != Closing::Now {
             self.submit_send(ring, false);
             return None;

@@ -13,7 +13,6 @@ use config::Allowed;
 use store::DbIndex;
 
 use crate::client::Clients;
-use crate::client::access::Access;
 use crate::client::connection::Client;
 use crate::client::details::ClientDetails;
 use crate::client::exec_context::ExecContext;
@@ -32,17 +31,55 @@ const DEBUG_NOT_ALLOWED: Error = Error::new(
      server.",
 );
 
+/// What must be checked before a client's command runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Access {
+    /// Nothing: the user may run everything.
+    Everything,
+    /// The rules of its user.
+    Restricted,
+    /// Whether the command is allowed without a login, because the client has not logged in.
+    NotLoggedIn,
+}
+
+/// The user of a client.
+pub(super) struct Login {
+    user: Arc<User>,
+    /// It has logged in, or no login was required when it connected.
+    authenticated: bool,
+    access: Access,
+}
+
+impl Login {
+    /// The login of a client whose commands are not checked: the master, or one without a connection.
+    pub(super) fn trusted(user: Arc<User>) -> Login {
+        Login { user, authenticated: true, access: Access::Everything }
+    }
+
+    /// Has the commands of a trusted client run as `user`, whose rules apply if it `is_restricted`.
+    pub(super) fn act_as(&mut self, user: Arc<User>, is_restricted: bool) {
+        self.user = user;
+        self.access = if is_restricted { Access::Restricted } else { Access::Everything };
+    }
+
+    fn new(user: Arc<User>, authenticated: bool, users: &Users) -> Login {
+        let access = match () {
+            () if !authenticated && users.requires_auth() => Access::NotLoggedIn,
+            () if user.allows_everything() => Access::Everything,
+            () => Access::Restricted,
+        };
+        Login { user, authenticated, access }
+    }
+}
+
 /// The users as this core knows them, and what they were denied.
 pub struct AccessControl {
     /// The users of the process, as far as this core has seen changes.
-    #[deprecated = "client: use access.users()"]
-    pub users: Arc<Users>,
+    pub(super) users: Arc<Users>,
     /// The version of `users`; see [`SharedUsers`].
-    #[deprecated = "client: private"]
-    pub users_version: u64,
+    pub(super) users_version: u64,
     /// ACL LOG.
-    #[deprecated = "client: use access.log_mut()"]
-    pub log: acl::Log,
+    pub(super) log: acl::Log,
 }
 
 part!(pub trait HasAccess { fn access / access_mut -> AccessControl });
@@ -60,16 +97,14 @@ impl AccessControl {
         &self.users
     }
 
+    /// The login of a new client: the default user.
+    pub(super) fn default_login(&self) -> Login {
+        Login::new(self.users.default_user().clone(), !self.users.requires_auth(), &self.users)
+    }
+
     /// ACL LOG.
     pub fn log_mut(&mut self) -> &mut acl::Log {
         &mut self.log
-    }
-
-    /// Logs a new client in as the default user.
-    pub fn set_default_user(&self, client: &mut Client) {
-        client.user = self.users.default_user().clone();
-        client.authenticated = !self.users.requires_auth();
-        client.access = access(client, &self.users);
     }
 
     /// Whether the rules of `user` permit a command. A denial is neither counted nor logged.
@@ -116,7 +151,7 @@ impl<'a> Authorizer<'a> {
     /// The user of a session, with its present rules.
     fn user_of(&self, session: SessionId, user: Option<UserId>) -> Option<Arc<User>> {
         match self.clients.of(session) {
-            Some(client) => Some(client.user.clone()),
+            Some(client) => Some(client.login.user.clone()),
             None => self.access.users.by_id(user?).cloned(),
         }
     }
@@ -152,6 +187,24 @@ impl<'a> Authorizer<'a> {
 }
 
 impl Client {
+    /// The user that it is logged in as.
+    #[inline]
+    pub fn user(&self) -> &Arc<User> {
+        &self.login.user
+    }
+
+    /// Whether its commands need no permission check.
+    #[inline]
+    pub fn may_run_everything(&self) -> bool {
+        self.login.access == Access::Everything
+    }
+
+    /// Whether it has logged in, or needs no login.
+    #[inline]
+    pub fn is_logged_in(&self) -> bool {
+        self.login.access != Access::NotLoggedIn
+    }
+
     /// Whether `directive`, which can restrict a feature to local clients, allows it to this client.
     pub fn is_allowed(&self, directive: Allowed) -> bool {
         match directive {
@@ -181,9 +234,7 @@ pub fn log_in(
         host.authorizer().log_denial(event);
         return false;
     };
-    client.user = known;
-    client.authenticated = true;
-    client.access = access(client, &host.authorizer().access.users);
+    client.login = Login::new(known, true, &host.authorizer().access.users);
     true
 }
 
@@ -199,17 +250,17 @@ pub fn check_permissions(
     if row.has(table::PROTECTED) && !client.is_allowed(host.env().config().security.enable_debug_command) {
         return Err(DEBUG_NOT_ALLOWED);
     }
-    if client.access == Access::NotLoggedIn && !row.has(table::NO_AUTH) {
+    if client.login.access == Access::NotLoggedIn && !row.has(table::NO_AUTH) {
         return Err(NO_AUTH);
     }
     let is_own = matches!(row.run, Run::Server(ServerCommand::Watch | ServerCommand::Multi));
     if client.in_multi() && row.has(table::NO_MULTI) && !is_own {
         return Err(NOT_IN_MULTI);
     }
-    if client.access != Access::Everything
+    if client.login.access != Access::Everything
         && let Err(denial) = permit(host, client, command, args, context(client))
     {
-        return Err(Error::text(format!("NOPERM {}", denial.message(&client.user, &command))));
+        return Err(Error::text(format!("NOPERM {}", denial.message(&client.login.user, &command))));
     }
     Ok(())
 }
@@ -222,9 +273,11 @@ pub fn permit(
     args: &Args<'_>,
     context: Context,
 ) -> Result<(), Denial> {
-    let Err(denial) = client.user.check_in(client.db.into(), &command, args) else { return Ok(()) };
+    let Err(denial) = client.login.user.check_in(client.options.db.into(), &command, args) else {
+        return Ok(());
+    };
     let line = host.describe_client(client);
-    host.authorizer().note_denial(denial, &client.user, command, args, context, line);
+    host.authorizer().note_denial(denial, &client.login.user, command, args, context, line);
     Err(denial)
 }
 
@@ -250,7 +303,7 @@ pub fn permit_in_exec(
     command: CommandRef,
     args: &Args<'_>,
 ) -> CommandResult {
-    if client.access == Access::Everything {
+    if client.login.access == Access::Everything {
         return Ok(());
     }
     permit(host, client, command, args, Context::Multi).map_err(|denial| {
@@ -329,30 +382,16 @@ pub fn adopt_users(host: &mut impl Authorize, running: Option<&mut Client>) {
 
 /// Updates a client's user. Returns whether the client may stay connected.
 fn refresh_user(host: &impl ClientDetails, client: &mut Client, users: &Users) -> bool {
-    let known = users.get(client.user.name()).filter(|user| user.id() == client.user.id());
-    let stays = known.is_some_and(|user| {
-        Arc::ptr_eq(user, &client.user)
-            || user.allows_channels_of(&client.user)
-            || host.allows_subscriptions(client, user)
-    });
-    match known {
-        Some(user) => client.user = user.clone(),
-        None => {
-            client.user = users.default_user().clone();
-            client.authenticated = false;
-        }
-    }
-    client.access = access(client, users);
+    let before = client.user();
+    let Some(user) = users.get(before.name()).filter(|user| user.id() == before.id()) else {
+        client.login = Login::new(users.default_user().clone(), false, users);
+        return false;
+    };
+    let stays = Arc::ptr_eq(user, before)
+        || user.allows_channels_of(before)
+        || host.allows_subscriptions(client, user);
+    client.login = Login::new(user.clone(), client.login.authenticated, users);
     stays
-}
-
-/// What must be checked before the client's commands run.
-fn access(client: &Client, users: &Users) -> Access {
-    match () {
-        () if !client.authenticated && users.requires_auth() => Access::NotLoggedIn,
-        () if client.user.allows_everything() => Access::Everything,
-        () => Access::Restricted,
-    }
 }
 
 fn context(client: &Client) -> Context {

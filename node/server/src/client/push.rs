@@ -62,7 +62,7 @@ impl Pusher<'_> {
             return self.clients.deferred_pushes.write(limits, write);
         }
         let Some(client) = self.clients.table.get(session.index) else { return };
-        if client.generation != session.generation || !client.is_served() {
+        if client.session.generation != session.generation || !client.is_served() {
             return;
         }
         if client.ready().capacity() == 0 {
@@ -88,7 +88,7 @@ impl Pusher<'_> {
         }
         self.clients.give_buffer(pushes.into_buffer());
         self.clients.deferred_pushes.begin(client);
-        client.subscriber = has_subscriptions;
+        client.options.subscriber = has_subscriptions;
     }
 
     /// Writes the messages that arrived for that client meanwhile, after its reply if it got one.
@@ -156,7 +156,7 @@ impl DeferredPushes {
 impl ResumedPushes {
     /// The command of `client` is about to run again.
     fn begin(&mut self, client: &Client) {
-        self.client = Some(client.index);
+        self.client = Some(client.index());
         self.pushes.begin(client);
     }
 

@@ -38,9 +38,7 @@ impl Clients {
         self.release_ready(client);
         client.ready_mut().split_long_output();
         if client.reply_queue.is_none() {
-            client.commands += u64::from(std::mem::take(&mut client.awaits_sibling));
-            client.unblocked_with_error = None;
-            client.paused = false;
+            client.end_wait_for_siblings();
         }
     }
 }
@@ -90,8 +88,7 @@ impl Client {
 
     /// Reserves an entry for the reply of a command that other cores run. Returns its sequence number, which the reply
     /// brings back.
-    #[deprecated = "client: use clients.reserve_reply(client, entry), or clients.reserve_reply_of(session, entry) for one in the table"]
-    pub fn reserve_reply(&mut self, entry: ReplyEntry, spare: &mut SpareQueues) -> u32 {
+    fn reserve_reply(&mut self, entry: ReplyEntry, spare: &mut SpareQueues) -> u32 {
         let is_muted = self.is_muted();
         let queue = self.reply_queue.get_or_insert_with(|| {
             let mut queue = spare.take();
@@ -119,8 +116,7 @@ impl Client {
 
     /// Releases the replies that no longer wait for earlier ones.
     #[inline]
-    #[deprecated = "client: use clients.release_ready(client)"]
-    pub fn release_ready(&mut self, spare: &mut SpareQueues) {
+    fn release_ready(&mut self, spare: &mut SpareQueues) {
         let Some(queue) = self.reply_queue.as_mut().filter(|queue| queue.has_ready_entries()) else {
             return;
         };

@@ -67,7 +67,7 @@ impl ReplyEntry {
 /// The replies of a client that are not complete, or wait for earlier ones.
 pub struct ReplyQueue {
     /// Replies that may be sent.
-    pub ready: Reply,
+    pub(super) ready: Reply,
     /// The sequence number of the oldest entry.
     first_seq: u32,
     /// The entries, oldest first.
@@ -340,7 +340,7 @@ impl SpareQueues {
     }
 
     /// Keeps a queue for reuse, unless it is too large or there are enough.
-    pub fn give(&mut self, pending: Box<ReplyQueue>) {
+    pub fn give(&mut self, queue: Box<ReplyQueue>) {
         if self.0.len() < SpareQueues::KEEP && queue.memory() <= SpareQueues::KEEP_BYTES {
             self.0.push(queue);
         }

@@ -11,6 +11,7 @@
 
 use crate::client::Clients;
 use crate::client::connection::{Client, Closing, Role};
+use crate::client::wait::Wait;
 use resp::Reply;
 
 use crate::process::session::SessionId;
@@ -33,7 +34,7 @@ impl Clients {
     pub fn yield_client(&mut self, client: &mut Client) {
         if !client.yielded {
             client.yielded = true;
-            self.yielded.push(client.index);
+            self.yielded.push(client.index());
         }
     }
 
@@ -95,8 +96,8 @@ impl Clients {
     pub fn resume_postponed(&mut self) {
         let mut postponed = Vec::new();
         for client in self.table.iter_mut().filter(|client| client.is_postponed()) {
-            client.paused = false;
-            postponed.push(client.index);
+            client.wait = Wait::Nothing;
+            postponed.push(client.index());
         }
         postponed.into_iter().for_each(|index| self.queue_flush(index));
     }
@@ -109,7 +110,7 @@ impl Clients {
     /// Receives from a client again, if that was paused.
     pub fn resume_receiving(&mut self, client: &mut Client) {
         if client.end_receive_pause() {
-            self.start_receiving(client.index);
+            self.start_receiving(client.index());
         }
     }
 
@@ -125,13 +126,13 @@ impl Client {
     /// The peer has closed its side of the connection.
     pub fn peer_closed(&mut self) {
         match self.role {
-            Role::Client if self.import.is_none() => self.close(Closing::AfterRequests),
+            Role::Client if !self.is_importing() => self.close(Closing::AfterRequests),
             _ => self.shut(),
         }
     }
 
     /// Returns whether a new receive must be started.
     fn end_receive_pause(&mut self) -> bool {
-        std::mem::take(&mut self.recv_paused) && !self.receiving
+        std::mem::take(&mut self.endpoint.recv_paused) && !self.endpoint.receiving
     }
 }

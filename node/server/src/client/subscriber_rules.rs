@@ -10,11 +10,11 @@ const STREAM_AND_KEYS: Error = Error::new("ERR Replica can't interact with the k
 
 /// The error if `client` must not run `command` because it receives messages.
 pub fn subscriber_forbids(client: &Client, command: CommandRef) -> Option<Error> {
-    if client.subscriber && client.proto() == Proto::Resp2 && !allowed_while_subscribed(command) {
+    if client.options.subscriber && client.proto() == Proto::Resp2 && !allowed_while_subscribed(command) {
         return Some(not_for_subscribers(command));
     }
     let touches_keys = command.flags & (table::WRITE | table::READONLY | table::MAY_REPLICATE) != 0;
-    ((client.monitor || client.role == Role::Replica) && touches_keys).then_some(STREAM_AND_KEYS)
+    ((client.options.monitor || client.role == Role::Replica) && touches_keys).then_some(STREAM_AND_KEYS)
 }
 
 /// Whether a RESP2 client with subscriptions may run `command`. Others are forbidden, because in RESP2 the client cannot

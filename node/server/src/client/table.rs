@@ -68,9 +68,7 @@ impl ClientTable {
         let slot = &mut self.slots[index as usize];
         client.id = self.next_id;
         self.next_id += self.id_step;
-        client.core = self.core;
-        client.index = index;
-        client.generation = slot.generation;
+        client.session = SessionId { core: self.core, index, generation: slot.generation };
         slot.client = Some(client);
         self.count += 1;
         descriptors::add_client();
@@ -78,8 +76,8 @@ impl ClientTable {
     }
 
     /// The client at `index`, unless it is taken out.
-    pub fn get(&mut self, index: u32) -> Option<&mut Box<Client>> {
-        self.slots.get_mut(index as usize)?.client.as_mut()
+    pub fn get(&mut self, index: u32) -> Option<&mut Client> {
+        self.slots.get_mut(index as usize)?.client.as_deref_mut()
     }
 
     /// The client at `index` if it has this generation, unless it is taken out.
@@ -110,15 +108,15 @@ impl ClientTable {
     /// Puts a client back that was taken out.
     #[inline]
     pub fn put(&mut self, client: Box<Client>) {
-        let index = client.index as usize;
+        let index = client.index() as usize;
         self.slots[index].client = Some(client);
     }
 
     /// Removes a client that was taken out, and frees its index.
     pub fn remove(&mut self, client: Box<Client>) {
-        let slot = &mut self.slots[client.index as usize];
+        let slot = &mut self.slots[client.index() as usize];
         slot.generation = (slot.generation + 1) & GENERATION_MASK;
-        self.free.push(client.index);
+        self.free.push(client.index());
         self.count -= 1;
         descriptors::remove_client();
     }

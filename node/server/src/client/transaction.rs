@@ -24,29 +24,21 @@ pub struct Queued {
 #[derive(Default)]
 pub struct Transaction {
     /// MULTI was sent: commands are queued.
-    #[deprecated = "client: use is_queueing(); client.begin_multi()"]
-    pub queueing: bool,
+    queueing: bool,
     /// The queued commands.
-    #[deprecated = "client: use queue(), into_queue(), push(queued, slot), has_writes()"]
-    pub queue: Vec<Queued>,
+    queue: Vec<Queued>,
     /// A command could not be queued: EXEC will fail.
-    #[deprecated = "client: use has_errors(); client.break_transaction()"]
-    pub has_errors: bool,
+    has_errors: bool,
     /// The slot of its keys; `None` until a command names a key.
-    #[deprecated = "client: use slot(), push(queued, slot)"]
-    pub slot: Option<Slot>,
+    slot: Option<Slot>,
     /// A later key is in another slot: EXEC will fail, except on the ingress.
-    #[deprecated = "client: use is_cross_slot(), push(queued, slot)"]
-    pub cross_slot: bool,
+    cross_slot: bool,
     /// The client watches keys of this core.
-    #[deprecated = "client: use watches_here(), watch_here(), unwatch_here()"]
-    pub watches: bool,
+    watches: bool,
     /// For ingress clients: the other cores whose keys it watches.
-    #[deprecated = "client: use watched_siblings(), watch_at(core), unwatch_siblings()"]
-    pub watched_siblings: Vec<u16>,
+    watched_siblings: Vec<u16>,
     /// One of these keys has changed.
-    #[deprecated = "client: use has_changed_at_sibling(), set_changed_at_sibling(bool)"]
-    pub changed_at_sibling: bool,
+    changed_at_sibling: bool,
 }
 
 /// The reply to EXEC if the transaction must not run, because of `reason`.
@@ -197,5 +189,10 @@ impl Client {
     /// Removes its transaction, to run or to discard it.
     pub fn take_transaction(&mut self) -> Option<Box<Transaction>> {
         self.transaction.take()
+    }
+
+    /// Whether it is between MULTI and EXEC.
+    pub fn in_multi(&self) -> bool {
+        self.transaction.as_ref().is_some_and(|t| t.queueing)
     }
 }

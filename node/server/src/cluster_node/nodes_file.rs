@@ -108,7 +108,7 @@ impl NodesWriter<'_> {
         self.send_or_hold(HeldMessage::Packet(link, bytes));
     }
 
-    pub fn send_or_hold(&mut self, held: HeldMessage) {
+    fn send_or_hold(&mut self, held: HeldMessage) {
         if let Some(held) = self.node.nodes_file.pass_or_hold(held) {
             self.send_held(held);
         }

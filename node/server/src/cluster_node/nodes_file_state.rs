@@ -23,7 +23,7 @@ use crate::process::folders;
 use runtime::ring::{ClientRing, Op, Token};
 
 /// A message that may have to wait until `nodes.conf` is on disk.
-pub enum HeldMessage {
+pub(super) enum HeldMessage {
     /// Bytes for another node.
     Packet(LinkId, Bytes),
     /// A message for the sibling with this core number.
@@ -75,7 +75,7 @@ impl ClusterNode {
 
 impl NodesFile {
     /// Starts to sync `new`, which replaces the old file after its fsync.
-    pub fn begin_sync(&mut self, new: Replacement) {
+    pub(super) fn begin_sync(&mut self, new: Replacement) {
         self.next_step(FsyncStep::Content(new));
     }
 
@@ -85,7 +85,7 @@ impl NodesFile {
 
     /// The file or folder whose fsync must be submitted now. Each is returned once.
     #[inline]
-    pub fn next_fsync(&mut self) -> Option<RawFd> {
+    fn next_fsync(&mut self) -> Option<RawFd> {
         let step = self.step.as_ref().filter(|_| !self.fsync_submitted)?;
         let file = match step {
             FsyncStep::Content(new) => new.file().as_raw_fd(),
@@ -99,7 +99,7 @@ impl NodesFile {
     ///
     /// # Errors
     /// The fsync or the replacement of the old file failed.
-    pub fn end_fsync(&mut self, result: i32) -> io::Result<bool> {
+    pub(super) fn end_fsync(&mut self, result: i32) -> io::Result<bool> {
         let Some(step) = self.step.take() else { return Ok(false) };
         if result < 0 {
             return Err(io::Error::from_raw_os_error(-result));
@@ -135,30 +135,30 @@ impl NodesFile {
     }
 
     /// Abandons the save in progress. Returns whether a change still has to reach the disk.
-    pub fn abandon_save(&mut self) -> bool {
+    pub(super) fn abandon_save(&mut self) -> bool {
         self.step = None;
         self.barrier.has_unsynced()
     }
 
     /// Notes that a write failed. Returns whether it is the first failure since the last success.
-    pub fn write_failed(&mut self) -> bool {
+    pub(super) fn write_failed(&mut self) -> bool {
         self.barrier.failed();
         !std::mem::replace(&mut self.failing, true)
     }
 
     /// Whether the last write failed.
-    pub fn is_failing(&self) -> bool {
+    pub(super) fn is_failing(&self) -> bool {
         self.failing
     }
 
     /// Notes that a write succeeded. Returns whether the one before had failed.
-    pub fn write_succeeded(&mut self) -> bool {
+    pub(super) fn write_succeeded(&mut self) -> bool {
         std::mem::take(&mut self.failing)
     }
 
     /// Returns `held` if it may leave now. Otherwise holds it until the changes that it announces are on disk, or drops
     /// it if it is a packet and writing fails.
-    pub fn pass_or_hold(&mut self, held: HeldMessage) -> Option<HeldMessage> {
+    pub(super) fn pass_or_hold(&mut self, held: HeldMessage) -> Option<HeldMessage> {
         if self.failing && !self.has_saved(self.save_to_await()) && matches!(held, HeldMessage::Packet(..)) {
             return None; // Packets would pile up while writing fails, and other nodes tolerate their loss.
         }
@@ -166,20 +166,14 @@ impl NodesFile {
     }
 
     /// The number of the save that a message sent now must wait for.
-    pub fn save_to_await(&self) -> u64 {
+    pub(super) fn save_to_await(&self) -> u64 {
         self.barrier.asked()
     }
 
     /// Whether save `number` is on disk.
     #[inline]
-    pub fn has_saved(&self, number: u64) -> bool {
+    pub(super) fn has_saved(&self, number: u64) -> bool {
         self.barrier.has_saved(number)
-    }
-
-    /// Holds all client replies until the saves requested so far are on disk.
-    #[deprecated = "client: use node.hold_replies_until_saved()"]
-    pub fn hold_replies(&mut self) {
-        self.replies_after = self.barrier.asked();
     }
 }
 

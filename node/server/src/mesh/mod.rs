@@ -95,8 +95,7 @@ struct PeerQueue {
 /// One core's ends of all queues.
 pub struct Mesh {
     /// The node IDs of all cores, by core number.
-    #[deprecated = "client: use node_ids(), node_id(core), core_of(id), set_node_id(core, id), set_node_ids(ids)"]
-    pub node_ids: Vec<NodeId>,
+    node_ids: Vec<NodeId>,
     /// This core.
     own: CoreBits,
     /// Taken from `mail`: the siblings whose queues were not found empty since.
@@ -304,7 +303,7 @@ impl Mesh {
     }
 
     /// Sends commands and messages now, so that they come before the jobs of a cross-core transaction. Their receivers
-    /// are woken by the next [`Mesh::send_collected`].
+    /// are woken by the next [`Mesh::flush`].
     pub fn send_early(&mut self) {
         for core in cores_in(self.addressed, self.cores()) {
             let Some(peer) = &mut self.peers[core] else { continue };
@@ -357,7 +356,7 @@ impl Mesh {
     }
 
     /// Sends what was collected, and calls `wake` with the ring of each receiver that sleeps.
-    pub fn send_collected(&mut self, mut wake: impl FnMut(RawFd)) {
+    pub fn flush(&mut self, mut wake: impl FnMut(RawFd)) {
         for core in cores_in(std::mem::take(&mut self.addressed), self.cores()) {
             let Some(peer) = &mut self.peers[core] else { continue };
             if peer.flush(self.own, &mut self.spare, true)
@@ -409,7 +408,7 @@ mod tests {
         }
         let mut next = [0; 129];
         while senders.iter().any(Mesh::has_outgoing) {
-            senders.iter_mut().for_each(|sender| sender.send_collected(drop));
+            senders.iter_mut().for_each(|sender| sender.flush(drop));
             assert!(!receiver.announce_wait());
             while let Some((core, Message::MoveBarrierReturned(number))) = receiver.next() {
                 assert_eq!(std::mem::replace(&mut next[usize::from(core)], number + 1), number);

@@ -30,11 +30,6 @@ impl<F: Fn() -> Message> From<F> for SizedMessage {
 }
 
 impl SizedMessage {
-    #[deprecated = "client: pass the closure itself: mesh.send(core, || Message::X), send_in_order, send_to_all(|| ..), send_to_all_in_order(|| ..)"]
-    pub fn new(make: impl Fn() -> Message) -> SizedMessage {
-        make.into()
-    }
-
     /// Creates a message that may fail, and measures it.
     ///
     /// # Errors

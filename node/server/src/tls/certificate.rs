@@ -17,11 +17,11 @@ pub const VERSION_1: &str = "it is an X.509 version 1 certificate, and version 3
 #[derive(Clone)]
 pub struct Certificate {
     /// The whole certificate.
-    pub der: CertificateDer<'static>,
+    pub(super) der: CertificateDer<'static>,
     /// Whether it lacks the version field, which version 2 introduced.
-    pub is_version_1: bool,
+    pub(super) is_version_1: bool,
     /// The serial number in hex digits, as OpenSSL prints it.
-    pub serial: String,
+    pub(super) serial: String,
     file: PathBuf,
     issuer: Vec<u8>,
     subject: Vec<u8>,

@@ -17,9 +17,9 @@ use crate::tls::keys;
 #[derive(Clone)]
 pub struct Identity {
     /// The certificate, then the intermediate ones.
-    pub chain: Vec<Certificate>,
+    pub(super) chain: Vec<Certificate>,
     /// The same with the key, for rustls.
-    pub resolver: Arc<SingleCertAndKey>,
+    pub(super) resolver: Arc<SingleCertAndKey>,
 }
 
 impl Identity {
@@ -73,9 +73,9 @@ impl Identity {
 #[derive(Default)]
 pub struct Authorities {
     /// All that could be read.
-    pub certificates: Vec<Certificate>,
+    pub(super) certificates: Vec<Certificate>,
     /// What was passed over.
-    pub warnings: Vec<String>,
+    pub(super) warnings: Vec<String>,
     /// Why the file or the folder cannot be read. A server that checks no certificates runs without them.
     error: Option<String>,
 }

@@ -7,17 +7,17 @@
 //! Between nodes both ends present a certificate, whatever `tls-auth-clients` says, and each end checks only who signed
 //! it. The names in certificates are ignored, because nodes know each other by address, and addresses change.
 
-pub mod certificate;
+mod certificate;
 pub mod channel;
-pub mod files;
+mod files;
 pub mod info;
-pub mod keys;
-pub mod p521;
+mod keys;
+mod p521;
 pub mod reload;
 pub mod session;
-pub mod session_cache;
-pub mod suites;
-pub mod trust;
+mod session_cache;
+mod suites;
+mod trust;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -39,32 +39,25 @@ const TICKETS: usize = 2;
 #[derive(Default, Clone)]
 pub struct Settings {
     /// For connections from clients and replicas; set if a port uses TLS.
-    #[deprecated = "client: private"]
-    pub clients: Option<Arc<ServerConfig>>,
+    clients: Option<Arc<ServerConfig>>,
     /// For bus links that other nodes open; set if `tls-cluster` is on.
-    #[deprecated = "client: use for_links()"]
-    pub links: Option<Arc<ServerConfig>>,
+    links: Option<Arc<ServerConfig>>,
     /// For bus links that this node opens; set if `tls-cluster` is on.
-    #[deprecated = "client: use to_nodes()"]
-    pub to_nodes: Option<Arc<ClientConfig>>,
+    to_nodes: Option<Arc<ClientConfig>>,
     /// For the connection to a master; set if `tls-replication` is on.
-    #[deprecated = "client: use to_master()"]
-    pub to_master: Option<Arc<ClientConfig>>,
+    to_master: Option<Arc<ClientConfig>>,
     /// The certificate for connections that others open.
-    #[deprecated = "client: use server_certificate()"]
-    pub server_certificate: Option<Certificate>,
+    server_certificate: Option<Certificate>,
     /// The certificate for connections that this node opens.
-    #[deprecated = "client: use client_certificate()"]
-    pub client_certificate: Option<Certificate>,
+    client_certificate: Option<Certificate>,
     /// Of the authorities and the intermediate certificates, the one that expires first.
-    #[deprecated = "client: use ca_certificate()"]
-    pub ca_certificate: Option<Certificate>,
+    ca_certificate: Option<Certificate>,
     /// What is wrong with the files, although they can be used.
-    pub warnings: BTreeSet<String>,
+    warnings: BTreeSet<String>,
     /// [`files::fingerprint`] before the files were last read; absent without TLS.
-    pub fingerprint: Option<u64>,
+    fingerprint: Option<u64>,
     /// When the fingerprint was last compared, in milliseconds since the start.
-    pub compared_ms: u64,
+    compared_ms: u64,
 }
 
 part!(pub trait HasTls { fn tls / tls_mut -> Settings });
@@ -91,17 +84,17 @@ impl Settings {
     }
 
     /// The certificate for connections that others open.
-    pub fn server_certificate(&self) -> Option<&Certificate> {
+    fn server_certificate(&self) -> Option<&Certificate> {
         self.server_certificate.as_ref()
     }
 
     /// The certificate for connections that this node opens.
-    pub fn client_certificate(&self) -> Option<&Certificate> {
+    fn client_certificate(&self) -> Option<&Certificate> {
         self.client_certificate.as_ref()
     }
 
     /// Of the authorities and the intermediate certificates, the one that expires first.
-    pub fn ca_certificate(&self) -> Option<&Certificate> {
+    fn ca_certificate(&self) -> Option<&Certificate> {
         self.ca_certificate.as_ref()
     }
 }

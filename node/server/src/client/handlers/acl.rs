@@ -154,7 +154,8 @@ fn write_users(
 
 /// ACL WHOAMI
 pub fn whoami(call: &mut Call<'_>) -> CommandResult {
-    call.client.reply.bulk(call.client.user.name());
+    let user = call.client.user().clone();
+    call.client.reply.bulk(user.name());
     Ok(())
 }
 

@@ -5,10 +5,11 @@ use resp::{Reply, parse_integer};
 
 use crate::blocking::{self, BlockedClients, Unblock};
 use crate::client::call::Call;
-use crate::client::connection::{Client, ReplyMode};
+use crate::client::connection::Client;
 use crate::client::handlers::connection;
 use crate::client::handlers::describe::HasInspector;
 use crate::client::handlers::filter::Filter;
+use crate::client::options::ReplyMode;
 use crate::client::pause::{HasPause, PauseReason, PauseScope, Resume};
 use crate::client::{Clients, HasClients};
 use crate::mesh::HasMesh;
@@ -103,14 +104,14 @@ pub fn import_source(call: &mut Call<'_>) -> CommandResult {
 /// CLIENT SETNAME name
 pub fn setname(call: &mut Call<'_>) -> CommandResult {
     connection::check_name(call.args[2])?;
-    call.client.name = call.args.to_bytes(2);
+    call.client.options.name = call.args.to_bytes(2);
     call.client.reply.ok();
     Ok(())
 }
 
 /// CLIENT GETNAME
 pub fn getname(call: &mut Call<'_>) -> CommandResult {
-    let name = call.client.name.clone();
+    let name = call.client.options.name.clone();
     if name.is_empty() {
         call.client.reply.null()
     } else {
@@ -134,9 +135,9 @@ pub fn setinfo(call: &mut Call<'_>) -> CommandResult {
     }
     let value = call.args.to_bytes(3);
     if attribute == "lib-name" {
-        call.client.lib_name = value
+        call.client.options.lib_name = value
     } else {
-        call.client.lib_version = value
+        call.client.options.lib_version = value
     }
     call.client.reply.ok();
     Ok(())
@@ -144,7 +145,7 @@ pub fn setinfo(call: &mut Call<'_>) -> CommandResult {
 
 /// CLIENT CAPA capability [capability ...]. Only `redirect` is known; others are ignored.
 pub fn capa(call: &mut Call<'_>) -> CommandResult {
-    call.client.redirects |= (2..call.args.len()).any(|i| call.args.is(i, "redirect"));
+    call.client.options.redirects |= (2..call.args.len()).any(|i| call.args.is(i, "redirect"));
     call.client.reply.ok();
     Ok(())
 }
@@ -152,13 +153,13 @@ pub fn capa(call: &mut Call<'_>) -> CommandResult {
 /// CLIENT REPLY ON | OFF | SKIP
 pub fn reply(call: &mut Call<'_>) -> CommandResult {
     if call.args.is(2, "on") {
-        call.client.reply_mode = ReplyMode::On;
+        call.client.options.reply_mode = ReplyMode::On;
         call.client.reply.ok();
     } else if call.args.is(2, "off") {
-        call.client.reply_mode = ReplyMode::Off;
+        call.client.options.reply_mode = ReplyMode::Off;
     } else if call.args.is(2, "skip") {
-        if call.client.reply_mode == ReplyMode::On {
-            call.client.reply_mode = ReplyMode::SkipNext;
+        if call.client.options.reply_mode == ReplyMode::On {
+            call.client.options.reply_mode = ReplyMode::SkipNext;
         }
     } else {
         return Err(error::SYNTAX);
@@ -176,14 +177,14 @@ fn on_off(call: &Call<'_>) -> Result<bool, Error> {
 
 /// CLIENT NO-EVICT ON | OFF
 pub fn no_evict(call: &mut Call<'_>) -> CommandResult {
-    call.client.no_evict = on_off(call)?;
+    call.client.options.no_evict = on_off(call)?;
     call.client.reply.ok();
     Ok(())
 }
 
 /// CLIENT NO-TOUCH ON | OFF
 pub fn no_touch(call: &mut Call<'_>) -> CommandResult {
-    call.client.no_touch = on_off(call)?;
+    call.client.options.no_touch = on_off(call)?;
     call.client.reply.ok();
     Ok(())
 }

@@ -98,7 +98,7 @@ pub fn hello(host: &mut (impl Authorize + HasGreeter), call: &mut Call<'_>) -> C
         return Err(HELLO_NEEDS_AUTH);
     }
     if let Some(index) = options.name {
-        call.client.name = args.to_bytes(index);
+        call.client.options.name = args.to_bytes(index);
     }
     call.client.reply.proto = proto;
     let Greeter { env, cluster } = host.greeter();
@@ -138,7 +138,7 @@ pub fn check_name(name: &[u8]) -> Result<(), Error> {
 /// PING [message]. A RESP2 client with subscriptions gets an array, in the form of a pub/sub message.
 pub fn ping(call: &mut Call<'_>) -> CommandResult {
     match call.args.len() {
-        1 | 2 if call.client.subscriber && call.client.proto() == Proto::Resp2 => {
+        1 | 2 if call.client.options.subscriber && call.client.proto() == Proto::Resp2 => {
             call.client.reply.array(2);
             call.client.reply.bulk(b"pong");
             call.client.reply.bulk(call.args.get(1).copied().unwrap_or_default());
@@ -163,44 +163,39 @@ pub fn quit(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-#[deprecated = "client: RESET needs exec, so please move it there; its body is `reset` in client/shims.rs"]
-pub fn reset(core: &mut crate::core::Core, call: &mut Call<'_>) -> CommandResult {
-    crate::client::shims::reset(core, call)
-}
-
 /// SELECT index
 pub fn select(host: &mut (impl HasEnv + HasData), call: &mut Call<'_>) -> CommandResult {
     let (settings, number) = (host.data().settings(), call.args.integer(1)?);
     // A node that sends slots may fill every database that clients of this process can reach.
-    let fills_ingress = call.client.import.is_some()
+    let fills_ingress = call.client.is_importing()
         && host.env().process().has_ingress()
         && settings.databases > settings.cluster_databases;
     let origin = if fills_ingress { Origin::Ingress } else { call.client.origin() };
     if settings.lacks_databases(origin) && (1..16).contains(&number) {
         return Err(NO_SUCH_DB);
     }
-    call.client.db = settings.database(origin, number)?;
+    call.client.options.db = settings.database(origin, number)?;
     call.client.reply.ok();
     Ok(())
 }
 
 /// READONLY
 pub fn readonly(call: &mut Call<'_>) -> CommandResult {
-    call.client.readonly = true;
+    call.client.options.readonly = true;
     call.client.reply.ok();
     Ok(())
 }
 
 /// READWRITE
 pub fn readwrite(call: &mut Call<'_>) -> CommandResult {
-    call.client.readonly = false;
+    call.client.options.readonly = false;
     call.client.reply.ok();
     Ok(())
 }
 
 /// ASKING
 pub fn asking(call: &mut Call<'_>) -> CommandResult {
-    call.client.asking = true;
+    call.client.options.asking = true;
     call.client.reply.ok();
     Ok(())
 }

@@ -1,6 +1,5 @@
 //! Describes a connection in one line, as in CLIENT LIST and CLIENT INFO.
 
-use commands::table::CommandRef;
 use config::REPLY_BUFFER;
 use resp::{IntegerText, Proto, append_short};
 
@@ -8,6 +7,7 @@ use crate::blocking::BlockedClients;
 use crate::client::Clients;
 use crate::client::connection::{Client, Closing, Role};
 use crate::client::permissions::AccessControl;
+use crate::client::transaction::Transaction;
 use crate::keyspace::watch::Watch;
 use crate::process::env::Env;
 use crate::process::listeners::ListenerKind;
@@ -51,13 +51,13 @@ impl<'a> Inspector<'a> {
     pub fn memory(&self, client: &Client) -> usize {
         client.memory()
             + self.watch.bytes_of(client.session())
-            + self.pubsub.bytes_of(client.index)
-            + self.tracking.bytes_of(client.index)
+            + self.pubsub.bytes_of(client.index())
+            + self.tracking.bytes_of(client.index())
     }
 
     /// Whether `user` may read all channels to which the client has subscribed.
     pub fn allows_subscriptions(&self, client: &Client, user: &User) -> bool {
-        let Some(subscriptions) = self.pubsub.of(client.index) else { return true };
+        let Some(subscriptions) = self.pubsub.of(client.index()) else { return true };
         [Kind::Channel, Kind::Pattern, Kind::Shard].into_iter().all(|kind| {
             subscriptions.names(kind).iter().all(|name| user.allows_channel(name, kind == Kind::Pattern))
         })
@@ -67,7 +67,8 @@ impl<'a> Inspector<'a> {
     pub fn describe(&self, client: &Client) -> String {
         let session = client.session();
         let seconds_since = |ms: u64| self.env.now_ms().saturating_sub(ms) / 1000;
-        let queue = client.transaction.as_ref().filter(|transaction| transaction.queueing).map(|t| &t.queue);
+        let queue =
+            client.transaction().filter(|transaction| transaction.is_queueing()).map(Transaction::queue);
         let queue_bytes: usize =
             queue.map_or(0, |queue| queue.iter().flat_map(|q| &q.args).map(|arg| arg.len()).sum());
         let argument_bytes: usize =
@@ -76,18 +77,18 @@ impl<'a> Inspector<'a> {
             client.input.as_ref().map_or((0, 0), |input| (input.len(), input.memory()));
         let sending = client.sending.as_ref().map_or(0, |sending| sending.len());
         let overflow = client.unsent().saturating_sub(REPLY_BUFFER);
-        let subscriptions = |kind| self.pubsub.number(client.index, kind);
-        let last = client.last_row.and_then(CommandRef::by_id);
+        let subscriptions = |kind| self.pubsub.number(client.index(), kind);
+        let last = client.last_command();
         let mut line = Line(Vec::with_capacity(400));
         line.number("id", client.id);
-        line.text("addr", &*client.peer);
-        line.text("laddr", &*client.local);
+        line.text("addr", &*client.endpoint.peer);
+        line.text("laddr", &*client.endpoint.local);
         line.number("fd", client.fd());
-        line.text("name", &client.name);
-        line.number("age", seconds_since(client.created_ms));
-        line.number("idle", seconds_since(client.active_ms));
+        line.text("name", &client.options.name);
+        line.number("age", seconds_since(client.activity.created_ms));
+        line.number("idle", seconds_since(client.active_ms()));
         line.text("flags", self.flags(client));
-        line.number("db", client.db);
+        line.number("db", client.options.db);
         line.number("sub", subscriptions(Kind::Channel));
         line.number("psub", subscriptions(Kind::Pattern));
         line.number("ssub", subscriptions(Kind::Shard));
@@ -106,14 +107,14 @@ impl<'a> Inspector<'a> {
         line.number("tot-mem", self.memory(client));
         line.text("events", if sending > 0 { "rw" } else { "r" });
         line.text("cmd", last.map_or_else(|| "NULL".to_owned(), |command| command.full_name()));
-        line.text("user", client.user.name());
-        line.number("redir", self.tracking.redirection(client.index));
+        line.text("user", client.user().name());
+        line.number("redir", self.tracking.redirection(client.index()));
         line.number("resp", if client.proto() == Proto::Resp3 { 3 } else { 2 });
-        line.text("lib-name", &client.lib_name);
-        line.text("lib-ver", &client.lib_version);
-        line.number("tot-net-in", client.bytes_in);
-        line.number("tot-net-out", client.bytes_out);
-        line.number("tot-cmds", client.commands);
+        line.text("lib-name", &client.options.lib_name);
+        line.text("lib-ver", &client.options.lib_version);
+        line.number("tot-net-in", client.activity.bytes_in);
+        line.number("tot-net-out", client.activity.bytes_out);
+        line.number("tot-cmds", client.activity.commands);
         String::from_utf8(line.0)
             .unwrap_or_else(|other| String::from_utf8_lossy(other.as_bytes()).into_owned())
     }
@@ -121,12 +122,12 @@ impl<'a> Inspector<'a> {
     /// The flags of a connection, one letter each; `N` for none.
     pub fn flags(&self, client: &Client) -> String {
         let watch_broken = self.watch.is_dirty(client.session());
-        let tracking = self.tracking.of(client.index);
+        let tracking = self.tracking.of(client.index());
         let letters = [
             (client.role == Role::Replica, 'S'),
             (client.role == Role::Master, 'M'),
-            (client.monitor, 'O'),
-            (client.subscriber, 'P'),
+            (client.options.monitor, 'O'),
+            (client.options.subscriber, 'P'),
             (client.in_multi(), 'x'),
             (client.is_waiting(), 'b'),
             (tracking.is_some(), 't'),
@@ -135,10 +136,10 @@ impl<'a> Inspector<'a> {
             (watch_broken, 'd'),
             (client.closing == Closing::AfterReply, 'c'),
             (client.closing == Closing::Now, 'A'),
-            (client.listener == ListenerKind::Unix, 'U'),
-            (client.readonly, 'r'),
-            (client.no_evict, 'e'),
-            (client.no_touch, 'T'),
+            (client.endpoint.listener == ListenerKind::Unix, 'U'),
+            (client.options.readonly, 'r'),
+            (client.options.no_evict, 'e'),
+            (client.options.no_touch, 'T'),
         ];
         let set: String = letters.iter().filter(|(holds, _)| *holds).map(|(_, letter)| *letter).collect();
         if set.is_empty() { "N".to_owned() } else { set }

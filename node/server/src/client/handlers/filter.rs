@@ -68,31 +68,32 @@ fn test<'a>(inspector: &'a Inspector<'a>, name: &str, value: &'a [u8]) -> Result
     };
     let consists_of = move |letters: &[u8]| value.iter().all(|letter| letters.contains(letter));
     Ok(match name {
-        "addr" => Box::new(move |client| client.peer.as_bytes() == value),
-        "laddr" => Box::new(move |client| client.local.as_bytes() == value),
+        "addr" => Box::new(move |client| client.endpoint.peer.as_bytes() == value),
+        "laddr" => Box::new(move |client| client.endpoint.local.as_bytes() == value),
         "ip" => Box::new(move |client| {
             client
+                .endpoint
                 .peer
                 .rsplit_once(':')
                 .is_some_and(|(ip, _)| ip.trim_matches(['[', ']']).as_bytes() == value)
         }),
-        "name" => Box::new(move |client| client.name == value),
-        "lib-name" => Box::new(move |client| client.lib_name == value),
-        "lib-ver" => Box::new(move |client| client.lib_version == value),
+        "name" => Box::new(move |client| client.options.name == value),
+        "lib-name" => Box::new(move |client| client.options.lib_name == value),
+        "lib-ver" => Box::new(move |client| client.options.lib_version == value),
         "user" if inspector.access().users.get(value).is_some() => {
-            Box::new(move |client| client.user.name() == value)
+            Box::new(move |client| client.user().name() == value)
         }
         "user" => return Err(Error::text(format!("ERR No such user '{shown}'"))),
         "flags" if consists_of(FLAGS) => {
             Box::new(move |client| consists_of(inspector.flags(client).as_bytes()))
         }
-        "capa" if consists_of(b"r") => Box::new(move |client| client.redirects || value.is_empty()),
+        "capa" if consists_of(b"r") => Box::new(move |client| client.options.redirects || value.is_empty()),
         "flags" | "capa" => {
             return Err(Error::text(format!("ERR Unknown {name} found in the provided filter: {shown}")));
         }
         "db" => {
             let db = number("DB")?;
-            Box::new(move |client| i64::from(client.db) == db)
+            Box::new(move |client| i64::from(client.options.db) == db)
         }
         "maxage" | "idle" => {
             let seconds = u64::try_from(number(name)?).ok().filter(|seconds| *seconds > 0);
@@ -100,11 +101,13 @@ fn test<'a>(inspector: &'a Inspector<'a>, name: &str, value: &'a [u8]) -> Result
                 seconds.ok_or_else(|| Error::text(format!("ERR {name} should be greater than 0")))?;
             let (until_ms, is_idle) =
                 (inspector.now_ms().saturating_sub(seconds.saturating_mul(1000)), name == "idle");
-            Box::new(move |client| until_ms >= if is_idle { client.active_ms } else { client.created_ms })
+            Box::new(move |client| {
+                until_ms >= if is_idle { client.active_ms() } else { client.activity.created_ms }
+            })
         }
         "type" => match &value.to_ascii_lowercase()[..] {
-            b"normal" => Box::new(|client| !client.subscriber && client.role == Role::Client),
-            b"pubsub" => Box::new(|client| client.subscriber),
+            b"normal" => Box::new(|client| !client.options.subscriber && client.role == Role::Client),
+            b"pubsub" => Box::new(|client| client.options.subscriber),
             b"master" | b"primary" => Box::new(|client| client.role == Role::Master),
             b"replica" | b"slave" => Box::new(|client| client.role == Role::Replica),
             _ => return Err(Error::text(format!("ERR Unknown client type '{shown}'"))),

@@ -15,6 +15,7 @@ use runtime::ring::{ClientRing, Completion, Op, Token};
 use socket2::SockRef;
 
 use crate::client::connection::Client;
+use crate::client::endpoint::Endpoint;
 use crate::client::sockets::Admitter;
 use crate::process::descriptors;
 use crate::process::listen::addresses;
@@ -60,7 +61,7 @@ impl Acceptor {
     }
 
     fn add(&mut self, listener: Listener, ring: &mut ClientRing) {
-        if self.armed.values().any(|armed| Arc::ptr_eq(&armed.listener, &listener.listener)) {
+        if self.armed.values().any(|armed| Arc::ptr_eq(armed.socket(), listener.socket())) {
             return;
         }
         arm(self.next, &listener, ring);
@@ -72,7 +73,7 @@ impl Acceptor {
     pub fn shut(&self) {
         for listener in self.armed.values() {
             // SAFETY: `shutdown` takes no pointers, and the descriptor is open because `listener` owns it.
-            unsafe { libc::shutdown(listener.listener.as_raw_fd(), libc::SHUT_RDWR) };
+            unsafe { libc::shutdown(listener.socket().as_raw_fd(), libc::SHUT_RDWR) };
         }
     }
 
@@ -116,7 +117,7 @@ impl Acceptor {
 }
 
 fn arm(number: u32, listener: &Listener, ring: &mut ClientRing) {
-    ring.accept(Token::of(Op::Accept, number), listener.listener.as_raw_fd());
+    ring.accept(Token::of(Op::Accept, number), listener.socket().as_raw_fd());
 }
 
 impl Admitter<'_> {
@@ -136,16 +137,15 @@ impl Admitter<'_> {
         }
         self.telemetry.count_connection();
         verbose!("Accepted {peer}");
-        let mut client =
-            Client::new(socket, kind, peer.into(), local.into(), user.clone(), self.env.now_ms());
+        let endpoint = Endpoint::new(socket, kind, &peer, &local);
+        let mut client = Client::new(endpoint, self.access.default_login(), self.env.now_ms());
         if listener.needs_tls(config) {
             let Some(secure) = self.tls.for_clients().and_then(|tls| TlsSession::accept(tls).ok()) else {
                 return;
             };
-            client.secure = Some(Box::new(secure));
-            client.tls = true;
+            client.endpoint.secure = Some(Box::new(secure));
+            client.endpoint.tls = true;
         }
-        self.access.set_default_user(&mut client);
         let index = self.clients.table.insert(Box::new(client));
         if let Some(client) = self.clients.get_mut(index) {
             client.start_receive(ring);

@@ -15,29 +15,29 @@ pub fn received(host: &mut impl ServeClients, ring: &mut ClientRing, completion:
     let Some(mut client) = clients.table.take(token.index, token.generation) else {
         return ring.release(completion);
     };
-    client.receiving = completion.more;
+    client.endpoint.receiving = completion.more;
     if completion.result > 0 {
         telemetry.count_read();
         clients.ensure_reply_buffer(&mut client);
-        match client.secure.take() {
+        match client.endpoint.secure.take() {
             None => host.run_received(&mut client, ring.bytes(completion)),
             Some(secure) => run_encrypted(host, &mut client, secure, ring.bytes(completion)),
         }
         ring.release(completion);
-        if !client.recv_paused && host.has_received_enough(&client) {
-            client.recv_paused = true;
+        if !client.endpoint.recv_paused && host.has_received_enough(&client) {
+            client.endpoint.recv_paused = true;
             if completion.more {
                 ring.cancel_recv(token);
             }
         }
-        if !completion.more && !client.is_closed() && !client.recv_paused {
+        if !completion.more && !client.is_closed() && !client.endpoint.recv_paused {
             client.start_receive(ring);
         }
     } else if matches!(-completion.result, libc::ENOBUFS | libc::ECANCELED) && !client.is_closed() {
         // Either the receive was cancelled to pause the client, or all receive buffers were in use. They are free
         // again by now. The master, or a client in the middle of a long request, may have used them all and would do
         // so again, so it comes after the others.
-        match client.recv_paused {
+        match client.endpoint.recv_paused {
             true => {}
             false if client.has_input() || client.is_master() => clients.start_receiving(client.index()),
             false => client.start_receive(ring),
@@ -58,7 +58,7 @@ fn run_encrypted(
     data: &[u8],
 ) {
     let fed = secure.feed(data, &mut |plain| host.run_received(client, plain));
-    client.secure = Some(secure);
+    client.endpoint.secure = Some(secure);
     match fed {
         Ok(true) => {}
         Ok(false) => client.peer_closed(),
@@ -84,7 +84,7 @@ impl Sockets<'_> {
 
 impl Client {
     pub(super) fn start_receive(&mut self, ring: &mut ClientRing) {
-        self.receiving = true;
+        self.endpoint.receiving = true;
         ring.recv(self.token(Op::Recv), self.fd());
     }
 }

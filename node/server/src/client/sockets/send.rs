@@ -172,11 +172,15 @@ impl Sockets<'_> {
     #[inline]
     fn flush_mesh(&mut self, ring: &mut ClientRing) {
         self.held_replies.hold_for_siblings(self.mesh);
-        self.mesh.send_collected(|sleeper| ring.wake(sleeper));
+        self.mesh.flush(|sleeper| ring.wake(sleeper));
     }
 
     /// Tells TLS clients that the end of their connections is intended, at the end of the process.
     pub fn end_tls_sessions(&mut self) {
-        self.clients.table.iter_mut().filter(|client| client.secure.is_some()).for_each(Client::shut);
+        self.clients
+            .table
+            .iter_mut()
+            .filter(|client| client.endpoint.secure.is_some())
+            .for_each(Client::shut);
     }
 }

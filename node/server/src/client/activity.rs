@@ -1,0 +1,75 @@
+//! What a client has done so far, for CLIENT LIST, `timeout` and WAIT.
+
+use commands::table::CommandRef;
+
+use crate::client::connection::Client;
+
+/// The times and counters of a connection.
+#[derive(Default)]
+pub(super) struct Activity {
+    /// When it connected, unix ms.
+    pub(super) created_ms: u64,
+    /// When it last sent something, unix ms.
+    active_ms: u64,
+    /// The row of its last command in the command table.
+    last_row: Option<u16>,
+    /// Bytes received.
+    pub(super) bytes_in: u64,
+    /// Bytes sent.
+    pub(super) bytes_out: u64,
+    /// Commands run.
+    pub(super) commands: u64,
+    /// The replication offset after its last command.
+    write_offset: u64,
+}
+
+impl Activity {
+    /// That of a connection that was made at `now_ms`.
+    pub(super) fn new(now_ms: u64) -> Activity {
+        Activity { created_ms: now_ms, active_ms: now_ms, ..Activity::default() }
+    }
+}
+
+impl Client {
+    /// When it last sent something, unix ms.
+    #[inline]
+    pub fn active_ms(&self) -> u64 {
+        self.activity.active_ms
+    }
+
+    /// Counts received bytes.
+    #[inline]
+    pub fn count_input(&mut self, bytes: usize, now_ms: u64) {
+        self.activity.active_ms = now_ms;
+        self.activity.bytes_in += bytes as u64;
+    }
+
+    /// Counts commands that have run.
+    #[inline]
+    pub fn count_commands(&mut self, commands: u64) {
+        self.activity.commands += commands;
+    }
+
+    /// Its last command; `None` before the first and after an unknown one.
+    pub fn last_command(&self) -> Option<CommandRef> {
+        self.activity.last_row.and_then(CommandRef::by_id)
+    }
+
+    /// Records its last command, for CLIENT LIST.
+    #[inline]
+    pub fn set_last_command(&mut self, command: Option<CommandRef>) {
+        self.activity.last_row = command.map(|command| command.id);
+    }
+
+    /// The replication offset after its last command. WAIT waits until replicas have reached it.
+    #[inline]
+    pub fn write_offset(&self) -> u64 {
+        self.activity.write_offset
+    }
+
+    /// Records the replication offset after a command.
+    #[inline]
+    pub fn set_write_offset(&mut self, offset: u64) {
+        self.activity.write_offset = offset;
+    }
+}
