@@ -11,7 +11,8 @@
 //! `ingress::cross_core` runs the commands of clients this way.
 
 mod protocol;
-mod shims;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -37,32 +38,29 @@ pub fn distinct(cores: impl IntoIterator<Item = u16>) -> Cores {
     cores
 }
 
-#[deprecated = "ingress: use coordinator::Coordinator"]
-pub type Unit = Coordinator;
-
 /// The part of a core in cross-core transactions, its own and those of its siblings.
 #[derive(Default)]
 pub struct Coordinator {
-    #[deprecated = "ingress: use is_open(); `is_open || is_held` is in_transaction(); to set it, Coordinate::resume_cross_core()"]
-    pub is_open: bool,
-    #[deprecated = "ingress: use has_lock()"]
-    pub leads: bool,
+    /// The commands that run now belong to a transaction of this core.
+    is_open: bool,
+    /// This core has the coordinator lock.
+    has_lock: bool,
     /// The siblings that this core holds.
     held: Cores,
     /// Slots that any command of the transaction may use, with the cores that have confirmed this.
     owners: BTreeMap<Slot, u16>,
     /// The entry of a reply queue that waits for the files of the siblings, while the script is suspended.
     commit: Option<(SessionId, u32)>,
-    #[deprecated = "ingress: use is_held(); `is_open || is_held` is in_transaction()"]
-    pub is_held: bool,
+    /// This core runs the jobs of a sibling now.
+    is_held: bool,
     /// This core has a batch open for the transaction of a sibling.
     has_batch: bool,
     /// Cores whose transactions this one has held back. They are told when to try again.
     postponed: BTreeSet<u16>,
-    #[deprecated = "ingress: use coordinator.publish_obstacles(process, holds_writes, refuses)"]
-    pub holds_writes: bool,
-    #[deprecated = "ingress: use coordinator.publish_obstacles(process, holds_writes, refuses)"]
-    pub refuses: bool,
+    /// The process counts this core among those that hold back writes.
+    holds_writes: bool,
+    /// The process counts this core among those that refuse some commands.
+    refuses: bool,
 }
 
 part!(pub trait HasCoordinator { fn coordinator / coordinator_mut -> Coordinator });
@@ -77,7 +75,7 @@ impl Coordinator {
     /// Whether this core has the coordinator lock. It keeps it while a script of its transaction is suspended.
     #[inline]
     pub fn has_lock(&self) -> bool {
-        self.leads
+        self.has_lock
     }
 
     /// Whether this core runs the jobs of a sibling now.

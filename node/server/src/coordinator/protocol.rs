@@ -71,7 +71,7 @@ pub trait Coordinate: HasEnv + HasCoordinator + HasMesh + HasData + Propagate + 
 
     /// Ends a transaction. If it `serves_blocked`, the clients that wait for keys it wrote come before anything else.
     fn end_cross_core(&mut self, serves_blocked: bool) {
-        if !self.coordinator().leads && has_siblings(self) {
+        if !self.coordinator().has_lock && has_siblings(self) {
             close(self);
             if serves_blocked {
                 self.serve_waiters();
@@ -179,7 +179,7 @@ pub trait Coordinate: HasEnv + HasCoordinator + HasMesh + HasData + Propagate + 
 
     /// Waits, when the process stops, until no transaction can need this core any more.
     fn leave_transactions(&mut self) {
-        if self.coordinator().leads || lock(self, |_| false) {
+        if self.coordinator().has_lock || lock(self, |_| false) {
             close(self);
         }
     }
@@ -194,14 +194,14 @@ fn lock<H: Coordinate>(host: &mut H, gives_up: fn(&H) -> bool) -> bool {
     host.coordinator_mut().is_held = true;
     let has_lock = host.env().process().clone().coordinator_lock().lock(host.env().index(), host, gives_up);
     let state = host.coordinator_mut();
-    (state.leads, state.is_held) = (has_lock, false);
+    (state.has_lock, state.is_held) = (has_lock, false);
     has_lock
 }
 
 /// Releases the siblings and the lock.
 fn close(host: &mut impl Coordinate) {
     host.suspend_cross_core();
-    if mem::take(&mut host.coordinator_mut().leads) {
+    if mem::take(&mut host.coordinator_mut().has_lock) {
         host.env().process().coordinator_lock().unlock(host.env().index());
     }
 }

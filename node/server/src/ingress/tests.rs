@@ -1,1 +1,161 @@
-//! Tests of the ingress.
+//! Tests of the ingress. Of two cores, the first owns the keys `b` and `c`, and the second `a` and `d`.
+
+use std::mem;
+
+use commands::Args;
+use commands::table::CommandRef;
+use config::Config;
+
+use crate::client::gather::ReplyMerge;
+use crate::cluster_node::route;
+use crate::core::Core;
+use crate::ingress::fan_out::{Plan, plan_of};
+use crate::ingress::{may_use_any_core, take_replies};
+use crate::process::listeners::ListenerKind;
+
+/// Two cores on one thread, and a client on the ingress of the first.
+struct Pair {
+    cores: Vec<Core>,
+    client: u32,
+}
+
+impl Pair {
+    fn new(change: impl FnOnce(&mut Config)) -> Pair {
+        let mut cores = Core::siblings_for_test(2, change);
+        let client = cores[0].connect_to(ListenerKind::Ingress);
+        Pair { cores, client }
+    }
+
+    /// Sends a request, and returns what the client can read before the sibling has run anything.
+    fn send(&mut self, line: &str) -> String {
+        self.cores[0].request(self.client, line)
+    }
+
+    /// Lets the sibling run what it was sent, and returns what the client can read then.
+    fn exchange(&mut self) -> String {
+        let [first, second] = &mut self.cores[..] else { unreachable!("there are two") };
+        first.mesh.send_early();
+        second.handle_messages();
+        second.mesh.send_early();
+        first.handle_messages();
+        take_replies(first, &mem::take(second.mesh.replies(0).expect("core 0 is a sibling")));
+        first.output(self.client)
+    }
+
+    fn request(&mut self, line: &str) -> String {
+        self.send(line) + &self.exchange()
+    }
+
+    fn key_counts(&mut self) -> Vec<String> {
+        let count = |core: &mut Core| {
+            let client = core.connect();
+            core.request(client, "DBSIZE")
+        };
+        self.cores.iter_mut().map(count).collect()
+    }
+}
+
+fn with_command<R>(line: &str, work: impl FnOnce(CommandRef, &Args<'_>) -> R) -> R {
+    let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+    let args = &Args::new(&words);
+    work(CommandRef::resolve(args).expect("the command exists"), args)
+}
+
+#[test]
+fn a_local_reply_waits_for_an_earlier_forwarded_one() {
+    let mut pair = Pair::new(|_| ());
+    assert_eq!(pair.send("INCRBY a 1"), "");
+    assert_eq!(pair.send("INCRBY b 2"), "");
+    assert_eq!(pair.exchange(), ":1 :2");
+    assert_eq!(pair.key_counts(), [":1", ":1"]);
+}
+
+#[test]
+fn a_transaction_on_one_slot_runs_on_its_owner_and_sees_its_watches() {
+    let mut pair = Pair::new(|_| ());
+    let mut transaction = |is_disturbed: bool| {
+        assert_eq!(pair.request("WATCH a"), "+OK");
+        if is_disturbed {
+            let other = pair.cores[1].connect();
+            pair.cores[1].request(other, "SET a 7");
+        }
+        pair.request("MULTI");
+        pair.request("INCR a");
+        pair.request("EXEC")
+    };
+    assert_eq!(transaction(false), "*1 :1");
+    assert_eq!(transaction(true), "*-1");
+}
+
+#[test]
+fn a_split_command_replies_in_the_order_of_its_keys() {
+    let mut pair = Pair::new(|config| config.ringmaster.ingress_split_commands = true);
+    assert_eq!(pair.request("MSET a 1 b 2 d 4"), "+OK");
+    assert_eq!(pair.key_counts(), [":1", ":2"]);
+    assert_eq!(pair.request("MGET a b c d").replace(' ', ""), "*4$11$12$-1$14");
+    assert_eq!(pair.request("DEL a b c"), ":2");
+}
+
+#[test]
+fn a_subcommand_is_not_split_like_the_command_of_its_name() {
+    let mut pair = Pair::new(|config| config.ringmaster.ingress_split_commands = true);
+    assert_eq!(pair.request("SCRIPT EXISTS 0 1"), "*2 :0 :0");
+}
+
+#[test]
+fn the_replies_of_all_cores_are_merged() {
+    let mut pair = Pair::new(|_| ());
+    for core in &mut pair.cores {
+        let subscriber = core.connect();
+        core.request(subscriber, "SUBSCRIBE news");
+    }
+    assert_eq!(pair.request("PUBSUB NUMSUB news"), "*2 $4 news :2");
+    assert_eq!(pair.request("PUBSUB CHANNELS"), "*1 $4 news");
+}
+
+#[test]
+fn the_arguments_can_decide_how_a_command_reaches_the_cores() {
+    let (pair, single) = (Pair::new(|_| ()), Core::for_test());
+    let plan = |core: &Core, line| with_command(line, |command, args| plan_of(&core.env, command, args));
+    for (line, expected) in [
+        ("ACL LOG", Some(Plan::Report)),
+        ("ACL LOG RESET", Some(Plan::Parts(ReplyMerge::Ok))),
+        ("CLIENT KILL 127.0.0.1:1", Some(Plan::Parts(ReplyMerge::FirstSuccess))),
+        ("CLIENT KILL TYPE normal", Some(Plan::Parts(ReplyMerge::Sum))),
+        ("CLUSTER GETKEYSINSLOT 0 5", Some(Plan::Parts(ReplyMerge::Join(5)))),
+        ("DEBUG DIGEST", Some(Plan::Report)),
+        ("PING", None),
+    ] {
+        assert_eq!(plan(&pair.cores[0], line), expected, "{line}");
+        assert_eq!(plan(&single, line), None, "{line}");
+    }
+}
+
+#[test]
+fn only_some_commands_leave_the_core_of_their_slot() {
+    let leaves = |core: &Core, line| {
+        with_command(line, |command, args| {
+            may_use_any_core(&core.env, command, args, route::keys_of(&command, args))
+        })
+    };
+    let core = Core::for_test();
+    for line in ["MGET a b", "SORT a BY w*", "DBSIZE", "WATCH a", "EVAL script 0", "EVAL script 1 a"] {
+        assert!(leaves(&core, line), "{line}");
+    }
+    for line in ["GET a", "MGET {a}1 {a}2", "SORT a BY nosort", "PING", "MIGRATE host 1 a 0 0"] {
+        assert!(!leaves(&core, line), "{line}");
+    }
+    let parallel = Core::for_test_with(|config| config.ringmaster.ingress_parallel_scripts = true);
+    assert!(!leaves(&parallel, "EVAL script 1 a") && leaves(&parallel, "EVAL script 2 a b"));
+}
+
+#[test]
+fn a_client_that_waits_for_keys_of_several_slots_is_served_once() {
+    let mut core = Core::for_test();
+    let (waiter, writer) = (core.connect_to(ListenerKind::Ingress), core.connect_to(ListenerKind::Ingress));
+    assert_eq!(core.request(waiter, "BLPOP a b 0"), "");
+    assert_eq!(core.request(writer, "RPUSH b x"), ":1");
+    assert_eq!(core.output(waiter), "*2 $1 b $1 x");
+    assert_eq!(core.request(writer, "RPUSH a y"), ":1");
+    assert_eq!(core.request(writer, "LLEN a"), ":1");
+}

@@ -47,7 +47,6 @@ pub(super) fn block_across_cores(
         let wait = Blocked::new(command, copies(words), Slot::ZERO, block, proto, context);
         let wait = if is_home { wait.at_home(number, cores.to_vec()) } else { wait.into_copy(number) };
         core.blocked_mut().add_cross_core(session, wait);
-
         core.update_event_recording();
     });
     Ok(())

@@ -1,5 +1,5 @@
-//! Data commands of a cross-core transaction. A key changes only on the core that owns it, so a command on keys of several cores runs in
-//! one of two ways:
+//! Data commands of a cross-core transaction. A key changes only on the core that owns it, so a command on keys of
+//! several cores runs in one of two ways, as its row says:
 //!
 //! - One that treats each key alike (MGET, MSET, DEL) is cut into a piece for each core.
 //! - Any other runs where it writes, and the other cores lend it their keys (`lend`).

@@ -47,9 +47,9 @@ pub(super) fn scan_cores(host: &mut impl RunAcrossCores, request: Request<'_>) -
         }
     };
     let is_reached = |key: &&[u8]| 2 * key_slot(key).index() < progress(next);
-    let found =
+    let page_keys =
         pages.iter().filter_map(|page| Some(read_page(page)?.1.elements().filter_map(ParsedReply::string)));
-    let keys: Vec<&[u8]> = found.flat_map(|keys| keys.take_while(is_reached)).collect();
+    let keys: Vec<&[u8]> = page_keys.flat_map(|keys| keys.take_while(is_reached)).collect();
     let mut reply = Reply::new(request.proto);
     reply.array(2);
     reply.bulk(next.to_string().as_bytes());

@@ -132,3 +132,42 @@ fn restore(Key { key, value, expire_ms, idle_s, frequency }: Key) -> Option<Comm
     }
     Some(words)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn stream(lines: &[&str]) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        for line in lines {
+            resp::write_command(&mut bytes, Vec::from_iter(line.split(' ')).iter());
+        }
+        bytes
+    }
+
+    fn next_names(feed: &mut Feed) -> Vec<String> {
+        let commands = feed.next_commands(&Limits::default()).unwrap();
+        commands.iter().map(|words| String::from_utf8_lossy(&words[0]).into_owned()).collect()
+    }
+
+    #[test]
+    fn a_transaction_is_given_out_whole_and_the_offset_stays_before_it() {
+        let (mut feed, first, open) = (Feed::default(), stream(&["SET a 1"]), stream(&["MULTI", "INCR a"]));
+        feed.push(&[&first[..], &open].concat());
+        assert_eq!(next_names(&mut feed), ["SET"]);
+        assert_eq!(feed.offset, first.len() as u64);
+        feed.push(&stream(&["EXEC"]));
+        assert_eq!(next_names(&mut feed), ["MULTI", "INCR", "EXEC"]);
+        assert!(!feed.drop_incomplete());
+    }
+
+    #[test]
+    fn a_broken_link_drops_the_open_transaction() {
+        let mut feed = Feed::default();
+        feed.push(&stream(&["MULTI", "INCR a"]));
+        assert!(next_names(&mut feed).is_empty());
+        assert!(feed.drop_incomplete());
+        feed.push(&stream(&["DEL a"]));
+        assert_eq!(next_names(&mut feed), ["DEL"]);
+    }
+}

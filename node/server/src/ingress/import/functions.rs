@@ -36,7 +36,7 @@ fn adopt_libraries(host: &mut impl ShareFunctions, codes: &[Vec<u8>]) {
     codes.iter().for_each(|code| host.propagate(&[b"FUNCTION", b"LOAD", b"REPLACE", code]));
     host.end_batch();
     host.data_mut().add_dirty(codes.len() as u64);
-    notice!("Libraries of functions taken from another core: {}", codes.len());
+    notice!("Loaded {} function libraries from another core", codes.len());
 }
 
 /// Once all cores have loaded their files: those that still answer LOADING take the libraries of the core that has most,

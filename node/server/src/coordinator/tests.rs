@@ -1,0 +1,73 @@
+//! Tests of the coordinator that need no second thread.
+
+use base::Slot;
+
+use crate::coordinator::{Coordinate, distinct};
+use crate::core::Core;
+use crate::mesh::message::Message;
+
+#[test]
+fn cores_are_listed_once_and_in_order() {
+    assert_eq!(distinct([3, 0, 3, 1])[..], [0, 1, 3]);
+}
+
+#[test]
+fn the_lock_is_taken_only_for_siblings_and_given_up_at_the_end() {
+    let mut cores = Core::siblings_for_test(2, |_| ());
+    for (core, needs_siblings) in [(0, false), (0, true), (1, true)] {
+        let core = &mut cores[core];
+        core.begin_cross_core(needs_siblings).unwrap();
+        assert!(core.coordinator.is_open());
+        assert_eq!(core.coordinator.has_lock(), needs_siblings);
+        core.end_cross_core(true);
+        assert!(!core.coordinator.in_transaction() && !core.coordinator.has_lock());
+    }
+}
+
+#[test]
+fn a_suspended_transaction_keeps_the_lock_and_forgets_the_owners() {
+    let core = &mut Core::siblings_for_test(2, |_| ())[0];
+    core.begin_cross_core(true).unwrap();
+    core.coordinator.confirm_owners([(Slot::ZERO, 0)]);
+    assert_eq!(core.coordinator.confirmed_owner(Slot::ZERO), Some(0));
+    core.suspend_cross_core();
+    assert!(core.coordinator.has_lock() && !core.coordinator.is_open());
+    assert_eq!(core.coordinator.confirmed_owner(Slot::ZERO), None);
+    core.resume_cross_core();
+    core.end_resumed_cross_core();
+    assert!(!core.coordinator.has_lock());
+}
+
+#[test]
+fn no_transaction_begins_while_the_process_stops() {
+    let core = &mut Core::siblings_for_test(2, |_| ())[0];
+    core.env.process().stop();
+    assert!(core.begin_cross_core(true).is_err());
+    assert!(!core.coordinator.has_lock() && !core.coordinator.is_open());
+}
+
+#[test]
+fn a_postponed_coordinator_is_told_once_to_try_again() {
+    let mut cores = Core::siblings_for_test(2, |_| ());
+    let Core { coordinator, mesh, .. } = &mut cores[0];
+    for _ in 0..2 {
+        coordinator.postpone(1);
+    }
+    for _ in 0..2 {
+        coordinator.retry_postponed(mesh);
+    }
+    mesh.send_early();
+    assert!(matches!(cores[1].mesh.next(), Some((0, Message::RetryUnits))));
+    assert!(cores[1].mesh.next().is_none());
+}
+
+#[test]
+fn a_core_is_counted_once_however_often_it_publishes() {
+    let Core { coordinator, env, .. } = &mut Core::for_test();
+    for _ in 0..2 {
+        coordinator.publish_obstacles(env.process(), true, false);
+    }
+    assert!(env.process().any_core_holds_writes() && !env.process().any_core_refuses());
+    coordinator.publish_obstacles(env.process(), false, true);
+    assert!(!env.process().any_core_holds_writes() && env.process().any_core_refuses());
+}
