@@ -105,13 +105,20 @@ impl HeldReplies {
         !self.passed.covers(&needed) || self.batches.contains_key(&recipient)
     }
 
-    /// Adds replies behind all others of their recipient.
-    pub(super) fn hold(&mut self, recipient: Recipient, needed: Marks, replies: Reply) {
+    /// Adds replies behind all others of their recipient, and leaves `replies` empty.
+    pub(super) fn hold(&mut self, recipient: Recipient, needed: Marks, replies: &mut Reply) {
         let batches = self.batches.entry(recipient).or_default();
         match batches.back_mut() {
             // They can leave as soon as the last batch can, and not before it.
-            Some((marks, last)) if marks.covers(&needed) => last.append(&replies),
-            _ => batches.push_back((needed, replies)),
+            Some((marks, last)) if marks.covers(&needed) => {
+                last.append(replies);
+                replies.clear();
+                // A client's batch is sent piece by piece. That of a sibling is one message.
+                if let Recipient::Client(_) = recipient {
+                    last.split_long_output();
+                }
+            }
+            _ => batches.push_back((needed, replies.take_front(usize::MAX))),
         }
     }
 
@@ -123,8 +130,9 @@ impl HeldReplies {
         }
         mesh.for_each_replies(|core, frames| {
             if self.must_hold(Recipient::Sibling(core), self.required) {
-                let frames = Reply::from_encoded(std::mem::take(frames), Proto::Resp2);
-                self.hold(Recipient::Sibling(core), self.required, frames);
+                let mut replies = Reply::from_encoded(std::mem::take(frames), Proto::Resp2);
+                self.hold(Recipient::Sibling(core), self.required, &mut replies);
+                *frames = replies.into_buffer();
             }
         });
     }
@@ -163,7 +171,7 @@ mod tests {
     fn write(held: &mut HeldReplies, index: u32, needed: Marks, text: &str) -> bool {
         let must_hold = held.must_hold(Recipient::Client(index), needed);
         if must_hold {
-            held.hold(Recipient::Client(index), needed, Reply::from_encoded(text.into(), Proto::Resp2));
+            held.hold(Recipient::Client(index), needed, &mut Reply::from_encoded(text.into(), Proto::Resp2));
         }
         must_hold
     }
@@ -211,6 +219,15 @@ mod tests {
         write(&mut held, 0, Marks::default().raised(Source::NodesConf, 1), "c");
         assert!(pass(&mut held, Source::NodesConf, 1).is_empty());
         assert_eq!(pass(&mut held, Source::Aof, 1), ["0:ab", "0:c"]);
+    }
+
+    #[test]
+    fn a_long_batch_of_a_client_can_be_sent_in_pieces() {
+        let mut held = HeldReplies::default();
+        (0..4096).for_each(|_| assert!(write(&mut held, 0, aof(1), &"x".repeat(1024))));
+        let mut batch = held.cancel(0).next().unwrap();
+        assert_eq!(batch.len(), 4 << 20);
+        assert!(batch.take_front(1 << 20).len() < 2 << 20);
     }
 
     #[test]

@@ -94,9 +94,8 @@ impl Client {
         let (needed, recipient) =
             (needed.raised(Source::NodesConf, self.awaited_save()), Recipient::Client(self.index()));
         if held.must_hold(recipient, needed) && !self.ready().is_empty() && !self.is_closed() {
-            let replies = self.ready_mut().take_front(usize::MAX);
-            self.held.get_or_insert_default().waiting += replies.len();
-            held.hold(recipient, needed, replies);
+            self.held.get_or_insert_default().waiting += self.ready().len();
+            held.hold(recipient, needed, self.ready_mut());
         }
     }
 
@@ -108,6 +107,8 @@ impl Client {
             true => held.released = replies,
             false => held.released.append(&replies),
         }
+        // A client that does not read must not pile up one piece, which a send would take whole.
+        held.released.split_long_output();
     }
 
     /// Whether replies have come back from [`HeldReplies`] that were not taken for a send yet.
@@ -214,5 +215,27 @@ impl Client {
             return None;
         }
         self.sending.take().map(|s| s.into_buffer())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::Core;
+
+    #[test]
+    fn replies_that_were_released_one_by_one_are_sent_in_pieces() {
+        let mut core = Core::for_test();
+        let index = core.connect();
+        let client = core.clients.get_mut(index).unwrap();
+        for fsync in 1..=4096 {
+            core.held_replies.require(Source::Aof, fsync);
+            client.reply_mut().raw(&[0; 1024]);
+            client.hold_replies(&mut core.held_replies);
+            core.held_replies.pass(Source::Aof, fsync);
+            core.held_replies.release(&mut core.mesh, |_, replies| client.take_back(replies));
+        }
+        assert_eq!(client.unsent(), 4 * SEND_MAX);
+        assert!((SEND_MAX..2 * SEND_MAX).contains(&client.take_first_replies().len()));
     }
 }
