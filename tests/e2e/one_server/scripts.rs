@@ -107,6 +107,8 @@ fn directives_trade_atomicity_for_cores() {
     let server = Server::start(2, &["--ingress-split-commands", "yes", "--ingress-parallel-scripts", "yes"]);
     let mut client = server.client_on(0);
     expect(&mut client, "MSET a 1 b 2;MGET a b", "*[1, 2]");
+    // It has the name of a command that is split, but no keys.
+    expect(&mut client, "SCRIPT EXISTS a b", "*[:0, :0]");
     expect(
         &mut client,
         r#"EVAL "return redis.call('get', 'b')" 1 a"#,
