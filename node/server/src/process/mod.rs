@@ -18,7 +18,6 @@ pub mod descriptors;
 pub mod env;
 pub mod folders;
 pub mod host_warnings;
-pub mod import;
 pub mod info;
 pub mod listen;
 pub mod listeners;
@@ -43,7 +42,7 @@ use runtime::clock::SteadyClock;
 use runtime::lead::{CoreThreads, Lead};
 use runtime::{clock, executor};
 
-use crate::process::import::Import;
+use crate::ingress::import::source::Import;
 use crate::process::listeners::Listeners;
 use crate::process::reload::Reload;
 use crate::process::users::SharedUsers;

@@ -8,9 +8,9 @@ use runtime::log::{notice, warning};
 
 use crate::client::call::Call;
 use crate::coordinator::HasCoordinator;
+use crate::ingress::import::source::SourceLink;
 use crate::mesh::Mesh;
 use crate::process::env::{Env, HasEnv};
-use crate::process::import::SourceLink;
 use crate::propagation::Propagate;
 use crate::replication::replicas::{Filter, Replica, ReplicaState};
 use crate::replication::waits::{HasWaiter, WaitHost, WaitKind, answer_waits};

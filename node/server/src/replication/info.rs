@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
+use crate::ingress::import::source::SourceLink;
 use crate::process::env::Env;
-use crate::process::import::SourceLink;
 use crate::replication::Replication;
 use crate::replication::replicas::Replica;
 use crate::telemetry::Fields;

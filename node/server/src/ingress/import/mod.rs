@@ -9,6 +9,7 @@ mod feed;
 pub mod files;
 mod follow;
 pub mod functions;
+pub mod source;
 
 use std::cell::RefCell;
 use std::time::Duration;
