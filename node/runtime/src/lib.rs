@@ -9,4 +9,3 @@ pub mod mapped;
 pub mod ring;
 
 pub use allocator::Allocator;
-pub use coordinator as lead;

@@ -185,18 +185,3 @@ impl<T: Threads> CoordinatorLock<T> {
         self.threads.unpark(next);
     }
 }
-
-/// The former name of [`CoordinatorLock`].
-pub type Lead = CoordinatorLock;
-
-impl CoordinatorLock {
-    /// The former name of [`CoordinatorLock::lock`].
-    pub fn take<S: Any>(&self, me: u16, state: &mut S, gives_up: impl Fn(&S) -> bool) -> bool {
-        self.lock(me, state, gives_up)
-    }
-
-    /// The former name of [`CoordinatorLock::unlock`].
-    pub fn pass_on(&self, me: u16) {
-        self.unlock(me);
-    }
-}

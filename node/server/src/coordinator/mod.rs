@@ -113,7 +113,7 @@ impl Coordinator {
     /// Tells the cores whose transactions this one has held back to try again.
     pub fn retry_postponed(&mut self, mesh: &mut Mesh) {
         for core in mem::take(&mut self.postponed) {
-            mesh.send(core, || Message::RetryUnits);
+            mesh.send(core, || Message::RetryTransactions);
         }
     }
 

@@ -57,7 +57,7 @@ fn a_postponed_coordinator_is_told_once_to_try_again() {
         coordinator.retry_postponed(mesh);
     }
     mesh.send_early();
-    assert!(matches!(cores[1].mesh.next(), Some((0, Message::RetryUnits))));
+    assert!(matches!(cores[1].mesh.next(), Some((0, Message::RetryTransactions))));
     assert!(cores[1].mesh.next().is_none());
 }
 

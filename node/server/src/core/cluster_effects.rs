@@ -121,11 +121,11 @@ impl Core {
                 self.publisher().slots_released(&slots);
             }
             Effect::SlotsMoved { from, to, slots } => migration::slots_moved(self, from, to, &slots),
-            Effect::Publish { channel, message, sharded, forward: hand_on } => {
+            Effect::Publish { channel, message, sharded, forward } => {
                 let kind = if sharded { Kind::Shard } else { Kind::Channel };
                 let message = message.into();
                 self.publisher().publish_here(kind, &channel, &message, Audience::All);
-                if hand_on {
+                if forward {
                     self.publisher().publish_to_siblings(kind, &channel, &message);
                 }
             }

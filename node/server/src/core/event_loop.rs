@@ -67,16 +67,16 @@ impl EventLoop {
 
     /// Serves until the process shuts down.
     pub fn run(mut self) {
-        let (mut has_news, mut clients_first) = (false, false);
+        let (mut was_active, mut clients_first) = (false, false);
         let (process, index) = (self.core.borrow().env.process().clone(), self.core.borrow().env.index());
         process.coordinator_lock().threads.register(index);
         while !process.is_stopping() {
-            let slices = !has_news || clients_first || self.slices_at.elapsed_ns() >= SLICE_INTERVAL_NS;
+            let slices = !was_active || clients_first || self.slices_at.elapsed_ns() >= SLICE_INTERVAL_NS;
             if slices && executor::has_yielded() {
                 self.slices_at = TscInstant::now();
             }
             executor::run_ready(slices);
-            has_news = self.run_iteration();
+            was_active = self.run_iteration();
             clients_first = self.core.borrow().scheduler.serves_clients_first();
             self.enter();
         }
@@ -103,7 +103,7 @@ impl EventLoop {
             // No command may run between a decision of the cluster state machine and its consequences.
             core.cluster_changed();
         }
-        core.run_held();
+        core.run_postponed();
         self.acceptor.update_listeners(core.env.process().listeners(), core.env.index(), &mut self.ring);
         let has_events = self.handle_completions(core);
         let has_messages = core.handle_messages();
@@ -112,7 +112,7 @@ impl EventLoop {
         }
         core.attend_to_coordinator(Core::handle_messages);
         core.resume_script();
-        core.run_held();
+        core.run_postponed();
         core.serve_blocked();
         core.resume_clients();
         if core.tracking.has_pending_broadcasts() {

@@ -60,7 +60,7 @@ impl Core {
                 Message::RedirectBroken(session, target) => {
                     self.invalidator().break_redirect(session, target)
                 }
-                Message::AllInvalid { in_unit } => self.invalidator().on_all_invalid(in_unit),
+                Message::AllInvalid { in_transaction } => self.invalidator().on_all_invalid(in_transaction),
                 Message::Ask(id, question) => metrics::answer_sibling(self, core, id, question),
                 Message::Answer(id, answer) => self.questions.answered(id, core, *answer),
                 Message::Report(session, reply_seq, report) => {
@@ -79,7 +79,7 @@ impl Core {
                     self.blocked.remove_copy(session, number);
                     self.update_event_recording();
                 }
-                Message::RetryUnits => self.resume_paused(),
+                Message::RetryTransactions => self.resume_paused(),
                 Message::StartHotkeys(plan) => self.telemetry.start_hot_keys(*plan),
                 Message::SlotsGone(slots) => self.publisher().end_shard_channels(&slots, true),
             }
@@ -89,13 +89,13 @@ impl Core {
 
     /// Tries again what was held back, if that is due.
     #[inline]
-    pub fn run_held(&mut self) {
+    pub fn run_postponed(&mut self) {
         if !self.postponed.is_due() {
             return;
         }
         for held in self.postponed.take() {
             match held {
-                Postponed::Frames(frames) => ingress::run_held_frames(self, &frames),
+                Postponed::Frames(frames) => ingress::run_postponed_frames(self, &frames),
                 Postponed::Wait(session) => blocking::rerun_blocked(self, session),
                 Postponed::Barrier { origin, id, to } => self.pass_barrier(origin, id, to),
             }

@@ -66,11 +66,11 @@ impl Core {
         write_deferred_pushes(self, client);
         let mark = client.reply().mark();
         let before = client.reply().len();
-        let had_places = client.has_reply_queue();
+        let had_queue = client.has_reply_queue();
         let asking = client.is_asking();
         if let Err(error) = self.check_and_run(client, args, read, asking) {
             client.break_transaction();
-            client.discard_reply(mark, had_places);
+            client.discard_reply(mark, had_queue);
             let mark = client.reply().mark();
             self.telemetry.fail(client.reply_mut(), mark, &error);
         }
@@ -88,7 +88,7 @@ impl Core {
             self.tracking.end_caching(client, read.map(|(command, _)| command));
         }
         if client.is_muted() {
-            client.discard_reply(mark, had_places);
+            client.discard_reply(mark, had_queue);
         }
         client.advance_reply_mode();
         if self.telemetry.counts_slots() && !client.is_blocked() {
@@ -235,7 +235,7 @@ impl Core {
         admitted
     }
 
-    /// Runs an EXEC that is no unit: here, or on the sibling that serves its slot.
+    /// Runs an EXEC that needs only one core: here, or on the sibling that serves its slot.
     pub fn run_exec(&mut self, client: &mut Client, command: CommandRef, args: &Args<'_>) -> CommandResult {
         match self.router().place_transaction(client, command, &self.admission()) {
             Ok(Some((core, slot))) => {

@@ -73,7 +73,7 @@ pub fn take_replies(host: &mut (impl HasEnv + HasAnswerer + HasInvalidator), mut
             Answer::Reply(reply_seq, resp) => {
                 host.answerer().store_replies(session, (reply_seq, resp), &mut frames)
             }
-            Answer::News(kind, keys) => host.invalidator().on_invalidation(session, kind, &keys),
+            Answer::Invalidation(kind, keys) => host.invalidator().on_invalidation(session, kind, &keys),
         }
     }
 }

@@ -113,7 +113,7 @@ pub fn run_frames(host: &mut impl RunForwarded, mut frames: &[u8]) {
 }
 
 /// Runs commands from siblings that were held back.
-pub fn run_held_frames(host: &mut impl RunForwarded, frames: &[u8]) {
+pub fn run_postponed_frames(host: &mut impl RunForwarded, frames: &[u8]) {
     run_frames(host, frames);
     each_frame(frames).for_each(|(header, _)| confirm_wait(host, header.session));
 }

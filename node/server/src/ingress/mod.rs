@@ -49,7 +49,7 @@ pub use cross_core::{
 };
 pub use fan_out::{CollectReports, FanOut, on_report};
 pub use forward::{HasForwarder, forward};
-pub use forwarded::{RunForwarded, run_frames, run_held_frames, run_large_request};
+pub use forwarded::{RunForwarded, run_frames, run_large_request, run_postponed_frames};
 pub use multi::{forward_transaction, watch_on_process};
 pub use request::{Next, RunRequests, may_use_any_core, run_request};
 

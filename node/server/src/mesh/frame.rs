@@ -121,7 +121,7 @@ pub enum Answer<'a> {
     /// The reply at this position, as RESP.
     Reply(u32, &'a [u8]),
     /// Keys that were invalidated.
-    News(InvalidationKind, Vec<Bytes>),
+    Invalidation(InvalidationKind, Vec<Bytes>),
 }
 
 /// Length of a request's header, in bytes.
@@ -311,7 +311,7 @@ pub fn read_reply<'a>(rest: &mut &'a [u8]) -> (u32, u32, Answer<'a>) {
     while !bytes.is_empty() {
         keys.push(Bytes::copy_from_slice(take_bytes(&mut bytes)));
     }
-    (index, generation & !IS_INVALIDATION, Answer::News(kind, keys))
+    (index, generation & !IS_INVALIDATION, Answer::Invalidation(kind, keys))
 }
 
 #[cfg(test)]
@@ -369,7 +369,7 @@ mod tests {
         let mut rest = &out[..];
         assert_eq!(read_reply(&mut rest), (7, 9, Answer::Reply(5, b"+x\n")));
         assert_eq!(next_reply(session, &mut rest), None);
-        assert_eq!(read_reply(&mut rest), (7, 9, Answer::News(InvalidationKind::Own, keys.to_vec())));
+        assert_eq!(read_reply(&mut rest), (7, 9, Answer::Invalidation(InvalidationKind::Own, keys.to_vec())));
         assert!(rest.is_empty());
         assert_eq!(next_reply(session, &mut rest), None);
         let mut rest = &out[..];

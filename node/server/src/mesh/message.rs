@@ -86,7 +86,7 @@ pub enum Message {
     /// All keys of the sender were deleted, so tracking clients must drop all keys they cached from it.
     AllInvalid {
         /// The receiver has deleted its own keys at the same moment.
-        in_unit: bool,
+        in_transaction: bool,
     },
     /// A question from the sender's metrics port, with its number.
     Ask(u64, Question),
@@ -118,7 +118,7 @@ pub enum Message {
     /// The wait with this number of a client of the sender has ended, so its copy is not needed any more.
     EndWait(SessionId, u64),
     /// What made the sender postpone a cross-core transaction of the receiver may be over.
-    RetryUnits,
+    RetryTransactions,
     /// HOTKEYS START for the whole process. The sender has already reserved the receiver for it.
     StartHotkeys(Box<TrackingOptions>),
     /// These slots left the process. Ingress clients are unsubscribed from their shard channels.

@@ -39,7 +39,7 @@ use acl::Users;
 use cluster::ProcessId;
 use config::{Config, SharedConfig};
 use runtime::clock::SteadyClock;
-use runtime::lead::{CoreThreads, Lead};
+use runtime::coordinator::{CoordinatorLock, CoreThreads};
 use runtime::{clock, executor};
 
 use crate::ingress::import::source::Import;
@@ -89,7 +89,7 @@ pub struct Process {
     /// The standalone server that the process follows.
     import: Import,
     /// Which core may hold others, for a cross-core transaction.
-    lead: Lead,
+    coordinator_lock: CoordinatorLock,
     /// The number of cores that hold back writes or may do so soon.
     cores_holding_writes: AtomicUsize,
     /// The number of cores with slots whose state forbids some commands.
@@ -123,7 +123,7 @@ impl Process {
         Process {
             dumps: Dumps::default(),
             import: Import::default(),
-            lead: Lead::new(cores.len(), threads),
+            coordinator_lock: CoordinatorLock::new(cores.len(), threads),
             cores_holding_writes: AtomicUsize::new(0),
             cores_refusing: AtomicUsize::new(0),
             held_bytes: AtomicI64::new(0),
@@ -238,8 +238,8 @@ impl Process {
 
     /// The lock that a core holds while it coordinates a cross-core transaction.
     #[inline]
-    pub fn coordinator_lock(&self) -> &Lead {
-        &self.lead
+    pub fn coordinator_lock(&self) -> &CoordinatorLock {
+        &self.coordinator_lock
     }
 
     /// The number of cores.

@@ -96,18 +96,18 @@ impl Invalidator<'_> {
     /// Tells the other cores that all keys of this core were deleted, because their clients may have some of them.
     pub(super) fn invalidate_all_remote(&mut self) {
         if self.env.process().has_ingress() {
-            let in_unit = self.coordinator.in_transaction();
+            let in_transaction = self.coordinator.in_transaction();
             self.tracking.flushed_before_replies = self
                 .clients
                 .iter()
                 .any(|client| client.has_reply_queue() && self.tracking.of(client.index()).is_some());
-            self.mesh.send_to_all(|| Message::AllInvalid { in_unit });
+            self.mesh.send_to_all(|| Message::AllInvalid { in_transaction });
         }
     }
 
     /// All keys of another core were deleted: notifies the tracking clients of the ingress port.
-    pub fn on_all_invalid(&mut self, in_unit: bool) {
-        if in_unit && !self.tracking.flushed_before_replies {
+    pub fn on_all_invalid(&mut self, in_transaction: bool) {
+        if in_transaction && !self.tracking.flushed_before_replies {
             // They have been told.
             return;
         }
