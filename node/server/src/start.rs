@@ -22,8 +22,7 @@ use crate::cluster_node::bus;
 use crate::core::Core;
 use crate::core::cron;
 use crate::core::event_loop::EventLoop;
-use crate::ingress::import::files::import_files;
-use crate::ingress::import::functions::share_functions;
+use crate::ingress::import::{awaits_functions, import_files, share_functions};
 use crate::keyspace::HasKeyReader;
 use crate::mesh;
 use crate::mesh::Mesh;
@@ -287,7 +286,7 @@ async fn load_and_serve(core: Rc<RefCell<Core>>) {
         core.key_reader().check_loaded_databases().unwrap_or_else(|sentence| fatal(&sentence));
         Propagate::update_recording(core);
         let imports = folders::unfinished_import_mark(core.env.config(), core.env.process().cores()).exists();
-        if imports || crate::ingress::import::awaits_functions(core, had_files) {
+        if imports || awaits_functions(core, had_files) {
             core.loading.begin(core.env.now_ms(), 0)
         } else {
             core.loading.end()

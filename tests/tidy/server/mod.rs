@@ -28,7 +28,38 @@ const VIEW_PARTS_MAX: usize = 10;
 const HOST_PARTS_MAX: usize = 22;
 
 /// Values without rules of their own, which are stored in a subject and passed around as they are.
-const PLAIN_VALUES: &[&str] = &[];
+const PLAIN_VALUES: &[&str] = &[
+    "Caller",
+    "CommandStats",
+    "Cost",
+    "Cpu",
+    "DatabaseSpan",
+    "Demand",
+    "Dump",
+    "Entry",
+    "ExecContext",
+    "Header",
+    "Health",
+    "Holding",
+    "KeyCounts",
+    "OpenReply",
+    "Options",
+    "PendingReport",
+    "Queued",
+    "RemainingExec",
+    "Report",
+    "Request",
+    "RewriteResults",
+    "RouteFlags",
+    "Sample",
+    "SaveResults",
+    "SessionId",
+    "SlotCost",
+    "SlotRun",
+    "Source",
+    "TrackingOptions",
+    "Wait",
+];
 
 fn files() -> Vec<File> {
     let source = root().join("node/server/src");

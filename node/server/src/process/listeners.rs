@@ -59,7 +59,7 @@ static UNIX: Port = Port { directive: "unixsocket", kind: ListenerKind::Unix, tl
 pub struct Listener {
     port: &'static Port,
     /// The socket, which is already listening.
-    pub listener: Arc<OwnedFd>,
+    listener: Arc<OwnedFd>,
 }
 
 impl Listener {

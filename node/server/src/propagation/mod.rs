@@ -42,8 +42,7 @@ use crate::propagation::batch::PropagationBatch;
 #[derive(Default)]
 pub struct Propagation {
     /// The commands collected so far, propagated as one transaction.
-    #[deprecated = "keys: propagation.batch() to read (depth, has_commands); host.propagate_value(key) of Propagate to add a value"]
-    pub batch: PropagationBatch,
+    batch: PropagationBatch,
     /// Which targets get the running command. It differs from the default only while a script excludes one
     /// (`redis.set_repl`).
     propagate_to: PropagateTo,

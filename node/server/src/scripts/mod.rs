@@ -62,7 +62,7 @@ use crate::pubsub::monitor::FeedMonitors;
 use crate::scheduler::tasks::Spawn;
 pub use crate::scripts::internal_client::{HasInternalClient, with_internal_client};
 pub use crate::scripts::prepare::run_script;
-pub use crate::scripts::resume::{DEMOTED, ResumeScripts, end_killed_script, run_slice};
+pub use crate::scripts::resume::{DEMOTED, ResumeScripts, end_killed_script, run_slice, set_siblings_busy};
 pub use crate::scripts::running::{Caller, RemainingExec, ScriptKind};
 use crate::scripts::running::{RunningScript, SuspendedScript};
 use crate::telemetry::CommandRun;
@@ -290,7 +290,7 @@ impl Scripting {
     }
 
     /// Notes that a script of the ingress is suspended on another core, or has ended.
-    pub fn set_suspended_at_sibling(&mut self, script: Option<ScriptKind>) {
+    fn set_suspended_at_sibling(&mut self, script: Option<ScriptKind>) {
         self.suspended_at_sibling = script;
         self.was_busy = true;
     }

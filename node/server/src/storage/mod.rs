@@ -30,7 +30,7 @@ pub use self::aof::rewrite::{HasRewriter, RewriteHost, begin_due_aof_rewrite, re
 pub use self::aof::{Aof, HasAof, State as AofState};
 pub use self::rdb::files::{pause_after_key, rdb_file, temporary_path, write_temporary};
 pub use self::rdb::gather::{GatherHost, reconcile_slots};
-pub use self::rdb::ownership::{HasSlotFiles, SlotFiles, is_in_process, note_migrated};
+pub use self::rdb::ownership::{HasSlotFiles, is_in_process, note_migrated};
 pub use self::rdb::save_state::{HasSaves, Saves};
 pub use self::rdb::saves::{AutoSaveHost, SaveHost, save_despite_running, save_if_due};
 pub use load_options::{ExistingKeys, ExpiredPolicy, OPEN_SLOTS, Progress};

@@ -210,7 +210,7 @@ pub fn cat(call: &mut Call<'_>) -> CommandResult {
     })?;
     let rows = (0..table::row_count()).filter_map(|id| CommandRef::by_id(id as u16));
     let commands: Vec<CommandRef> =
-        rows.filter(|command| table::categories(&command) & category != 0).collect();
+        rows.filter(|command| table::categories(command) & category != 0).collect();
     reply.array(commands.len());
     commands.iter().for_each(|command| reply.bulk(command.full_name().as_bytes()));
     Ok(())

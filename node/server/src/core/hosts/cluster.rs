@@ -1,19 +1,17 @@
 //! What the core does for the subjects around `cluster`.
 
-use base::{NodeId, Slot};
-use commands::{CommandResult, ExpiredKeys};
+use base::Slot;
+use commands::CommandResult;
 use resp::Reply;
 
 use crate::cluster_node::handlers::{ChangeHost, finish_set_slot};
-use crate::cluster_node::nodes_file::HasNodesWriter;
 use crate::core::Core;
 use crate::ingress;
 use crate::ingress::HasAnswerer;
-use crate::mesh::message::Message;
 use crate::process::session::SessionId;
 use crate::replication::handlers::ReplicaofHost;
 use crate::replication::{ApplyHost, LinkHost, WaitHost};
-use crate::{blocking, migration, replication, scripts};
+use crate::{migration, replication, scripts};
 
 impl ChangeHost for Core {
     fn hand_over_slot(&mut self, slot: Slot, to: u16) -> CommandResult {

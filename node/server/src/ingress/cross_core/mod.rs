@@ -31,6 +31,7 @@ use crate::ingress::fan_out::plan_of;
 use crate::ingress::{Next, RunRequests};
 use crate::keyspace::{ChangeKeys, end_watches};
 use crate::scripts::HasScripts;
+use crate::scripts::set_siblings_busy;
 use crate::telemetry::HasTelemetry;
 use crate::tracking::HasTracking;
 
@@ -120,7 +121,7 @@ pub fn finish_cross_core(
     if let Some(reply_seq) = request.commit {
         host.request_commits_later(session, reply_seq);
     }
-    host.on_cores(&host.sibling_cores(), |core| core.scripting_mut().set_suspended_at_sibling(suspended));
+    set_siblings_busy(host, suspended);
     host.suspend_cross_core();
 }
 

@@ -6,9 +6,9 @@
 //! A new core takes over the functions of its siblings (`functions`).
 
 mod feed;
-pub mod files;
+mod files;
 mod follow;
-pub mod functions;
+mod functions;
 pub mod source;
 
 use std::cell::RefCell;

@@ -1,11 +1,6 @@
 //! The standalone server whose data the process takes over. `ingress::import` does that.
 
-use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-
-use config::Config;
-
-use crate::process::CoreLocation;
 
 /// The state of the link to a source.
 #[derive(Clone, Copy, PartialEq, Eq)]

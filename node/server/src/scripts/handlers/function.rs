@@ -173,7 +173,7 @@ pub struct Functions {
 
 /// A function that has exceeded its time limit and is suspended.
 struct Running {
-    pub name: String,
+    name: String,
     words: Vec<Box<[u8]>>,
     ms: u64,
 }
