@@ -19,29 +19,20 @@ use runtime::ring::ClientRing;
 use runtime::{allocator, executor, log, ring};
 
 use crate::cluster_node::bus;
-use crate::core::Core;
-use crate::core::cron;
 use crate::core::event_loop::EventLoop;
+use crate::core::{Core, cron};
 use crate::ingress::import::{awaits_functions, import_files, share_functions};
 use crate::keyspace::HasKeyReader;
-use crate::mesh;
 use crate::mesh::Mesh;
-use crate::metrics::probes;
-use crate::metrics::serve;
-use crate::process::descriptors;
-use crate::process::host_warnings;
-use crate::process::listen;
+use crate::metrics::{probes, serve};
 use crate::process::listeners::Listeners;
-use crate::process::supervisor;
-use crate::process::users;
-use crate::process::{CoreLocation, Process, configure_log, fatal, random_u64};
+use crate::process::{
+    CoreLocation, Process, configure_log, descriptors, fatal, host_warnings, listen, random_u64, supervisor,
+    users,
+};
 use crate::propagation::Propagate;
-use crate::replication;
-use crate::shutdown;
-use crate::storage;
-use crate::storage::folders::cluster_state;
-use crate::storage::folders::{self, first_start, resize};
-use crate::tls;
+use crate::storage::folders::{self, cluster_state, first_start, resize};
+use crate::{mesh, replication, shutdown, storage, tls};
 
 /// Runs the process until it shuts down.
 ///

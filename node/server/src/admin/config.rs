@@ -10,8 +10,7 @@ use std::path::Path;
 
 use cluster::Cluster;
 use commands::{CommandResult, Error, Origin, error};
-use config;
-use config::{Change, Config, Disk, Files, SetContext, SetError, is_per_core_port, write_atomically};
+use config::{self, Change, Config, Disk, Files, SetContext, SetError, is_per_core_port, write_atomically};
 use resp::parse_integer;
 use runtime::log::{notice, warning};
 
@@ -21,14 +20,13 @@ use crate::client::permissions::Authorize;
 use crate::keyspace::Data;
 use crate::mesh::HasMesh;
 use crate::mesh::message::Message;
-use crate::process;
 use crate::process::Process;
 use crate::process::env::{Env, HasEnv};
 use crate::process::settings::nth_port;
 use crate::scripts::Scripting;
 use crate::storage::{LoadState, folders};
 use crate::telemetry::Telemetry;
-use crate::tls;
+use crate::{process, tls};
 
 view! {
     /// Reads the state on which a change of the configuration depends.

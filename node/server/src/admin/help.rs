@@ -44,8 +44,9 @@ pub fn write<'a>(reply: &mut Reply, name: &str, lines: impl Iterator<Item = (Str
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use resp::Proto;
+
+    use super::*;
 
     #[test]
     fn a_header_and_two_lines_each() {

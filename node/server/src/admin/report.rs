@@ -26,8 +26,7 @@ use crate::telemetry::hotkeys::report::Report;
 use crate::telemetry::latency::Latency;
 use crate::telemetry::slot_stats::handlers::HasSlotReader;
 use crate::telemetry::stats::{ByCommand, merge_commands};
-use crate::telemetry::{Fields, HasTelemetry};
-use crate::telemetry::{commandlog, latency, slot_stats};
+use crate::telemetry::{Fields, HasTelemetry, commandlog, latency, slot_stats};
 
 /// What it takes to collect the reports of a core.
 pub trait Reports: ReadInfo + HasTelemetry + HasSlotReader + HasData {

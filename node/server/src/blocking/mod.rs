@@ -24,9 +24,14 @@ mod tests;
 pub mod unblock;
 
 use base::Slot;
+pub use clients::{Blocked, BlockedClients};
 use cluster::Cluster;
 use commands::Error;
+pub use moving::{adopt_wait, confirm_wait, end_hopeless_waits, end_unwanted_wait, take_ingress_wait};
 use resp::Reply;
+pub use restore_offload::{is_restore, offload_restore};
+pub use serve::{block_client, rerun_blocked, serve_local_waiters, time_out_blocked};
+pub use unblock::{WaitResult, abandon_wait, finish_blocked, unblock};
 
 use crate::client::Clients;
 use crate::client::exec_context::ExecContext;
@@ -46,12 +51,6 @@ use crate::scheduler::tasks::Spawn;
 use crate::scripts::HasScripts;
 use crate::telemetry::Telemetry;
 use crate::tracking::HasInvalidator;
-
-pub use clients::{Blocked, BlockedClients};
-pub use moving::{adopt_wait, confirm_wait, end_hopeless_waits, end_unwanted_wait, take_ingress_wait};
-pub use restore_offload::{is_restore, offload_restore};
-pub use serve::{block_client, rerun_blocked, serve_local_waiters, time_out_blocked};
-pub use unblock::{WaitResult, abandon_wait, finish_blocked, unblock};
 
 part!(pub trait HasBlocked { fn blocked / blocked_mut -> BlockedClients });
 

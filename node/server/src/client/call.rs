@@ -1,10 +1,10 @@
 //! A call of a server command, as its handler sees it.
 
+use commands::Args;
+use commands::table::{CommandRef, ServerCommand};
+
 use crate::client::connection::Client;
 use crate::process::session::SessionId;
-use commands::Args;
-use commands::table::CommandRef;
-use commands::table::ServerCommand;
 
 /// A command call, as its handler sees it.
 pub struct Call<'a> {

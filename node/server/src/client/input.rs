@@ -3,10 +3,11 @@
 //! Most requests arrive complete and are parsed in the ring's receive buffer, without a copy. If a receive ends inside
 //! a request, or if the client must wait, the rest is copied here.
 
-use crate::client::connection::Client;
 use bytes::Bytes;
 use resp::{Limits, Parsed, Parser, ProtocolError, Segment};
 use runtime::mapped;
+
+use crate::client::connection::Client;
 
 /// The payload of a large bulk string. It is received into its final buffer, so that it is not copied again.
 struct BigBulk {

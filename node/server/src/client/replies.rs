@@ -9,8 +9,7 @@ use resp::{Mark, Reply};
 use crate::client::Clients;
 use crate::client::connection::Client;
 use crate::client::pending_report::{PendingReport, ReportPart};
-use crate::client::reply_queue::to_bytes;
-use crate::client::reply_queue::{ReplyEntry, SpareQueues};
+use crate::client::reply_queue::{ReplyEntry, SpareQueues, to_bytes};
 use crate::process::session::SessionId;
 
 impl Clients {

@@ -9,11 +9,11 @@
 //! the same. So it must not wait for something that it would take and lose: a command that is blocked on a key or on
 //! replicas replies as if it had timed out.
 
+use resp::Reply;
+
 use crate::client::Clients;
 use crate::client::connection::{Client, Closing, Role};
 use crate::client::wait::Wait;
-use resp::Reply;
-
 use crate::process::session::SessionId;
 use crate::scheduler::Scheduler;
 

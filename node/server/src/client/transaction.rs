@@ -2,13 +2,14 @@
 //!
 //! A core runs one command at a time, so a transaction needs no lock: EXEC runs the queued commands without a break.
 
-use crate::client::connection::Client;
-use crate::client::pause::MAY_WRITE;
 use base::Slot;
 use bytes::Bytes;
 use commands::table::{CommandRef, Flags};
 use commands::{Args, Error};
 use smallvec::SmallVec;
+
+use crate::client::connection::Client;
+use crate::client::pause::MAY_WRITE;
 
 /// A queued command.
 pub struct Queued {

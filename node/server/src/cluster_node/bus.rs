@@ -7,13 +7,17 @@
 //! The state machine bounds the send queues: it is told the backlog of each link, and closes a link that exceeds
 //! `cluster-link-sendbuf-limit`.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
+use std::collections::{HashMap, VecDeque};
+use std::future::poll_fn;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use bytes::Bytes;
 use cluster::{Cluster, ConnectFailure, LinkId};
 use futures_lite::future;
 use runtime::executor;
@@ -28,13 +32,6 @@ use crate::scheduler::Scheduler;
 use crate::scheduler::tasks::Spawn;
 use crate::tls;
 use crate::tls::channel::Channel;
-use bytes::Bytes;
-use std::cell::Cell;
-use std::collections::HashMap;
-use std::collections::VecDeque;
-use std::future::poll_fn;
-use std::task::Poll;
-use std::task::Waker;
 
 /// Size of the read buffer. A heartbeat has 2 to 4 KiB.
 const READ_BYTES: usize = 16 * 1024;

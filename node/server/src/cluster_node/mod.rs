@@ -24,9 +24,8 @@ mod slots_reply;
 mod tests;
 
 pub use bus::connect_link;
-pub use seeds::meet_seeds;
-
 use cluster::Cluster;
+pub use seeds::meet_seeds;
 
 use crate::cluster_node::bus::Bus;
 use crate::cluster_node::nodes_file_state::NodesFile;

@@ -13,6 +13,7 @@
 
 use std::io;
 
+use bytes::Bytes;
 use cluster::{Cluster, LinkId, Save, Write};
 use config::{Replacement, reason, write_atomically, write_without_sync};
 use runtime::log::warning;
@@ -26,7 +27,6 @@ use crate::mesh::sized_message::SizedMessage;
 use crate::process::env::Env;
 use crate::process::folders;
 use crate::scheduler::Scheduler;
-use bytes::Bytes;
 
 view! {
     /// Saves `nodes.conf`, and sends what has waited for it.

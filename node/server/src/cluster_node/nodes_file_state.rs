@@ -14,13 +14,12 @@ use bytes::Bytes;
 use cluster::{Cluster, Found, FsyncBarrier, LinkId, Save, Write};
 use config::{Config, Replacement, reason};
 use runtime::log::warning;
+use runtime::ring::{ClientRing, Op, Token};
 
 use crate::client::held_replies::{HeldReplies, Source};
 use crate::cluster_node::ClusterNode;
 use crate::mesh::sized_message::SizedMessage;
-use crate::process::CoreLocation;
-use crate::process::folders;
-use runtime::ring::{ClientRing, Op, Token};
+use crate::process::{CoreLocation, folders};
 
 /// A message that may have to wait until `nodes.conf` is on disk.
 pub(super) enum HeldMessage {

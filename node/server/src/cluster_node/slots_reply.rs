@@ -63,8 +63,9 @@ fn encode_nodes(nodes: &[SlotNode], proto: Proto) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use base::{NodeId, Slot};
+
+    use super::*;
 
     #[test]
     fn the_reply_follows_slots_nodes_and_protocol() {

@@ -1,15 +1,13 @@
 //! What a subject needs to have a command checked and run, without depending on `exec`.
 
+use base::Slot;
+use commands::table::{CommandRef, Flags};
+use commands::{Args, CommandResult, Error};
+use resp::Reply;
+
 use crate::client::call::Call;
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
-use base::Slot;
-use commands::Args;
-use commands::CommandResult;
-use commands::Error;
-use commands::table::CommandRef;
-use commands::table::Flags;
-use resp::Reply;
 
 const HELD_BACK: Error = Error::new("TRYAGAIN The key is being migrated, or writes to it are paused");
 

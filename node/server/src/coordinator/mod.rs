@@ -18,14 +18,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use base::Slot;
+pub use protocol::Coordinate;
 use smallvec::SmallVec;
 
 use crate::mesh::Mesh;
 use crate::mesh::message::Message;
 use crate::process::Process;
 use crate::process::session::SessionId;
-
-pub use protocol::Coordinate;
 
 /// Numbers of cores.
 pub type Cores = SmallVec<[u16; 8]>;

@@ -2,29 +2,22 @@
 
 use std::iter;
 
+use base::NodeId;
 use cluster::{Effect, Level as ClusterLevel, SiblingMessage};
 use config::{Config, SlotBalance};
 use runtime::log;
 use runtime::log::{Level, warning};
 
-use crate::blocking;
-use crate::client::pause::Resume;
-use crate::client::pause::{PauseReason, PauseScope};
-use crate::cluster_node;
+use crate::client::pause::{PauseReason, PauseScope, Resume};
 use crate::cluster_node::ClusterEvents;
 use crate::cluster_node::maintenance::HasMaintenanceNotifier;
 use crate::cluster_node::nodes_file::HasNodesWriter;
 use crate::core::Core;
-use crate::keyspace;
 use crate::mesh::message::Message;
-use crate::migration;
 use crate::process::settings;
-use crate::pubsub::HasPublisher;
-use crate::pubsub::Kind;
 use crate::pubsub::interests::Audience;
-use crate::replication;
-use crate::storage;
-use base::NodeId;
+use crate::pubsub::{HasPublisher, Kind};
+use crate::{blocking, cluster_node, keyspace, migration, replication, storage};
 
 impl Core {
     /// Runs the due timers of the cluster state machine and applies their effects.

@@ -12,21 +12,15 @@ use runtime::clock::TscInstant;
 use runtime::executor;
 use store::Keyspace;
 
-use crate::blocking;
 use crate::client::limits;
 use crate::client::pause::Resume;
 use crate::core::Core;
-use crate::eviction;
 use crate::eviction::evict::evict;
-use crate::keyspace;
 use crate::keyspace::expiry::{expire, free};
-use crate::migration;
-use crate::replication;
 use crate::scheduler::INTERVAL;
 use crate::scheduler::idle_sleep::idle_sleep;
-use crate::storage;
-use crate::tls;
 use crate::tracking::HasInvalidator;
+use crate::{blocking, eviction, keyspace, migration, replication, storage, tls};
 
 const SHORT_INTERVAL: Duration = Duration::from_millis(10);
 

@@ -1,5 +1,6 @@
 //! Creating a core, applying its configuration, and cleaning up after its clients.
 
+use commands::ExpiredKeys;
 use config::Config;
 
 use crate::blocking::HasWaiters;
@@ -13,18 +14,12 @@ use crate::core::Core;
 use crate::exec::admission::HasAdmission;
 use crate::ingress::HasForwarder;
 use crate::keyspace::KeyEvents;
-use crate::migration;
 use crate::process::session::SessionId;
 use crate::propagation::Propagate;
-use crate::pubsub;
 use crate::pubsub::monitor;
-use crate::replication;
-use crate::scripts;
-use crate::tls;
 use crate::tls::reload::HasTlsReloader;
-use crate::tracking;
 use crate::tracking::HasInvalidator;
-use commands::ExpiredKeys;
+use crate::{migration, pubsub, replication, scripts, tls, tracking};
 
 impl Core {
     /// Replaces the configuration and updates everything derived from it.

@@ -1,21 +1,17 @@
 //! Passes each message of a sibling to the subject that handles it.
 
-use crate::blocking;
+use base::prefetch;
+
 use crate::client::log_clients::HasLogClients;
 use crate::client::pause::Resume;
 use crate::client::postponed::Postponed;
 use crate::core::Core;
-use crate::ingress;
 use crate::keyspace::KeyEvents;
 use crate::mesh::message::Message;
-use crate::metrics;
-use crate::migration;
-use crate::pubsub;
 use crate::pubsub::HasPublisher;
 use crate::pubsub::monitor::HasMonitorFeed;
-use crate::tracking;
 use crate::tracking::HasInvalidator;
-use base::prefetch;
+use crate::{blocking, ingress, metrics, migration, pubsub, tracking};
 
 impl Core {
     /// Handles all received messages. Returns whether there were any.

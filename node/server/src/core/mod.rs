@@ -22,9 +22,10 @@ use std::future::Future;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
-use base::Random;
+use base::{NodeId, Random};
+use cluster::Cluster;
 use config::Config;
-use runtime::executor;
+use runtime::{clock, executor};
 
 use crate::blocking::BlockedClients;
 use crate::client::Clients;
@@ -42,8 +43,7 @@ use crate::keyspace::watch::Watch;
 use crate::mesh::Mesh;
 use crate::metrics::questions::Questions;
 use crate::migration::Migration;
-use crate::process::env::Env;
-use crate::process::env::HasEnv;
+use crate::process::env::{Env, HasEnv};
 use crate::process::{Process, folders, random_u64};
 use crate::propagation::Propagation;
 use crate::pubsub::PubSub;
@@ -54,15 +54,10 @@ use crate::scheduler::Scheduler;
 use crate::scheduler::tasks::Spawn;
 use crate::scripts::Scripting;
 use crate::shutdown::CoreShutdown;
-use crate::storage::Aof;
-use crate::storage::LoadState;
-use crate::storage::Saves;
+use crate::storage::{Aof, LoadState, Saves};
 use crate::telemetry::Telemetry;
 use crate::tls;
 use crate::tracking::Tracking;
-use base::NodeId;
-use cluster::Cluster;
-use runtime::clock;
 
 /// The whole state of one core. Each field is a part that views can borrow by its name; see [`crate::view`].
 pub struct Core {

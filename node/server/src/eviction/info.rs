@@ -2,9 +2,7 @@
 
 use crate::eviction::Eviction;
 use crate::process::env::Env;
-use crate::telemetry::Fields;
-use crate::telemetry::Telemetry;
-use crate::telemetry::Value;
+use crate::telemetry::{Fields, Telemetry, Value};
 
 view! {
     /// Reads the state of eviction.

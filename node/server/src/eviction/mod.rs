@@ -24,16 +24,15 @@ use std::time::{Duration, Instant};
 
 use base::Random;
 use cluster::Cluster;
+pub use evict::make_room;
+pub use memory::{publish_memory, used_memory};
+use pool::Pool;
 
 use crate::client::pause::Pause;
 use crate::keyspace::{ChangeKeys, Data};
 use crate::process::env::{Env, HasEnv};
 use crate::scripts::HasScripts;
 use crate::telemetry::Telemetry;
-
-pub use evict::make_room;
-pub use memory::{publish_memory, used_memory};
-use pool::Pool;
 
 /// The state of eviction.
 #[derive(Default)]

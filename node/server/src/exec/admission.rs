@@ -8,6 +8,7 @@
 //! They differ only in their [`Demand`]. A new reason to refuse
 //! commands is a line in `state_forbids`.
 
+use cluster::Cluster;
 use commands::table::{CommandRef, Flags, Run, ServerCommand};
 use commands::{Args, CommandResult, Error, table};
 
@@ -23,10 +24,7 @@ use crate::keyspace::Data;
 use crate::process::env::Env;
 use crate::replication::Replication;
 use crate::scripts::Scripting;
-use crate::storage::Aof;
-use crate::storage::LoadState;
-use crate::storage::Saves;
-use cluster::Cluster;
+use crate::storage::{Aof, LoadState, Saves};
 
 const SAVING_FAILS: Error = Error::new(
     "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. Commands that \

@@ -2,11 +2,10 @@
 
 use base::Slot;
 use commands::table::{CommandRef, Group, Run};
-use commands::{Args, CommandResult, Ctx, table};
+use commands::{Args, CommandResult, Ctx, DatabaseChange, table};
 use resp::Reply;
 use runtime::clock::TscInstant;
 
-use crate::blocking;
 use crate::blocking::Blocked;
 use crate::client::call::Call;
 use crate::client::connection::Client;
@@ -14,19 +13,14 @@ use crate::client::exec_context::ExecContext;
 use crate::command::Execute;
 use crate::coordinator::Coordinate;
 use crate::core::Core;
-use crate::exec::long_reply::Begun;
-use crate::exec::long_reply::complete_reply;
+use crate::exec::long_reply::{Begun, complete_reply};
 use crate::exec::server_commands::run_call;
-use crate::ingress;
-use crate::keyspace;
-use crate::keyspace::HasKeyReader;
-use crate::keyspace::KeyEvents;
-use crate::propagation::HasBatchWriter;
-use crate::propagation::Propagate;
+use crate::keyspace::{HasKeyReader, KeyEvents};
+use crate::propagation::{HasBatchWriter, Propagate};
 use crate::pubsub::monitor;
 use crate::telemetry::CommandRun;
 use crate::tracking::HasInvalidator;
-use commands::DatabaseChange;
+use crate::{blocking, ingress, keyspace};
 
 impl Core {
     /// Applies the effects of the last command: statistics, key events, flushes, and blocking its client.

@@ -18,8 +18,7 @@ use crate::process::env::Env;
 use crate::propagation::Propagation;
 use crate::scheduler::tasks::Spawn;
 use crate::scripts::Scripting;
-use crate::telemetry::CommandRun;
-use crate::telemetry::Telemetry;
+use crate::telemetry::{CommandRun, Telemetry};
 use crate::tracking::Tracking;
 
 view! {

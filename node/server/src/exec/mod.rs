@@ -29,27 +29,18 @@ use commands::{Args, CommandResult, table};
 use crate::client::HasClients;
 use crate::client::connection::Client;
 use crate::client::push::HasPusher;
-use crate::client::transaction::Queued;
-use crate::client::transaction::exec_abort_for;
-use crate::command::Admit;
-use crate::command::Execute;
-use crate::command::OUT_OF_MEMORY;
-use crate::command::{Demand, Obstacle};
+use crate::client::transaction::{Queued, exec_abort_for};
+use crate::command::{Admit, Demand, Execute, OUT_OF_MEMORY, Obstacle};
 use crate::coordinator::Coordinate;
 use crate::core::Core;
-use crate::eviction;
-use crate::exec::admission::HasAdmission;
-use crate::exec::admission::check_client;
+use crate::exec::admission::{HasAdmission, check_client};
 use crate::exec::multi::{exec_flags, is_exec, passes_multi};
-use crate::exec::place::HasRouter;
-use crate::exec::place::Place;
+use crate::exec::place::{HasRouter, Place};
 use crate::exec::request::ResolvedRequest;
-use crate::ingress;
 use crate::ingress::Next;
-use crate::migration;
-use crate::pubsub::HasPubSub;
-use crate::pubsub::monitor;
+use crate::pubsub::{HasPubSub, monitor};
 use crate::telemetry::Telemetry;
+use crate::{eviction, ingress, migration};
 
 impl Core {
     /// Runs one request of `client`, or queues, forwards, refuses or postpones it.

@@ -1,29 +1,21 @@
 //! Decides where a request or a transaction runs, and whether that core may take it now.
 
+use base::Slot;
+use cluster::Cluster;
+use commands::table::CommandRef;
+use commands::{Args, Error, table};
+use store::DbIndex;
+
 use crate::client::connection::Client;
-use crate::client::transaction::Queued;
-use crate::client::transaction::Transaction;
+use crate::client::transaction::{Queued, Transaction};
 use crate::cluster_node::route;
-use crate::cluster_node::route::CROSS_SLOT;
-use crate::cluster_node::route::KeySlots;
-use crate::cluster_node::route::KeysPresent;
-use crate::cluster_node::route::Route;
-use crate::cluster_node::route::RouteFlags;
-use crate::command::Demand;
-use crate::command::Obstacle;
+use crate::cluster_node::route::{CROSS_SLOT, KeySlots, KeysPresent, Route, RouteFlags};
+use crate::command::{Demand, Obstacle};
 use crate::exec::admission::Admission;
-use crate::keyspace::Data;
-use crate::keyspace::KeyReader;
+use crate::keyspace::{Data, KeyReader};
 use crate::migration::Migration;
 use crate::process::env::Env;
 use crate::scripts::Scripting;
-use base::Slot;
-use cluster::Cluster;
-use commands::Args;
-use commands::Error;
-use commands::table;
-use commands::table::CommandRef;
-use store::DbIndex;
 
 /// Where a request runs.
 #[derive(Clone, Copy)]

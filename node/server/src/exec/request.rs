@@ -13,7 +13,6 @@ use resp::{Limits, ProtocolError};
 use runtime::log::verbose;
 use smallvec::SmallVec;
 
-use crate::blocking;
 use crate::client::connection::{Client, Closing};
 use crate::client::input::{Input, Next};
 use crate::client::limits;
@@ -23,14 +22,10 @@ use crate::command::Execute;
 use crate::core::Core;
 use crate::ingress::HasForwarder;
 use crate::mesh::message::Message;
-use crate::prefetch;
-use crate::prefetch::HasPrefetcher;
-use crate::prefetch::PrefetchBatch;
-use crate::prefetch::PrefetchKey;
-use crate::prefetch::Prefetcher;
+use crate::prefetch::{HasPrefetcher, PrefetchBatch, PrefetchKey, Prefetcher};
 use crate::process::env::Env;
-use crate::replication;
 use crate::telemetry::Telemetry;
+use crate::{blocking, prefetch, replication};
 
 /// Maximum number of requests parsed ahead.
 const READ_AHEAD: usize = prefetch::REQUESTS;

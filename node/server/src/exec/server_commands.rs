@@ -15,11 +15,9 @@ use crate::client::handlers::{acl, client, connection};
 use crate::cluster_node::maintenance;
 use crate::core::Core;
 use crate::exec::multi;
-use crate::keyspace;
-use crate::pubsub::Kind;
-use crate::pubsub::monitor;
+use crate::pubsub::{Kind, monitor};
 use crate::telemetry::{commandlog, hotkeys, latency};
-use crate::{cluster_node, migration, pubsub, replication, scripts, storage, tracking};
+use crate::{cluster_node, keyspace, migration, pubsub, replication, scripts, storage, tracking};
 
 pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     match call.kind {

@@ -29,20 +29,10 @@ mod split;
 #[cfg(test)]
 mod tests;
 
+pub use answers::{HasAnswerer, take_replies};
 use bytes::Bytes;
 use commands::Args;
 use commands::table::CommandRef;
-use runtime::clock::TscInstant;
-
-use crate::ingress::lent_replies::{LentReplies, LentReply};
-use crate::mesh::frame::Header;
-use crate::process::env::Env;
-use crate::process::session::SessionId;
-use crate::propagation::Propagation;
-use crate::scripts::Scripting;
-use crate::telemetry::{CommandRun, Telemetry};
-
-pub use answers::{HasAnswerer, take_replies};
 pub use cross_core::{
     LocateKeys, RunAcrossCores, admit_across_cores, finish_cross_core, rerun_cross_core_wait,
     run_data_across_cores, run_server_command,
@@ -52,6 +42,15 @@ pub use forward::{HasForwarder, forward};
 pub use forwarded::{RunForwarded, run_frames, run_large_request, run_postponed_frames};
 pub use multi::{forward_transaction, watch_on_process};
 pub use request::{Next, RunRequests, may_use_any_core, run_request};
+use runtime::clock::TscInstant;
+
+use crate::ingress::lent_replies::{LentReplies, LentReply};
+use crate::mesh::frame::Header;
+use crate::process::env::Env;
+use crate::process::session::SessionId;
+use crate::propagation::Propagation;
+use crate::scripts::Scripting;
+use crate::telemetry::{CommandRun, Telemetry};
 
 /// What a core keeps for requests and replies between it and its siblings.
 #[derive(Default)]

@@ -25,16 +25,15 @@ mod tests;
 pub mod watch;
 
 use cluster::{Cluster, SlotSet};
-
-use crate::process::env::Env;
-use crate::process::session::SessionId;
-use crate::telemetry::Telemetry;
-
 pub use data::Data;
 pub use databases::{change_databases, flush_all, in_database, prepare_other_database, with_expired_keys};
 pub use deletion::{delete_migrated, delete_slots, delete_unowned_keys, evict_key, key_exists, remove_slots};
 use watch::Watch;
 pub use watch::{end_watches, watch_key};
+
+use crate::process::env::Env;
+use crate::process::session::SessionId;
+use crate::telemetry::Telemetry;
 
 view! {
     /// Answers questions about the keys.

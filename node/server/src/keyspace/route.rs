@@ -1,14 +1,13 @@
 //! Routes a command by the keys that this core has.
 
-use crate::cluster_node::route;
-use crate::cluster_node::route::KeysPresent;
-use crate::cluster_node::route::Route;
-use crate::cluster_node::route::RouteFlags;
-use crate::keyspace::KeyReader;
 use base::Slot;
 use commands::Args;
 use commands::table::CommandRef;
 use store::DbIndex;
+
+use crate::cluster_node::route;
+use crate::cluster_node::route::{KeysPresent, Route, RouteFlags};
+use crate::keyspace::KeyReader;
 
 impl KeyReader<'_> {
     /// Decides where a command on keys of `slot` runs.

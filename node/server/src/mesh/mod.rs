@@ -22,6 +22,7 @@ use std::os::fd::RawFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 
+use base::NodeId;
 use resp::Reply;
 use rtrb::{Consumer, Producer, RingBuffer};
 use runtime::allocator;
@@ -30,7 +31,6 @@ use runtime::ring::ClientRing;
 use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
 use crate::process::session::SessionId;
-use base::NodeId;
 
 /// Capacity of a queue, in messages. Further messages stay in the sender's backlog. With many cores the queues are shorter,
 /// because there is one for each pair.

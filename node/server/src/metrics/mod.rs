@@ -22,18 +22,16 @@ mod slots;
 mod table;
 
 use cluster::Cluster;
+pub use collect::answer_sibling;
 
 use crate::admin::info::ReadInfo;
 use crate::keyspace::Data;
-use crate::mesh::HasMesh;
-use crate::mesh::Mesh;
+use crate::mesh::{HasMesh, Mesh};
 use crate::metrics::questions::Questions;
 use crate::process::env::Env;
 use crate::replication::Replication;
 use crate::storage::LoadState;
 use crate::telemetry::Telemetry;
-
-pub use collect::answer_sibling;
 
 view! {
     /// Reads what the health checks and the dashboard show besides the metrics.

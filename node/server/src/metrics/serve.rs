@@ -13,17 +13,12 @@ use runtime::executor::{Listener, Stream};
 use runtime::log::warning;
 
 use crate::client::permissions::{Authorize, HasAuthorizer, update_users};
-use crate::metrics::AskCores;
 use crate::metrics::collect::ask;
-use crate::metrics::dashboard;
-use crate::metrics::exposition;
-use crate::metrics::hot_keys;
-use crate::metrics::http;
 use crate::metrics::http::{HEAD_MAX, Request, Response};
-use crate::metrics::probes;
 use crate::metrics::questions::{Answer, Question, SlotMetric};
 use crate::metrics::sample::report;
 use crate::metrics::table::Scope;
+use crate::metrics::{AskCores, dashboard, exposition, hot_keys, http, probes};
 use crate::telemetry::sample::Report;
 
 /// Maximum number of simultaneous connections. Further ones are closed.

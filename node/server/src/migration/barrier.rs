@@ -9,13 +9,13 @@
 //! earlier commands have arrived. This takes microseconds.
 
 use base::{NodeId, Slot};
+use cluster::SlotSet;
 
 use crate::client::pause::Resume;
 use crate::mesh::Mesh;
 use crate::mesh::message::Message;
 use crate::migration::Migration;
 use crate::process::env::Env;
-use cluster::SlotSet;
 
 /// Slot moves whose barrier has not returned yet.
 #[derive(Default)]

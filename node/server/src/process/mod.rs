@@ -38,6 +38,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering}
 use acl::Users;
 use cluster::ProcessId;
 use config::{Config, SharedConfig};
+pub use location::CoreLocation;
+pub use logging::{configure_log, fatal};
 use runtime::clock::SteadyClock;
 use runtime::coordinator::{CoordinatorLock, CoreThreads};
 use runtime::{clock, executor};
@@ -49,9 +51,6 @@ use crate::process::users::SharedUsers;
 use crate::shutdown::Shutdown;
 use crate::storage::rdb::dumps::Dumps;
 use crate::telemetry::commandlog::LogReason;
-
-pub use location::CoreLocation;
-pub use logging::{configure_log, fatal};
 
 /// The signal with which a core wakes up the main thread.
 pub const WAKE_MAIN_SIGNAL: libc::c_int = libc::SIGUSR2;

@@ -23,6 +23,10 @@ mod subscriptions;
 mod tests;
 
 use cluster::Cluster;
+pub use cross_core::publish_to_peers;
+use interests::SiblingInterests;
+pub use interests::{Subscribe, forget_subscriptions, on_interests};
+pub use subscriptions::{Kind, PubSub};
 
 use crate::client::Clients;
 use crate::client::push::Pusher;
@@ -30,11 +34,6 @@ use crate::cluster_node::ClusterEvents;
 use crate::mesh::Mesh;
 use crate::process::env::Env;
 use crate::telemetry::Telemetry;
-
-pub use cross_core::publish_to_peers;
-use interests::SiblingInterests;
-pub use interests::{Subscribe, forget_subscriptions, on_interests};
-pub use subscriptions::{Kind, PubSub};
 
 part!(pub trait HasPubSub { fn pubsub / pubsub_mut -> PubSub });
 

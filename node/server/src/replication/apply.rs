@@ -13,7 +13,7 @@ use cluster::Cluster;
 use commands::table::{CommandRef, Run, ServerCommand, WRITE};
 use commands::{Args, ExpiredKeys};
 use config::PropagationError;
-use resp::Limits;
+use resp::{Limits, Reply};
 use runtime::log::warning;
 use smallvec::SmallVec;
 
@@ -37,7 +37,6 @@ use crate::scheduler::Scheduler;
 use crate::scripts::HasScripts;
 use crate::storage::{Aof, Saves};
 use crate::telemetry::Telemetry;
-use resp::Reply;
 
 /// The master's own limits have already been applied, so this node sets none.
 const LIMITS: Limits = Limits { bulk_max: i64::MAX, authenticated: true };

@@ -12,10 +12,9 @@ use replication::{Handshake, History, ReplicaInfo, SyncReply};
 use runtime::executor;
 use runtime::log::{notice, warning};
 
-use crate::client::Clients;
-use crate::client::HasClients;
 use crate::client::connection::Client;
 use crate::client::permissions::AccessControl;
+use crate::client::{Clients, HasClients};
 use crate::cluster_node::HasCluster;
 use crate::process::env::{Env, HasEnv};
 use crate::process::settings;

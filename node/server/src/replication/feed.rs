@@ -1,6 +1,6 @@
 //! Sends the replication stream to this node's replicas.
 
-use config::BufferLimit;
+use config::{BufferLimit, Config};
 use replication::Chunk;
 use runtime::log::{notice, warning};
 
@@ -12,7 +12,6 @@ use crate::replication::Replication;
 use crate::replication::full_sync::{FullSyncHost, begin_requested_full_sync};
 use crate::replication::replicas::ReplicaState;
 use crate::scheduler::Scheduler;
-use config::Config;
 
 /// Maximum bytes of the stream handed to the ring at once for one replica.
 const SEND_BYTES: usize = 1024 * 1024;

@@ -12,9 +12,10 @@ use std::future::poll_fn;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::task::Poll;
+use std::task::{Poll, Waker};
 
 use bytes::Bytes;
+use cluster::Cluster;
 use rdb::format::Family;
 use replication::{Framing, MARK_LEN};
 use runtime::executor;
@@ -26,18 +27,13 @@ use crate::client::Clients;
 use crate::keyspace::Data;
 use crate::keyspace::snapshots::{OnFlush, Pull, SnapshotId, SnapshotOptions};
 use crate::process::env::Env;
-use crate::replication::Replication;
 use crate::replication::feed::write_to_replica;
-use crate::replication::random_id;
 use crate::replication::replicas::{Filter, Replica, ReplicaState, Replicas};
+use crate::replication::{Replication, random_id};
 use crate::scheduler::Scheduler;
 use crate::scheduler::tasks::Spawn;
 use crate::scripts::Scripting;
-use crate::storage::OPEN_SLOTS;
-use crate::storage::pause_after_key;
-use crate::storage::{HasSnapshotter, Snapshotter, temporary_path};
-use cluster::Cluster;
-use std::task::Waker;
+use crate::storage::{HasSnapshotter, OPEN_SLOTS, Snapshotter, pause_after_key, temporary_path};
 
 /// Maximum unsent bytes of a snapshot per replica before production pauses.
 const WINDOW_BYTES: usize = 1024 * 1024;

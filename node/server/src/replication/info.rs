@@ -6,9 +6,7 @@ use crate::ingress::import::source::SourceLink;
 use crate::process::env::Env;
 use crate::replication::Replication;
 use crate::replication::replicas::Replica;
-use crate::telemetry::Fields;
-use crate::telemetry::Sample;
-use crate::telemetry::Samples;
+use crate::telemetry::{Fields, Sample, Samples};
 
 view! {
     /// Reads the state of replication.

@@ -15,10 +15,7 @@ use crate::keyspace::HasData;
 use crate::process::env::HasEnv;
 use crate::replication::connect::{LinkHost, read};
 use crate::replication::upstream::{Link, LinkError, READ_BYTES};
-use crate::storage::Loading;
-use crate::storage::StagedLoad;
-use crate::storage::restart_aof;
-use crate::storage::{ExistingKeys, ExpiredPolicy, Progress};
+use crate::storage::{ExistingKeys, ExpiredPolicy, Loading, Progress, StagedLoad, restart_aof};
 use crate::tls::channel::Channel;
 
 /// Maximum time to load keys before other tasks run.

@@ -37,8 +37,15 @@ mod tests;
 mod upstream;
 mod waits;
 
+pub use apply::{ApplyHost, apply_kept_stream, finish_kept_stream, receive_stream};
+pub use connect::{LinkHost, forget_client, reconnect};
+pub use cron::{abort_lost_full_sync, cron};
+pub use feed::{HasReplicaFeed, push_stream, replica_output_limit};
 use replication::{Backlog, History, Id};
+pub use role::{follow, unfollow};
 use store::DbIndex;
+pub use upstream::READ_BYTES;
+pub use waits::{Wait, WaitHost, WaitKind, answer_wait, answer_waits, refuse_wait};
 
 use crate::process::random_u64;
 use crate::replication::apply::Inbound;
@@ -46,14 +53,6 @@ use crate::replication::full_sync::FullSyncs;
 use crate::replication::replicas::Replicas;
 use crate::replication::upstream::Upstream;
 use crate::replication::waits::Waits;
-
-pub use apply::{ApplyHost, apply_kept_stream, finish_kept_stream, receive_stream};
-pub use connect::{LinkHost, forget_client, reconnect};
-pub use cron::{abort_lost_full_sync, cron};
-pub use feed::{HasReplicaFeed, push_stream, replica_output_limit};
-pub use role::{follow, unfollow};
-pub use upstream::READ_BYTES;
-pub use waits::{Wait, WaitHost, WaitKind, answer_wait, answer_waits, refuse_wait};
 
 /// A core's replication state.
 pub struct Replication {

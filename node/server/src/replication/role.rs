@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use cluster::Cluster;
 use commands::table::Flags;
 use commands::{Error, table};
 use replication::{History, Id};
@@ -15,7 +16,6 @@ use crate::replication::connect::{LinkHost, reconnect};
 use crate::replication::upstream::Upstream;
 use crate::replication::waits::{WaitHost, answer_wait};
 use crate::replication::{Replication, random_id};
-use cluster::Cluster;
 
 /// Too few replicas for `min-replicas-to-write`, or for a SETSLOT that replicas must apply first.
 pub const NO_REPLICAS: Error = Error::new("NOREPLICAS Not enough good replicas to write.");

@@ -1,5 +1,6 @@
 //! Clients that wait for replicas: by WAIT, WAITAOF, or a SETSLOT that replicas must apply first.
 
+use commands::{CommandResult, Error, Origin};
 use resp::Reply;
 
 use crate::client::Clients;
@@ -10,7 +11,6 @@ use crate::replication::Replication;
 use crate::replication::role::NO_REPLICAS;
 use crate::storage::Aof;
 use crate::telemetry::Telemetry;
-use commands::{CommandResult, Error, Origin};
 
 /// What happens when a wait ends.
 pub enum WaitKind {

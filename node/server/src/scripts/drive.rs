@@ -8,12 +8,8 @@ use runtime::log;
 use runtime::log::warning;
 use scripting::{Answer, Call, Finished, LogLevel, Step};
 
-use crate::scripts::RunScripts;
-use crate::scripts::Scripting;
-use crate::scripts::SuspendedScript;
-use crate::scripts::nested::run_nested;
-use crate::scripts::nested::script_may_run;
-use crate::scripts::{RunningScript, ScriptKind};
+use crate::scripts::nested::{run_nested, script_may_run};
+use crate::scripts::{RunScripts, RunningScript, ScriptKind, Scripting, SuspendedScript};
 
 /// The error raised in a script that is killed.
 const KILLED: &str = "ERR Script killed by user with SCRIPT KILL...";

@@ -3,8 +3,7 @@
 use scripting::Usage;
 
 use crate::scripts::Scripting;
-use crate::telemetry::Fields;
-use crate::telemetry::Value;
+use crate::telemetry::{Fields, Value};
 
 view! {
     /// Reads what the Lua engine holds.

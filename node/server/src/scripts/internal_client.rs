@@ -1,13 +1,13 @@
 //! A client without a connection, for the server commands that scripts call and that other cores forward.
 
+use commands::{CommandResult, Error};
+use resp::Reply;
+
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
 use crate::client::permissions::AccessControl;
 use crate::process::env::Env;
 use crate::scripts::Scripting;
-use commands::CommandResult;
-use commands::Error;
-use resp::Reply;
 
 view! {
     /// Lends the internal client.

@@ -1,12 +1,11 @@
 //! FUNCTION LOAD and FUNCTION RESTORE: the code of a library runs once, under a short time limit, to register its
 //! functions.
 
+use bytes::Bytes;
 use scripting::{Answer, Engine, Library, Step};
 
-use crate::scripts::RestorePolicy;
-use crate::scripts::Scripting;
 use crate::scripts::drive::{TimeLimit, log_line};
-use bytes::Bytes;
+use crate::scripts::{RestorePolicy, Scripting};
 
 /// Time limit for a library to register its functions.
 const LOAD_LIMIT_NS: u64 = 500_000_000;

@@ -33,31 +33,32 @@ mod running;
 #[cfg(test)]
 mod tests;
 
+use std::cell::RefCell;
+use std::future::poll_fn;
 use std::mem;
+use std::pin::pin;
 use std::rc::Rc;
-use std::task::Waker;
+use std::task::{Poll, Waker};
 
 use base::Slot;
 use bytes::Bytes;
-use commands::Error;
+use cluster::Cluster;
+use commands::table::{CommandRef, ServerCommand};
+use commands::{Args, CommandResult, Error, table};
 use config::Config;
 use resp::Reply;
 use runtime::clock::TscInstant;
-use scripting::{Engine, Settings, Version};
+use scripting::{Engine, Settings, Usage, Version};
 
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
-use crate::client::permissions::Authorize;
-use crate::client::permissions::HasAccess;
-use crate::command::Admit;
-use crate::command::Demand;
-use crate::command::Obstacle;
+use crate::client::permissions::{Authorize, HasAccess};
+use crate::command::{Admit, Demand, Obstacle};
 use crate::coordinator::Coordinate;
 use crate::keyspace::Data;
 use crate::process::env::Env;
 use crate::process::{REDIS_VERSION, random_u64};
-use crate::propagation::Propagate;
-use crate::propagation::Propagation;
+use crate::propagation::{Propagate, Propagation};
 use crate::pubsub::monitor::FeedMonitors;
 use crate::scheduler::tasks::Spawn;
 pub use crate::scripts::internal_client::{HasInternalClient, with_internal_client};
@@ -65,19 +66,7 @@ pub use crate::scripts::prepare::run_script;
 pub use crate::scripts::resume::{DEMOTED, ResumeScripts, end_killed_script, run_slice, set_siblings_busy};
 pub use crate::scripts::running::{Caller, RemainingExec, ScriptKind};
 use crate::scripts::running::{RunningScript, SuspendedScript};
-use crate::telemetry::CommandRun;
-use crate::telemetry::Telemetry;
-use cluster::Cluster;
-use commands::Args;
-use commands::CommandResult;
-use commands::table;
-use commands::table::CommandRef;
-use commands::table::ServerCommand;
-use scripting::Usage;
-use std::cell::RefCell;
-use std::future::poll_fn;
-use std::pin::pin;
-use std::task::Poll;
+use crate::telemetry::{CommandRun, Telemetry};
 
 /// [`REDIS_VERSION`] as reported to scripts, one byte per part.
 const REDIS_VERSION_NUMBER: u32 = 0x0007_0400;

@@ -16,9 +16,7 @@ use crate::command::{Demand, Obstacle};
 use crate::keyspace::KeyReader;
 use crate::propagation::Propagate;
 use crate::pubsub::monitor;
-use crate::scripts::RunScripts;
-use crate::scripts::ScriptCalls;
-use crate::scripts::with_internal_client;
+use crate::scripts::{RunScripts, ScriptCalls, with_internal_client};
 
 pub const DENIED: Error = Error::new("ERR This Redis command is not allowed from script");
 

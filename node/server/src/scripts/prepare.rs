@@ -11,11 +11,9 @@ use resp::Reply;
 use scripting::{Flags, Function, Script, Step};
 
 use crate::mesh::sized_message::Parcel;
-use crate::scripts::RunScripts;
-use crate::scripts::Scripting;
 use crate::scripts::drive::drive_script;
 use crate::scripts::nested::DENIED;
-use crate::scripts::{Caller, RunningScript, ScriptKind};
+use crate::scripts::{Caller, RunScripts, RunningScript, ScriptKind, Scripting};
 
 const NO_SCRIPT: Error = Error::new("NOSCRIPT No matching script. Please use EVAL.");
 

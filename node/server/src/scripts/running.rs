@@ -1,20 +1,20 @@
 //! The state of the script that runs or is suspended.
 
-use crate::client::exec_context::ExecContext;
-use crate::client::transaction::Queued;
-use crate::cluster_node::route::RouteFlags;
+use std::collections::VecDeque;
+use std::rc::Rc;
+
 use base::Slot;
 use bytes::Bytes;
 use commands::table::CommandRef;
-use resp::Proto;
-use resp::Reply;
+use resp::{Proto, Reply};
 use runtime::clock;
 use runtime::clock::TscInstant;
-use scripting::Answer;
-use scripting::Flags;
-use std::collections::VecDeque;
-use std::rc::Rc;
+use scripting::{Answer, Flags};
 use store::DbIndex;
+
+use crate::client::exec_context::ExecContext;
+use crate::client::transaction::Queued;
+use crate::cluster_node::route::RouteFlags;
 
 /// The current script.
 pub struct RunningScript {

@@ -32,6 +32,10 @@ use base::NodeId;
 use commands::Error;
 use config::shutdown as flag;
 use runtime::log::{notice, warning};
+pub use signals::{block_signals, wait_for_shutdown};
+pub use state::{CoreShutdown, Shutdown, abort};
+use state::{HasShutdown, Plan, Step};
+use steps::{Action, HasSteps};
 
 use crate::client::HasClients;
 use crate::client::pause::{HasPause, PauseReason, PauseScope, Resume};
@@ -40,11 +44,6 @@ use crate::migration::{AbortHost, cancel_migration};
 use crate::process::env::HasEnv;
 use crate::scheduler::HasScheduler;
 use crate::storage::{AofState, HasAof, HasRewriter, SaveHost, save_despite_running};
-use state::{HasShutdown, Plan, Step};
-use steps::{Action, HasSteps};
-
-pub use signals::{block_signals, wait_for_shutdown};
-pub use state::{CoreShutdown, Shutdown, abort};
 
 /// The reply to clients that requested a shutdown that failed or was cancelled.
 const FAILED: Error = Error::new("ERR Errors trying to SHUTDOWN. Check logs.");

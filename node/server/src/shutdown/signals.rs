@@ -1,12 +1,9 @@
 //! The main thread while the cores run: it waits for signals, and for the cores to be ready to stop.
 
-use crate::process::Process;
-use crate::process::WAKE_MAIN_SIGNAL;
-use crate::process::fatal;
-use crate::shutdown::state::Outcome;
-use crate::shutdown::state::ShutdownRequest;
-use runtime::log::notice;
-use runtime::log::warning;
+use runtime::log::{notice, warning};
+
+use crate::process::{Process, WAKE_MAIN_SIGNAL, fatal};
+use crate::shutdown::state::{Outcome, ShutdownRequest};
 
 /// Blocks the signals that the main thread waits for. Threads started later inherit this, so only the main thread gets
 /// them.

@@ -6,18 +6,12 @@ use commands::{CommandResult, Error};
 use runtime::log::{notice, warning};
 
 use crate::client::call::Call;
-use crate::migration::AbortHost;
-use crate::migration::fail_slot_migrations;
+use crate::migration::{AbortHost, fail_slot_migrations};
 use crate::propagation::Propagate;
-use crate::storage::HasAof;
-use crate::storage::InstallHost;
-use crate::storage::SaveHost;
-use crate::storage::aof::load::AofLoadHost;
-use crate::storage::aof::load::reload_aof;
+use crate::storage::aof::load::{AofLoadHost, reload_aof};
 use crate::storage::load_options::ExistingKeys;
-use crate::storage::rdb::load::HasRdbReader;
-use crate::storage::rdb::load::reload_rdb_file;
-use crate::storage::save_despite_running;
+use crate::storage::rdb::load::{HasRdbReader, reload_rdb_file};
+use crate::storage::{HasAof, InstallHost, SaveHost, save_despite_running};
 
 const NOT_LOADED: Error = Error::new("ERR Error trying to load the AOF files, check server logs");
 

@@ -4,13 +4,10 @@ use commands::{CommandResult, error};
 
 use crate::client::call::Call;
 use crate::propagation::Propagate;
-use crate::storage::HasSaves;
-use crate::storage::RewriteHost;
-use crate::storage::SaveHost;
 use crate::storage::aof::rewrite::request_aof_rewrite;
 use crate::storage::rdb::save_state::IN_PROGRESS;
-use crate::storage::rdb::saves::begin_requested_save;
-use crate::storage::rdb::saves::save_now;
+use crate::storage::rdb::saves::{begin_requested_save, save_now};
+use crate::storage::{HasSaves, RewriteHost, SaveHost};
 
 /// SAVE
 pub fn save(host: &mut impl SaveHost, call: &mut Call<'_>) -> CommandResult {

@@ -3,9 +3,8 @@
 use crate::keyspace::Data;
 use crate::process::env::Env;
 use crate::replication::Replication;
-use crate::storage::LoadState;
 use crate::storage::aof::writer::Writer;
-use crate::storage::{Aof, AofState, Loading, Saves, shows_old_data};
+use crate::storage::{Aof, AofState, LoadState, Loading, Saves, shows_old_data};
 use crate::telemetry::Fields;
 
 view! {

@@ -26,6 +26,12 @@ mod startup;
 #[cfg(test)]
 mod tests;
 
+pub use load_options::{ExistingKeys, ExpiredPolicy, OPEN_SLOTS, Progress};
+pub use load_progress::{HasLoadState, LoadState, Loading, shows_old_data};
+pub use snapshots::{HasSnapshotter, Snapshotter, slots_where};
+pub use staged_load::{InstallHost, StagedLoad};
+pub use startup::{StartupHost, load_data};
+
 pub use self::aof::rewrite::{HasRewriter, RewriteHost, begin_due_aof_rewrite, restart_aof, set_aof_enabled};
 pub use self::aof::{Aof, HasAof, State as AofState};
 pub use self::rdb::files::{pause_after_key, rdb_file, temporary_path, write_temporary};
@@ -33,8 +39,3 @@ pub use self::rdb::gather::{GatherHost, reconcile_slots};
 pub use self::rdb::ownership::{HasSlotFiles, is_in_process, note_migrated};
 pub use self::rdb::save_state::{HasSaves, Saves};
 pub use self::rdb::saves::{AutoSaveHost, SaveHost, save_despite_running, save_if_due};
-pub use load_options::{ExistingKeys, ExpiredPolicy, OPEN_SLOTS, Progress};
-pub use load_progress::{HasLoadState, LoadState, Loading, shows_old_data};
-pub use snapshots::{HasSnapshotter, Snapshotter, slots_where};
-pub use staged_load::{InstallHost, StagedLoad};
-pub use startup::{StartupHost, load_data};

@@ -16,14 +16,10 @@ use replication::Id;
 use runtime::log::notice;
 use store::{Databases, DbIndex};
 
-use crate::keyspace::ChangeKeys;
-use crate::keyspace::Data;
-use crate::keyspace::flush_all;
-use crate::process::env::Env;
-use crate::process::env::HasEnv;
+use crate::keyspace::{ChangeKeys, Data, flush_all};
+use crate::process::env::{Env, HasEnv};
 use crate::process::settings::rdb_family;
-use crate::scripts::HasScripts;
-use crate::scripts::RestorePolicy;
+use crate::scripts::{HasScripts, RestorePolicy};
 use crate::storage::HasLoadState;
 use crate::storage::load_options::{
     ExistingKeys, ExpiredPolicy, FAMILY, KeyCounts, OPEN_SLOTS, Progress, debug_delay,

@@ -6,15 +6,11 @@ use std::fmt::Write as _;
 use commands::table::CommandRef;
 
 use crate::process::env::Env;
-use crate::telemetry::Fields;
-use crate::telemetry::Sample;
-use crate::telemetry::Samples;
-use crate::telemetry::Telemetry;
-use crate::telemetry::Value;
 use crate::telemetry::commandlog::LogReason;
 use crate::telemetry::cpu::Cpu;
 use crate::telemetry::run_times::RunTimes;
 use crate::telemetry::stats::{ByCommand, CommandStats};
+use crate::telemetry::{Fields, Sample, Samples, Telemetry, Value};
 
 const BYTES_PER_KILOBYTE: f64 = 1024.0;
 

@@ -32,16 +32,15 @@ pub mod value;
 use config::{Config, SlotBalance};
 use runtime::clock::CommandTimer;
 
-pub use crate::telemetry::fields::Fields;
-pub use crate::telemetry::record::CommandRun;
-pub use crate::telemetry::sample::{Sample, Samples};
-pub use crate::telemetry::value::Value;
-
 use crate::telemetry::commandlog::CommandLog;
+pub use crate::telemetry::fields::Fields;
 use crate::telemetry::hotkeys::Hotkeys;
 use crate::telemetry::latency::Latency;
+pub use crate::telemetry::record::CommandRun;
+pub use crate::telemetry::sample::{Sample, Samples};
 use crate::telemetry::slot_stats::SlotStats;
 use crate::telemetry::stats::Stats;
+pub use crate::telemetry::value::Value;
 
 /// The statistics and logs of a core.
 #[derive(Default)]

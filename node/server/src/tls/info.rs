@@ -3,9 +3,7 @@
 use runtime::clock;
 
 use crate::process::env::Env;
-use crate::telemetry::Fields;
-use crate::telemetry::Sample;
-use crate::telemetry::Samples;
+use crate::telemetry::{Fields, Sample, Samples};
 use crate::tls::Settings;
 use crate::tls::certificate::Certificate;
 

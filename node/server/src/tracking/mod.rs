@@ -29,6 +29,8 @@ use std::collections::{BTreeSet, HashMap};
 use base::Random;
 use bytes::Bytes;
 use commands::table::CommandRef;
+pub use invalidate::stop_tracking;
+pub use remote::{add_remote_broadcast, end_remote_broadcast};
 use resp::Reply;
 
 use crate::client::Clients;
@@ -42,9 +44,6 @@ use crate::pubsub::PubSub;
 use crate::telemetry::Telemetry;
 use crate::tracking::prefixes::Prefixes;
 use crate::tracking::table::Table;
-
-pub use invalidate::stop_tracking;
-pub use remote::{add_remote_broadcast, end_remote_broadcast};
 
 part!(pub trait HasTracking { fn tracking / tracking_mut -> Tracking });
 

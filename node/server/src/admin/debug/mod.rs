@@ -25,7 +25,8 @@ use crate::keyspace::{HasKeyReader, HasKeyWriter, debug as keys};
 use crate::replication::HasReplication;
 use crate::scheduler::HasScheduler;
 use crate::scripts::HasScripts;
-use crate::storage::{self, aof::HasAof};
+use crate::storage::aof::HasAof;
+use crate::storage::{self};
 
 /// A subcommand.
 struct Row {

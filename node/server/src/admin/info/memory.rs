@@ -11,8 +11,7 @@ use crate::admin::info::ReadInfo;
 use crate::client::connection::Client;
 use crate::client::info::ClientTotals;
 use crate::eviction::used_memory;
-use crate::telemetry::Fields;
-use crate::telemetry::Value;
+use crate::telemetry::{Fields, Value};
 
 /// Memory use of a core by purpose, in bytes. It is measured before a reply is built, so it does not include that.
 pub struct Memory {

@@ -1,5 +1,6 @@
 //! Describes a connection in one line, as in CLIENT LIST and CLIENT INFO.
 
+use acl::User;
 use config::REPLY_BUFFER;
 use resp::{IntegerText, Proto, append_short};
 
@@ -11,10 +12,8 @@ use crate::client::transaction::Transaction;
 use crate::keyspace::watch::Watch;
 use crate::process::env::Env;
 use crate::process::listeners::ListenerKind;
-use crate::pubsub::Kind;
-use crate::pubsub::PubSub;
+use crate::pubsub::{Kind, PubSub};
 use crate::tracking::Tracking;
-use acl::User;
 
 view! {
     /// Reads everything that this core keeps for its clients.

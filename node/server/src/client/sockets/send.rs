@@ -7,8 +7,7 @@ use runtime::clock::TscInstant;
 use runtime::ring::{ClientRing, Completion, Op, Token};
 
 use crate::client::connection::{Client, Closing};
-use crate::client::limits::check_output;
-use crate::client::limits::count_client;
+use crate::client::limits::{check_output, count_client};
 use crate::client::sockets::{ServeClients, Sockets, put_back};
 
 /// Maximum time that a reply waits for replies of siblings to the same pipeline, in nanoseconds.

@@ -1,6 +1,7 @@
 //! What the core does for the subject `client`.
 
 use acl::User;
+use config::BufferLimit;
 
 use crate::client::connection::Client;
 use crate::client::details::ClientDetails;
@@ -9,7 +10,6 @@ use crate::client::limits::ReplicaOutput;
 use crate::client::sockets::ServeClients;
 use crate::core::Core;
 use crate::replication::{self, HasReplicaFeed};
-use config::BufferLimit;
 
 impl ClientDetails for Core {
     fn describe_client(&self, client: &Client) -> String {

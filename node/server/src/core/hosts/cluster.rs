@@ -6,12 +6,11 @@ use resp::Reply;
 
 use crate::cluster_node::handlers::{ChangeHost, finish_set_slot};
 use crate::core::Core;
-use crate::ingress;
 use crate::ingress::HasAnswerer;
 use crate::process::session::SessionId;
 use crate::replication::handlers::ReplicaofHost;
 use crate::replication::{ApplyHost, LinkHost, WaitHost};
-use crate::{migration, replication, scripts};
+use crate::{ingress, migration, replication, scripts};
 
 impl ChangeHost for Core {
     fn hand_over_slot(&mut self, slot: Slot, to: u16) -> CommandResult {

@@ -10,10 +10,9 @@ use crate::core::Core;
 use crate::eviction::EvictionHost;
 use crate::ingress::HasAnswerer;
 use crate::keyspace::expiry::ExpiryHost;
-use crate::migration;
 use crate::process::session::SessionId;
 use crate::propagation::Propagate;
-use crate::replication;
+use crate::{migration, replication};
 
 impl ExpiryHost for Core {
     fn is_keyspace_frozen(&self) -> bool {

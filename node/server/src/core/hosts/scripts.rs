@@ -1,5 +1,10 @@
 //! What the core does for `scripts`.
 
+use base::Slot;
+use commands::table::{CommandRef, ServerCommand};
+use commands::{Args, CommandResult};
+use resp::Reply;
+
 use crate::blocking::Unblock;
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
@@ -7,15 +12,7 @@ use crate::command::{Admit, Demand, Execute, Obstacle};
 use crate::core::Core;
 use crate::exec::multi::resume_transaction;
 use crate::ingress::{admit_across_cores, run_data_across_cores, run_server_command};
-use crate::scripts::Caller;
-use crate::scripts::RemainingExec;
-use crate::scripts::ResumeScripts;
-use crate::scripts::RunScripts;
-use base::Slot;
-use commands::table::CommandRef;
-use commands::table::ServerCommand;
-use commands::{Args, CommandResult};
-use resp::Reply;
+use crate::scripts::{Caller, RemainingExec, ResumeScripts, RunScripts};
 
 impl RunScripts for Core {
     #[inline]

@@ -9,12 +9,10 @@ use commands::{CommandResult, Error};
 use crate::client::call::Call;
 use crate::client::connection::Client;
 use crate::client::transaction::EXEC_ABORT;
-use crate::exec::multi::RunQueue;
-use crate::exec::multi::run_transaction;
-use crate::ingress;
+use crate::exec::multi::{RunQueue, run_transaction};
 use crate::ingress::HasForwarder;
-use crate::keyspace;
 use crate::keyspace::KeyEvents;
+use crate::{ingress, keyspace};
 
 const NESTED_MULTI: Error = Error::new("ERR MULTI calls can not be nested");
 

@@ -14,9 +14,14 @@ mod lend;
 mod locate;
 mod scan;
 
+pub use all_cores::run_server_command;
 use base::{Random, key_slot};
+pub use blocked::rerun_cross_core_wait;
 use commands::Args;
 use commands::table::CommandRef;
+pub use keys::run_data_across_cores;
+pub use locate::{LocateKeys, admit_across_cores};
+pub(super) use locate::{Locator, confirm_owners, counts_moving_keys};
 
 use crate::blocking::HasBlocked;
 use crate::client::HasClients;
@@ -30,16 +35,9 @@ use crate::ingress::cross_core::keys::keys_of;
 use crate::ingress::fan_out::plan_of;
 use crate::ingress::{Next, RunRequests};
 use crate::keyspace::{ChangeKeys, end_watches};
-use crate::scripts::HasScripts;
-use crate::scripts::set_siblings_busy;
+use crate::scripts::{HasScripts, set_siblings_busy};
 use crate::telemetry::HasTelemetry;
 use crate::tracking::HasTracking;
-
-pub use all_cores::run_server_command;
-pub use blocked::rerun_cross_core_wait;
-pub use keys::run_data_across_cores;
-pub use locate::{LocateKeys, admit_across_cores};
-pub(super) use locate::{Locator, confirm_owners, counts_moving_keys};
 
 part!(pub trait HasRandom { fn random / random_mut -> Random });
 

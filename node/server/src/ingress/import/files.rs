@@ -6,7 +6,6 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use config::{Config, reason};
-
 use runtime::log::{notice, warning};
 
 use crate::ingress::import::feed::Feed;

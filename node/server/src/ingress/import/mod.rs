@@ -17,6 +17,9 @@ use std::time::Duration;
 use base::{Slot, key_slot};
 use commands::table::{CommandRef, Run, ServerCommand};
 use commands::{Args, Error, ExpiredKeys, Origin};
+pub use files::{ImportFiles, import_files};
+pub use follow::{FollowSource, set_source};
+pub use functions::{ShareFunctions, awaits_functions, share_functions};
 use rdb::load::Loader;
 use resp::Reply;
 use runtime::executor;
@@ -31,10 +34,6 @@ use crate::keyspace::{HasData, with_expired_keys};
 use crate::mesh::frame::Words;
 use crate::process::env::HasEnv;
 use crate::scripts::{HasInternalClient, HasScripts, with_internal_client};
-
-pub use files::{ImportFiles, import_files};
-pub use follow::{FollowSource, set_source};
-pub use functions::{ShareFunctions, awaits_functions, share_functions};
 
 /// How long to wait for a core that takes no writes now.
 const RETRY: Duration = Duration::from_millis(10);

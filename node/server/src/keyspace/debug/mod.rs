@@ -12,8 +12,7 @@ use store::types::list::NodeRef;
 use store::{DbIndex, EntryRef, Keyspace};
 
 use crate::client::call::Call;
-use crate::keyspace::Data;
-use crate::keyspace::{HasData, HasKeyReader, HasKeyWriter, in_database};
+use crate::keyspace::{Data, HasData, HasKeyReader, HasKeyWriter, in_database};
 
 const BAD_THRESHOLD: Error =
     Error::new("ERR argument must be a memory value bigger than 1 and smaller than 4gb");

@@ -5,6 +5,8 @@ use std::cell::RefCell;
 use std::io;
 use std::time::{Duration, Instant};
 
+use base::NodeId;
+use resp::{ParsedReply, ReplyHeader};
 use runtime::executor;
 
 use crate::cluster_node::HasCluster;
@@ -14,9 +16,6 @@ use crate::process::env::HasEnv;
 use crate::process::settings;
 use crate::tls::HasTls;
 use crate::tls::channel::Channel;
-use base::NodeId;
-use resp::ParsedReply;
-use resp::ReplyHeader;
 
 /// Minimum interval between keepalives.
 const KEEPALIVE: Duration = Duration::from_secs(1);

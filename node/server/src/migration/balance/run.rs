@@ -11,6 +11,7 @@
 //!   small), and each move is followed by a pause.
 
 use base::Slot;
+use cluster::Cluster;
 use config::SlotBalance;
 use runtime::log::{notice, warning};
 
@@ -19,12 +20,10 @@ use crate::mesh::message::Message;
 use crate::migration::Migration;
 use crate::migration::balance::plan;
 use crate::migration::balance::plan::{CoreLoad, Move};
-use crate::migration::handover::HandoverHost;
-use crate::migration::handover::move_slots;
+use crate::migration::handover::{HandoverHost, move_slots};
 use crate::process::env::Env;
 use crate::storage::Saves;
 use crate::telemetry::Telemetry;
-use cluster::Cluster;
 
 /// How many measurements to wait after a move.
 const COOLDOWN: u32 = 5;

@@ -5,9 +5,8 @@ use commands::{ClusterScan, CommandResult, Error, error};
 
 use crate::blocking::HasBlocked;
 use crate::client::call::Call;
-use crate::cluster_node::HasCluster;
 use crate::cluster_node::handlers::slot_argument;
-use crate::cluster_node::route;
+use crate::cluster_node::{HasCluster, route};
 use crate::keyspace::{self, ChangeKeys, HasData};
 use crate::migration::HasMigration;
 use crate::process::env::HasEnv;

@@ -11,13 +11,13 @@ use std::collections::HashSet;
 
 use base::Slot;
 use bytes::Bytes;
+use cluster::Cluster;
 
 use crate::keyspace::Data;
 use crate::migration::Migration;
 use crate::migration::migrate::args::MigrateArgs;
 use crate::process::env::Env;
 use crate::process::session::SessionId;
-use cluster::Cluster;
 
 /// A client that asks for fewer keys may want to move only these.
 const STEP_MIN: usize = 10;

@@ -11,17 +11,16 @@ use std::fmt::Write as _;
 
 use commands::Args;
 use commands::table::CommandRef;
+pub use feed::{
+    FeedMonitors, HasMonitorFeed, forget_monitor, notify_monitors, notify_monitors_of_call,
+    notify_monitors_of_script,
+};
 use runtime::clock;
 use store::DbIndex;
 
 use crate::client::connection::Client;
 use crate::process::listeners::ListenerKind;
 use crate::telemetry::secrets::without_secrets;
-
-pub use feed::{
-    FeedMonitors, HasMonitorFeed, forget_monitor, notify_monitors, notify_monitors_of_call,
-    notify_monitors_of_script,
-};
 
 part!(pub trait HasMonitors { fn monitors / monitors_mut -> Monitors });
 

@@ -7,9 +7,8 @@ use rdb::functions::FunctionsError;
 use resp::Reply;
 use scripting::Library;
 
-use crate::scripts::HasScripts;
 use crate::scripts::handlers::ManageScripts;
-use crate::scripts::{RestorePolicy, ScriptKind};
+use crate::scripts::{HasScripts, RestorePolicy, ScriptKind};
 
 const NO_LIBRARY: Error = Error::new("ERR Library not found");
 

@@ -17,10 +17,7 @@ use crate::keyspace::HasData;
 use crate::process::env::HasEnv;
 use crate::propagation::Propagate;
 use crate::pubsub::monitor;
-use crate::scripts::Caller;
-use crate::scripts::HasScripts;
-use crate::scripts::RunScripts;
-use crate::scripts::run_script;
+use crate::scripts::{Caller, HasScripts, RunScripts, run_script};
 
 /// What it takes to change the loaded scripts and functions.
 pub trait ManageScripts: HasEnv + HasScripts + HasData + Propagate {}

@@ -25,22 +25,16 @@ use config::reason;
 use runtime::executor;
 use runtime::log::{notice, warning};
 
-use crate::keyspace::flush_all;
-use crate::keyspace::with_expired_keys;
+use crate::keyspace::{flush_all, with_expired_keys};
 use crate::propagation::Propagate;
 use crate::scheduler::HasScheduler;
-use crate::storage::Aof;
-use crate::storage::HasAof;
-use crate::storage::InstallHost;
-use crate::storage::LoadState;
-use crate::storage::aof::replay::ReplayHost;
-use crate::storage::aof::writer::WriteOutcome;
-
 use crate::storage::aof::State;
 use crate::storage::aof::files::Folder;
-use crate::storage::aof::replay::Replay;
+use crate::storage::aof::replay::{Replay, ReplayHost};
+use crate::storage::aof::writer::WriteOutcome;
 use crate::storage::load_options::{ExistingKeys, ExpiredPolicy, Progress};
 use crate::storage::staged_load::StagedLoad;
+use crate::storage::{Aof, HasAof, InstallHost, LoadState};
 
 /// Maximum length of a time slice.
 const SLICE: Duration = Duration::from_micros(200);

@@ -9,31 +9,23 @@ use std::rc::Rc;
 use std::{fs, io};
 
 use ::aof::Format;
+use cluster::Cluster;
 use commands::Error;
-use config::reason;
+use config::{Config, reason};
 use runtime::executor;
 use runtime::log::{notice, warning};
 
 use crate::keyspace::Data;
 use crate::keyspace::snapshots::{OnFlush, SnapshotId, SnapshotOptions};
-use crate::process::env::Env;
-use crate::process::env::HasEnv;
+use crate::process::env::{Env, HasEnv};
 use crate::propagation::Propagate;
 use crate::scheduler::Scheduler;
 use crate::scheduler::tasks::Spawn;
 use crate::scripts::Scripting;
-use crate::storage::Aof;
-use crate::storage::HasAof;
-use crate::storage::HasLoadState;
-use crate::storage::HasSnapshotter;
-use crate::storage::Saves;
-use crate::storage::Snapshotter;
 use crate::storage::aof::State;
 use crate::storage::aof::base::CommandFormat;
 use crate::storage::rdb::files::{WriteError, write_blocking, write_temporary};
-use crate::storage::temporary_path;
-use cluster::Cluster;
-use config::Config;
+use crate::storage::{Aof, HasAof, HasLoadState, HasSnapshotter, Saves, Snapshotter, temporary_path};
 
 /// Answer to BGREWRITEAOF during a rewrite.
 const IN_PROGRESS: Error = Error::new("ERR Background append only file rewriting already in progress");

@@ -1,19 +1,16 @@
 //! Loads the `nodes.conf` of all cores at a start, and creates those of new cores.
 
-use crate::cluster_node::nodes_file_state::restore_lost;
-use crate::process::CoreLocation;
-use crate::process::folders::cluster_file;
-use crate::process::own_address;
-use crate::process::random_u64;
-use crate::process::settings;
-use crate::storage::folders::first_start;
-use cluster::Cluster;
-use config::Config;
-use config::read_text;
-use runtime::clock;
 use std::fs;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+
+use cluster::Cluster;
+use config::{Config, read_text};
+use runtime::clock;
+
+use crate::cluster_node::nodes_file_state::restore_lost;
+use crate::process::folders::cluster_file;
+use crate::process::{CoreLocation, own_address, random_u64, settings};
+use crate::storage::folders::first_start;
 
 /// Loads the cluster state of each core from its `nodes.conf`. If no core has one and `bootstrap` is on, the cores form
 /// a new cluster. Otherwise a core without a file starts as a new node, and joins the cluster of the others if there is

@@ -19,11 +19,11 @@ use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
 use config::Config;
+pub use files::DataFiles;
+use files::rename;
 
 use crate::process::CoreLocation;
 use crate::process::folders::{OWN_FOLDER_CONFIG, folder};
-pub use files::DataFiles;
-use files::rename;
 
 /// While a file of this name is in the folder of the first core, a start imports the files in `dir`. So an import that
 /// was interrupted begins again.

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
+use cluster::{Cluster, SlotSet};
 use futures_lite::future;
 use runtime::executor;
 use runtime::executor::File;
@@ -17,10 +18,7 @@ use runtime::log::warning;
 use crate::keyspace::snapshots::{Pull, SnapshotId};
 use crate::process::env::Env;
 use crate::storage::rdb::dumps;
-use crate::storage::snapshots::HasSnapshotter;
-use crate::storage::snapshots::Snapshotter;
-use cluster::Cluster;
-use cluster::SlotSet;
+use crate::storage::snapshots::{HasSnapshotter, Snapshotter};
 
 /// Bytes per write, large enough that the time spent waiting for writes does not matter.
 const WRITE_BYTES: usize = 1024 * 1024;

@@ -10,7 +10,7 @@ use std::io::Read;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use cluster::SlotSet;
+use cluster::{Cluster, SlotSet};
 use config::reason;
 use runtime::executor;
 use runtime::log::notice;
@@ -19,12 +19,9 @@ use crate::keyspace::Data;
 use crate::process::env::Env;
 use crate::process::fatal;
 use crate::scheduler::HasScheduler;
-use crate::storage::InstallHost;
-use crate::storage::LoadState;
 use crate::storage::load_options::{ExistingKeys, ExpiredPolicy, KeyCounts, Progress};
-use crate::storage::rdb_file;
 use crate::storage::staged_load::StagedLoad;
-use cluster::Cluster;
+use crate::storage::{InstallHost, LoadState, rdb_file};
 
 /// Maximum length of a time slice.
 const SLICE: Duration = Duration::from_millis(1);

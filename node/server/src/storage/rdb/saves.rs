@@ -4,10 +4,12 @@
 //! slices in which keys are written, and the copies of old values when commands change keys that are not written yet.
 
 use std::cell::RefCell;
-use std::path::PathBuf;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use base::Slot;
+use cluster::Cluster;
 use commands::Error;
 use runtime::executor;
 use runtime::log::{notice, warning};
@@ -15,29 +17,19 @@ use runtime::log::{notice, warning};
 use crate::coordinator::Coordinate;
 use crate::keyspace::Data;
 use crate::keyspace::snapshots::{OnFlush, SnapshotId, SnapshotOptions};
-use crate::process::env::Env;
-use crate::process::env::HasEnv;
+use crate::process::env::{Env, HasEnv};
 use crate::process::folders;
 use crate::scheduler::Scheduler;
 use crate::scheduler::tasks::Spawn;
 use crate::scripts::Scripting;
-use crate::storage::Aof;
-use crate::storage::HasLoadState;
-use crate::storage::HasSnapshotter;
-use crate::storage::Saves;
-use crate::storage::Snapshotter;
 use crate::storage::aof::State;
 use crate::storage::folders::unread;
 use crate::storage::rdb::dumps::{self, Holding};
 use crate::storage::rdb::files;
-use crate::storage::rdb::files::WriteError;
-use crate::storage::rdb::files::rdb_file;
-use crate::storage::rdb::files::temporary_path;
+use crate::storage::rdb::files::{WriteError, rdb_file, temporary_path};
 use crate::storage::rdb::ownership::HasOwnership;
 use crate::storage::rdb::save_state::{IN_PROGRESS, NOTHING_TO_CANCEL};
-use cluster::Cluster;
-use std::fs;
-use std::path::Path;
+use crate::storage::{Aof, HasLoadState, HasSnapshotter, Saves, Snapshotter};
 
 view! {
     /// Begins and ends the snapshots that become the RDB file.

@@ -105,8 +105,9 @@ pub fn largest_sums(mut sums: Vec<(Box<[u8]>, u64)>, count: usize) -> Vec<(Box<[
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use base::Random;
+
+    use super::*;
 
     #[test]
     fn hot_keys_stand_out_of_a_long_tail() {

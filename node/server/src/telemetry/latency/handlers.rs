@@ -225,8 +225,9 @@ fn write_histogram(reply: &mut Reply, histogram: &Histogram<u64>) {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use resp::Proto;
+
+    use super::*;
 
     #[test]
     fn buckets_of_powers_of_two() {
