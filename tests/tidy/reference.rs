@@ -31,7 +31,7 @@ from Redis and Valkey, and [ingress.md](ingress.md) describes commands with keys
 | any keys | It can use the keys of several cores atomically. |
 | all cores | It runs on every core, and the results are merged. |
 | whole process | It runs once and applies to all cores. |
-| slot's core | It runs on the core that owns the first slot that it names. |
+| slot's core | It runs on the core that owns the first slot in its arguments. |
 | by subcommand | It depends on the subcommand. |
 | own port | It acts on one node. Send it to that core's own port. |
 ";
