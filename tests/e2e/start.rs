@@ -130,7 +130,7 @@ fn nothing_is_promised_while_nodes_conf_cannot_be_written() {
     assert!(!kept(&away));
     fs::rename(&away, &second.folder).unwrap();
     wait_until("it takes changes again", || asker.line("CLUSTER BUMPEPOCH").text() == "STILL 2");
-    assert!(kept(&second.folder) && second.log().contains("is written again"));
+    assert!(kept(&second.folder) && second.log().contains("can be written again"));
 }
 
 /// A restart with more cores: from one core, whose files are in the same place as in Redis, to two and to three.

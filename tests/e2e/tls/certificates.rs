@@ -70,7 +70,7 @@ fn authorities_complete_the_chain_and_other_files_are_passed_over() {
     let (bundle, folder) = (paper.path("bundle.crt"), paper.path("secret"));
     let (server, port) = paper.server(3, &["--tls-ca-cert-file", &bundle, "--tls-ca-cert-dir", &folder]);
     assert_eq!(paper.cli_with_certificate(port + 2, &["PING"]).trim(), "PONG");
-    assert_eq!(server.log().matches("own.key\" in tls-ca-cert-dir is passed over").count(), 1);
+    assert_eq!(server.log().matches("own.key\" in tls-ca-cert-dir is skipped").count(), 1);
     let serial = serial.lines().find_map(|line| line.strip_prefix("serial=")).unwrap();
     assert!(ask(&server, "INFO tls").contains(&format!("tls_server_cert_serial:{serial}\r\n")));
 }
@@ -163,7 +163,7 @@ fn exchanged_files_are_read_again_once_they_fit() {
     let shown = |port| connect(&paper.client_config(), port).conn.peer_certificates().unwrap()[0].clone();
     let mut open = connect(&paper.client_config(), port);
     fs::rename(paper.path("next.crt"), paper.path("own.crt")).unwrap();
-    logs(&server, "TLS stays as it is");
+    logs(&server, "Keeping the previous TLS configuration");
     assert_eq!(&shown(port), old.der());
     fs::rename(paper.path("next.key"), paper.path("own.key")).unwrap();
     logs(&server, "TLS materials reloaded");

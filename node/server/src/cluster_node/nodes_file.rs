@@ -79,8 +79,8 @@ impl NodesWriter<'_> {
     fn failed_nodes_conf(&mut self, e: &io::Error) {
         if self.node.nodes_file.write_failed() {
             warning!(
-                "Could not write the cluster configuration file: {}. This node tells others nothing more that depends on \
-                 it, and tries again.",
+                "Could not write the cluster configuration file: {}. This node stops announcing changes and \
+                 keeps retrying.",
                 reason(e)
             );
         }
@@ -94,7 +94,7 @@ impl NodesWriter<'_> {
 
     fn wrote_nodes_conf(&mut self) {
         if self.node.nodes_file.write_succeeded() {
-            warning!("The cluster configuration file is written again.");
+            warning!("The cluster configuration file can be written again.");
         }
     }
 

@@ -69,8 +69,8 @@ pub fn make_room(maxclients: u32, cores: usize, nodes: usize) -> u64 {
     let clients = for_clients(files, cores, nodes);
     if files < wanted {
         warning!(
-            "The limit of open files is {files}: all cores together take {clients} clients. For maxclients \
-             {maxclients} on each, raise it with 'ulimit -n {wanted}'"
+            "The open file limit of {files} allows {clients} clients in total. To allow maxclients {maxclients} on \
+             every core, raise the limit with 'ulimit -n {wanted}'."
         );
     }
     clients

@@ -37,8 +37,8 @@ impl Replication {
         };
         if span.first | span.last != 0 && !std::mem::replace(&mut self.warned_of_databases, true) {
             warning!(
-                "Writes to a database other than 0 are replicated. Each replica must have it: Ringmaster, or Valkey 9 \
-                 with cluster-databases. A Redis Cluster replica would put the keys into database 0"
+                "Writes to a database other than 0 are replicated. Every replica must be Ringmaster, or Valkey 9 with \
+                 cluster-databases. A Redis Cluster replica would store these keys in database 0."
             );
         }
         let selected = std::mem::replace(&mut self.master_db, span.last);

@@ -14,7 +14,6 @@ use crate::cluster_node::route;
 use crate::cluster_node::route::{KeySlots, Route};
 use crate::command::{Demand, Obstacle};
 use crate::keyspace::KeyReader;
-use crate::propagation::Propagate;
 use crate::pubsub::monitor;
 use crate::scripts::{RunScripts, ScriptCalls, with_internal_client};
 

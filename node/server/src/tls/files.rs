@@ -104,7 +104,7 @@ impl Authorities {
             // A mounted secret has the key beside the certificates.
             match Certificate::read_all(&path) {
                 Ok(more) => self.certificates.extend(more),
-                Err(e) => self.warnings.push(format!("{path:?} in tls-ca-cert-dir is passed over: {e}")),
+                Err(e) => self.warnings.push(format!("{path:?} in tls-ca-cert-dir is skipped: {e}")),
             }
         }
         if self.certificates.is_empty() { Err(failed(folder, "no certificate in it")) } else { Ok(()) }

@@ -33,7 +33,7 @@ impl TlsReloader<'_> {
                 }
                 *self.tls = settings;
             }
-            Err(e) if self.env.index() == 0 => warning!("TLS stays as it is: {e}"),
+            Err(e) if self.env.index() == 0 => warning!("Keeping the previous TLS configuration: {e}"),
             Err(_) => {}
         }
     }

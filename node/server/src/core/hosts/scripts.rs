@@ -8,7 +8,7 @@ use resp::Reply;
 use crate::blocking::Unblock;
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
-use crate::command::{Admit, Demand, Execute, Obstacle};
+use crate::command::{Demand, Execute, Obstacle};
 use crate::core::Core;
 use crate::exec::multi::resume_transaction;
 use crate::ingress::{admit_across_cores, run_data_across_cores, run_server_command};

@@ -31,12 +31,15 @@ pub async fn import_files(core: &RefCell<impl ImportFiles>) -> Result<(), String
         match (feed.is_in_snapshot(), feed.drop_incomplete()) {
             (false, false) => {}
             (false, true) if may_truncate && files.last() == Some(path) => {
-                warning!("{} ends within a command or a transaction, which is left out", path.display());
+                warning!(
+                    "{} ends with an incomplete command or transaction, which was skipped",
+                    path.display()
+                );
             }
             _ => return Err(failure("it ends in the middle")),
         }
         notice!(
-            "Imported {}. It is not read again: the cores keep the data in their own folders",
+            "Imported {}. It will not be read again, because each core now has its own files.",
             path.display()
         );
     }
@@ -61,7 +64,7 @@ fn warn_of_others(config: &Config, imported: &[PathBuf]) {
     for path in DataFiles::of(config, Path::new(&config.general.dir)).present() {
         if !imported.iter().any(|file| file.starts_with(path)) {
             warning!(
-                "{} is not imported: appendonly chooses between a dump and an append-only file",
+                "{} was not imported: appendonly selects either the RDB file or the append-only file",
                 path.display()
             );
         }

@@ -71,10 +71,10 @@ pub fn set_source(host: &mut impl FollowSource, address: Option<(String, u16)>) 
     let source = address.map(|(host, port)| Source { id, host, port, link: SourceLink::Down, offset: 0 });
     match std::mem::replace(&mut *host.env().process().import().source(), source) {
         Some(Source { link: SourceLink::Up, offset, .. }) => {
-            notice!("The import ends at offset {offset}")
+            notice!("Import stopped at offset {offset}")
         }
         Some(_) => {
-            warning!("The import ends while its link is not up: data of the source may be missing")
+            warning!("Import stopped while the link to the source was down. Some data may be missing.")
         }
         None => {}
     }
@@ -162,7 +162,7 @@ impl<H: FollowSource> Follower<H> {
             }
         }
         self.report(SourceLink::Up)?;
-        notice!("The import from {host}:{port} is in sync and follows its writes");
+        notice!("The import from {host}:{port} is in sync. New writes are being applied.");
         // Neither is dropped in the middle: commands that were read must run, or the offset would be wrong.
         let (acks, socket) =
             (acknowledge(self.process.clone(), self.id, stream.duplicate()), stream.duplicate());

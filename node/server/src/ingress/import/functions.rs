@@ -30,7 +30,7 @@ pub fn awaits_functions(host: &impl ShareFunctions, had_files: bool) -> bool {
 
 fn adopt_libraries(host: &mut impl ShareFunctions, codes: &[Vec<u8>]) {
     if let Err(why) = host.scripting_mut().load_function_libraries(codes, RestorePolicy::Append) {
-        return warning!("The functions of the other cores cannot be loaded: {why}");
+        return warning!("Failed to load the functions of the other cores: {why}");
     }
     host.begin_batch();
     codes.iter().for_each(|code| host.propagate(&[b"FUNCTION", b"LOAD", b"REPLACE", code]));

@@ -52,7 +52,9 @@ pub fn balance_slots(host: &mut (impl HasBalancer + HandoverHost)) {
     match move_slots(host, slots.into_iter().collect(), id) {
         Ok(()) => notice!("slot-balance: {count} slots to core {to} ({id}): {reason}"),
         Err(e) => {
-            warning!("slot-balance: {count} slots should go to core {to} ({id}): {reason}; but: {e}");
+            warning!(
+                "slot-balance: failed to move {count} slots to core {to} ({id}): {e}. Reason for the move: {reason}"
+            );
             host.migration_mut().balance.cool_down(COOLDOWN_FAILED);
         }
     }

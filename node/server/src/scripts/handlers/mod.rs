@@ -10,7 +10,6 @@ use commands::CommandResult;
 use commands::table::ServerCommand;
 
 use crate::client::call::Call;
-use crate::client::details::ClientDetails;
 use crate::cluster_node::route::RouteFlags;
 use crate::command::Execute;
 use crate::keyspace::HasData;

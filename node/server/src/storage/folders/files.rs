@@ -73,7 +73,7 @@ pub fn move_to_folder(config: &Config, root: &Path, folder: &Path) -> Result<(),
     carry_over(&from.dump, folder)?;
     from.move_to(&to)?;
     rename(&state, &folder.join(OWN_FOLDER_CONFIG))?;
-    notice!("The files of the first core are in {} from now on", folder.display());
+    notice!("Moved the files of the first core to {}", folder.display());
     Ok(())
 }
 
@@ -87,7 +87,7 @@ pub fn move_to_root(config: &Config, root: &Path, folder: &Path) -> Result<(), S
         to.present().try_for_each(|path| unread::set_aside(path))?;
         carry_over(&from.dump, root)?;
         rename(&old_state, &state)?;
-        notice!("The files of the first core are in {} from now on", root.display());
+        notice!("Moved the files of the first core to {}", root.display());
     }
     if state.exists() && !old_state.exists() { from.move_to(&to) } else { Ok(()) }
 }

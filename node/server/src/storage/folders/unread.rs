@@ -38,7 +38,7 @@ pub fn review(config: &Config, cores: &[CoreLocation]) -> Result<(), String> {
     }
     for folder in entries(root).filter(|folder| !homes.contains(folder) && is_of_idle_core(folder)) {
         for file in DataFiles::of(config, &folder).present() {
-            warning!("{} is not read: its folder belongs to no core of this process", file.display());
+            warning!("{} is not read: no core of this process uses its directory", file.display());
         }
     }
     Ok(())
@@ -57,7 +57,7 @@ fn review_own(config: &Config, home: &Path) -> Result<(), String> {
         set_parts_aside(config, &files)?;
     } else if files.old_aof.exists() && files.aof_folder.read_dir().is_ok_and(|parts| parts.count() > 1) {
         warning!(
-            "{} is not read: {} has taken its place",
+            "{} is not read: it was replaced by {}",
             files.old_aof.display(),
             files.aof_folder.display()
         );
@@ -124,7 +124,7 @@ pub fn set_aside(path: &Path) -> Result<(), String> {
     let kept = kept_name(path);
     fs::rename(path, &kept).map_err(|e| cannot_keep(path, &e))?;
     warning!(
-        "{} is not read: the files of the first core move there. It is kept as {}",
+        "{} is not read: the files of the first core are being moved there. It is kept as {}",
         path.display(),
         kept.display()
     );

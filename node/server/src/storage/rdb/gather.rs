@@ -121,7 +121,7 @@ fn add_keys(
         data.garbage_mut().push_slot(table);
     }
     let keys = staged.add_missing(data) - duplicates;
-    notice!("{keys} keys of this core's slots are loaded from {}", file.path.display());
+    notice!("Loaded {keys} keys of this core's slots from {}", file.path.display());
     data.add_dirty(keys + 1);
     saves.schedule_for_new_slots(env.config());
     host.forget_loaded_position();
