@@ -2,7 +2,7 @@
 //!
 //! A subject never gets the whole [`Core`](crate::core::Core). Work that needs several parts is a method of a *view*,
 //! a struct of references to exactly those parts. Work that must also start a task, or have a higher subject act, takes
-//! the subject's `Host`: a trait that lists the views it may borrow and the calls it may make. Both are resolved at
+//! a *host*: a trait that lists the views it may borrow and the calls it may make. Both are resolved at
 //! compile time.
 
 /// Declares a view, and the trait by which the core lends it.

@@ -21,13 +21,13 @@ const WIRING: &[&str] = &["exec", "core", "start"];
 const CORE_FUNCTIONS_MAX: usize = 150;
 const CORE_FILES_MAX: usize = 20;
 
-/// A view of more parts counts as the whole core.
-const VIEW_PARTS_MAX: usize = 10;
+/// A view of more than a third of the parts counts as the whole core.
+const VIEW_PARTS_MAX: usize = 11;
 
-/// So does a function whose parameters together lend more parts than this.
+/// So does a function whose parameters together lend more than two thirds.
 const HOST_PARTS_MAX: usize = 22;
 
-/// Values without rules of their own, which are stored in a subject and passed around as they are.
+/// Values without rules of their own, such as options, results and messages, that a subject stores or passes on.
 const PLAIN_VALUES: &[&str] = &[
     "Caller",
     "CommandStats",
@@ -208,7 +208,7 @@ fn the_core_is_recognized_under_other_names() {
     let view = |name: &str, range| {
         format!("view! {{ struct {name}<'a> {{ {} }} trait Has{name} {{}} }}", parts(range))
     };
-    let text = [view("Wide", 0..11), view("A", 0..10), view("B", 10..20), view("C", 20..30)].concat()
+    let text = [view("Wide", 0..12), view("A", 0..10), view("B", 10..20), view("C", 20..30)].concat()
         + "struct Task { core: Rc<RefCell<Core>> } struct Outer(Task); trait Host: HasA + HasB {}
            impl Core { fn method(&self) {} fn new() {} } impl Outer { fn held(&self) {} }
            impl Wide<'_> { fn wide(&self) {} } impl A<'_> { fn narrow(&self) {} }

@@ -1,4 +1,4 @@
-//! Creating a core, applying its configuration, and cleaning up after its clients.
+//! Events that concern several subjects: a new configuration, a closed client, the end of a pause or of a script.
 
 use commands::ExpiredKeys;
 use config::Config;

@@ -9,16 +9,20 @@
 //! - MULTI, which queues the command
 //! - CLIENT PAUSE and slot migrations, which postpone it
 //!
-//! The checks themselves are in `exec::admission`.
 //! A command refused between MULTI and EXEC makes EXEC fail.
+//!
+//! - `request`: splits received bytes into requests.
+//! - `admission`, `place`: the checks, and the choice of a core.
+//! - `call`, `server_commands`: run a command and apply its effects.
+//! - `multi`: transactions. `long_reply`: replies that are written in parts.
 
 pub mod admission;
 mod call;
-pub mod long_reply;
+mod long_reply;
 pub mod multi;
 mod place;
-pub mod request;
-pub mod server_commands;
+mod request;
+mod server_commands;
 #[cfg(test)]
 mod tests;
 
@@ -44,7 +48,7 @@ use crate::{eviction, ingress, migration};
 
 impl Core {
     /// Runs one request of `client`, or queues, forwards, refuses or postpones it.
-    pub fn run_request(&mut self, client: &mut Client, args: &Args<'_>, read: ResolvedRequest) {
+    fn run_request(&mut self, client: &mut Client, args: &Args<'_>, read: ResolvedRequest) {
         self.run_and_reply(client, args, read);
         write_deferred_pushes(self, client);
     }
@@ -143,7 +147,7 @@ impl Core {
         }
     }
 
-    /// Runs an admitted request that is no data command on one slot.
+    /// Runs an admitted request that is not simply routed by the slot of its keys.
     fn run_unrouted(
         &mut self,
         client: &mut Client,
@@ -174,12 +178,7 @@ impl Core {
 
     /// Postpones or rejects a request. A rejected EXEC discards its transaction.
     #[cold]
-    pub fn turn_away(
-        &mut self,
-        client: &mut Client,
-        command: CommandRef,
-        obstacle: Obstacle,
-    ) -> CommandResult {
+    fn turn_away(&mut self, client: &mut Client, command: CommandRef, obstacle: Obstacle) -> CommandResult {
         let (error, is_redirection) = match obstacle {
             Obstacle::Later => {
                 client.postpone();
@@ -219,7 +218,7 @@ impl Core {
         Ok(())
     }
 
-    pub fn ask_owners(&mut self, client: &Client, demand: Demand, args: &Args<'_>) -> Result<(), Obstacle> {
+    fn ask_owners(&mut self, client: &Client, demand: Demand, args: &Args<'_>) -> Result<(), Obstacle> {
         self.begin_cross_core(true).map_err(Obstacle::State)?;
         let admitted = ingress::admit_across_cores(self, demand, args, self.exec_context(client));
         self.end_cross_core(true);
@@ -227,7 +226,7 @@ impl Core {
     }
 
     /// Runs an EXEC that needs only one core: here, or on the sibling that serves its slot.
-    pub fn run_exec(&mut self, client: &mut Client, command: CommandRef, args: &Args<'_>) -> CommandResult {
+    fn run_exec(&mut self, client: &mut Client, command: CommandRef, args: &Args<'_>) -> CommandResult {
         match self.router().place_transaction(client, command, &self.admission()) {
             Ok(Some((core, slot))) => {
                 ingress::forward_transaction(self, client, command, core, slot);
@@ -250,8 +249,8 @@ fn reject_unknown(telemetry: &mut Telemetry, client: &mut Client, args: &Args<'_
     if args[0].eq_ignore_ascii_case(b"post") || args[0].eq_ignore_ascii_case(b"host:") {
         runtime::log::warning!(
             "Possible SECURITY ATTACK detected. It looks like somebody is sending POST or Host: commands \
-                 to Redis. This is likely due to an attacker attempting to use Cross Protocol Scripting to \
-                 compromise your Redis instance. Connection from {} aborted.",
+             to Redis. This is likely due to an attacker attempting to use Cross Protocol Scripting to \
+             compromise your Redis instance. Connection from {} aborted.",
             client.peer()
         );
         client.shut();

@@ -1,10 +1,7 @@
-//! Commands that need the server itself: sockets, configuration, the cluster or the clock.
+//! The handler of each command that needs the server itself: its clients, its configuration, the cluster or the clock.
 //!
-//! Each command is one function, in the module of its container (`CLIENT`, `CONFIG`) or group. `run_call` matches on
-//! [`ServerCommand`], the command table's own enum, so the compiler reports a row without a handler.
-//!
-//! On the ingress port the process acts as one server. A command that concerns all cores runs as a part on each of them
-//! ([`run_part`]), or collects a report from each ([`report`]), and the results are merged.
+//! The handlers are in their subjects. `run_call` matches on [`ServerCommand`], the enum of the command table, so the
+//! compiler reports a row without a handler.
 
 use commands::CommandResult;
 use commands::table::ServerCommand;

@@ -119,7 +119,7 @@ fn log_slow_script(scripting: &Scripting) {
     let command = if running.origin == ScriptKind::Script { "SCRIPT KILL" } else { "FUNCTION KILL" };
     warning!(
         "Slow script detected: still in execution after {} milliseconds. You can try killing the script using \
-             the {command} command. Script name is: {}.",
+         the {command} command. Script name is: {}.",
         running.started.elapsed_ns() / NANOSECONDS_A_MILLISECOND,
         running.name
     );

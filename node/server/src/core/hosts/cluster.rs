@@ -1,4 +1,4 @@
-//! What the core does for the subjects around `cluster`.
+//! What the core does for `cluster_node` and `replication`.
 
 use base::Slot;
 use commands::CommandResult;

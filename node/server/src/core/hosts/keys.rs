@@ -1,4 +1,6 @@
-//! What the core does for the keyspace, and for the subjects that observe keys or propagate their changes.
+//! What the core does for `keyspace`, and for the subjects that observe keys or propagate their changes.
+
+use std::mem;
 
 use base::Slot;
 use commands::Error;
@@ -10,8 +12,11 @@ use crate::core::Core;
 use crate::eviction::EvictionHost;
 use crate::ingress::HasAnswerer;
 use crate::keyspace::expiry::ExpiryHost;
+use crate::keyspace::{BulkChange, ChangeKeys, KeyEvents};
 use crate::process::session::SessionId;
 use crate::propagation::Propagate;
+use crate::pubsub::HasPublisher;
+use crate::tracking::HasInvalidator;
 use crate::{migration, replication};
 
 impl ExpiryHost for Core {
@@ -82,5 +87,57 @@ impl Unblock for Core {
             is_sending: self.migration.holds_writes_in(slot),
             is_importing: self.migration.is_importing(slot),
         }
+    }
+}
+
+impl KeyEvents for Core {
+    fn pass_on_key_events(&mut self, actor: Option<SessionId>) {
+        let selected = self.data.keys().selected();
+        let expired = mem::take(&mut self.data.effects_mut().expired);
+        for key in &expired {
+            self.watch.expired(selected, key);
+            self.migration.key_changed(selected, key);
+            self.invalidator().invalidate(key, actor, true);
+        }
+        self.data.effects_mut().expired = expired;
+        let touched = mem::take(&mut self.data.effects_mut().touched);
+        for touch in &touched {
+            let db = touch.db.unwrap_or(selected);
+            if touch.modified {
+                self.watch.written(db, &touch.key);
+                self.migration.key_changed(db, &touch.key);
+                self.blocked.written(&touch.key);
+                self.invalidator().invalidate(&touch.key, actor, false);
+            }
+            if let Some((class, event)) = touch.event {
+                self.publisher().notify(class, event, db, &touch.key);
+            }
+        }
+        self.data.effects_mut().touched = touched;
+    }
+
+    fn update_event_recording(&mut self) {
+        self.data.effects_mut().listening = !self.watch.is_empty()
+            || !self.blocked.is_empty()
+            || self.migration.has_exports()
+            || self.pubsub.wants_events(&self.env, &self.interests)
+            || self.tracking.is_active();
+    }
+}
+
+impl ChangeKeys for Core {
+    fn before_bulk_change(&mut self, change: BulkChange<'_>) {
+        match change {
+            BulkChange::Databases => {
+                self.invalidator().invalidate_all();
+                migration::fail_slot_migrations(self);
+                self.blocked.all_written();
+            }
+            BulkChange::Slots(slots) => self.invalidator().invalidate_slots(slots),
+        }
+    }
+
+    fn propagate_deletion(&mut self, words: &[&[u8]]) {
+        Propagate::propagate(self, words);
     }
 }

@@ -3,7 +3,6 @@
 mod client;
 mod cluster;
 mod ingress;
-mod key_events;
 mod keys;
 mod migration;
 mod scripts;
