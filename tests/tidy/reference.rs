@@ -52,8 +52,8 @@ A configuration file can also contain these lines:
 The column CONFIG SET says whether you can change a directive while the server is running. \"Protected\" means that this
 requires `enable-protected-configs`. CONFIG GET returns a directive marked \"hidden\" only if you give its exact name.
 
-Ignored directives are accepted so that existing configuration files keep working. The server logs a warning at startup
-for each one that is set.
+Directives without an effect are accepted so that existing configuration files keep working. For those in the last two
+sections of this page, the server logs a warning at startup if they are set.
 ";
 
 /// A heading, and the rows of its table.

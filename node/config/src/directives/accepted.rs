@@ -59,7 +59,7 @@ pub const ROWS: &[Row] = &[
     yes_no("rdb-del-sync-files", "no").without_effect(NO_SYNC_FILES),
     number("loading-process-events-interval-bytes", 1024, INT_MAX, "2097152")
         .hidden()
-        .without_effect("loading pauses for clients after a time, not after a number of bytes"),
+        .without_effect("during loading, clients are served at fixed time intervals"),
     // Threads and CPUs.
     number("io-threads", 1, 128, "1").fixed().without_effect(THREADS),
     yes_no("io-threads-do-reads", "yes").fixed().without_effect(THREADS),
