@@ -15,7 +15,7 @@ mod hosts;
 mod lifecycle;
 mod messages;
 #[cfg(test)]
-mod testing;
+pub mod testing;
 
 use std::cell::RefCell;
 use std::future::Future;

@@ -1,7 +1,9 @@
 //! A core for unit tests. It has no thread, no ring and no sockets: requests are passed in, and replies taken out.
 
-use std::mem;
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::{fs, mem};
 
 use cluster::Random;
 use config::Config;
@@ -78,5 +80,24 @@ impl Core {
         let ready = self.clients.get_mut(client).expect("the client is connected").ready_mut();
         let output = mem::replace(ready, Reply::new(ready.proto));
         String::from_utf8_lossy(&to_bytes(&output)).trim_end().replace("\r\n", " ")
+    }
+}
+
+/// A folder that is removed at the end of the test.
+pub struct TestFolder(pub PathBuf);
+
+impl TestFolder {
+    pub fn new() -> TestFolder {
+        static NEXT: AtomicU32 = AtomicU32::new(0);
+        let name = format!("ringmaster-unit-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
+        let path = std::env::temp_dir().join(name);
+        fs::create_dir_all(&path).expect("the folder for temporary files is writable");
+        TestFolder(path)
+    }
+}
+
+impl Drop for TestFolder {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
     }
 }

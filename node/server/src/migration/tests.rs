@@ -1,13 +1,13 @@
 //! Migrations between two cores without sockets. Their tasks never run, so a transfer stays at its first step.
 
 use std::fs;
-use std::path::PathBuf;
 
 use base::key_slot;
 
 use super::atomic::begin_export;
 use super::*;
 use crate::core::Core;
+use crate::core::testing::TestFolder;
 use crate::mesh::message::Message;
 
 /// The slot of the hash tag `{b}`, which the first core serves.
@@ -17,15 +17,15 @@ const SLOT: Slot = Slot::new(3300).unwrap();
 struct Pair {
     source: Core,
     target: Core,
-    folder: PathBuf,
+    _folder: TestFolder,
 }
 
 impl Pair {
-    fn new(test: &str) -> Pair {
+    fn new() -> Pair {
         assert_eq!(key_slot(b"b"), SLOT);
-        let folder = std::env::temp_dir().join(format!("ringmaster-migration-{}-{test}", std::process::id()));
+        let folder = TestFolder::new();
         let mut cores = Core::siblings_for_test(2, |config| {
-            config.general.dir = folder.display().to_string();
+            config.general.dir = folder.0.display().to_string();
             config.ringmaster.ingress_port = 6000;
             config.cluster.slot_migration_log_max_len = 2;
         });
@@ -33,7 +33,7 @@ impl Pair {
             fs::create_dir_all(core.env.folder()).unwrap();
             assert_eq!(core.connect(), 0);
         }
-        Pair { target: cores.remove(1), source: cores.remove(0), folder }
+        Pair { target: cores.remove(1), source: cores.remove(0), _folder: folder }
     }
 
     /// Asks the source to move the slot to the target.
@@ -70,12 +70,6 @@ impl Pair {
     }
 }
 
-impl Drop for Pair {
-    fn drop(&mut self) {
-        fs::remove_dir_all(&self.folder).unwrap();
-    }
-}
-
 /// The state and the message of the newest entry in the log.
 fn newest_job(core: &Core) -> (&str, &str) {
     core.migration.log.iter().next().map(|job| (job.state, job.message.as_str())).unwrap()
@@ -95,7 +89,7 @@ fn pass_handover(from: &mut Core, to: &mut Core) {
 
 #[test]
 fn a_handover_moves_the_keys_and_fails_their_watchers() {
-    let mut pair = Pair::new("handover");
+    let mut pair = Pair::new();
     let watcher = pair.source.connect();
     pair.source.request(0, "SET {b}1 v");
     pair.source.request(watcher, "WATCH {b}missing");
@@ -112,7 +106,7 @@ fn a_handover_moves_the_keys_and_fails_their_watchers() {
 
 #[test]
 fn a_sibling_that_records_its_writes_returns_the_tables_and_gets_a_copy() {
-    let mut pair = Pair::new("returned");
+    let mut pair = Pair::new();
     pair.source.request(0, "SET {b}1 v");
     pair.target.data.set_recording(true);
     assert_eq!(pair.migrate_slot(), "+OK");
@@ -125,7 +119,7 @@ fn a_sibling_that_records_its_writes_returns_the_tables_and_gets_a_copy() {
 
 #[test]
 fn keys_that_migrate_is_sending_can_be_read_but_neither_written_nor_moved() {
-    let mut pair = Pair::new("migrate");
+    let mut pair = Pair::new();
     let (sender, writer) = (pair.source.connect(), pair.source.connect());
     pair.source.request(0, "SET {b}1 v");
     assert_eq!(pair.source.request(sender, "MIGRATE 127.0.0.1 1 {b}2 0 5"), "+NOKEY");
@@ -139,7 +133,7 @@ fn keys_that_migrate_is_sending_can_be_read_but_neither_written_nor_moved() {
 
 #[test]
 fn an_export_learns_of_changes_in_its_slots_and_fails_on_a_flush() {
-    let Pair { source, target, .. } = &mut Pair::new("export");
+    let Pair { source, target, .. } = &mut Pair::new();
     begin_export(source, [SLOT].into_iter().collect(), target.cluster.my_id());
     let name = source.migration.log.iter().next().unwrap().name;
     for line in ["SET {b}1 v", "SET {b}1 w", "GET {b}2", "SET f v"] {
@@ -154,7 +148,7 @@ fn an_export_learns_of_changes_in_its_slots_and_fails_on_a_flush() {
 
 #[test]
 fn imported_keys_are_hidden_until_their_slot_is_granted() {
-    let mut pair = Pair::new("import");
+    let mut pair = Pair::new();
     let link = pair.pause_import();
     assert_eq!(pair.target.request(0, "DBSIZE"), ":0");
     assert!(pair.target.request(0, "GET {b}1").starts_with("-MOVED 3300"));
@@ -166,7 +160,7 @@ fn imported_keys_are_hidden_until_their_slot_is_granted() {
 
 #[test]
 fn slots_that_are_granted_late_or_unasked_are_not_claimed() {
-    let mut pair = Pair::new("grant");
+    let mut pair = Pair::new();
     let link = pair.begin_import();
     pair.target.request(link, "CLUSTER SYNCSLOTS FAILOVER-GRANTED");
     pair.assert_import_failed(link, "Unexpected state machine transition");
@@ -180,7 +174,7 @@ fn slots_that_are_granted_late_or_unasked_are_not_claimed() {
 
 #[test]
 fn an_import_fails_on_a_key_of_another_slot_and_on_a_flush() {
-    let mut pair = Pair::new("abort");
+    let mut pair = Pair::new();
     let link = pair.begin_import();
     pair.target.request(link, "SET f v");
     let message = "Failed to process command during slot migration. Check logs for more information";
@@ -193,7 +187,7 @@ fn an_import_fails_on_a_key_of_another_slot_and_on_a_flush() {
 
 #[test]
 fn the_log_drops_the_oldest_ended_migrations_and_no_running_one() {
-    let Pair { source: Core { env, random, .. }, .. } = &mut Pair::new("log");
+    let Pair { source: Core { env, random, .. }, .. } = &mut Pair::new();
     let mut log = MigrationLog::default();
     for state in ["snapshotting", "failed", "cancelled", "success"] {
         let name = log::random_name(random);
@@ -205,7 +199,7 @@ fn the_log_drops_the_oldest_ended_migrations_and_no_running_one() {
 
 #[test]
 fn ingress_commands_wait_until_the_barrier_has_passed_the_old_owner() {
-    let Pair { source, target, .. } = &mut Pair::new("barrier");
+    let Pair { source, target, .. } = &mut Pair::new();
     let (from, to) = (source.cluster.my_id(), target.cluster.my_id());
     slots_moved(source, from, to, &[SLOT]);
     assert!(!source.migration.waits_for_barrier(SLOT), "its commands follow the table");

@@ -8,6 +8,7 @@ use base::key_slot;
 use config::Config;
 
 use crate::core::Core;
+use crate::core::testing::TestFolder;
 use crate::keyspace::snapshots::{OnFlush, Pull, SnapshotId, SnapshotOptions};
 use crate::storage::aof::load::reload_aof;
 use crate::storage::rdb::dumps::Dump;
@@ -16,16 +17,7 @@ use crate::storage::{
     ExistingKeys, ExpiredPolicy, HasRewriter, HasSnapshotter, Progress, StagedLoad, rdb_file,
 };
 
-/// A data folder that is removed at the end of the test.
-struct Folder(PathBuf);
-
-impl Folder {
-    fn new(test: &str) -> Folder {
-        let path = std::env::temp_dir().join(format!("ringmaster-storage-{}-{test}", std::process::id()));
-        fs::create_dir_all(&path).unwrap();
-        Folder(path)
-    }
-
+impl TestFolder {
     /// A core that keeps its files here, and a client of it.
     fn core(&self, change: impl FnOnce(&mut Config)) -> (Core, u32) {
         let mut core = Core::for_test_with(|config| {
@@ -43,12 +35,6 @@ impl Folder {
         fs::write(folder.join("appendonly.aof.manifest"), format!("file {name} seq 1 type i\n")).unwrap();
         fs::write(folder.join(name), commands.iter().map(|line| encode(line)).collect::<String>()).unwrap();
         folder.join(name)
-    }
-}
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
     }
 }
 
@@ -83,7 +69,7 @@ fn a_snapshot_has_the_keys_of_the_moment_at_which_it_began() {
 
 #[test]
 fn a_save_says_which_slots_it_holds_and_a_damaged_file_changes_nothing() {
-    let folder = Folder::new("damaged");
+    let folder = TestFolder::new();
     let (mut core, client) = folder.core(|_| ());
     core.request(client, "SET k saved");
     assert_eq!(core.request(client, "SAVE"), "+OK");
@@ -101,7 +87,7 @@ fn a_save_says_which_slots_it_holds_and_a_damaged_file_changes_nothing() {
 
 #[test]
 fn a_new_aof_begins_with_the_present_keys_and_takes_the_writes_after_them() {
-    let folder = Folder::new("new-aof");
+    let folder = TestFolder::new();
     let (mut core, client) = folder.core(|config| config.persistence.appendonly = true);
     core.request(client, "SET k 1");
     core.rewriter().open_aof().unwrap();
@@ -113,7 +99,7 @@ fn a_new_aof_begins_with_the_present_keys_and_takes_the_writes_after_them() {
 
 #[test]
 fn a_transaction_without_exec_is_cut_off_only_if_truncation_is_allowed() {
-    let folder = Folder::new("truncated");
+    let folder = TestFolder::new();
     let file = folder.write_aof(&["SET k 1", "MULTI", "INCR k", "EXEC", "MULTI", "INCR k"]);
     let whole = fs::read_to_string(&file).unwrap();
     let (mut strict, _) = folder.core(|config| config.persistence.aof_load_truncated = false);
