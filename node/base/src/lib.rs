@@ -1,13 +1,14 @@
-//! Types shared by all crates of the node: node IDs, hash slots, numbers as text, randomness, prefetching, and a
-//! request to io_uring.
+//! Types shared by all crates of the node: node IDs, hash slots, numbers as text, randomness, prefetching, a
+//! request to io_uring, and the probe of the simulator.
 //!
-//! This crate depends on no other crate of the project, does no I/O and keeps no state. A type belongs here
-//! only if at least two other crates need it.
+//! This crate depends on no other crate of the project, does no I/O and keeps no state but that probe. A type
+//! belongs here only if at least two other crates need it.
 
 pub mod buffer_ring;
 mod node_id;
 pub mod number;
 pub mod prefetch;
+pub mod probe;
 mod random;
 mod slot;
 
