@@ -32,7 +32,8 @@ fn commands(docs: &Value) -> Commands {
     all
 }
 
-/// One row for each set of servers that has something which the others lack.
+/// One row for each set of servers that has something which the others lack. Commands that only Ringmaster has are left
+/// out: the command reference lists them, and a new one should need no change here.
 fn table(servers: &[Commands; 3]) -> String {
     let mut rows: BTreeMap<[&str; 3], Vec<String>> = BTreeMap::new();
     let mut add = |has: [bool; 3], what: String| {
@@ -43,7 +44,7 @@ fn table(servers: &[Commands; 3]) -> String {
         }
         rows.entry(cells).or_default().push(what);
     };
-    for name in servers.iter().flat_map(Commands::keys).collect::<BTreeSet<_>>() {
+    for name in servers[..2].iter().flat_map(Commands::keys).collect::<BTreeSet<_>>() {
         let has_command = servers.each_ref().map(|server| server.contains_key(name));
         let mut options: BTreeMap<[bool; 3], Vec<&str>> = BTreeMap::new();
         for option in servers.iter().filter_map(|server| server.get(name)).flatten().collect::<BTreeSet<_>>()
