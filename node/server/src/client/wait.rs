@@ -53,6 +53,7 @@ impl Client {
     /// Lets a blocked client go on. Returns whether it wants the reply of the command that has waited.
     pub fn end_wait(&mut self) -> bool {
         let wants_reply = !self.is_muted();
+        // `take_ingress_wait` turns `Blocked` into `Sibling` before it calls this, and that wait must go on.
         if self.is_blocked() {
             self.wait = Wait::Nothing;
         }

@@ -69,6 +69,9 @@ pub trait ValueType: Payload + Into<Value<'static>> + Clone + Send + 'static {
 
     /// Writes the next part of the value in the RDB format, and should stop when `out` has reached `end` bytes.
     /// Returns `None` after the last part.
+    ///
+    /// For a module type, the caller has already written the module ID. The type itself must end its data with
+    /// [`part::END`](crate::serialize::modules::part::END).
     fn save_part(
         &self,
         from: Option<Self::SavePosition>,
@@ -82,6 +85,9 @@ pub trait ValueType: Payload + Into<Value<'static>> + Clone + Send + 'static {
     fn begin_load(rdb_type: RdbType, version: u16) -> Option<Self::Loader>;
 
     /// Reads the next part of the value. The input is not trusted.
+    ///
+    /// For a module type, the caller has already read the module ID. The type itself must read the final
+    /// [`part::END`](crate::serialize::modules::part::END).
     ///
     /// # Errors
     /// After [`ReadError::Incomplete`](crate::serialize::reader::ReadError::Incomplete), the same part is read again
