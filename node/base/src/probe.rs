@@ -33,8 +33,155 @@ macro_rules! marks {
 }
 
 marks! {
+    // Rings, sockets and the mesh
     /// The kernel holds completions that did not fit into the completion queue.
     CompletionQueueOverflows,
+    /// A send has left some of its bytes for the next one.
+    SendIsPartial,
+    /// A receive has ended for lack of buffers, or to pause its client.
+    ReceiveIsInterrupted,
+    /// A message stays with its sender, because the queue to the sibling is full.
+    MeshQueueIsFull,
+    /// A client leaves its further requests for the next iteration.
+    ClientYields,
+    /// A client is closed while its replies wait for the disk.
+    HeldRepliesAreDropped,
+
+    // The ingress
+    /// A request waits for a pause, a migration or earlier requests of its client.
+    RequestIsPostponed,
+    /// EXEC is refused or redirected, and its transaction is discarded.
+    ExecIsRefused,
+    /// A forwarded command waits for a pause or a migration.
+    ForwardedCommandIsPostponed,
+    /// A forwarded command is passed on, because its keys have left.
+    ForwardedCommandFollowsSlot,
+    /// The owner of the keys refuses a forwarded command.
+    ForwardedCommandIsRefused,
+    /// A large reply goes to the core of its client without a copy.
+    ReplyIsLent,
+    /// The barrier of a slot move waits behind postponed commands.
+    BarrierIsPostponed,
+    /// A cross-core transaction asks a further core for a key.
+    TransactionFollowsKey,
+    /// A core makes a cross-core transaction wait.
+    TransactionIsPostponed,
+    /// A cross-core transaction makes a core take slots ahead of its other messages.
+    SlotIsTakenEarly,
+
+    // Blocked clients
+    /// A blocked client arrives at a sibling with the table of its slot.
+    BlockedClientMovesWithSlot,
+    /// A blocked client is sent after keys that were copied to a sibling.
+    BlockedClientFollowsSlot,
+    /// The key of a blocked client was written, but its command must not run yet.
+    BlockedClientIsHeldBack,
+    /// A wait ends with an error, because its slot has left or the cluster is down.
+    BlockedClientIsTurnedAway,
+    /// A command that waits for keys of several slots runs again.
+    CrossCoreWaitRunsAgain,
+
+    // Suspended scripts
+    /// A script of a cross-core transaction is suspended.
+    ScriptSuspendsAllCores,
+    /// The rest of a transaction waits for its suspended script.
+    ScriptSuspendsExec,
+    /// An export stands still while a script is suspended.
+    ScriptDelaysExport,
+    /// A command of an import waits for a suspended script.
+    ScriptDelaysImport,
+    /// The pause of a manual failover waits for a suspended script.
+    ScriptDelaysFailover,
+    /// A script ends after its core has become a replica.
+    ScriptOutlivesMaster,
+
+    // Eviction and expiry
+    /// A key is evicted.
+    KeyIsEvicted,
+    /// Eviction frees removed keys before it evicts others.
+    EvictionFreesGarbage,
+    /// Memory is over the limit on a replica or during a pause.
+    EvictionIsForbidden,
+
+    // Snapshots and RDB files
+    /// A snapshot writes a key out of order, because the key is about to change.
+    SnapshotSavesOldValue,
+    /// A snapshot completes a value at once of which it has written a part.
+    SnapshotCompletesRecord,
+    /// The keys of a slot are removed or replaced during a snapshot.
+    SlotLeavesDuringSnapshot,
+    /// All keys are deleted during a snapshot.
+    FlushDuringSnapshot,
+    /// A background save has written its file, but must not rename it any more.
+    CompleteSaveIsUnwanted,
+    /// A background save fails.
+    BackgroundSaveFails,
+    /// A replaced RDB file is kept, because the new one lacks some of its slots.
+    DumpIsKeptForMovedSlot,
+    /// A kept RDB file is deleted, because newer files hold its slots.
+    KeptDumpIsRemoved,
+    /// A starting core takes slots from another file than its own.
+    StartGathersSlots,
+    /// A starting core sets aside loaded keys of other nodes' slots.
+    StartKeepsForeignKeys,
+    /// A start with fewer cores takes along the files of a core that is gone.
+    StartRemovesCores,
+
+    // The append-only file
+    /// A write to the AOF fails.
+    AofWriteFails,
+    /// The part of a failed write that has reached the AOF is cut off.
+    AofWriteIsUndone,
+    /// An fsync of the AOF fails.
+    AofFsyncFails,
+    /// A rewrite has replaced an AOF whose fsync had failed.
+    AofIsRepairedByRewrite,
+    /// A start cuts an incomplete command or transaction off the AOF.
+    AofTailIsCut,
+    /// An AOF rewrite fails after it has begun.
+    RewriteFails,
+    /// An AOF rewrite is cancelled.
+    RewriteIsCancelled,
+
+    // Replication and failover
+    /// A replica continues from the backlog.
+    PartialResyncSucceeds,
+    /// A replica cannot continue from the backlog.
+    PartialResyncFails,
+    /// A snapshot waits until a replica has taken its earlier bytes.
+    FullSyncWaitsForReplica,
+    /// All receivers of a snapshot have disconnected.
+    FullSyncIsAbandoned,
+    /// A replica that is empty or was not in step does not stand for election.
+    ReplicaAwaitsMaster,
+
+    // Slot migration
+    /// An export fails or is cancelled.
+    ExportFails,
+    /// An export finds that a key is gone.
+    ExportSendsDeletion,
+    /// Writes to a key wait while an export encodes it in slices.
+    ExportHoldsKey,
+    /// The target has not claimed the slots by the end of the pause.
+    ExportIsNotClaimed,
+    /// An import fails or is cancelled, and its keys are deleted.
+    ImportIsDropped,
+    /// The keys of another process are saved before their slots are claimed.
+    ImportIsSaved,
+    /// A node takes a new epoch while it has granted a slot.
+    EpochSparesGrantedSlot,
+    /// `slot-balance` moves slots.
+    BalanceMovesSlots,
+
+    // Shutdown
+    /// A shutdown is called off, and the core serves again.
+    ShutdownIsCancelled,
+    /// A shutdown cancels an import.
+    ShutdownCancelsImport,
+    /// A replica has taken over from a master that shuts down.
+    ShutdownHandsOver,
+    /// A core cannot store its data at a shutdown.
+    ShutdownCannotStore,
 }
 
 /// What the simulator has installed.

@@ -15,6 +15,7 @@
 use std::collections::BTreeSet;
 
 use base::NodeId;
+use base::probe::{self, Mark};
 
 use crate::census::Count;
 use crate::node::{Flags, Node, NodeIndex};
@@ -113,6 +114,7 @@ impl Cluster {
             return self.log_obstacle(Obstacle::DataAge, now);
         }
         if !manual && (self.is_held_as_empty() || self.awaits_return(master, now)) {
+            probe::mark(Mark::ReplicaAwaitsMaster);
             self.election = Election { obstacle: self.election.obstacle, ..Election::default() };
             let obstacle = if self.is_held_as_empty() { Obstacle::Empty } else { Obstacle::OutOfStep };
             return self.log_obstacle(obstacle, now);

@@ -14,6 +14,7 @@
 //! after a restart knows whether the target took the slots. They are *in doubt*: the master of the shard keeps their
 //! keys, and claims the slots when it is clear that no other node does.
 
+use base::probe::{self, Mark};
 use base::{NodeId, Slot};
 
 use crate::handover::slot_count_text;
@@ -72,6 +73,7 @@ impl Cluster {
     pub(crate) fn stop_claiming_granted_slots(&mut self) {
         let granted = self.slots.grants.iter().flat_map(|grant| grant.slots.iter());
         for slot in granted.filter(|slot| self.nodes[self.me].slots.contains(*slot)) {
+            probe::mark(Mark::EpochSparesGrantedSlot);
             self.slots.not_claimed.insert(slot);
         }
     }

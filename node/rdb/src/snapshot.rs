@@ -25,6 +25,7 @@ use std::collections::HashMap;
 use std::mem;
 
 use base::Slot;
+use base::probe::{self, Mark};
 use store::table::walk_place;
 use store::types::{Hash, Limits, Set};
 use store::{Databases, DbIndex, EntryRef, KeyspaceId, SlotSet};
@@ -367,6 +368,7 @@ impl<F: Format> Snapshot<F> {
     /// Writes the record of a key out of order.
     fn write_out_of_order(&mut self, keys: &Databases, part: usize, slot: Slot, key: &[u8]) {
         if let Some(entry) = keys.get(slot, key) {
+            probe::mark(Mark::SnapshotSavesOldValue);
             self.write_whole(part, entry);
         }
     }
@@ -396,6 +398,7 @@ impl<F: Format> Snapshot<F> {
     }
 
     fn finish_open_as(&mut self, entry: EntryRef<'_>) {
+        probe::mark(Mark::SnapshotCompletesRecord);
         let open = self.walk.as_mut().and_then(|walk| walk.open.take());
         let mut progress = open.expect("asked only while a record is open");
         self.format.record(entry, &mut progress, usize::MAX, &mut self.out);

@@ -22,6 +22,7 @@ use std::io;
 use std::os::fd::{AsRawFd, RawFd};
 use std::time::Duration;
 
+use base::probe::{self, Mark};
 use io_uring::types::{Fd, FsyncFlags, SubmitArgs, Timespec};
 use io_uring::{EnterFlags, IoUring, cqueue, opcode, squeue};
 
@@ -289,6 +290,7 @@ impl ClientRing {
         );
         let has_overflow = self.ring.submission().cq_overflow();
         if has_overflow {
+            probe::mark(Mark::CompletionQueueOverflows);
             // SAFETY: no argument is passed, and nothing is submitted. After a failure the flag is still set.
             let _ = unsafe {
                 self.ring.submitter().enter::<libc::sigset_t>(0, 0, EnterFlags::GETEVENTS.bits(), None)

@@ -4,6 +4,7 @@
 //! because such a client knows no redirection.
 
 use base::Slot;
+use base::probe::{self, Mark};
 use cluster::{NodeIndex, Owner};
 use commands::{Args, table};
 
@@ -38,6 +39,7 @@ pub(super) fn pass_wait(host: &mut impl Unblock, session: SessionId, node: NodeI
     let may_hop = host.blocked().get(session).is_some_and(|wait| wait.hops < HOPS_MAX);
     let Some(core) = core_of_node(host.waiters().cluster, node).filter(|_| may_hop) else { return false };
     let Some(wait) = take_ingress_wait(host, session) else { return false };
+    probe::mark(Mark::BlockedClientFollowsSlot);
     host.waiters().mesh.send_in_order(core, || Message::Wait(Box::new(wait.copied())));
     true
 }
@@ -118,6 +120,9 @@ fn end_wait_if_hopeless(host: &mut impl Unblock, session: SessionId, slot: Slot)
     let Some(error) = blocked_client_error(cluster, slot, only_reads, transport) else { return };
     match (cluster.is_ok(), cluster.owner(slot)) {
         (true, Owner::Node(node)) if pass_wait(host, session, node) => {}
-        _ => cancel_blocked(host, session, Some(&error)),
+        _ => {
+            probe::mark(Mark::BlockedClientIsTurnedAway);
+            cancel_blocked(host, session, Some(&error));
+        }
     }
 }

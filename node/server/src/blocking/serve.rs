@@ -1,6 +1,7 @@
 //! Blocks a command, and runs it again when its keys are written.
 
 use base::key_slot;
+use base::probe::{self, Mark};
 use commands::Args;
 use resp::Reply;
 use smallvec::SmallVec;
@@ -69,6 +70,7 @@ pub(super) fn is_held_back(host: &(impl Unblock + Admit), wait: &Blocked) -> boo
 pub fn rerun_blocked(host: &mut impl ServeBlocked, session: SessionId) {
     let Some(wait) = host.blocked().get(session).filter(|wait| !wait.is_cross_core()) else { return };
     if is_held_back(host, wait) {
+        probe::mark(Mark::BlockedClientIsHeldBack);
         return host.postponed_mut().push(Postponed::Wait(session));
     }
     let Blocked { command, slot, proto, context, bytes: request_bytes, .. } = *wait;

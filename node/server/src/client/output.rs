@@ -3,6 +3,7 @@
 //! The bytes of a send must stay in place until it completes, while new replies are written. So a send takes the
 //! client's reply buffer as a whole and keeps it here. Replies that have waited in [`HeldReplies`] are sent first.
 
+use base::probe::{self, Mark};
 use resp::{Reply, Segment};
 use runtime::ring::{ClientRing, Op};
 
@@ -160,7 +161,10 @@ impl Client {
     /// Frees a part of the replies of a closed client, if there are so many that freeing all at once would take long.
     /// Returns whether there are more.
     pub(super) fn free_some_replies(&mut self, held: &mut HeldReplies) -> bool {
-        held.cancel(self.index()).for_each(|replies| self.take_back(replies));
+        for replies in held.cancel(self.index()) {
+            probe::mark(Mark::HeldRepliesAreDropped);
+            self.take_back(replies);
+        }
         let is_long = self.ready().len() + self.held.as_ref().map_or(0, |held| held.len()) > SEND_MAX;
         if is_long {
             drop(self.take_first_replies());
@@ -211,6 +215,7 @@ impl Client {
         sending.done += sent;
         self.activity.bytes_out += sent as u64;
         if sending.len() > 0 && self.closing != Closing::Now {
+            probe::mark(Mark::SendIsPartial);
             self.submit_send(ring, false);
             return None;
         }

@@ -9,6 +9,7 @@
 //! the same. So it must not wait for something that it would take and lose: a command that is blocked on a key or on
 //! replicas replies as if it had timed out.
 
+use base::probe::{self, Mark};
 use resp::Reply;
 
 use crate::client::Clients;
@@ -33,6 +34,7 @@ impl Clients {
     /// Leaves the further requests of `client` for the next iteration.
     pub fn yield_client(&mut self, client: &mut Client) {
         if !client.yielded {
+            probe::mark(Mark::ClientYields);
             client.yielded = true;
             self.yielded.push(client.index());
         }

@@ -3,6 +3,7 @@
 use std::iter;
 
 use base::NodeId;
+use base::probe::{self, Mark};
 use cluster::{Effect, Level as ClusterLevel, SiblingMessage};
 use config::{Config, SlotBalance};
 use runtime::log;
@@ -129,6 +130,7 @@ impl Core {
     /// to include a suspended script, so the pause begins when the script has ended.
     pub fn pause_for_failover(&mut self, until: u64) {
         if self.scripting.is_busy() && !self.pause.is_for_failover(self.env.now_ms()) {
+            probe::mark(Mark::ScriptDelaysFailover);
             self.scripting.postpone_pause(Some(until));
             return;
         }

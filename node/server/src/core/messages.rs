@@ -1,6 +1,7 @@
 //! Passes each message of a sibling to the subject that handles it.
 
 use base::prefetch;
+use base::probe::{self, Mark};
 
 use crate::client::log_clients::HasLogClients;
 use crate::client::pause::Resume;
@@ -102,7 +103,10 @@ impl Core {
     pub fn pass_barrier(&mut self, origin: u16, id: u64, to: u16) {
         match self.postponed.sessions() {
             0 => migration::forward_barrier(self, origin, id, to),
-            _ => self.postponed.push(Postponed::Barrier { origin, id, to }),
+            _ => {
+                probe::mark(Mark::BarrierIsPostponed);
+                self.postponed.push(Postponed::Barrier { origin, id, to });
+            }
         }
     }
 }

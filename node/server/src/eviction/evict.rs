@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use base::Slot;
+use base::probe::{self, Mark};
 use config::MaxmemoryPolicy;
 use runtime::executor;
 use store::{DbIndex, EntryRef, Keyspace};
@@ -77,6 +78,7 @@ fn evict_for(host: &mut impl EvictionHost, limit: Duration) -> EvictionResult {
     }
     let evictor = host.evictor();
     if evictor.must_not_evict() {
+        probe::mark(Mark::EvictionIsForbidden);
         return EvictionResult::BelowLimit;
     }
     evictor.telemetry.timer().stop();
@@ -104,12 +106,14 @@ fn evict_until(
     let mut evicted = 0;
     while Usage::now(host).must_evict() {
         if !host.data().garbage().is_empty() {
+            probe::mark(Mark::EvictionFreesGarbage);
             host.data_mut().garbage_mut().free_some(FREE_STEP);
         } else {
             let Some((db, slot, key)) = host.evictor().next_victim(policy) else {
                 return EvictionResult::NothingToEvict;
             };
             in_database(host, db, |host| evict_key(host, slot, &key));
+            probe::mark(Mark::KeyIsEvicted);
             evicted += 1;
         }
         if evicted % BATCH == 0 && start.elapsed() >= limit {

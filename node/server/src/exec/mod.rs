@@ -27,6 +27,7 @@ mod server_commands;
 mod tests;
 
 use base::Slot;
+use base::probe::{self, Mark};
 use commands::table::{CommandRef, Flags, Run, ServerCommand};
 use commands::{Args, CommandResult, table};
 
@@ -107,6 +108,7 @@ impl Core {
         if client.is_importing() {
             // The keys would be logged with the script, and be lost with it after the source has deleted them.
             if self.scripting.is_busy() {
+                probe::mark(Mark::ScriptDelaysImport);
                 return self.turn_away(client, command, Obstacle::Later);
             }
             if !matches!(command.run, Run::Server(ServerCommand::ClusterSyncslots)) {
@@ -181,6 +183,7 @@ impl Core {
     fn turn_away(&mut self, client: &mut Client, command: CommandRef, obstacle: Obstacle) -> CommandResult {
         let (error, is_redirection) = match obstacle {
             Obstacle::Later => {
+                probe::mark(Mark::RequestIsPostponed);
                 client.postpone();
                 return Ok(());
             }
@@ -190,6 +193,7 @@ impl Core {
         if !is_exec(command) || !client.in_multi() {
             return self.telemetry.reject_command(command, error);
         }
+        probe::mark(Mark::ExecIsRefused);
         let aborted = exec_abort_for(&error);
         multi::handlers::drop_transaction(self, client);
         self.telemetry.reject_command(command, if is_redirection { error } else { aborted })

@@ -1,5 +1,6 @@
 //! Sends the replies of forwarded commands to the cores of their clients, and takes them there.
 
+use base::probe::{self, Mark};
 use resp::Reply;
 
 use crate::client::Clients;
@@ -36,6 +37,7 @@ impl Answerer<'_> {
         if reply.len() < LEND_MIN {
             return self.mesh.reply(session, reply_seq, reply);
         }
+        probe::mark(Mark::ReplyIsLent);
         let lent = Message::LentReply(session, reply_seq, self.ingress.lent_replies.lend(reply));
         self.mesh.send(session.core, SizedMessage::with_size(lent, 0));
         self.mesh.reply(session, reply_seq, &Reply::default());

@@ -2,6 +2,7 @@
 
 use std::iter;
 
+use base::probe::{self, Mark};
 use bytes::Bytes;
 use cluster::{ClientTransport, Cluster};
 use commands::table::{CommandRef, Run};
@@ -153,6 +154,7 @@ fn try_forwarded(host: &mut impl RunForwarded, request: Forwarded<'_>, reply: &m
     let header = request.header;
     let admitted = admit_forwarded(host, request);
     if let Err(Obstacle::Later) = admitted {
+        probe::mark(Mark::ForwardedCommandIsPostponed);
         return false;
     }
     host.telemetry_mut().count_run_for_sibling();
@@ -164,6 +166,7 @@ fn try_forwarded(host: &mut impl RunForwarded, request: Forwarded<'_>, reply: &m
     let outcome = match admitted {
         Ok(None) => run_forwarded(host, request, reply),
         Ok(Some(hop)) => {
+            probe::mark(Mark::ForwardedCommandFollowsSlot);
             pass_on(host, request, hop, reply);
             Ok(())
         }
@@ -267,6 +270,7 @@ fn refuse_forwarded(
     header: &Header,
     obstacle: Obstacle,
 ) -> CommandResult {
+    probe::mark(Mark::ForwardedCommandIsRefused);
     if header.kind == Kind::Exec {
         end_watches(host, header.session);
     }

@@ -12,6 +12,7 @@
 //! - [`Snapshots::removed`] after it has removed an expired or evicted key.
 
 use base::Slot;
+use base::probe::{self, Mark};
 use bytes::Bytes;
 use rdb::SnapshotOps;
 use store::{Databases, EntryRef, SlotSet};
@@ -119,6 +120,7 @@ impl Snapshots {
     /// Call this before replacing or removing all keys of `slot` at once.
     pub fn before_slot_change(&mut self, keys: &Databases, slot: Slot) {
         for active in &mut self.active {
+            probe::mark(Mark::SlotLeavesDuringSnapshot);
             match active.on_flush {
                 OnFlush::Cancel => active.snapshot.write_slot(keys, slot),
                 OnFlush::Truncate => active.snapshot.skip_slot(keys, slot),
@@ -138,6 +140,7 @@ impl Snapshots {
     pub fn before_flush(&mut self, keys: &Databases) {
         self.replies.before_slot_change(keys, None);
         for active in &mut self.active {
+            probe::mark(Mark::FlushDuringSnapshot);
             active.cancelled |= active.on_flush == OnFlush::Cancel;
             active.snapshot.skip_all(keys);
         }

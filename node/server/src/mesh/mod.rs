@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 
 use base::NodeId;
+use base::probe::{self, Mark};
 use resp::Reply;
 use rtrb::{Consumer, Producer, RingBuffer};
 use runtime::allocator;
@@ -164,6 +165,7 @@ impl PeerQueue {
                     self.has_sent = true;
                 }
                 Err(rtrb::PushError::Full(message)) => {
+                    probe::mark(Mark::MeshQueueIsFull);
                     self.backlog.push_front(message);
                     break;
                 }

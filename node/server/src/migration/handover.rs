@@ -10,6 +10,7 @@
 //!   own port get MOVED, as after any migration.
 //! - For WATCH, all keys of the slot count as changed.
 
+use base::probe::{self, Mark};
 use base::{NodeId, Random, Slot};
 use cluster::{Cluster, SlotSet};
 use commands::Error;
@@ -227,6 +228,7 @@ pub fn take_handover(host: &mut impl HandoverHost, from: u16, handover: Box<Hand
     keyspace::delete_slots(host, &slots);
     host.slot_taker().put_tables(tables);
     for (session, wait) in blocked {
+        probe::mark(Mark::BlockedClientMovesWithSlot);
         host.blocked_mut().add(session, wait);
         blocking::confirm_wait(host, session);
         host.offload_moved_restore(session);
@@ -288,6 +290,7 @@ impl SlotTaker<'_> {
 /// Takes over the slots that have arrived, without handling the messages before them.
 pub fn take_arrived_slots(host: &mut impl HandoverHost) {
     while let Some((from, handover)) = host.mesh_mut().next_handover() {
+        probe::mark(Mark::SlotIsTakenEarly);
         take_handover(host, from, handover);
     }
 }

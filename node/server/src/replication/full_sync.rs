@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
+use base::probe::{self, Mark};
 use bytes::Bytes;
 use cluster::Cluster;
 use rdb::format::Family;
@@ -321,6 +322,7 @@ impl FullSyncSender<'_> {
         match outcome {
             Ok(()) => self.receivers(number).into_iter().for_each(|index| self.snapshot_sent(index, source)),
             Err(SendError::Unwanted) => {
+                probe::mark(Mark::FullSyncIsAbandoned);
                 notice!("Diskless rdb transfer, last replica dropped, killing fork child.")
             }
             Err(broken) => {
@@ -379,6 +381,7 @@ async fn wait_for_room(host: &RefCell<impl FullSyncHost>, number: u64) -> Result
             None => Poll::Ready(Err(SendError::Unwanted)),
             Some(true) => Poll::Ready(Ok(())),
             Some(false) => {
+                probe::mark(Mark::FullSyncWaitsForReplica);
                 sender.replication.full_sync.wait(context.waker());
                 Poll::Pending
             }

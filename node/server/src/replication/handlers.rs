@@ -1,5 +1,6 @@
 //! SYNC, PSYNC, REPLCONF, ROLE, WAIT and WAITAOF; also REPLICAOF and FAILOVER, which a cluster node refuses.
 
+use base::probe::{self, Mark};
 use cluster::Cluster;
 use commands::{CommandResult, Error, Origin, error};
 use replication::FullSyncReason;
@@ -127,10 +128,12 @@ pub fn psync(host: &mut (impl HasSyncAcceptor + Propagate), call: &mut Call<'_>)
     let replication = &acceptor.replication;
     match replication.history.resume_offset(replication.backlog.as_ref(), id, wanted) {
         Ok(cursor) => {
+            probe::mark(Mark::PartialResyncSucceeds);
             acceptor.continue_stream(call, cursor);
             Ok(())
         }
         Err(refusal) => {
+            probe::mark(Mark::PartialResyncFails);
             acceptor.log_refusal(call, &refusal, id, wanted);
             acceptor.replication.sync_counts.partial_err += u64::from(refusal != FullSyncReason::Requested);
             begin_full_sync(host, call, true);

@@ -41,6 +41,7 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 
 use base::Slot;
+use base::probe::{self, Mark};
 use bytes::Bytes;
 use cluster::Cluster;
 use commands::table::{CommandRef, ServerCommand};
@@ -404,6 +405,7 @@ pub fn spawn_between_scripts<H: Spawn + HasScripts, T>(
         let mut task = pin!(task(host.clone()));
         poll_fn(|context| {
             if host.borrow().scripting().is_busy() {
+                probe::mark(Mark::ScriptDelaysExport);
                 host.borrow_mut().scripting_mut().wake_after_script(context.waker());
                 return Poll::Pending;
             }

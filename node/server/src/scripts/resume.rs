@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use base::probe::{self, Mark};
 use commands::{Args, Error};
 use resp::Reply;
 use smallvec::SmallVec;
@@ -67,6 +68,7 @@ pub fn run_slice(host: &mut impl ResumeScripts) {
                 host.on_cores(&cores, |host| host.scripting_mut().take_demotion()).contains(&true);
             let mut calls = host.script_calls();
             if is_demoted {
+                probe::mark(Mark::ScriptOutlivesMaster);
                 calls.telemetry.fail(&mut reply, (0, 0), &DEMOTED);
             }
             let words: SmallVec<[&[u8]; 12]> = args.iter().map(|arg| &arg[..]).collect();

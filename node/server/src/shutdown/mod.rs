@@ -29,6 +29,7 @@ mod state;
 mod steps;
 
 use base::NodeId;
+use base::probe::{self, Mark};
 use commands::Error;
 use config::shutdown as flag;
 use runtime::log::{notice, warning};
@@ -92,6 +93,7 @@ fn cancel_imports(host: &mut (impl AbortHost + HasMesh + HasShutdown)) {
     let imports = host.migration().running_imports();
     let cancelled = imports.filter(|(_, source)| have_all_paused || host.mesh().core_of(*source).is_none());
     for name in cancelled.map(|(name, _)| name).collect::<Vec<NodeId>>() {
+        probe::mark(Mark::ShutdownCancelsImport);
         cancel_migration(host, name);
     }
 }
@@ -107,6 +109,7 @@ fn pause_writes(host: &mut (impl PauseHost + HasEnv), plan: Plan) {
 
 /// Cancels the shutdown: clients are served again.
 fn cancel(host: &mut impl PauseHost) {
+    probe::mark(Mark::ShutdownIsCancelled);
     host.steps().stay();
     host.aof_mut().schedule_missing_base();
     host.pause_mut().stop(PauseReason::Shutdown);

@@ -1,5 +1,6 @@
 //! When a core goes from one step of a shutdown to the next.
 
+use base::probe::{self, Mark};
 use cluster::Cluster;
 use config::shutdown as flag;
 use runtime::log::{notice, warning};
@@ -61,6 +62,7 @@ impl Steps<'_> {
             }
             Step::FailingOver { plan, step_end_ms } => {
                 if self.cluster.myself().is_replica() {
+                    probe::mark(Mark::ShutdownHandsOver);
                     notice!("A replica has taken over.");
                     let step_end_ms = plan.until_ms.min(now_ms + REDIRECT_MS);
                     self.shutdown.enter(Step::Redirecting { plan, step_end_ms });
@@ -168,6 +170,9 @@ impl Steps<'_> {
 
     /// Tells the main thread whether this core can exit.
     pub fn report_ready(&mut self, plan: Plan, is_stored: bool) {
+        if !is_stored {
+            probe::mark(Mark::ShutdownCannotStore);
+        }
         if !is_stored && plan.has(flag::FORCE) {
             warning!("Exiting anyway, because FORCE was given.");
         }

@@ -1,5 +1,6 @@
 //! Receives from clients. Each has one multishot receive in the ring, unless receiving from it is paused.
 
+use base::probe::{self, Mark};
 use runtime::log::verbose;
 use runtime::ring::{ClientRing, Completion, Op};
 
@@ -34,6 +35,7 @@ pub fn received(host: &mut impl ServeClients, ring: &mut ClientRing, completion:
             client.start_receive(ring);
         }
     } else if matches!(-completion.result, libc::ENOBUFS | libc::ECANCELED) && !client.is_closed() {
+        probe::mark(Mark::ReceiveIsInterrupted);
         // Either the receive was cancelled to pause the client, or all receive buffers were in use. They are free
         // again by now. The master, or a client in the middle of a long request, may have used them all and would do
         // so again, so it comes after the others.

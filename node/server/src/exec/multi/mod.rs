@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use std::mem;
 
 use base::Slot;
+use base::probe::{self, Mark};
 use commands::Args;
 use commands::table::{CommandRef, Flags, Run, ServerCommand};
 use resp::Reply;
@@ -65,6 +66,7 @@ fn run_queue<H: RunQueue>(
             host.telemetry_mut().fail(client.reply_mut(), mark, &error);
         }
         if !was_suspended && host.scripting().is_suspended() {
+            probe::mark(Mark::ScriptSuspendsExec);
             return false;
         }
     }

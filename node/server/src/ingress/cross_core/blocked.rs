@@ -5,6 +5,7 @@
 //! UNBLOCK and a closed connection are handled on the client's own core, as for any blocked client.
 
 use base::Slot;
+use base::probe::{self, Mark};
 use commands::{Args, Block, CommandResult};
 use resp::Reply;
 
@@ -59,6 +60,7 @@ pub fn rerun_cross_core_wait(host: &mut (impl RunAcrossCores + Authorize + Unblo
         Parcel::new(|| wait.map(Blocked::copied))
     });
     let Some(wait) = wait.open() else { return };
+    probe::mark(Mark::CrossCoreWaitRunsAgain);
     let (command, context) = (wait.command(), wait.context());
     let words: Words<'_> = wait.args().iter().map(|word| &word[..]).collect();
     let (args, mut reply) = (&Args::new(&words), Reply::new(wait.proto()));

@@ -4,6 +4,7 @@
 //! What this core knows of its siblings' slots may be out of date, so the owner confirms. It is held from then on, and
 //! its answer stays true until the transaction ends.
 
+use base::probe::{self, Mark};
 use base::{Slot, key_slot};
 use cluster::Cluster;
 use commands::table::CommandRef;
@@ -205,6 +206,7 @@ fn follow_key(host: &mut impl LocateKeys, question: Question, key: &[u8]) -> Res
             Parcel::new(|| answer.clone())
         });
         let Some(next) = answer.open()? else { return Ok(at) };
+        probe::mark(Mark::TransactionFollowsKey);
         (at, asking) = next;
     }
     Err(Obstacle::Later)
@@ -231,6 +233,7 @@ fn next_hop(
 fn obstacle(host: &mut impl LocateKeys, question: Question, is_migrating: bool) -> Result<(), Obstacle> {
     let admitted = host.check_owner(question.demand, is_migrating);
     if let Err(Obstacle::Later) = admitted {
+        probe::mark(Mark::TransactionIsPostponed);
         host.coordinator_mut().postpone(question.coordinator);
     }
     admitted

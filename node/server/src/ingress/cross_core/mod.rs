@@ -15,6 +15,7 @@ mod locate;
 mod scan;
 
 pub use all_cores::run_server_command;
+use base::probe::{self, Mark};
 use base::{Random, key_slot};
 pub use blocked::rerun_cross_core_wait;
 use commands::Args;
@@ -119,6 +120,7 @@ pub fn finish_cross_core(
     if let Some(reply_seq) = request.commit {
         host.request_commits_later(session, reply_seq);
     }
+    probe::mark(Mark::ScriptSuspendsAllCores);
     set_siblings_busy(host, suspended);
     host.suspend_cross_core();
 }

@@ -4,6 +4,7 @@
 //! stops at its next step.
 
 use base::NodeId;
+use base::probe::{self, Mark};
 use cluster::{Cluster, SlotSet};
 use commands::Error;
 use runtime::log::warning;
@@ -90,6 +91,7 @@ fn fail_imports_if(host: &mut impl AbortHost, why: &str, fails: impl Fn(&Cluster
 
 /// Deletes the keys of an import that has been removed, and closes its connection.
 pub fn drop_import(host: &mut impl AbortHost, import: &Import, why: &str) {
+    probe::mark(Mark::ImportIsDropped);
     warning!("Slot migration {} failed: {why}", import.name);
     let cluster = host.import_cleaner().cluster;
     // A replica leaves that to its master, which may be the source.

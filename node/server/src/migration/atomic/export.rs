@@ -5,6 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use base::probe::{self, Mark};
 use base::{NodeId, Random, Slot, key_slot};
 use bytes::Bytes;
 use cluster::{Cluster, Owner, SlotSet};
@@ -103,6 +104,9 @@ fn end_export(host: &mut impl ExportHost, name: NodeId, slots: &[Slot], outcome:
     host.update_event_recording();
     slots.iter().for_each(|slot| host.migration_mut().migrate.migrating_keys.allow_writes(*slot));
     host.resume_paused();
+    if outcome.is_err() {
+        probe::mark(Mark::ExportFails);
+    }
     let (state, message) = final_state(outcome);
     match message.as_str() {
         "" => notice!("Slot migration {name} finished. State: {state}"),
@@ -214,6 +218,7 @@ impl<H: ExportHost> Task<H> {
         };
         let give_up = async { Ok(self.grant_slots(&mut link, Instant::now() + limit / 2).await) };
         executor::with_deadline(limit, give_up).await.unwrap_or_else(|_| {
+            probe::mark(Mark::ExportIsNotClaimed);
             warning!("Slot migration {} failed: the target did not claim the slots in time.", self.name);
             Err(MigrationError::Failed("Unpaused before migration completed".into()))
         })
@@ -307,7 +312,10 @@ impl<H: ExportHost> Task<H> {
                     let head = [&b"RESTORE"[..], &key, ttl.as_bytes()];
                     link.send_parts(command_buffers(&head, payload, &[b"REPLACE", b"ABSTTL"])).await?;
                 }
-                None => link.send(&[b"DEL", &key]).await?,
+                None => {
+                    probe::mark(Mark::ExportSendsDeletion);
+                    link.send(&[b"DEL", &key]).await?;
+                }
             }
             self.yield_if_due(link).await?;
         }
@@ -367,6 +375,7 @@ async fn dump_locked(
     let mut next_slice = || dump_slice(host.borrow().data(), db, slot, key, Family::Valkey, &mut begun);
     let mut dumped = next_slice();
     if matches!(dumped, Dumped::Part) {
+        probe::mark(Mark::ExportHoldsKey);
         host.borrow_mut().migration_mut().migrate.migrating_keys.add(slot, &held);
         while matches!(dumped, Dumped::Part) {
             executor::yield_now().await;

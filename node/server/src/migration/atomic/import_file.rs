@@ -7,6 +7,7 @@ use std::cell::RefCell;
 use std::path::Path;
 use std::time::Duration;
 
+use base::probe::{self, Mark};
 use cluster::SlotSet;
 use futures_lite::future;
 use runtime::executor;
@@ -57,6 +58,7 @@ pub fn begin_saving_import(
     host.spawn(move |host| async move {
         let is_saved = future::or(save(&host, id, sender, &path), keep_alive(&host, sender)).await;
         if is_saved {
+            probe::mark(Mark::ImportIsSaved);
             tell_source(&mut *host.borrow_mut(), sender, response);
         } else {
             fail_unsaved_import(&mut *host.borrow_mut(), sender);

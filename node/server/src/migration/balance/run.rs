@@ -11,6 +11,7 @@
 //!   small), and each move is followed by a pause.
 
 use base::Slot;
+use base::probe::{self, Mark};
 use cluster::Cluster;
 use config::SlotBalance;
 use runtime::log::{notice, warning};
@@ -48,6 +49,7 @@ view! {
 pub fn balance_slots(host: &mut (impl HasBalancer + HandoverHost)) {
     let may_move = !host.shutdown_forbids_moves();
     let Some(Move { to, slots, reason, .. }) = host.balancer().next_move(may_move) else { return };
+    probe::mark(Mark::BalanceMovesSlots);
     let (count, id) = (slots.len(), host.mesh().node_ids()[to]);
     match move_slots(host, slots.into_iter().collect(), id) {
         Ok(()) => notice!("slot-balance: {count} slots to core {to} ({id}): {reason}"),

@@ -20,6 +20,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use ::aof::{Found, Reader};
+use base::probe::{self, Mark};
 use commands::ExpiredKeys;
 use config::reason;
 use runtime::executor;
@@ -204,6 +205,7 @@ impl Loader {
             warning!("Revert incomplete MULTI/EXEC transaction in AOF file {name}");
         }
         if in_multi.is_some() || current.start < current.buffer.len() {
+            probe::mark(Mark::AofTailIsCut);
             let valid = in_multi.unwrap_or(current.valid);
             self.truncate(name, valid)?;
             // Later files hold later commands. They cannot be applied after a gap.

@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::{fs, io};
 
 use ::aof::Format;
+use base::probe::{self, Mark};
 use cluster::Cluster;
 use commands::Error;
 use config::{Config, reason};
@@ -270,6 +271,7 @@ impl Rewriter<'_> {
                 history = self.aof.clear_history();
             }
         } else {
+            probe::mark(Mark::RewriteFails);
             warning!("Background AOF rewrite terminated with error");
             self.aof.note_failed_rewrite();
         }
@@ -290,6 +292,7 @@ impl Rewriter<'_> {
     /// Cancels the rewrite in progress, if any. The current files stay valid.
     pub fn cancel(&mut self) {
         if let Some((id, temporary)) = self.aof.rewrites.cancel() {
+            probe::mark(Mark::RewriteIsCancelled);
             notice!("Killing AOF child");
             // The task that writes the snapshot notices that it ended, and stops.
             self.data.end_snapshot(id);

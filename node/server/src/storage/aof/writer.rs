@@ -27,6 +27,7 @@ use std::io::Write;
 use std::os::fd::{AsRawFd, RawFd};
 use std::time::{Duration, Instant};
 
+use base::probe::{self, Mark};
 use config::{AppendFsync, reason};
 use resp::{Reply, Segment};
 use runtime::log::{notice, warning};
@@ -152,6 +153,7 @@ impl Writer {
     /// Notes that a new base file has replaced all files before the current one.
     pub fn note_rewrite(&mut self) {
         if self.sync_failure.take_if(|failure| !failure.is_of_current_file).is_some() {
+            probe::mark(Mark::AofIsRepairedByRewrite);
             notice!("The AOF was rewritten after the fsync error. The server can write again.");
         }
     }
@@ -244,6 +246,7 @@ impl Writer {
             self.buffer.raw(&all[whole..]);
         }
         if let Some(error) = error {
+            probe::mark(Mark::AofWriteFails);
             self.write_error = Some(errno(&error));
             return WriteOutcome::Failed;
         }
@@ -269,6 +272,7 @@ impl Writer {
         if taken == 0 {
             return 0;
         }
+        probe::mark(Mark::AofWriteIsUndone);
         match self.file.set_len(self.size) {
             Ok(()) => 0,
             Err(e) => {
@@ -321,6 +325,7 @@ impl Writer {
     }
 
     fn note_sync_error(&mut self, error: &io::Error) {
+        probe::mark(Mark::AofFsyncFails);
         let is_first = !self.needs_rewrite();
         if is_first {
             warning!(

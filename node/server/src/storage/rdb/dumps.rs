@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use base::Slot;
+use base::probe::{self, Mark};
 use cluster::SlotSet;
 use config::reason;
 use rdb::format::Versions;
@@ -166,6 +167,7 @@ pub fn replace(new: &Path, path: &Path, assumed: &SlotSet) -> io::Result<Option<
         let old = Holding::of_file(path).unwrap_or_else(|| Holding::whole(0, assumed.clone()));
         let next = Holding::of_file(new).unwrap_or_default();
         if !old.slots.iter().all(|slot| next.supersedes(&old, slot, &Migrated::new())) {
+            probe::mark(Mark::DumpIsKeptForMovedSlot);
             let kept = path.with_file_name(moved_name(path, old.stamp));
             // Not every file system has links.
             fs::hard_link(path, &kept).or_else(|_| fs::rename(path, &kept))?;
@@ -201,6 +203,7 @@ pub fn remove_superseded(paths: &[PathBuf], own: &Path, in_process: &SlotSet) {
     let superseded: Vec<&Dump> = replaced.iter().filter(is_superseded).collect();
     // A sibling may have renamed its file a moment ago.
     if !superseded.is_empty() && paths.iter().all(|path| sync_folder_of(path).is_ok()) {
+        probe::mark(Mark::KeptDumpIsRemoved);
         // A sibling may be quicker. Otherwise the next save tries again.
         superseded.iter().for_each(|dump| drop(fs::remove_file(&dump.path)));
     }
@@ -212,6 +215,7 @@ pub fn remove_superseded(paths: &[PathBuf], own: &Path, in_process: &SlotSet) {
 /// # Errors
 /// A message that names the file and the reason.
 pub fn carry_over(dump: &Path, folder: &Path) -> Result<(), String> {
+    probe::mark(Mark::StartRemovesCores);
     for Dump { path, holding } in Dump::at(dump).into_iter().chain(Dump::replaced_at(dump)) {
         let to = folder.join(moved_name(dump, holding.stamp));
         if !holding.slots.is_empty() && !to.exists() {

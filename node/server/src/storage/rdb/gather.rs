@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use base::Slot;
+use base::probe::{self, Mark};
 use cluster::{Cluster, SlotSet};
 use config::reason;
 use runtime::executor;
@@ -79,6 +80,7 @@ async fn take_newer_slots(host: &RefCell<impl GatherHost>, own: Holding) -> bool
     for file in files {
         let wanted = search.wanted(&file.holding);
         if !wanted.is_empty() {
+            probe::mark(Mark::StartGathersSlots);
             let staged = read_slots(host, &file.path, wanted.clone()).await;
             must_store |=
                 add_keys(&mut *host.borrow_mut(), staged, &file, &search.outdated(&wanted), &arrived);
@@ -229,6 +231,7 @@ impl Gatherer<'_> {
         if keys == 0 {
             return None;
         }
+        probe::mark(Mark::StartKeepsForeignKeys);
         let name = format!("{}.kept-{}", self.env.config().persistence.dbfilename, self.env.now_ms());
         let mut kept = self.env.folder().join(&name);
         if kept.exists() {

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use base::Slot;
+use base::probe::{self, Mark};
 use cluster::Cluster;
 use commands::Error;
 use runtime::executor;
@@ -211,6 +212,7 @@ impl Saver<'_> {
         to: &Path,
     ) -> Result<Option<fs::File>, WriteError> {
         if !self.data.snapshots().is_wanted(id) {
+            probe::mark(Mark::CompleteSaveIsUnwanted);
             return Err(WriteError::Cancelled);
         }
         Ok(dumps::replace(from, to, &self.saves.slots_at_start).inspect_err(|e| {
@@ -240,6 +242,7 @@ impl Saver<'_> {
                 notice!("Background saving terminated with success");
             }
             Err(WriteError::Io(_)) => {
+                probe::mark(Mark::BackgroundSaveFails);
                 self.saves.note_failure();
                 warning!("Background saving error");
             }
