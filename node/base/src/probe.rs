@@ -5,7 +5,8 @@
 //! nothing: its marks do nothing, and its limits have their usual values.
 //!
 //! This is decided at run time, because Cargo would also turn on a feature of the simulator in a server that is built
-//! with it. So neither [`mark`] nor [`limit`] belongs on the path of an ordinary request.
+//! with it. So neither [`mark`] nor [`limit`] belongs on the path of an ordinary request. A limit that is needed there
+//! is read once, into a field.
 
 use std::sync::OnceLock;
 
@@ -46,6 +47,10 @@ marks! {
     ClientYields,
     /// A client is closed while its replies wait for the disk.
     HeldRepliesAreDropped,
+    /// A long reply is written in parts while other commands run.
+    ReplyIsWrittenInParts,
+    /// The rest of a long reply is written at once, because its key is about to change.
+    LongReplyIsCompletedEarly,
 
     // The ingress
     /// A request waits for a pause, a migration or earlier requests of its client.

@@ -1,6 +1,7 @@
 //! The context of a data command: the keys of one core, the reply and the settings.
 
 use base::Random;
+use base::probe;
 use bytes::Bytes;
 use rdb::dump::Checks;
 use rdb::format::Family;
@@ -12,6 +13,7 @@ use crate::args::Args;
 use crate::db::Db;
 use crate::effects::{Block, Class, TimeoutReply};
 use crate::error::Error;
+use crate::long_reply::FIRST_PART;
 use crate::slot_keys::KEYS_AHEAD;
 
 /// Settings for data commands. Each core has a copy, replaced when the configuration changes.
@@ -42,6 +44,8 @@ pub struct Settings {
     pub databases: u32,
     /// The number of databases on the port of a core (`cluster-databases`).
     pub cluster_databases: u32,
+    /// The number of bytes of a long reply that its handler writes at once.
+    pub first_part: usize,
 }
 
 /// Where a command comes from, which decides the databases and slots that it may use.
@@ -112,6 +116,7 @@ impl Default for Settings {
             restore_checks: Checks::default(),
             databases: 1,
             cluster_databases: 1,
+            first_part: probe::limit(FIRST_PART, 128),
         }
     }
 }

@@ -8,6 +8,8 @@ use std::fmt;
 use resp::Reply;
 use store::{EntryRef, ValueType};
 
+use crate::ctx::Settings;
+
 /// The number of bytes that a handler writes at once, which takes about a millisecond.
 pub(crate) const FIRST_PART: usize = 512 * 1024;
 
@@ -23,9 +25,10 @@ impl LongReply {
     pub(crate) fn begin<K: ValueType>(
         value: &K,
         reply: &mut Reply,
+        settings: &Settings,
         mut write: impl FnMut(&K, &mut Reply, usize) -> bool + 'static,
     ) -> Option<LongReply> {
-        if write(value, reply, reply.len() + FIRST_PART) {
+        if write(value, reply, reply.len() + settings.first_part) {
             return None;
         }
         Some(LongReply::new(move |entry, reply, end| {

@@ -14,7 +14,6 @@ use crate::ctx::{Ctx, Decoded, Settings};
 use crate::db::{AccessInfo, Expire, free_entry};
 use crate::effects::{Class, CommandResult};
 use crate::error::{Error, SYNTAX};
-use crate::long_reply::FIRST_PART;
 
 const BUSY_KEY: Error = Error::new("BUSYKEY Target key name already exists.");
 const BAD_FOOTER: Error = Error::new("ERR DUMP payload version or checksum are wrong");
@@ -46,7 +45,7 @@ pub(crate) fn dump(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
         }
         is_whole
     });
-    if !rest.write(entry, ctx.reply, FIRST_PART) {
+    if !rest.write(entry, ctx.reply, ctx.settings.first_part) {
         ctx.db.effects.long_reply = Some(rest);
     }
     Ok(())

@@ -62,7 +62,7 @@ fn reply_all(
         return Ok(());
     };
     header(ctx.reply, hash.len(now));
-    ctx.db.effects.long_reply = LongReply::begin(hash, ctx.reply, move |hash, reply, end| {
+    ctx.db.effects.long_reply = LongReply::begin(hash, ctx.reply, ctx.settings, move |hash, reply, end| {
         let next = hash.visit(place, now, |field| {
             write(reply, field);
             reply.len() < end

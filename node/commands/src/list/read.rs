@@ -51,7 +51,7 @@ pub(crate) fn lrange(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     if range.is_empty() {
         return Ok(());
     }
-    ctx.db.effects.long_reply = LongReply::begin(list, ctx.reply, move |list, reply, end| {
+    ctx.db.effects.long_reply = LongReply::begin(list, ctx.reply, ctx.settings, move |list, reply, end| {
         list.visit(range.start, |item| {
             reply_item(reply, item);
             range.start += 1;

@@ -114,7 +114,7 @@ pub(crate) fn smembers(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     };
     ctx.reply.set(set.len());
     let mut place = 0;
-    ctx.db.effects.long_reply = LongReply::begin(set, ctx.reply, move |set, reply, end| {
+    ctx.db.effects.long_reply = LongReply::begin(set, ctx.reply, ctx.settings, move |set, reply, end| {
         let next = set.visit(place, |member| {
             reply_item(reply, member);
             reply.len() < end

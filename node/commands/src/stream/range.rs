@@ -45,27 +45,28 @@ fn reply_range(
     }
     // The entries are kept aside, because their number comes first.
     let (mut entries, mut found) = (Reply::with_buffer(Vec::with_capacity(1024), ctx.reply.proto), 0);
-    ctx.db.effects.long_reply = LongReply::begin(stream, ctx.reply, move |stream, reply, end| {
-        let (end, wanted) = (entries.len().saturating_add(end - reply.len()), count - found);
-        let write = |entry: Entry<'_>| {
-            if entries.len() >= end {
-                return Some(entry.id);
+    ctx.db.effects.long_reply =
+        LongReply::begin(stream, ctx.reply, ctx.settings, move |stream, reply, end| {
+            let (end, wanted) = (entries.len().saturating_add(end - reply.len()), count - found);
+            let write = |entry: Entry<'_>| {
+                if entries.len() >= end {
+                    return Some(entry.id);
+                }
+                reply_entry(&mut entries, &entry);
+                entries.split_long_output();
+                found += 1;
+                None
+            };
+            let next = match reverse {
+                false => stream.log.range(first, last).take(wanted).find_map(write).map(|id| first = id),
+                true => stream.log.range_rev(first, last).take(wanted).find_map(write).map(|id| last = id),
+            };
+            if next.is_none() {
+                reply.array(found);
+                reply.append(&entries);
             }
-            reply_entry(&mut entries, &entry);
-            entries.split_long_output();
-            found += 1;
-            None
-        };
-        let next = match reverse {
-            false => stream.log.range(first, last).take(wanted).find_map(write).map(|id| first = id),
-            true => stream.log.range_rev(first, last).take(wanted).find_map(write).map(|id| last = id),
-        };
-        if next.is_none() {
-            reply.array(found);
-            reply.append(&entries);
-        }
-        next.is_none()
-    });
+            next.is_none()
+        });
     Ok(())
 }
 

@@ -106,7 +106,7 @@ fn reply_range(ctx: &mut Ctx<'_>, args: &Args<'_>, form: Form) -> CommandResult 
     };
     let (mut ranks, Query { reverse, with_scores, .. }) = (query.ranks(zset), query);
     reply_members_header(ctx.reply, ranks.len(), with_scores);
-    ctx.db.effects.long_reply = LongReply::begin(zset, ctx.reply, move |zset, reply, end| {
+    ctx.db.effects.long_reply = LongReply::begin(zset, ctx.reply, ctx.settings, move |zset, reply, end| {
         let mut members = zset.range(ranks.clone());
         let write = |member| {
             reply_member(reply, member, with_scores);

@@ -12,6 +12,7 @@ use std::ptr::NonNull;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use base::buffer_ring::{OPERATION, Request};
+use base::probe;
 use io_uring::{IoUring, types::BufRingEntry};
 
 /// The ID of a client ring's only buffer group.
@@ -55,7 +56,8 @@ fn allocate(layout: Layout) -> NonNull<u8> {
 impl Buffers {
     /// Registers buffers with `ring`, shared by several receives if the kernel supports it.
     pub fn register(ring: &IoUring) -> io::Result<Buffers> {
-        Buffers::register_as(ring, SHARED, INCREMENTAL).or_else(|_| Buffers::register_as(ring, SINGLE, 0))
+        let (shared, single) = probe::limit((SHARED, SINGLE), ((2, 2048), (8, 512)));
+        Buffers::register_as(ring, shared, INCREMENTAL).or_else(|_| Buffers::register_as(ring, single, 0))
     }
 
     fn register_as(ring: &IoUring, (count, size): (u16, usize), flags: u16) -> io::Result<Buffers> {

@@ -6,7 +6,6 @@ use resp::Reply;
 use crate::client::Clients;
 use crate::client::reply_queue::to_bytes;
 use crate::ingress::Ingress;
-use crate::ingress::lent_replies::LEND_MIN;
 use crate::mesh::frame::Answer;
 use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
@@ -34,7 +33,7 @@ impl Answerer<'_> {
             // The command ran here, or came back because its slot had moved here.
             return self.store_replies(session, (reply_seq, &to_bytes(reply)), &mut &[][..]);
         }
-        if reply.len() < LEND_MIN {
+        if !self.ingress.lent_replies.is_large(reply) {
             return self.mesh.reply(session, reply_seq, reply);
         }
         probe::mark(Mark::ReplyIsLent);

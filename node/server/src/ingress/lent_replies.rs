@@ -6,13 +6,14 @@
 
 use std::sync::Arc;
 
+use base::probe;
 use bytes::Bytes;
 use resp::{Reply, Segment};
 
 use crate::process::session::SessionId;
 
 /// Replies of this many bytes or more are lent.
-pub const LEND_MIN: usize = 256 * 1024;
+const LEND_MIN: usize = 256 * 1024;
 
 /// The pieces of a reply.
 #[derive(Clone)]
@@ -27,13 +28,26 @@ impl AsRef<[u8]> for Piece {
 }
 
 /// The replies that a core has lent, and those that it has borrowed and whose frame has not come yet.
-#[derive(Default)]
 pub struct LentReplies {
+    /// See [`LEND_MIN`].
+    min_len: usize,
     lent: Vec<LentReply>,
     borrowed: Vec<(SessionId, u32, LentReply)>,
 }
 
+impl Default for LentReplies {
+    fn default() -> LentReplies {
+        LentReplies { min_len: probe::limit(LEND_MIN, 256), lent: Vec::new(), borrowed: Vec::new() }
+    }
+}
+
 impl LentReplies {
+    /// Whether `reply` is large enough to be lent.
+    #[inline]
+    pub fn is_large(&self, reply: &Reply) -> bool {
+        reply.len() >= self.min_len
+    }
+
     pub fn lend(&mut self, reply: &Reply) -> LentReply {
         let pieces = reply.segments().map(|segment| match segment {
             Segment::Bytes(bytes) => Bytes::copy_from_slice(bytes),

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use base::Slot;
+use base::probe;
 use commands::Class;
 use runtime::{clock, executor};
 use store::types::Hash;
@@ -133,7 +134,7 @@ fn expire_fields(host: &mut impl ExpiryHost, slot: Slot, key: &[u8], now_ms: u64
     let mut entry = data.keys.get_mut(slot, key);
     let Some(hash) = entry.as_mut().and_then(|entry| entry.get_mut::<Hash>()) else { return };
     let mut fields = Vec::new();
-    hash.expire_fields(now_ms, FIELDS, |field| fields.push(field.to_vec()));
+    hash.expire_fields(now_ms, probe::limit(FIELDS, 2), |field| fields.push(field.to_vec()));
     if fields.is_empty() {
         // A time slice may find the same hash several times.
         return;

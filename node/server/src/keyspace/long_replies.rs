@@ -3,6 +3,7 @@
 //! Such a reply shows the value as it was when its command ran. So it is a snapshot of one key, and learns of changes
 //! through `keyspace::snapshots`. Before its key changes, the rest is written at once.
 
+use base::probe::{self, Mark};
 use base::{Slot, key_slot};
 use commands::LongReply;
 use resp::Reply;
@@ -76,10 +77,11 @@ impl LongReplies {
     }
 
     pub fn has_room(&self) -> bool {
-        self.0.len() < OPEN_MAX
+        self.0.len() < probe::limit(OPEN_MAX, 2)
     }
 
     pub fn add(&mut self, id: ReplyId, open: OpenReply) {
+        probe::mark(Mark::ReplyIsWrittenInParts);
         self.0.push((id, open));
     }
 
@@ -93,7 +95,7 @@ impl LongReplies {
     pub fn advance(&mut self, id: ReplyId, keys: &Databases) -> Option<OpenReply> {
         let at = self.0.iter().position(|(own, _)| *own == id).expect("only its task removes a reply");
         let open = &mut self.0[at].1;
-        open.write(open.entry(keys), PART);
+        open.write(open.entry(keys), probe::limit(PART, 64));
         open.rest.is_none().then(|| self.0.swap_remove(at).1)
     }
 
@@ -122,9 +124,9 @@ impl LongReplies {
     }
 
     fn complete(&mut self, keys: &Databases, must: impl Fn(&OpenReply) -> bool) {
-        self.0
-            .iter_mut()
-            .filter(|(_, open)| must(open))
-            .for_each(|(_, open)| open.write(open.entry(keys), usize::MAX));
+        for (_, open) in self.0.iter_mut().filter(|(_, open)| must(open)) {
+            probe::mark(Mark::LongReplyIsCompletedEarly);
+            open.write(open.entry(keys), usize::MAX);
+        }
     }
 }

@@ -36,7 +36,7 @@ use crate::process::session::SessionId;
 /// Capacity of a queue, in messages. Further messages stay in the sender's backlog. With many cores the queues are shorter,
 /// because there is one for each pair.
 fn queue_len(cores: usize) -> usize {
-    (2048 / cores).clamp(32, 256)
+    probe::limit((2048 / cores).clamp(32, 256), 2)
 }
 
 /// A set of cores. With more than 64, several share a bit.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use std::{io, iter};
 
 use base::Slot;
+use base::probe;
 use rdb::dump::{Dumper, Payload};
 use rdb::format::Family;
 use resp::{ParsedReply, parse_reply, write_header, write_words};
@@ -51,7 +52,7 @@ pub fn dump_slice(
     }
     let new = || Dumper::new(entry, data.settings().compress_dumps, family);
     let mut dumper = begun.take().unwrap_or_else(new);
-    if dumper.step(entry, SLICE) {
+    if dumper.step(entry, probe::limit(SLICE, 64)) {
         return Dumped::Whole(entry.expire_at(), dumper.take_payload());
     }
     *begun = Some(dumper);

@@ -57,6 +57,7 @@ pub fn data_settings(config: &Config) -> Settings {
         cluster_databases: config.general.cluster_databases,
         compress_dumps: config.persistence.rdbcompression,
         restore_checks: Checks { versions: rdb_versions(config), skip_checksum: false },
+        ..Settings::default()
     }
 }
 

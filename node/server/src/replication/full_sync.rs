@@ -303,7 +303,8 @@ impl FullSyncSender<'_> {
     /// Whether all receivers have room for more bytes; `None` if there are no receivers left.
     fn has_room(&self, number: u64) -> Option<bool> {
         let receivers = self.receivers(number);
-        let full = |index: &u32| self.clients.get(*index).is_some_and(|c| c.unsent() >= WINDOW_BYTES);
+        let window = probe::limit(WINDOW_BYTES, 256);
+        let full = |index: &u32| self.clients.get(*index).is_some_and(|c| c.unsent() >= window);
         if receivers.is_empty() { None } else { Some(!receivers.iter().any(full)) }
     }
 
@@ -452,7 +453,7 @@ async fn send_from_file(
         .send_snapshot_bytes(number, &Framing::Length(length).header().into());
     while file.position() < length {
         wait_for_room(host, number).await?;
-        let bytes = file.read(READ_BYTES).await?;
+        let bytes = file.read(probe::limit(READ_BYTES, 512)).await?;
         if bytes.is_empty() {
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }

@@ -7,6 +7,7 @@
 use std::time::{Duration, Instant};
 
 use base::Slot;
+use base::probe;
 use config::MaxmemoryPolicy;
 use rdb::format::Family;
 use rdb::{File, Format, Snapshot, Usage};
@@ -83,12 +84,13 @@ impl Snapshotter<'_> {
     pub fn pull(&mut self, id: SnapshotId, out: &mut Vec<u8>) -> Pull {
         let start = Instant::now();
         let Some((image, keys)) = self.data.wanted_snapshot(id) else { return Pull::Cancelled };
-        let end = out.len() + CHUNK;
+        let (chunk, step) = probe::limit((CHUNK, STEP), (128, 32));
+        let end = out.len() + chunk;
         let delayed = self.env.config().persistence.rdb_key_save_delay != 0;
         let written = image.progress().0;
-        image.take(CHUNK, out);
+        image.take(chunk, out);
         while out.len() < end && start.elapsed() < SLICE && !image.is_done() {
-            image.step(keys, if delayed { 1 } else { STEP });
+            image.step(keys, if delayed { 1 } else { step });
             image.take(end - out.len(), out);
             if delayed && image.progress().0 > written {
                 break;

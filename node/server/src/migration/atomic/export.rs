@@ -164,7 +164,7 @@ impl Exporter<'_> {
                 }
             };
             batch.cursor = self.data.keys().of(db).map_or(0, |keys| keys.scan_slot(slot, batch.cursor, emit));
-            if batch.cursor == 0 || batch.keys.len() >= BATCH_KEYS {
+            if batch.cursor == 0 || batch.keys.len() >= probe::limit(BATCH_KEYS, 2) {
                 break;
             }
         }
@@ -200,9 +200,9 @@ impl<H: ExportHost> Task<H> {
         link.send_word("SNAPSHOT-EOF").await?;
         link.expect_word("REQUEST-PAUSE").await?;
         self.enter("replicating")?;
-        for _ in 0..BATCHES_MAX {
+        for _ in 0..probe::limit(BATCHES_MAX, 3) {
             let dirty = self.take_dirty()?;
-            let few = dirty.len() <= PAUSE_BELOW;
+            let few = dirty.len() <= probe::limit(PAUSE_BELOW, 0);
             self.send_keys(&mut link, dirty).await?;
             if few {
                 break;

@@ -6,6 +6,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use base::NodeId;
+use base::probe;
 use resp::{ParsedReply, ReplyHeader};
 use runtime::executor;
 
@@ -46,7 +47,7 @@ impl Link {
     pub async fn send_parts(&mut self, parts: impl Iterator<Item = Vec<u8>>) -> io::Result<()> {
         for part in parts {
             self.out.extend_from_slice(&part);
-            if self.out.len() >= SEND {
+            if self.out.len() >= probe::limit(SEND, 256) {
                 self.flush().await?;
                 executor::yield_now().await;
             }

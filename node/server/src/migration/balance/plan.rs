@@ -7,6 +7,7 @@
 //! hotter than the gap stays, because it would only move the problem to the sibling.
 
 use base::Slot;
+use base::probe;
 
 /// Cores are balanced if their loads differ by at most 1/14 of the higher load.
 const TOLERATED: u64 = 14;
@@ -79,7 +80,7 @@ fn balance_load(me: usize, known: &[(usize, CoreLoad)], mine: &[(Slot, u64)]) ->
     let most = known.iter().map(|(_, core)| core.load).max()?;
     let (busiest, _) = known.iter().find(|(_, core)| core.load == most)?;
     let (to, theirs) = known.iter().min_by_key(|(_, core)| core.load)?;
-    if *busiest != me || most < IDLE || most - theirs.load <= most / TOLERATED {
+    if *busiest != me || most < probe::limit(IDLE, 1) || most - theirs.load <= most / TOLERATED {
         return None;
     }
     let total: u64 = known.iter().map(|(_, core)| core.load).sum();
@@ -96,7 +97,8 @@ fn balance_load(me: usize, known: &[(usize, CoreLoad)], mine: &[(Slot, u64)]) ->
     }
     let percent = |load: u64| load * 100 / total;
     let reason = format!("this core has {}% of the load, it has {}%", percent(most), percent(theirs.load));
-    let samples = if most - theirs.load > most / LARGE { SAMPLES_LARGE } else { SAMPLES_SMALL };
+    let (large, small) = probe::limit((SAMPLES_LARGE, SAMPLES_SMALL), (1, 2));
+    let samples = if most - theirs.load > most / LARGE { large } else { small };
     (gap - left >= gap / MIN_GAIN && !slots.is_empty()).then_some(Move { to: *to, slots, reason, samples })
 }
 

@@ -124,7 +124,7 @@ impl Balancer<'_> {
             balance.cool_down(COOLDOWN_FAILED);
             return false;
         }
-        balance.cool_down(COOLDOWN);
+        balance.cool_down(probe::limit(COOLDOWN, 1));
         balance.count_move(self.env.now_ms(), config.slot_balance_moves_per_minute)
     }
 }

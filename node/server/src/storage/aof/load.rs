@@ -333,7 +333,7 @@ impl OpenFile {
         self.buffer.drain(..self.start);
         self.offset += std::mem::take(&mut self.start) as u64;
         // To hold a large command the buffer grows step by step: each read at most doubles it.
-        let wanted = READ_BYTES.max(self.buffer.len());
+        let wanted = probe::limit(READ_BYTES, 500).max(self.buffer.len());
         let len = self.buffer.len();
         self.buffer.resize(len + wanted, 0);
         let got = self.file.read(&mut self.buffer[len..]).map_err(|e| {

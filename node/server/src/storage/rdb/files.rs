@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
+use base::probe;
 use cluster::{Cluster, SlotSet};
 use futures_lite::future;
 use runtime::executor;
@@ -97,7 +98,7 @@ async fn pull_to_file(
         let last = state == Pull::Done;
         let write = async {
             file.write(std::mem::take(&mut bytes)).await?;
-            if incremental_sync && file.position() - synced >= SYNC_BYTES {
+            if incremental_sync && file.position() - synced >= probe::limit(SYNC_BYTES, 16 * 1024) {
                 file.sync().await?;
                 synced = file.position();
             }
@@ -116,10 +117,11 @@ async fn pull_to_file(
 
 /// Produces the next part of a snapshot in time slices; clients are served between them.
 async fn pull_portion(host: &RefCell<impl HasSnapshotter>, id: SnapshotId) -> (Vec<u8>, Pull) {
-    let mut bytes = Vec::with_capacity(WRITE_BYTES);
+    let portion = probe::limit(WRITE_BYTES, 512);
+    let mut bytes = Vec::with_capacity(portion);
     loop {
         let state = host.borrow_mut().snapshotter().pull(id, &mut bytes);
-        if state != Pull::More || bytes.len() >= WRITE_BYTES {
+        if state != Pull::More || bytes.len() >= portion {
             return (bytes, state);
         }
         pause_after_key(host, id).await;

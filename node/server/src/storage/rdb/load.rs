@@ -10,6 +10,7 @@ use std::io::Read;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use base::probe;
 use cluster::{Cluster, SlotSet};
 use config::reason;
 use runtime::executor;
@@ -101,7 +102,7 @@ impl FileLoad {
             reader.data,
             if is_replica { ExpiredPolicy::Keep } else { ExpiredPolicy::Drop },
         );
-        let (buffer, started) = (vec![0; READ_BYTES], Instant::now());
+        let (buffer, started) = (vec![0; probe::limit(READ_BYTES, 100)], Instant::now());
         Ok(Some(FileLoad { file, name, staged, buffer, started }))
     }
 
