@@ -118,6 +118,12 @@ impl CommandTimer {
     }
 }
 
+/// Makes [`TscInstant`] ask the system for the time. A simulator calls this first, because it cannot replace an
+/// instruction of the CPU.
+pub fn ignore_timestamp_counter() {
+    assert!(*STEP.get_or_init(|| 0) == 0, "the timestamp counter is already in use");
+}
+
 #[inline]
 fn step() -> u64 {
     *STEP.get_or_init(calibrate)

@@ -42,22 +42,20 @@ fn version() -> String {
     format!("Ringmaster v={} (Redis {} compatible)", env!("CARGO_PKG_VERSION"), process::REDIS_VERSION)
 }
 
-/// Runs the server with the arguments of the process, until it shuts down.
-pub fn run() {
+/// Runs the server until it shuts down. `args` are the arguments of the process, without the name of the program.
+pub fn run(args: &[String]) {
     // A core that unwound would leave its siblings serving a part of the keys.
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         report(panic);
         std::process::abort()
     }));
-    let args: Vec<String> =
-        std::env::args_os().skip(1).map(|arg| arg.to_string_lossy().into_owned()).collect();
     match args.first().map(String::as_str) {
         Some("--version" | "-v") if args.len() == 1 => return println!("{}", version()),
         Some("--help" | "-h") if args.len() == 1 => return print!("{}", config::help()),
         _ => {}
     }
-    let loaded = match config::load(&args, &mut config::Disk) {
+    let loaded = match config::load(args, &mut config::Disk) {
         Ok(loaded) => loaded,
         Err(error) => {
             eprintln!("{error}");

@@ -4,5 +4,7 @@
 static ALLOCATOR: server::Allocator = server::Allocator;
 
 fn main() {
-    server::run();
+    let args: Vec<String> =
+        std::env::args_os().skip(1).map(|arg| arg.to_string_lossy().into_owned()).collect();
+    server::run(&args);
 }
