@@ -3,18 +3,23 @@
 //! Exit codes: 0 for success, 1 for a violated invariant or missing convergence, 2 for invalid arguments. For a failed
 //! seed, the command that repeats it is printed. A crash of the simulator itself is a panic (101).
 
+mod server;
+
 use std::process::ExitCode;
 
 use sim::lost_machines::{Loss, lose};
 use sim::mass_join::storm;
 use sim::{Options, run_seed};
 
-/// Thousands of nodes are millions of small rows, which this allocator packs tightly and into huge pages.
+/// Simulated servers count their memory as real ones do.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: kernel::Allocator<runtime::Allocator> = kernel::Allocator(runtime::Allocator);
 
 fn main() -> ExitCode {
     let mut words: Vec<String> = std::env::args().skip(1).collect();
+    if words.first().is_some_and(|word| word == "server") {
+        return server::main(&words[1..]);
+    }
     let mut ways = Overrides { moves: take_flag(&mut words, "--moves"), ..Overrides::default() };
     ways.small = take_flag(&mut words, "--small");
     ways.trace = take_flag(&mut words, "--trace");

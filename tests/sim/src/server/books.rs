@@ -1,0 +1,280 @@
+//! The books: the keys of a run, and every write that was sent to them with its outcome.
+//!
+//! Keys come in pairs, called records. A write adds an element that bears its number, so the value of a key tells
+//! which writes have been applied, how often, and in which order. Any client may write to any record.
+
+use std::fmt;
+use std::time::Duration;
+
+use super::dice::Dice;
+use super::setup::{Setup, Shape};
+
+/// A moment. Ticks order the moments of a run even where the time is the same.
+#[derive(Clone, Copy)]
+pub struct Stamp {
+    pub tick: u64,
+    pub time: Duration,
+}
+
+/// The type of a record's keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    String,
+    List,
+    Stream,
+    /// A hash that counts how often each element was added.
+    Hash,
+    /// A sorted set that does the same.
+    SortedSet,
+    /// Two lists. Jobs are pushed to the second and move to the first, so together they hold the jobs in order.
+    Queue,
+    /// This many strings, which are written once. They make saves and moves take a while.
+    Ballast(usize),
+}
+
+/// Two keys that transactions change together.
+pub struct Record {
+    pub kind: Kind,
+    pub database: usize,
+    pub keys: [String; 2],
+    pub slots: [u16; 2],
+    /// The numbers of its writes.
+    pub writes: Vec<usize>,
+}
+
+impl Record {
+    /// Whether its keys are in different slots, so that only the ingress takes them together.
+    pub fn crosses_slots(&self) -> bool {
+        self.slots[0] != self.slots[1]
+    }
+
+    pub fn keeps_order(&self) -> bool {
+        !matches!(self.kind, Kind::Hash | Kind::SortedSet)
+    }
+
+    /// The keys of ballast. Other records have none.
+    pub fn ballast(&self) -> impl Iterator<Item = String> {
+        let count = if let Kind::Ballast(count) = self.kind { count } else { 0 };
+        (0..count).map(|number| format!("{}:{number}", self.keys[0]))
+    }
+}
+
+impl fmt::Display for Record {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Record { kind, database, keys: [a, b], slots, .. } = self;
+        write!(f, "{kind:?} {a} and {b} (slots {slots:?}, database {database})")
+    }
+}
+
+/// What a write does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Effect {
+    Add,
+    /// Deletes all elements, and adds its own.
+    Replace,
+    Clear,
+    /// Takes a job out of a queue. The reply tells which.
+    Pop(Option<usize>),
+    /// Moves a job to the first list of a queue. The reply tells which.
+    Advance(Option<usize>),
+}
+
+/// What the client knows about a write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outcome {
+    /// No reply has come so far, or none will.
+    Unknown,
+    /// It was acknowledged, or a read has shown it.
+    Applied,
+    Refused,
+}
+
+/// When a request was sent, and on which connection.
+#[derive(Clone, Copy)]
+pub struct Sent {
+    pub connection: u64,
+    pub at: Stamp,
+}
+
+/// A request that changes a record.
+pub struct Write {
+    pub number: usize,
+    pub effect: Effect,
+    /// The keys that it changes. A queue counts as its first key.
+    pub sides: [bool; 2],
+    /// The length of its element beyond the number.
+    pub padding: usize,
+    /// It runs for each key separately.
+    pub is_split: bool,
+    pub sent: Sent,
+    pub outcome: Outcome,
+    /// From here on it cannot take effect any more: it has done so, or its process has ended.
+    pub over: Option<Stamp>,
+    /// When the last request was sent that found it applied. At first, that is the write itself.
+    pub confirmed: Duration,
+    /// WAITAOF has counted it as synced.
+    pub is_synced: bool,
+    /// When WAIT counted a replica that has it.
+    pub replicated: Option<Stamp>,
+}
+
+impl Write {
+    pub fn adds(&self) -> bool {
+        matches!(self.effect, Effect::Add | Effect::Replace)
+    }
+
+    pub fn clears(&self) -> bool {
+        matches!(self.effect, Effect::Clear | Effect::Replace) && self.outcome != Outcome::Refused
+    }
+
+    /// Whether it cannot have taken effect after the `other` request.
+    pub fn precedes(&self, other: Sent) -> bool {
+        let is_earlier_in_line =
+            self.sent.connection == other.connection && self.sent.at.tick < other.at.tick;
+        is_earlier_in_line || self.over.is_some_and(|over| over.tick < other.at.tick)
+    }
+
+    /// When it became known as applied.
+    pub fn acknowledged(&self) -> Duration {
+        self.over.map_or(Duration::MAX, |over| over.time)
+    }
+
+    /// The write as it was before any read had confirmed it.
+    pub fn as_first_sent(&self) -> Write {
+        Write { confirmed: self.sent.at.time, ..*self }
+    }
+
+    /// The element that it adds.
+    pub fn element(&self) -> String {
+        let mut element = format!("{}:", self.number);
+        let length = element.len() + self.padding;
+        while element.len() < length {
+            element.extend_from_within(..element.len().min(length - element.len()));
+        }
+        element
+    }
+
+    /// Notes that a request which was sent at `asked` has found it applied.
+    pub fn confirm(&mut self, asked: Duration, now: Stamp) {
+        if self.outcome != Outcome::Applied {
+            (self.outcome, self.over) = (Outcome::Applied, Some(now));
+        }
+        self.confirmed = self.confirmed.max(asked);
+    }
+}
+
+impl fmt::Display for Write {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Write { number, effect, sent, outcome, .. } = self;
+        write!(
+            f,
+            "write {number} ({effect:?} by client {}, sent at {:?}, {outcome:?}",
+            sent.connection, sent.at.time
+        )?;
+        self.over.iter().try_for_each(|over| write!(f, " at {:?}", over.time))?;
+        f.write_str(")")
+    }
+}
+
+/// What a read has found in a record.
+pub struct Reading {
+    pub record: usize,
+    pub sent: Sent,
+    /// The numbers of the elements in each key that was read.
+    pub sides: [Option<Vec<usize>>; 2],
+    /// The jobs in the second list of a queue.
+    pub waiting: Vec<usize>,
+    pub source: Source,
+}
+
+/// Who has answered a read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Source {
+    Master,
+    /// The master, after the cluster has come to rest.
+    MasterAtRest,
+    Replica,
+}
+
+/// All records and writes. The number of a write is its index.
+pub struct Books {
+    pub records: Vec<Record>,
+    pub writes: Vec<Write>,
+}
+
+impl Books {
+    /// Draws the records. They share a few slots, so that what happens to a slot concerns several clients.
+    pub fn draw(setup: &Setup) -> Books {
+        let dice = &mut Dice::new(setup.seed);
+        let tags: Vec<usize> = (0..dice.between(3, 8)).map(|_| dice.below(10_000)).collect();
+        let mut records = Vec::new();
+        let mut add = |kind, database, tags: [usize; 2]| {
+            let keys = [0, 1].map(|side| format!("{{{}}}{}{}", tags[side], records.len(), ["a", "b"][side]));
+            let slots = [0, 1].map(|side| base::key_slot(keys[side].as_bytes()).number());
+            records.push(Record { kind, database, keys, slots, writes: Vec::new() });
+        };
+        let most_ballast = dice.pick(&[4, 30, 100]);
+        for tag in &tags {
+            add(Kind::Ballast(dice.between(1, most_ballast)), dice.below(setup.databases), [*tag; 2]);
+        }
+        let kinds = [Kind::String, Kind::String, Kind::List, Kind::Stream, Kind::Hash, Kind::SortedSet];
+        for number in 0..dice.between(8, 14) {
+            // Most queues are in one slot, so that one pipeline can block on several.
+            let is_queue = number < 3;
+            let first = if is_queue && dice.chance(70) { tags[0] } else { dice.pick(&tags) };
+            let second =
+                if setup.shape == Shape::Single && dice.chance(35) { dice.pick(&tags) } else { first };
+            match is_queue {
+                true => add(Kind::Queue, 0, [first, second]),
+                false => add(dice.pick(&kinds), dice.below(setup.databases), [first, second]),
+            }
+        }
+        Books { records, writes: Vec::new() }
+    }
+
+    /// The indexes of the records that fit.
+    pub fn select(&self, fits: impl Fn(&Record) -> bool) -> Vec<usize> {
+        (0..self.records.len()).filter(|index| fits(&self.records[*index])).collect()
+    }
+
+    pub fn writes_of(&self, record: usize) -> impl Iterator<Item = &Write> + Clone {
+        self.records[record].writes.iter().map(|number| &self.writes[*number])
+    }
+
+    /// The number of keys that a database has if all its records exist.
+    pub fn most_keys(&self, database: usize) -> usize {
+        let keys = |record: &Record| if let Kind::Ballast(count) = record.kind { count } else { 2 };
+        self.records.iter().filter(|record| record.database == database).map(keys).sum()
+    }
+
+    /// Enters a write that is being sent.
+    pub fn enter(&mut self, record: usize, effect: Effect, sides: [bool; 2], sent: Sent) -> &mut Write {
+        let number = self.writes.len();
+        self.records[record].writes.push(number);
+        self.writes.push(Write {
+            number,
+            effect,
+            sides,
+            padding: 0,
+            is_split: false,
+            sent,
+            outcome: Outcome::Unknown,
+            over: None,
+            confirmed: sent.at.time,
+            is_synced: false,
+            replicated: None,
+        });
+        &mut self.writes[number]
+    }
+
+    /// Notes the writes that a master has shown in all their keys. They count as acknowledged from now on.
+    pub fn confirm(&mut self, reading: &Reading, now: Stamp) {
+        for number in reading.sides.iter().flatten().flatten() {
+            let write = &mut self.writes[*number];
+            let has = |side: usize| reading.sides[side].as_ref().is_some_and(|found| found.contains(number));
+            if reading.source != Source::Replica && (0..2).all(|side| !write.sides[side] || has(side)) {
+                write.confirm(reading.sent.at.time, now);
+            }
+        }
+    }
+}

@@ -1,0 +1,559 @@
+//! What the manual promises, and the exceptions to it.
+//!
+//! The other files gather facts, and only this one judges them. A broken promise ends the run, unless an [`Exception`]
+//! applies. A long run counts how often each promise was checked and each exception was needed.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::time::Duration;
+
+use base::SLOT_COUNT;
+use kernel::{count, fail};
+use resp::{NotResp, ParsedReply};
+
+use super::books::{Books, Effect, Outcome, Reading, Record, Sent, Source, Stamp, Write};
+use super::connection::{Command, Node, Value};
+use super::history::{Aof, End, Ending, Files, History, Move};
+use super::setup::Setup;
+use super::topology::{View, contains};
+
+pub const WRITES_STAY: &str = "acknowledged writes are there";
+pub const DELETES_STAY: &str = "deleted data stays away";
+pub const ONCE: &str = "a write is applied at most once, and never if it was refused";
+pub const REFUSES: &str = "writes are refused when a directive says so";
+pub const WHOLE: &str = "transactions are whole";
+pub const IN_ORDER: &str = "requests are run and answered in order";
+pub const ENDS: &str = "every request ends";
+pub const KEYS_COUNT_ONCE: &str = "each key is counted once";
+pub const ONE_OWNER: &str = "each slot has one owner";
+pub const HEALS: &str = "the cluster heals";
+pub const REPLICAS_EQUAL: &str = "replicas equal their master at rest";
+pub const FILES_EQUAL: &str = "files equal the memory at rest";
+pub const MEMORY: &str = "memory counts agree";
+pub const STARTS_AND_EXITS: &str = "a process starts from its files, and exits only when asked";
+
+/// How long anything may take. It is longer than all faults and timeouts of a run together.
+pub const PATIENCE: Duration = Duration::from_secs(60);
+/// `appendfsync everysec` begins an fsync once a second, and that takes a moment.
+const SYNC_LAG: Duration = Duration::from_secs(2);
+/// A replica that is in sync lacks at most a second of writes, as measured by pings that are 350 ms apart.
+const REPLICA_LAG: Duration = Duration::from_millis(1500);
+
+/// A reason for which data may differ from what was acknowledged.
+#[derive(Clone, Copy)]
+struct Exception(&'static str);
+
+// These follow from the settings, as in Redis.
+const NOT_SAVED: Exception = Exception("exception: a write after the last snapshot");
+const NOT_SYNCED: Exception = Exception("exception: a power cut before the fsync of everysec");
+const DISK_ERROR: Exception = Exception("exception: a crash while the AOF cannot be written");
+const AOF_SWITCH: Exception = Exception("exception: an end while appendonly is being switched");
+const EVICTED: Exception = Exception("exception: eviction by an allkeys policy");
+const SPLIT: Exception = Exception("exception: a command that runs for each key or core separately");
+
+// These are promises that the server does not keep yet. The change that keeps one removes its line.
+const TORN_ACROSS_CORES: Exception = Exception("exception: a crash tears a cross-core transaction");
+const NOT_REPLICATED: Exception = Exception("exception: a failover loses what the replica lacks");
+const SEVERAL_FAULTS: Exception = Exception("exception: a failover after several faults loses any write");
+const STALE_READ: Exception = Exception("exception: a former owner still answers reads");
+const MOVE_AND_FAILOVER: Exception = Exception("exception: a failover after a move loses the slot");
+const KEY_BY_KEY: Exception = Exception("exception: a fault around a move by MIGRATE");
+
+/// Ends the run unless the promise `holds`.
+pub fn require<T: Display>(promise: &'static str, holds: bool, why: impl FnOnce() -> T) {
+    count(promise);
+    if !holds {
+        fail(promise, why());
+    }
+}
+
+/// The facts by which reads and replies are judged.
+pub struct Judge<'a> {
+    pub setup: &'a Setup,
+    pub history: &'a History,
+    pub books: &'a Books,
+}
+
+/// When the exceptions apply.
+impl Judge<'_> {
+    /// Why an acknowledged write may be gone.
+    fn loss(&self, write: &Write) -> Option<Exception> {
+        let mut ends = self.history.ends.iter();
+        if !self.setup.has_replicas() {
+            return ends
+                .filter(|end| write.confirmed <= end.down.from)
+                .find_map(|end| self.not_on_disk(end, write));
+        }
+        let is_recent = |until: Duration| write.confirmed <= until + self.time_to_settle();
+        let is_cut_off =
+            self.has_long_outage() && self.history.outages.iter().any(|span| is_recent(span.until));
+        ends.find_map(|end| self.loss_with_replicas(end, write))
+            .or((is_cut_off && write.replicated.is_none()).then_some(NOT_REPLICATED))
+    }
+
+    /// Why the files that a process has left may lack a write.
+    fn not_on_disk(&self, end: &End, write: &Write) -> Option<Exception> {
+        let Files { aof, saved_at, unsynced_since, failing_since } = end.files;
+        let is_near = |time: Duration| write.acknowledged() >= time.saturating_sub(SYNC_LAG);
+        match (aof, end.how) {
+            (Aof::Switching, _) | (Aof::Starting, Ending::Crash | Ending::PowerCut) => Some(AOF_SWITCH),
+            (Aof::Off, Ending::Shutdown) if self.setup.has_save_points => None,
+            (Aof::Off, _) => (write.acknowledged() >= saved_at).then_some(NOT_SAVED),
+            (_, Ending::Shutdown | Ending::ShutdownNosave) => None,
+            _ if self.setup.syncs_always || write.is_synced => None,
+            _ if failing_since.is_some_and(is_near) => Some(DISK_ERROR),
+            (_, Ending::Crash) => None,
+            (_, Ending::PowerCut) => is_near(unsynced_since.min(end.down.from)).then_some(NOT_SYNCED),
+        }
+    }
+
+    fn loss_with_replicas(&self, end: &End, write: &Write) -> Option<Exception> {
+        let (has_outages, has_other_ends) = (!self.history.outages.is_empty(), self.history.ends.len() > 1);
+        let last = if has_outages || has_other_ends {
+            end.down.until + self.time_to_settle()
+        } else {
+            end.down.from
+        };
+        if write.confirmed > last || self.is_harmless(end) {
+            return None;
+        }
+        let not_on_disk = self.not_on_disk(end, write);
+        if has_other_ends || has_outages && not_on_disk.is_some() {
+            return Some(SEVERAL_FAULTS);
+        }
+        // A master with an AOF resumes with that, even if its replica has more.
+        if end.files.aof != Aof::Off && not_on_disk.is_some() {
+            return not_on_disk;
+        }
+        // Before the node timeout, only a replica that was in sync may replace the master.
+        let is_old = write.acknowledged().saturating_add(REPLICA_LAG) < end.down.from;
+        let is_safe = is_old && not_on_disk.is_none() && self.is_back_in_time(end);
+        (!is_safe && write.replicated.is_none()).then_some(NOT_REPLICATED)
+    }
+
+    /// Whether this was a graceful shutdown that has stored all data, and that no lagging replica can have used.
+    fn is_harmless(&self, end: &End) -> bool {
+        let History { ends, outages, has_resyncs, has_resets, .. } = self.history;
+        let may_lag =
+            ends.len() > 1 || !outages.is_empty() || *has_resyncs || *has_resets || self.setup.drops_replicas;
+        self.has_stored_all(end) && (!self.setup.has_replicas() || !may_lag || self.is_back_in_time(end))
+    }
+
+    fn has_stored_all(&self, end: &End) -> bool {
+        match (end.how, end.files.aof) {
+            (Ending::Crash | Ending::PowerCut, _) | (_, Aof::Switching) => false,
+            (how, Aof::Off) => how == Ending::Shutdown && self.setup.has_save_points,
+            _ => true,
+        }
+    }
+
+    fn is_back_in_time(&self, end: &End) -> bool {
+        let away = end.down.until - end.down.from + Duration::from_millis(500);
+        away < self.setup.node_timeout && self.history.outages.is_empty()
+    }
+
+    /// Whether a node may have been taken for failed although it was running.
+    fn has_long_outage(&self) -> bool {
+        self.history.outage() >= self.setup.node_timeout / 2
+    }
+
+    /// How long a replaced master may go on after a fault. The manual reports 3.4 node timeouts.
+    fn time_to_settle(&self) -> Duration {
+        self.setup.node_timeout * 4
+    }
+
+    /// Why anything may have happened to the keys of a slot that has moved.
+    fn damage(&self, moved: &Move) -> Option<Exception> {
+        let history = self.history;
+        let ends = history.ends.iter().filter(|end| end.down.until >= moved.span.from);
+        let mut faults = ends.clone().filter(|end| !self.is_harmless(end));
+
+        if self.setup.has_replicas() && (faults.clone().next().is_some() || self.has_long_outage()) {
+            return Some(MOVE_AND_FAILOVER);
+        }
+        match (moved.is_key_by_key, moved.is_between_processes) {
+            (false, false) => None,
+            (false, true) => {
+                let has_no_file = |end: &End| end.files.aof == Aof::Off && !self.setup.has_save_points;
+                faults.any(has_no_file).then_some(NOT_SAVED)
+            }
+            (true, true) => (faults.next().is_some() || history.has_resets).then_some(KEY_BY_KEY),
+            (true, false) => {
+                let is_unsynced = |end: &End| end.how == Ending::PowerCut && !self.setup.syncs_always;
+                faults.any(|end| end.files.aof == Aof::On && is_unsynced(end)).then_some(KEY_BY_KEY)
+            }
+        }
+    }
+
+    fn moves_of<'a>(&'a self, record: &'a Record) -> impl Iterator<Item = &'a Move> {
+        self.history
+            .moves
+            .iter()
+            .filter(|moved| record.slots.iter().any(|slot| contains(&moved.slots, *slot)))
+    }
+
+    /// Why a write may have reached only one of its keys.
+    fn tear(&self, record: &Record, write: &Write) -> Option<Exception> {
+        let has_crashed = self.history.ends.iter().any(|end| !self.is_harmless(end));
+        let is_unfinished = write.outcome == Outcome::Unknown || self.loss(write).is_some();
+        match write.outcome {
+            Outcome::Refused => None,
+            _ if write.is_split => Some(SPLIT),
+            _ => (record.crosses_slots() && has_crashed && is_unfinished).then_some(TORN_ACROSS_CORES),
+        }
+    }
+
+    fn eviction(&self, write: &Write) -> Option<Exception> {
+        self.history.evictions.iter().any(|span| write.sent.at.time <= span.until).then_some(EVICTED)
+    }
+
+    /// Why a read may not show the effect of a write that was acknowledged before it.
+    fn absence(&self, reading: &Reading, write: &Write) -> Option<Exception> {
+        let lag = self.history.outage() + Duration::from_secs(1);
+        let is_fresh = write.acknowledged().saturating_add(lag) >= reading.sent.at.time;
+        let may_be_stale = reading.source == Source::Master && self.history.has_handovers && is_fresh;
+        self.loss(write).or(may_be_stale.then_some(STALE_READ))
+    }
+
+    /// Deals with a broken promise: ends the run unless there is an `exception`, or one for the whole record.
+    fn broken(&self, promise: &'static str, index: usize, exception: Option<Exception>, why: impl Display) {
+        let record = &self.books.records[index];
+        let mut advances =
+            self.books.writes_of(index).filter(|write| matches!(write.effect, Effect::Advance(_)));
+        let exception = exception
+            .or_else(|| advances.find_map(|write| self.tear(record, write)))
+            .or_else(|| self.moves_of(record).find_map(|moved| self.damage(moved)));
+        match exception {
+            Some(Exception(name)) => count(name),
+            None => fail(promise, format_args!("{record}: {why}")),
+        }
+    }
+}
+
+/// The promises about data.
+impl Judge<'_> {
+    /// The number of the write whose `element` was found in a record.
+    pub fn origin(&self, record: usize, element: &str) -> usize {
+        let number = element.split(':').next().and_then(|digits| digits.parse::<usize>().ok());
+        let known = number.filter(|number| self.books.records[record].writes.binary_search(number).is_ok());
+        let write = known.map(|number| &self.books.writes[number]);
+        match write.filter(|write| write.adds() && write.element() == element) {
+            Some(write) if write.outcome != Outcome::Refused => write.number,
+            Some(write) => fail(ONCE, format_args!("{} has {write}", self.books.records[record])),
+            None => fail(
+                ONCE,
+                format_args!("{} has {element:.60}, which nobody wrote", self.books.records[record]),
+            ),
+        }
+    }
+
+    /// Checks what a read has found.
+    pub fn reading(&self, reading: &Reading) {
+        // A replica does not learn at the same moment that a slot has left and that its keys have.
+        let History { ends, moves, has_handovers, .. } = self.history;
+        let is_settled = ends.is_empty() && moves.is_empty() && !has_handovers && !self.has_long_outage();
+        if reading.source == Source::Replica && !is_settled {
+            return;
+        }
+        count(if reading.source == Source::Replica {
+            "replicas have what WAIT has counted"
+        } else {
+            WRITES_STAY
+        });
+        for (side, found) in reading.sides.iter().enumerate() {
+            if let Some(found) = found {
+                self.elements_are_once_and_in_order(reading.record, found);
+                self.writes_are_there(reading, side, found);
+                self.deleted_elements_are_gone(reading, found);
+            }
+        }
+        if let [Some(first), Some(second)] = &reading.sides {
+            self.transactions_are_whole(reading.record, first, second);
+        }
+    }
+
+    /// The writes whose effect a read must show.
+    fn due<'a>(&'a self, reading: &'a Reading) -> impl Iterator<Item = &'a Write> {
+        self.books.writes_of(reading.record).filter(|write| match reading.source {
+            Source::Replica => write.replicated.is_some_and(|at| at.tick < reading.sent.at.tick),
+            _ => write.outcome == Outcome::Applied && write.precedes(reading.sent),
+        })
+    }
+
+    fn elements_are_once_and_in_order(&self, record: usize, found: &[usize]) {
+        count(ONCE);
+        let mut seen = BTreeSet::new();
+        for (place, number) in found.iter().enumerate() {
+            let write = &self.books.writes[*number];
+            if !seen.insert(number) {
+                self.broken(ONCE, record, None, format_args!("{write} is there twice"));
+            } else if self.books.records[record].keeps_order() {
+                let mut before = found[..place].iter().map(|number| &self.books.writes[*number]);
+                if let Some(later) = before.rfind(|other| write.precedes(other.sent)) {
+                    self.broken(IN_ORDER, record, None, format_args!("{write} stands after {later}"));
+                }
+            }
+        }
+    }
+
+    fn writes_are_there(&self, reading: &Reading, side: usize, found: &[usize]) {
+        let writes = self.books.writes_of(reading.record);
+        let removals: Vec<&Write> =
+            writes.filter(|write| write.clears() || matches!(write.effect, Effect::Pop(_))).collect();
+        // Each pop without a reply may have taken one job.
+        let mut blind_pops = removals.clone();
+        blind_pops.retain(|pop| pop.effect == Effect::Pop(None) && pop.outcome == Outcome::Unknown);
+        for write in self.due(reading).filter(|write| write.adds() && write.sides[side]) {
+            let removes = |other: &&Write| match other.effect {
+                Effect::Pop(job) => job == Some(write.number),
+                _ => other.number != write.number && !other.precedes(write.sent),
+            };
+            if found.contains(&write.number) || removals.iter().any(removes) {
+                continue;
+            }
+            let exception = self.absence(reading, write).or(self.eviction(write));
+            if exception.is_none() && blind_pops.pop().is_some() {
+                continue;
+            }
+            let (client, time) = (reading.sent.connection, reading.sent.at.time);
+            let why =
+                format_args!("client {client} at {time:?} misses {write} in key {side}, and finds {found:?}");
+            self.broken(WRITES_STAY, reading.record, exception, why);
+        }
+    }
+
+    fn deleted_elements_are_gone(&self, reading: &Reading, found: &[usize]) {
+        let record = &self.books.records[reading.record];
+        for removal in self.due(reading).filter(|write| write.effect != Effect::Add) {
+            count(DELETES_STAY);
+            let survivor = match removal.effect {
+                Effect::Pop(job) => job.filter(|job| found.contains(job)),
+                Effect::Advance(job) => job.filter(|job| reading.waiting.contains(job)),
+                _ => found.iter().copied().find(|number| self.books.writes[*number].precedes(removal.sent)),
+            };
+            if let Some(survivor) = survivor.map(|number| &self.books.writes[number]) {
+                let exception = self.absence(reading, removal).or(self.comeback(record));
+                let why = format_args!("{survivor} is still there after {removal}");
+                self.broken(DELETES_STAY, reading.record, exception, why);
+            }
+        }
+    }
+
+    /// With snapshots, a crash can bring back deleted keys of a slot that MIGRATE has moved between cores.
+    fn comeback(&self, record: &Record) -> Option<Exception> {
+        let has_crashed =
+            self.history.ends.iter().any(|end| end.files.aof == Aof::Off && !self.is_harmless(end));
+        (has_crashed && self.moves_of(record).any(|moved| moved.is_key_by_key)).then_some(KEY_BY_KEY)
+    }
+
+    fn transactions_are_whole(&self, index: usize, first: &[usize], second: &[usize]) {
+        count(WHOLE);
+        let (record, writes) = (&self.books.records[index], self.books.writes_of(index));
+        for write in writes.clone().filter(|write| write.adds() && write.sides == [true; 2]) {
+            if first.contains(&write.number) != second.contains(&write.number) {
+                let mut clears = writes.clone().filter(|other| other.clears());
+                let exception = (self.tear(record, write).or(self.eviction(write)).or(self.comeback(record)))
+                    .or_else(|| clears.find_map(|clear| self.tear(record, clear)));
+                let why = format_args!("{write} is in only one of {first:?} and {second:?}");
+                self.broken(WHOLE, index, exception, why);
+            }
+        }
+    }
+
+    /// Checks that no other pop has got the `job` that a pop has just got.
+    pub fn job_is_taken_once(&self, record: usize, job: usize, pop: &Write) {
+        if let Some(other) = self.books.writes_of(record).find(|other| other.effect == Effect::Pop(Some(job)))
+        {
+            let exception =
+                self.loss(other).or(self.loss(pop)).or(self.comeback(&self.books.records[record]));
+            self.broken(ONCE, record, exception, format_args!("{pop} gets the same job as {other}"));
+        }
+    }
+
+    /// Checks a transaction that has run although its client had been watching the first key since `watched`.
+    pub fn watch_has_held(&self, record: usize, watched: Sent, transaction: &Write) {
+        count("WATCH notices writes");
+        let is_between = |write: &&Write| {
+            let is_applied = write.outcome == Outcome::Applied && write.adds() && write.sides[0];
+            is_applied && write.sent.at.tick > watched.at.tick && write.precedes(transaction.sent)
+        };
+        if let Some(write) = self.books.writes_of(record).find(is_between) {
+            let exception = self.loss(write).or(self.loss(transaction));
+            self.broken(
+                WHOLE,
+                record,
+                exception,
+                format_args!("{transaction} ran despite WATCH and {write}"),
+            );
+        }
+    }
+
+    /// What an error in reply to a request says about it. Only errors that the manual describes may come.
+    pub fn error(&self, request: &Command, error: &str) -> Outcome {
+        const REFUSALS: &str =
+            "MOVED ASK TRYAGAIN CLUSTERDOWN LOADING BUSY OOM MISCONF NOREPLICAS READONLY EXECABORT";
+        let code = error.split(' ').next().unwrap_or_default();
+        if code == "UNBLOCKED" {
+            return Outcome::Unknown;
+        }
+        if error.starts_with("ERR Function not found") {
+            // The library was loaded before the first write, and made as safe.
+            let exception = self.books.writes.first().and_then(|first| self.loss(&first.as_first_sent()));
+            let Some(Exception(name)) = exception else {
+                fail(WRITES_STAY, format_args!("{request}: {error}"))
+            };
+            count(name);
+        } else if !REFUSALS.split(' ').any(|refusal| refusal == code)
+            && !error.starts_with("ERR Script killed")
+        {
+            fail(IN_ORDER, format_args!("{request} gets the error {error}"));
+        }
+        Outcome::Refused
+    }
+}
+
+/// Checks a reply that is no error. `fits`: it has the type and the content that `request` must get.
+pub fn reply_fits(request: &Command, reply: &Value, fits: bool) {
+    let is_demoted = |error: &str| error.starts_with("UNBLOCKED");
+    if reply.items().iter().filter_map(Value::error).any(|error| !is_demoted(error)) {
+        fail(WHOLE, format_args!("a part of a transaction has failed: {reply}"));
+    }
+    require(IN_ORDER, fits, || format!("{request} gets the reply {reply}"));
+}
+
+/// Checks a write that has been acknowledged by a process which may lack replicas for `min-replicas-to-write`.
+pub fn write_was_allowed(write: &Write, refuses_since: Option<Stamp>) {
+    let is_allowed = refuses_since.is_none_or(|since| write.sent.at.tick < since.tick);
+    require(REFUSES, is_allowed, || format!("{write} is accepted without enough replicas"));
+}
+
+/// Checks a write that has been refused.
+pub fn refused_write_is_unseen(write: &Write, reply: &Value) {
+    require(ONCE, write.outcome != Outcome::Applied, || format!("{write} was read, and then got {reply}"));
+}
+
+/// Checks the bytes from a server, and returns the first reply if it is complete.
+pub fn reply_is_resp<'a>(
+    node: Node,
+    request: &Command,
+    parsed: Result<Option<ParsedReply<'a>>, NotResp>,
+) -> Option<ParsedReply<'a>> {
+    let reply = parsed.unwrap_or_else(|error| fail(IN_ORDER, format_args!("{node}, {request}: {error}")));
+    reply.inspect(|_| count(ENDS))
+}
+
+/// Checks a request that has had no reply for some time.
+pub fn request_ends(node: Node, request: &Command, waited: Duration) {
+    if waited > PATIENCE {
+        fail(ENDS, format_args!("{node} has not answered {request} for {waited:?}"));
+    }
+}
+
+/// Checks a connection that a running server has closed. `is_ending`: the process has been asked to end.
+pub fn connection_may_end(history: &History, node: Node, request: &Command, is_ending: bool) {
+    let has_reason = is_ending || history.has_resets || history.has_disk_errors;
+    require(ENDS, has_reason, || format!("{node} has closed the connection instead of answering {request}"));
+}
+
+/// Checks the end of a process. It has an exit `code` unless it was killed.
+pub fn exit_has_a_reason(machine: usize, code: Option<i32>, is_asked: bool, files: Files) {
+    let has_reason = if matches!(code, None | Some(0)) { is_asked } else { files.failing_since.is_some() };
+    require(STARTS_AND_EXITS, has_reason, || format!("the server of machine {machine} exits with {code:?}"));
+}
+
+/// Checks the replies to KEYS and, in the same transaction, to DBSIZE, which also counts keys that have just expired.
+pub fn keys_count_once(history: &History, keys: &[Value], size: i64) {
+    let mut distinct = BTreeSet::new();
+    let twice = keys.iter().find(|key| !distinct.insert(key.text()));
+    require(KEYS_COUNT_ONCE, twice.is_none(), || format!("KEYS lists {twice:?} twice"));
+    let is_equal = size == keys.len() as i64 || history.has_cache_keys;
+    require(KEYS_COUNT_ONCE, is_equal, || format!("DBSIZE is {size}, and KEYS lists {}", keys.len()));
+}
+
+/// A promise that does not hold yet, and why. The cluster has [`PATIENCE`] to make it hold.
+pub type Unmet = (&'static str, String);
+
+/// Checks that exactly one master claims each slot, and that all nodes know each other and agree.
+pub fn nodes_agree(views: &[View]) -> Result<(), Unmet> {
+    let mut ranges: Vec<(u16, u16)> = views.iter().flat_map(|view| view.myself.slots.clone()).collect();
+    ranges.sort_unstable();
+    let mut next = 0;
+    for (first, last) in ranges.into_iter().chain([(SLOT_COUNT as u16, SLOT_COUNT as u16)]) {
+        if first != next {
+            let owners = if first < next { "two owners" } else { "no owner" };
+            return Err((ONE_OWNER, format!("slot {} has {owners}", first.min(next))));
+        }
+        next = last + 1;
+    }
+    for view in views {
+        if view.others.len() + 1 != views.len() || !view.myself.open_slots.is_empty() {
+            let (known, open) = (view.others.len() + 1, &view.myself.open_slots);
+            return Err((
+                HEALS,
+                format!("{} knows {known} nodes, and has the open slots {open:?}", view.node),
+            ));
+        }
+        for other in views.iter().filter(|other| other.node != view.node) {
+            let known = view.others.iter().find(|known| known.id == other.myself.id && !known.is_in_doubt);
+            if known
+                .is_none_or(|known| known.master != other.myself.master || known.slots != other.myself.slots)
+            {
+                return Err((HEALS, format!("{} has not learned the state of {}", view.node, other.node)));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a core serves and has no work left, by its replies to INFO and CLUSTER INFO.
+pub fn core_is_at_rest(node: Node, info: &Value, cluster: &Value) -> Result<(), Unmet> {
+    let wanted = [
+        (cluster, "cluster_state", "ok"),
+        (info, "loading", "0"),
+        (info, "aof_rewrite_in_progress", "0"),
+        (info, "aof_rewrite_scheduled", "0"),
+        (info, "aof_last_write_status", "ok"),
+        if info.field("role") == "slave" {
+            (info, "master_link_status", "up")
+        } else {
+            (info, "role", "master")
+        },
+    ];
+    match wanted.iter().find(|(reply, name, value)| reply.field(name) != *value) {
+        Some((reply, name, _)) => Err((HEALS, format!("{node} has {name}:{}", reply.field(name)))),
+        None => Ok(()),
+    }
+}
+
+/// Checks that a master at rest has only keys of its own slots, and that DBSIZE gives their number.
+pub fn keys_are_own_and_counted(view: &View, keys: &[Value], size: i64) -> Result<(), Unmet> {
+    match keys.iter().find(|key| !view.owns(base::key_slot(key.text().as_bytes()).number())) {
+        Some(key) => Err((ONE_OWNER, format!("{} has the key {key} of another node's slot", view.node))),
+        None if size == keys.len() as i64 => Ok(()),
+        None => Err((KEYS_COUNT_ONCE, format!("{} counts {size} keys and lists {}", view.node, keys.len()))),
+    }
+}
+
+/// Checks the memory of a process whose keys have been flushed, by the replies of its ports to INFO.
+pub fn memory_has_returned(cores: &[(Node, Value)], ingress: &Value) -> Result<(), Unmet> {
+    /// What a core may keep: the latency histograms of commands, and buffers that have grown.
+    const KEPT: i64 = 4 << 20;
+    /// What the connections and replies of the measurement itself may take.
+    const NOISE: i64 = 64 << 10;
+    for (node, info) in cores {
+        let [used, overhead, startup] =
+            ["used_memory", "used_memory_overhead", "used_memory_startup"].map(|name| info.number(name));
+        if used < startup - NOISE || used > overhead + KEPT {
+            return Err((
+                MEMORY,
+                format!("{node} uses {used} bytes; its overhead is {overhead}, and was {startup}"),
+            ));
+        }
+    }
+    let (total, sum) =
+        (ingress.number("used_memory"), cores.iter().map(|(_, info)| info.number("used_memory")).sum());
+    match total.abs_diff(sum) > NOISE as u64 {
+        true => Err((MEMORY, format!("the ingress reports {total} bytes, and its cores {sum} together"))),
+        false => Ok(()),
+    }
+}

@@ -1,0 +1,283 @@
+//! The clients that write to the records and read them. Each draws its own habits.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::books::{Kind, Sent, Source};
+use super::connection::{Connection, Node};
+use super::dice::Dice;
+use super::plan::Step;
+use super::requests::{Answer, Operation, Pace, Request, ScriptCall, exchange};
+use super::topology::survey;
+use super::world::World;
+
+/// The bytes of padding that one client writes at most. Every later read has to carry them.
+const PADDING_BUDGET: usize = 400_000;
+
+/// A cluster client, or a client of the ingress.
+pub struct Client {
+    world: &'static World,
+    pub dice: Dice,
+    uses_ingress: bool,
+    database: usize,
+    connections: BTreeMap<Node, Connection>,
+    pace: Pace,
+}
+
+impl Client {
+    pub fn new(world: &'static World, seed: u64, uses_ingress: bool, database: usize) -> Client {
+        let dice = Dice::new(seed);
+        Client { world, dice, uses_ingress, database, connections: BTreeMap::new(), pace: Pace::default() }
+    }
+
+    /// The records that it can use and whose kind fits.
+    fn records(&self, fits: impl Fn(Kind) -> bool) -> Vec<usize> {
+        self.world.books.borrow().select(|record| {
+            fits(record.kind)
+                && record.database == self.database
+                && (self.uses_ingress || !record.crosses_slots())
+        })
+    }
+
+    fn slot(&self, record: usize) -> u16 {
+        self.world.books.borrow().records[record].slots[0]
+    }
+
+    /// Where it sends the requests for a record.
+    fn route(&mut self, record: usize) -> Node {
+        let slot = self.slot(record);
+        let core = *self
+            .world
+            .routes
+            .borrow_mut()
+            .entry(slot)
+            .or_insert_with(|| self.dice.pick(&self.world.cores()));
+        if self.uses_ingress { Node::ingress(core.machine) } else { core }
+    }
+
+    async fn connection(&mut self, node: Node) -> Option<Connection> {
+        match self.connections.remove(&node).filter(|connection| connection.process.exit().is_none()) {
+            Some(connection) => Some(connection),
+            None => Connection::open(self.world, node, self.database).await,
+        }
+    }
+
+    /// Sends a pipeline to the owner of its first record, and follows ASK. Returns whether all requests have run.
+    pub async fn send(&mut self, requests: &[Request]) -> bool {
+        let node = self.route(requests[0].record);
+        let Some(mut connection) = self.connection(node).await else {
+            self.world.routes.borrow_mut().remove(&self.slot(requests[0].record));
+            return false;
+        };
+        let answers = exchange(self.world, &mut connection, requests, self.pace).await;
+        if !answers.contains(&Answer::Lost) {
+            self.connections.insert(node, connection);
+        }
+        for (request, answer) in requests.iter().zip(&answers) {
+            if let (Answer::Ask(node), false) = (answer, matches!(request.operation, Operation::Watched(_))) {
+                self.send_after(*node, "ASKING", *request).await;
+            }
+        }
+        answers.iter().all(|answer| *answer == Answer::Done)
+    }
+
+    /// Sends a request on a connection of its own, after a command that prepares it.
+    async fn send_after(&self, node: Node, preparation: &str, request: Request) -> Option<()> {
+        let mut connection = Connection::open(self.world, node, self.database).await?;
+        if connection.call(preparation).await?.is_ok() {
+            exchange(self.world, &mut connection, &[request], Pace::default()).await;
+        }
+        Some(())
+    }
+
+    /// Runs a transaction under WATCH, after a pause in which others can write.
+    async fn watch(&mut self, record: usize, pause: Duration) -> Option<()> {
+        let node = self.route(record);
+        let mut connection = self.connection(node).await?;
+        let key = self.world.books.borrow().records[record].keys[0].clone();
+        if connection.call(format!("WATCH {key}")).await?.is_ok() {
+            let since = Sent { connection: connection.id, at: self.world.stamp() };
+            kernel::sleep(pause).await;
+            let request = Request::new(record, Operation::Watched(since));
+            exchange(self.world, &mut connection, &[request], Pace::default()).await;
+        }
+        Some(())
+    }
+
+    /// Reads a record from the replica of its owner, which must have what WAIT has counted.
+    async fn read_replica(&mut self, record: usize) -> Option<()> {
+        let (views, slot) = (survey(self.world).await, self.slot(record));
+        let owner = &views.iter().find(|view| view.owns(slot))?.myself.id;
+        let replica = views.iter().find(|view| view.myself.master.as_ref() == Some(owner))?;
+        let request = Request::read_all(&self.world.books.borrow(), record, Source::Replica);
+        self.send_after(replica.node, "READONLY", request).await
+    }
+
+    /// Sends pipelines for the length of a step.
+    async fn work(&mut self, mut habits: Habits, length: Duration) {
+        let (until, rounds) = (kernel::now() + length, self.dice.between(5, 80 / habits.depth.isqrt()));
+        let pause = length / rounds as u32;
+        for _ in 0..rounds {
+            if habits.records.is_empty() || kernel::now() > until {
+                return;
+            }
+            let first = self.dice.pick(&habits.records);
+            let node = self.route(first);
+            let mut near = habits.records.clone();
+            near.retain(|record| self.route(*record) == node);
+            let mut requests = vec![habits.request(self.world, first, &mut self.dice)];
+            for _ in 1..self.dice.between(1, habits.depth) {
+                let record = self.dice.pick(&near);
+                requests.push(habits.request(self.world, record, &mut self.dice));
+            }
+            let waits = self.dice.chance(habits.waits);
+            let asks_replica = waits && self.world.setup.has_replicas() && self.dice.chance(80);
+            if waits {
+                let time = self.dice.micros(1000, 1_000_000);
+                let operation = if asks_replica { Operation::Wait(time) } else { Operation::WaitAof(time) };
+                requests.push(Request::new(first, operation));
+            }
+            if self.send(&requests).await && asks_replica {
+                self.read_replica(first).await;
+            }
+            let pause = pause * self.dice.below(200) as u32 / 100;
+            if self.dice.chance(habits.watches) && is_log(self.world.books.borrow().records[first].kind) {
+                self.watch(first, pause).await;
+            } else {
+                kernel::sleep(pause).await;
+            }
+        }
+    }
+}
+
+/// Whether transactions and scripts add to records of this kind.
+pub fn is_log(kind: Kind) -> bool {
+    !matches!(kind, Kind::Queue | Kind::Ballast(_))
+}
+
+/// What a client does, and how often.
+struct Habits {
+    records: Vec<usize>,
+    /// The weights of single writes, transactions, scripts, deletions, reads and ECHO.
+    mix: [(u8, usize); 6],
+    /// The most requests in a pipeline.
+    depth: usize,
+    /// The percentages of its pipelines that end with a wait, and that a WATCH follows.
+    waits: usize,
+    watches: usize,
+    longest_padding: usize,
+    padding_left: usize,
+    /// The longest timeout of a blocking pop, in microseconds.
+    longest_block: usize,
+}
+
+impl Habits {
+    fn draw(dice: &mut Dice, mut records: Vec<usize>) -> Habits {
+        let kept = dice.between(1, records.len().max(1));
+        while records.len() > kept {
+            records.swap_remove(dice.below(records.len()));
+        }
+        let mut weight = |usual: usize| if dice.chance(60) { usual } else { 0 };
+        Habits {
+            records,
+            mix: [
+                (0, 1 + weight(12)),
+                (1, weight(8)),
+                (2, weight(4)),
+                (3, weight(1)),
+                (4, 1 + weight(3)),
+                (5, 1),
+            ],
+            depth: dice.pick(&[1, 1, 2, 4, 8, 16, 40]),
+            waits: dice.pick(&[0, 0, 0, 10, 50]),
+            watches: dice.pick(&[0, 0, 0, 20]),
+            longest_padding: dice.weighted(&[(1, 30), (100, 10), (3000, 6), (300_000, 1)]),
+            padding_left: PADDING_BUDGET,
+            longest_block: 4000,
+        }
+    }
+
+    fn request(&mut self, world: &World, record: usize, dice: &mut Dice) -> Request {
+        let books = world.books.borrow();
+        let (side, kind) = (dice.below(2), books.records[record].kind);
+        let blocks = dice.chance(75).then(|| dice.micros(2000, self.longest_block));
+        let operation = match kind {
+            Kind::Ballast(_) => return Request::read_all(&books, record, Source::Master),
+            Kind::Queue => match dice.below(20) {
+                0..=7 => Operation::Push,
+                8..=13 => Operation::Pop { side: 1, blocks },
+                14..=15 => Operation::Pop { side: 0, blocks },
+                16..=18 => Operation::Advance { blocks },
+                _ => Operation::Read { side: None, source: Source::Master },
+            },
+            _ => match dice.weighted(&self.mix) {
+                0 => Operation::Add { side },
+                1 => Operation::Transaction,
+                2 => Operation::Script { micros: dice.below(20), call: script_call(dice) },
+                3 if kind == Kind::String && dice.chance(60) => Operation::Replace,
+                3 => Operation::Delete,
+                4 => Operation::Read { side: dice.chance(40).then_some(side), source: Source::Master },
+                _ => Operation::Echo,
+            },
+        };
+        let padding = dice.scale(1 + self.longest_padding / 16, self.longest_padding).min(self.padding_left);
+        self.padding_left -= padding;
+        Request { record, operation, padding }
+    }
+}
+
+fn script_call(dice: &mut Dice) -> ScriptCall {
+    dice.pick(&[ScriptCall::Eval, ScriptCall::Eval, ScriptCall::Function, ScriptCall::InTransaction])
+}
+
+fn some_client(world: &'static World, dice: &mut Dice) -> Client {
+    Client::new(world, dice.seed(), dice.chance(55), dice.below(world.setup.databases))
+}
+
+/// A client that uses some of the records in any way.
+pub async fn mixed(world: &'static World, step: Step, dice: &mut Dice) {
+    let mut client = some_client(world, dice);
+    if dice.chance(10) {
+        client.pace.idle = dice.micros(500, 50_000);
+    }
+    if dice.chance(30) {
+        client.pace.gap = dice.micros(2, 500);
+    }
+    let has_all_kinds = dice.chance(25);
+    let habits = Habits::draw(dice, client.records(|kind| has_all_kinds || is_log(kind)));
+    client.work(habits, step.length).await;
+}
+
+/// Several clients that push jobs and block for them.
+pub async fn workers(world: &'static World, step: Step, dice: &mut Dice) {
+    let (mut tasks, uses_ingress) = (Vec::new(), dice.chance(50));
+    for _ in 0..dice.between(2, 6) {
+        let mut client = Client::new(world, dice.seed(), uses_ingress != dice.chance(15), 0);
+        let habits = Habits {
+            records: client.records(|kind| kind == Kind::Queue),
+            depth: dice.between(1, 5),
+            longest_block: (step.length.as_micros() as usize / 2).max(4000),
+            ..Habits::draw(dice, Vec::new())
+        };
+        tasks.push(kernel::spawn(async move { client.work(habits, step.length).await }));
+    }
+    for task in tasks {
+        task.await;
+    }
+}
+
+/// A script that is likely to exceed `busy-reply-threshold`, in a pipeline with other writes.
+pub async fn slow_script(world: &'static World, dice: &mut Dice) {
+    let mut client = some_client(world, dice);
+    let records = client.records(is_log);
+    if records.is_empty() {
+        return;
+    }
+    let record = dice.pick(&records);
+    let script = Operation::Script { micros: dice.scale(8000, 500_000), call: script_call(dice) };
+    let write = Request { record, operation: Operation::Add { side: 0 }, padding: dice.scale(1, 4000) };
+    let requests = [write, Request::new(record, script), write];
+    // The first request finds the owner.
+    client.send(&[write]).await;
+    client.send(&requests[dice.below(2)..dice.between(2, 3)]).await;
+}

@@ -1,0 +1,109 @@
+//! What has happened to the servers in a run, as far as the promises of the manual depend on it.
+//!
+//! These are only facts. `checks` decides what they excuse.
+
+use std::time::Duration;
+
+/// A stretch of time. It ends at [`Span::OPEN`] while its end is not known.
+#[derive(Clone, Copy)]
+pub struct Span {
+    pub from: Duration,
+    pub until: Duration,
+}
+
+impl Span {
+    pub const OPEN: Duration = Duration::from_secs(1 << 30);
+
+    pub fn from_now(length: Duration) -> Span {
+        Span { from: kernel::now(), until: kernel::now() + length }
+    }
+}
+
+/// How a process has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Ending {
+    Shutdown,
+    ShutdownNosave,
+    /// It was killed, or has exited because of a disk error.
+    Crash,
+    PowerCut,
+}
+
+/// The state of the append-only files of a process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Aof {
+    Off,
+    /// CONFIG SET `appendonly` has been sent and not answered.
+    Switching,
+    /// The first base files are being written.
+    Starting,
+    On,
+}
+
+/// What is known about the files of a machine.
+#[derive(Clone, Copy)]
+pub struct Files {
+    pub aof: Aof,
+    /// The snapshots have all writes that were acknowledged before this time.
+    pub saved_at: Duration,
+    /// The earliest time at which a slow disk or a crash may have put off an fsync.
+    pub unsynced_since: Duration,
+    /// The time at which the disk began to fail, if it has done so under this process.
+    pub failing_since: Option<Duration>,
+}
+
+/// The end of a process.
+pub struct End {
+    pub how: Ending,
+    /// From the end to the next start.
+    pub down: Span,
+    pub files: Files,
+}
+
+/// An attempt to move slots.
+pub struct Move {
+    pub slots: Vec<(u16, u16)>,
+    pub span: Span,
+    pub is_key_by_key: bool,
+    pub is_between_processes: bool,
+}
+
+/// The events of a run so far.
+#[derive(Default)]
+pub struct History {
+    pub ends: Vec<End>,
+    /// When some node could not be reached in time.
+    pub outages: Vec<Span>,
+    pub moves: Vec<Move>,
+    /// When `maxmemory` could evict keys without an expire time.
+    pub evictions: Vec<Span>,
+    /// Slots may have gone to another process, by a move or a failover.
+    pub has_handovers: bool,
+    /// A replica has been made to synchronize again.
+    pub has_resyncs: bool,
+    pub has_resets: bool,
+    pub has_disk_errors: bool,
+    pub has_clock_steps: bool,
+    /// There may be keys that are not in the books.
+    pub has_cache_keys: bool,
+}
+
+impl History {
+    /// The sum of all outages. Several short ones can add up to a node timeout.
+    pub fn outage(&self) -> Duration {
+        self.outages.iter().map(|span| span.until - span.from).sum()
+    }
+
+    /// Enters a move that begins now. Returns its index.
+    pub fn begin_move(
+        &mut self,
+        slots: &[(u16, u16)],
+        is_key_by_key: bool,
+        is_between_processes: bool,
+    ) -> usize {
+        self.has_handovers |= is_between_processes;
+        let span = Span::from_now(Span::OPEN);
+        self.moves.push(Move { slots: slots.to_vec(), span, is_key_by_key, is_between_processes });
+        self.moves.len() - 1
+    }
+}

@@ -1,0 +1,153 @@
+//! A machine, and the supervisor that starts its server again whenever it has ended.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use kernel::{Exit, Host, Process};
+
+use super::books::Stamp;
+use super::checks;
+use super::history::{Aof, End, Ending, Files, Span};
+use super::setup::{FIRST_PORT, Setup, address};
+use super::world::World;
+
+/// How long a server stays down after an end that no step has asked for.
+const USUAL_DOWNTIME: Duration = Duration::from_millis(300);
+
+/// What a step wants to happen between the end of a process and the next start.
+#[derive(Clone, Copy)]
+pub struct Restart {
+    pub how: Ending,
+    pub downtime: Duration,
+    /// The new number of cores.
+    pub cores: Option<usize>,
+    /// The core whose `nodes.conf` is lost.
+    pub loses_nodes_file: Option<usize>,
+}
+
+impl Restart {
+    pub fn after(how: Ending, downtime: Duration) -> Restart {
+        Restart { how, downtime, cores: None, loses_nodes_file: None }
+    }
+}
+
+/// A host with one server.
+pub struct Machine {
+    pub host: Host,
+    index: usize,
+    process: Cell<Option<Process>>,
+    /// The number of starts so far.
+    pub life: Cell<u64>,
+    pub cores: Cell<usize>,
+    /// `appendonly` for the next start. The operator keeps it as CONFIG SET has left it.
+    pub appendonly: Cell<bool>,
+    pub files: Cell<Files>,
+    /// The number of steps that make the disk fail right now.
+    pub disk_errors: Cell<usize>,
+    /// A step is changing `min-replicas-to-write`, and since when the process has been bound by that.
+    pub demands_replicas: Cell<bool>,
+    pub refuses_since: Cell<Option<Stamp>>,
+    restart: Cell<Option<Restart>>,
+}
+
+impl Machine {
+    pub fn new(setup: &Setup, index: usize) -> Machine {
+        let files = Files {
+            aof: Aof::Off,
+            saved_at: Duration::ZERO,
+            unsynced_since: Span::OPEN,
+            failing_since: None,
+        };
+        Machine {
+            host: Host::new(&format!("machine {index}"), address(index)),
+            index,
+            process: Cell::new(None),
+            life: Cell::new(0),
+            cores: Cell::new(setup.cores),
+            appendonly: Cell::new(setup.appendonly),
+            files: Cell::new(files),
+            disk_errors: Cell::new(0),
+            demands_replicas: Cell::new(false),
+            refuses_since: Cell::new(None),
+            restart: Cell::new(None),
+        }
+    }
+
+    /// The process, unless it has ended.
+    pub fn running(&self) -> Option<Process> {
+        self.process.get().filter(|process| process.exit().is_none())
+    }
+
+    pub fn change_files(&self, change: impl FnOnce(&mut Files)) {
+        let mut files = self.files.get();
+        change(&mut files);
+        self.files.set(files);
+    }
+
+    pub fn is_asked_to_end(&self) -> bool {
+        self.restart.get().is_some()
+    }
+
+    /// Notes that a step is about to end the process. Of several ways to end it, the harshest counts.
+    pub fn expect_end(&self, restart: Restart) {
+        if self.restart.get().is_none_or(|earlier| restart.how as u8 >= earlier.how as u8) {
+            self.restart.set(Some(restart));
+        }
+    }
+
+    pub fn start(&self, setup: &Setup) -> Process {
+        let (cores, appendonly) = (self.cores.get(), self.appendonly.get());
+        kernel::note(format_args!("machine {} starts its server, cores {cores}", self.index));
+        self.change_files(|files| {
+            files.aof = if appendonly { Aof::On } else { Aof::Off };
+            files.failing_since = (self.disk_errors.get() > 0).then(kernel::now);
+        });
+        let process = self.host.start(setup.arguments(self.index, cores, appendonly));
+        self.process.set(Some(process));
+        self.refuses_since.set(None);
+        self.life.set(self.life.get() + 1);
+        process
+    }
+
+    /// Keeps the server running for the rest of the run, and enters each of its ends in the history.
+    pub async fn supervise(&self, world: &World) {
+        let mut most_cores = self.cores.get();
+        loop {
+            let process = self.start(&world.setup);
+            let exit = process.ended().await;
+            let asked = self.restart.take();
+            let code = if let Exit::Code(code) = exit { Some(code) } else { None };
+            // The manual says that a start is refused if a core that would be removed still owns slots.
+            let is_refused = |line: &String| line.contains("cores, but cores is");
+            if code == Some(1) && self.cores.get() < most_cores && process.log().iter().any(is_refused) {
+                kernel::count("a start with fewer cores is refused");
+                self.cores.set(most_cores);
+                continue;
+            }
+            checks::exit_has_a_reason(self.index, code, asked.is_some(), self.files.get());
+            let mut restart = asked.unwrap_or(Restart::after(Ending::Crash, USUAL_DOWNTIME));
+            if code != Some(0) && restart.how != Ending::PowerCut {
+                restart = Restart::after(Ending::Crash, restart.downtime);
+            }
+            self.enter_end(world, restart);
+            if let Some(core) = restart.loses_nodes_file {
+                kernel::note(format_args!("core {core} of machine {} loses its nodes.conf", self.index));
+                self.host.write_file(&format!("/data/{}/nodes.conf", FIRST_PORT + core as u16), b"");
+            }
+            kernel::sleep(restart.downtime).await;
+            self.cores.set(restart.cores.unwrap_or(self.cores.get()));
+            most_cores = most_cores.max(self.cores.get());
+        }
+    }
+
+    fn enter_end(&self, world: &World, Restart { how, downtime, .. }: Restart) {
+        kernel::note(format_args!("the server of machine {} has ended: {how:?}", self.index));
+        let end = End { how, down: Span::from_now(downtime), files: self.files.get() };
+        world.history.borrow_mut().ends.push(end);
+        self.change_files(|files| match how {
+            Ending::Shutdown if world.setup.has_save_points => files.saved_at = kernel::now(),
+            Ending::Crash => files.unsynced_since = files.unsynced_since.min(kernel::now()),
+            _ => {}
+        });
+    }
+}

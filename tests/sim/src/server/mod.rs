@@ -1,0 +1,72 @@
+//! Runs the real server on a simulated Linux (`kernel`), with clients, an operator and faults that a seed draws.
+//!
+//! `checks` has what the manual promises, with the exceptions. Read it first.
+//!
+//! - What a seed draws: `setup`, the machines and their configuration; `plan`, the steps; `dice`, the random choices
+//! - A run: `play`, from the first start to the last step; `rest`, the checks after that
+//! - The steps: `clients` and their `requests`; `observers`, the other clients; `operator`; `moves` of slots; `faults`
+//! - What the checks go by: `books`, all writes with their outcomes; `history`, what has happened to the servers
+//! - What the steps use: `world`, `machine`, `connection`, `topology`
+//! - `seed`: one run; `runner`: many seeds on all CPUs; `shrink`, `report`: what is shown of a failure
+
+mod books;
+mod checks;
+mod clients;
+mod connection;
+mod dice;
+mod faults;
+mod history;
+mod machine;
+mod moves;
+mod observers;
+mod operator;
+mod plan;
+mod play;
+mod report;
+mod requests;
+mod rest;
+mod runner;
+mod seed;
+mod setup;
+mod shrink;
+mod topology;
+mod world;
+
+use std::process::ExitCode;
+
+use self::seed::Replay;
+
+const USAGE: &str = "\
+sim server --seeds FIRST LAST [--first-failure]   runs these seeds on all CPUs, and prints their digest last
+sim server --seed N [--trace]                     runs one seed, and shrinks it if it fails
+sim server --seed N --steps 0,3,4 [--trace]       runs only these steps of the seed";
+
+/// Runs `sim server` with the arguments that follow these words.
+pub fn main(words: &[String]) -> ExitCode {
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let Some(passed) = run(&words) else {
+        eprintln!("{USAGE}");
+        return ExitCode::from(2);
+    };
+    ExitCode::from(u8::from(!passed))
+}
+
+/// Whether all seeds have passed; `None` if the arguments are invalid.
+fn run(words: &[&str]) -> Option<bool> {
+    let number = |word: &str| word.parse::<u64>().ok();
+    let seeds = |first, last| Some(number(first)?..=number(last)?).filter(|seeds| !seeds.is_empty());
+    let (words, trace) = words.strip_suffix(&["--trace"]).map_or((words, false), |words| (words, true));
+    Some(match *words {
+        ["--seed", seed] => report::show(Replay { seed: number(seed)?, steps: None }, trace),
+        ["--seed", seed, "--steps", steps] => {
+            let steps = steps.split(',').filter(|step| *step != "none").map(|step| step.parse().ok());
+            report::show(Replay { seed: number(seed)?, steps: Some(steps.collect::<Option<_>>()?) }, trace)
+        }
+        ["--seeds", first, last] if !trace => runner::run(seeds(first, last)?, false),
+        ["--seeds", first, last, "--first-failure"] if !trace => runner::run(seeds(first, last)?, true),
+        [runner::WORKER, first, last, index, workers] => {
+            runner::work(seeds(first, last)?, index.parse().ok()?, workers.parse().ok()?)
+        }
+        _ => return None,
+    })
+}

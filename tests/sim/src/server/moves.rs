@@ -1,0 +1,174 @@
+//! The ways in which the operator moves slots: atomically, key by key, by the balancer, and to change the cores.
+
+use std::time::Duration;
+
+use base::SLOT_COUNT;
+
+use super::checks::{self, HEALS, PATIENCE};
+use super::connection::{Command, Connection, Node, Value};
+use super::dice::Dice;
+use super::history::Ending;
+use super::machine::Restart;
+use super::operator::{POLL, set_for_a_while, shut_down};
+use super::plan::Step;
+use super::setup::{MOST_CORES, address};
+use super::topology::{View, survey};
+use super::world::World;
+
+/// A slot that has keys, its owner, and another master.
+async fn choose(world: &'static World, dice: &mut Dice) -> Option<(u16, View, View)> {
+    let slots: Vec<u16> = world.books.borrow().records.iter().flat_map(|record| record.slots).collect();
+    let slot = dice.pick(&slots);
+    let mut masters: Vec<View> = survey(world).await.into_iter().filter(View::is_master).collect();
+    let source = masters.swap_remove(masters.iter().position(|view| view.owns(slot))?);
+    (!masters.is_empty()).then(|| (slot, source, dice.pick(&masters)))
+}
+
+/// Sends CLUSTER MIGRATESLOTS, and waits until the source has no migration left.
+async fn migrate_slots(world: &'static World, slots: &[(u16, u16)], source: Node, target: &View) {
+    let index = world.history.borrow_mut().begin_move(slots, false, source.machine != target.node.machine);
+    let ranges: String = slots.iter().map(|(first, last)| format!("{first} {last} ")).collect();
+    world.order(source, format!("CLUSTER MIGRATESLOTS SLOTSRANGE {ranges}NODE {}", target.myself.id)).await;
+    let began = kernel::now();
+    while is_migrating(world, source).await {
+        checks::require(HEALS, kernel::now() < began + PATIENCE, || {
+            format!("a migration of {source} never ends")
+        });
+        kernel::sleep(POLL).await;
+    }
+    world.history.borrow_mut().moves[index].span.until = kernel::now();
+}
+
+/// Whether a node lists an atomic migration that has not ended.
+pub async fn is_migrating(world: &'static World, node: Node) -> bool {
+    let is_running = |pair: &[Value]| {
+        pair[0].text() == "state" && !["success", "failed", "cancelled"].contains(&pair[1].text())
+    };
+    let Some(migrations) = world.ask(node, "CLUSTER GETSLOTMIGRATIONS").await else { return false };
+    migrations.items().iter().any(|migration| migration.items().chunks_exact(2).any(is_running))
+}
+
+/// Moves a slot that has keys atomically, alone or with its neighbors.
+pub async fn move_slots(world: &'static World, dice: &mut Dice) -> Option<()> {
+    let (slot, source, target) = choose(world, dice).await?;
+    let (first, last) = *source.myself.slots.iter().find(|(_, last)| *last >= slot)?;
+    let reach = dice.pick(&[0, 0, 0, 10, 2000]);
+    let range = (slot.saturating_sub(reach).max(first), (slot + reach).min(last));
+    if dice.chance(8) {
+        let (node, delay) = (source.node, dice.micros(100, 20_000));
+        kernel::spawn(async move {
+            kernel::sleep(delay).await;
+            world.order(node, "CLUSTER CANCELSLOTMIGRATIONS").await;
+        });
+    }
+    migrate_slots(world, &[range], source.node, &target).await;
+    Some(())
+}
+
+/// Moves a slot as `redis-cli --cluster reshard` does. After a failure it goes on, as `--cluster fix` would.
+pub async fn migrate_keys(world: &'static World, dice: &mut Dice) -> Option<()> {
+    let (slot, source, target) = choose(world, dice).await?;
+    if world.is_resharding.replace(true) {
+        return None;
+    }
+    // With replicas, a failover can take either end to another process.
+    let is_between_processes = source.node.machine != target.node.machine || world.setup.has_replicas();
+    let index = world.history.borrow_mut().begin_move(&[(slot, slot)], true, is_between_processes);
+    let began = kernel::now();
+    while advance(world, slot, &target.myself.id, dice).await.is_none() {
+        checks::require(HEALS, kernel::now() < began + PATIENCE, || format!("slot {slot} cannot be moved"));
+        kernel::sleep(POLL).await;
+    }
+    world.history.borrow_mut().moves[index].span.until = kernel::now();
+    world.is_resharding.set(false);
+    Some(())
+}
+
+/// Does what is left to bring `slot` to the shard of the node `id`. Returns `Some` if nothing was left.
+async fn advance(world: &'static World, slot: u16, id: &str, dice: &mut Dice) -> Option<()> {
+    let views = survey(world).await;
+    if views.len() < world.cores().len() {
+        return None;
+    }
+    let named = views.iter().find(|view| view.myself.id == id)?;
+    let master = named.myself.master.as_deref().unwrap_or(id);
+    let target = views.iter().find(|view| view.myself.id == master && view.is_master())?;
+    let set = async |node: Node, state: &str, id: &str| {
+        world.order(node, format!("CLUSTER SETSLOT {slot} {state} {id}")).await.filter(Value::is_ok)
+    };
+    if target.owns(slot) {
+        let is_behind = |view: &&View| {
+            view.is_master()
+                && (view.myself.open_slots.contains(&slot) || view.owns(slot) && view.node != target.node)
+        };
+        let Some(view) = views.iter().find(is_behind) else { return Some(()) };
+        set(view.node, "NODE", master).await;
+        return None;
+    }
+    let source = views.iter().find(|view| view.owns(slot))?;
+    set(target.node, "IMPORTING", &source.myself.id).await?;
+    set(source.node, "MIGRATING", master).await?;
+    for database in 0..world.setup.databases {
+        let mut connection = Connection::open(world, source.node, database).await?;
+        let (count, pause) = (dice.pick(&[3, 10, 100]), dice.micros(10, 3000));
+        loop {
+            let Value::Array(keys) = connection.call(format!("CLUSTER GETKEYSINSLOT {slot} {count}")).await?
+            else {
+                return None;
+            };
+            if keys.is_empty() {
+                break;
+            }
+            let (ip, port) = (address(target.node.machine), target.node.port);
+            let migrate = Command::from(format!("MIGRATE {ip} {port}  {database} 30000 REPLACE KEYS"));
+            let reply = connection.call(keys.iter().map(Value::text).fold(migrate, Command::with)).await?;
+            if reply.error().is_some() {
+                return None;
+            }
+            kernel::sleep(pause).await;
+        }
+    }
+    // A restart or a failover in between may have closed the slot, so that new keys were written at the source.
+    let (source_now, target_now) = (View::of(world, source.node).await?, View::of(world, target.node).await?);
+    if [source_now, target_now].iter().all(|view| view.is_master() && view.myself.open_slots.contains(&slot))
+    {
+        set(target.node, "NODE", master).await?;
+        set(source.node, "NODE", master).await?;
+    }
+    None
+}
+
+/// Gives all slots of the last core of the only machine to its first core.
+async fn drain_last_core(world: &'static World) -> Option<()> {
+    let views = survey(world).await;
+    let [first, .., last] = &views[..] else { return None };
+    if !last.myself.slots.is_empty() {
+        migrate_slots(world, &last.myself.slots, last.node, first).await;
+    }
+    Some(())
+}
+
+/// Leaves a core without slots, and lets the balancer run for long enough to notice.
+pub async fn balance(world: &'static World, step: Step) {
+    drain_last_core(world).await;
+    world.history.borrow_mut().begin_move(&[(0, SLOT_COUNT as u16 - 1)], false, false);
+    let step = Step { length: step.length + Duration::from_secs(5), ..step };
+    set_for_a_while(world, step, "slot-balance auto", "slot-balance off").await;
+}
+
+/// Restarts the only machine with one core more or less, as the runbook says.
+pub async fn change_cores(world: &'static World, step: Step, dice: &mut Dice) {
+    if world.is_resharding.replace(true) {
+        return;
+    }
+    let cores = world.machines[step.machine].cores.get();
+    let grows = cores == 1 || cores < MOST_CORES && dice.chance(55);
+    if !grows {
+        drain_last_core(world).await;
+    }
+    let cores = Some(if grows { cores + 1 } else { cores - 1 });
+    shut_down(world, step.machine, Restart { cores, ..Restart::after(Ending::Shutdown, step.length) }, dice)
+        .await;
+    kernel::sleep(step.length + POLL).await;
+    world.is_resharding.set(false);
+}

@@ -1,0 +1,140 @@
+//! The clients that need no record of their own: they list keys, fill a cache, or publish and subscribe.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::books::{Kind, Outcome, Reading, Sent, Source};
+use super::checks::{self, DELETES_STAY, KEYS_COUNT_ONCE};
+use super::clients::is_log;
+use super::connection::{Command, Connection, Node, Value};
+use super::dice::Dice;
+use super::plan::Step;
+use super::requests::{Operation, Request, judge, write_as_subscriber};
+use super::world::World;
+
+/// Counts, lists and scans the keys on the ingress of a process that has all slots.
+pub async fn census(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
+    let database = dice.below(world.setup.databases);
+    let mut connection = Connection::open(world, Node::ingress(step.machine), database).await?;
+    let rounds = dice.between(3, 20);
+    for _ in 0..rounds {
+        let sent = Sent { connection: connection.id, at: world.stamp() };
+        if dice.chance(20) {
+            let keys = scan(&mut connection, dice.scale(20, 200)).await?;
+            check_ballast(world, database, sent, &keys);
+        } else if dice.chance(30) {
+            if let Value::Integer(size) = connection.call("DBSIZE").await? {
+                let most = world.books.borrow().most_keys(database) as i64;
+                let holds = size <= most || world.history.borrow().has_cache_keys;
+                checks::require(KEYS_COUNT_ONCE, holds, || {
+                    format!("DBSIZE is {size}, of {most} possible keys")
+                });
+            }
+        } else if let [Value::Integer(size), Value::Array(keys)] =
+            connection.transaction(&["DBSIZE", "KEYS *"]).await?.items()
+        {
+            checks::keys_count_once(&world.history.borrow(), keys, *size);
+            check_ballast(world, database, sent, keys);
+        }
+        kernel::sleep(step.length.min(Duration::from_millis(50)) / rounds as u32).await;
+    }
+    Some(())
+}
+
+/// All keys that a full iteration returns. Returns `None` if a call fails.
+async fn scan(connection: &mut Connection, count: usize) -> Option<Vec<Value>> {
+    let (mut cursor, mut all) = ("0".to_owned(), Vec::new());
+    loop {
+        let reply = connection.call(format!("SCAN {cursor} COUNT {count}")).await?;
+        let [next, keys] = reply.items() else { return None };
+        all.extend_from_slice(keys.items());
+        cursor = next.text().to_owned();
+        if cursor == "0" {
+            return Some(all);
+        }
+    }
+}
+
+/// Checks a list of all `keys` as a read of the ballast.
+fn check_ballast(world: &World, database: usize, sent: Sent, keys: &[Value]) {
+    let keys: BTreeSet<&str> = keys.iter().map(Value::text).collect();
+    judge(world, |judge| {
+        let books = judge.books;
+        for record in
+            books.select(|record| matches!(record.kind, Kind::Ballast(_)) && record.database == database)
+        {
+            let is_whole = books.records[record].ballast().all(|key| keys.contains(key.as_str()));
+            let fills =
+                books.writes_of(record).filter(|write| write.adds() && write.outcome == Outcome::Applied);
+            let found = fills.filter(|_| is_whole).map(|write| write.number).collect();
+            let sides = [Some(found), None];
+            judge.reading(&Reading { record, sent, sides, waiting: Vec::new(), source: Source::Master });
+        }
+    });
+}
+
+/// Writes keys and hash fields that expire soon, and checks that a key is gone when its time is over.
+pub async fn cache(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
+    world.history.borrow_mut().has_cache_keys = true;
+    let mut connection = Connection::open(world, Node::ingress(step.machine), 0).await?;
+    let (rounds, longest) = (dice.between(5, 40), dice.pick(&[10, 1000, 10_000]));
+    for _ in 0..rounds {
+        let near = dice.pick(&world.books.borrow().select(|_| true));
+        let key = format!(
+            "{}:cache:{}:{}",
+            world.books.borrow().records[near].keys[0],
+            connection.id,
+            dice.below(20)
+        );
+        let (ms, value) = (dice.scale(1, 300), "c".repeat(dice.scale(1, longest)));
+        let line = match dice.below(4) {
+            0 => format!("HSETEX {key}:hash PX {ms} FIELDS 1 {} {value}", dice.below(3)),
+            1 => format!("HSETEX {key}:hash EX 100000 FIELDS 1 {} {value}", dice.below(3)),
+            _ => format!("SET {key} {value} PX {ms}"),
+        };
+        if connection.call(line).await?.is_ok() && dice.chance(10) {
+            kernel::sleep(Duration::from_millis(ms as u64 + 2)).await;
+            let reply = connection.call(format!("GET {key}")).await?;
+            let holds = reply.text().is_empty() || world.history.borrow().has_clock_steps;
+            checks::require(DELETES_STAY, holds, || format!("{key} is still there after its {ms} ms"));
+        }
+        kernel::sleep(step.length / rounds as u32).await;
+    }
+    Some(())
+}
+
+/// Publishes to many subscribers of one process, which must each get all messages whole and in order.
+pub async fn subscribers(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
+    let (channel, node) = (format!("channel:{}", step.seed), world.some_port(step.machine, dice));
+    let subscribe = Command::from(format!("SUBSCRIBE {channel}"));
+    let mut publisher = Connection::open(world, world.some_port(step.machine, dice), 0).await?;
+    let mut subscribers = Vec::new();
+    for _ in 0..dice.scale(2, 100) {
+        let mut connection = Connection::open(world, node, 0).await?;
+        if connection.call(subscribe.clone()).await?.error().is_none() {
+            subscribers.push(connection);
+        }
+    }
+    let records = world.books.borrow().select(|record| is_log(record.kind) && record.database == 0);
+    for (connection, record) in subscribers.iter_mut().zip(records) {
+        write_as_subscriber(world, connection, Request::new(record, Operation::Add { side: 0 })).await?;
+    }
+    let (mut messages, longest) = (Vec::new(), 1_000_000 / subscribers.len().max(8));
+    for number in 0..dice.between(1, 4) {
+        let message = format!("{number}").repeat(dice.scale(longest / 20, longest));
+        if let Value::Integer(_) = publisher.call(format!("PUBLISH {channel} {message}")).await? {
+            messages.push(message);
+        }
+    }
+    for connection in &mut subscribers {
+        for message in &messages {
+            let reply = connection.read(&subscribe).await?;
+            checks::reply_fits(
+                &subscribe,
+                &reply,
+                reply.items().last().is_some_and(|last| last.text() == message),
+            );
+        }
+    }
+    Some(())
+}

@@ -1,0 +1,194 @@
+//! The plan of a run: a setup, and steps that each make sense without the others.
+//!
+//! A seed uses only a few kinds of steps. Many runs thus have no fault that would excuse a loss, and the kinds that a
+//! run has meet often. The steps gather around a few moments, at distances from microseconds to seconds.
+
+use std::fmt;
+use std::time::Duration;
+
+use super::dice::Dice;
+use super::setup::{Setup, Shape};
+
+/// What a step does. `play` names the function for each.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Action {
+    Client,
+    Workers,
+    SlowScript,
+    Cache,
+    Census,
+    Subscribers,
+    Save,
+    BackgroundSave,
+    Rewrite,
+    SwitchAof,
+    Resync,
+    MoveSlots,
+    MigrateKeys,
+    Balance,
+    LimitMemory,
+    RefuseWrites,
+    Pause,
+    Failover,
+    Flush,
+    KillScript,
+    Shutdown,
+    AbortShutdown,
+    ChangeCores,
+    Kill,
+    KillWhileForming,
+    PowerCut,
+    FullDisk,
+    FailingDisk,
+    SlowDisk,
+    Cut,
+    Delay,
+    Reset,
+    Stall,
+    Stop,
+    StepClock,
+}
+
+/// Something that a client, the operator or the environment does.
+#[derive(Clone, Copy)]
+pub struct Step {
+    pub action: Action,
+    /// When it begins, counted from the moment at which the cluster is ready.
+    pub at: Duration,
+    /// It is then put off until the disk of its machine has changed a directory or synced a file this many times.
+    pub disk_events: usize,
+    /// How long it lasts, or how long the process stays down.
+    pub length: Duration,
+    pub machine: usize,
+    /// The seed of all its other choices.
+    pub seed: u64,
+}
+
+/// All that is decided before a run.
+pub struct Plan {
+    pub setup: Setup,
+    pub steps: Vec<Step>,
+}
+
+/// How often a run with this setup has each kind of step, in relation to the others.
+fn weights(setup: &Setup) -> Vec<(Action, usize)> {
+    let only = |fits: bool, weight: usize| if fits { weight } else { 0 };
+    let (is_single, has_replicas) = (setup.shape == Shape::Single, setup.has_replicas());
+    let has_masters = setup.cores > 1 || setup.shape == Shape::Masters;
+    vec![
+        (Action::Workers, 10),
+        (Action::SlowScript, 12),
+        (Action::Cache, 4),
+        (Action::Census, only(is_single, 8)),
+        (Action::Subscribers, 3),
+        (Action::Save, 5),
+        (Action::BackgroundSave, if setup.appendonly { 4 } else { 16 }),
+        (Action::Rewrite, if setup.appendonly { 12 } else { 1 }),
+        (Action::SwitchAof, 3),
+        (Action::Resync, only(has_replicas, 25)),
+        (Action::MoveSlots, only(has_masters, if setup.shape == Shape::Masters { 45 } else { 25 })),
+        (Action::MigrateKeys, only(has_masters, 7)),
+        (Action::Balance, only(is_single && has_masters, 1)),
+        (Action::LimitMemory, 7),
+        (Action::RefuseWrites, 4),
+        (Action::Pause, 7),
+        (Action::Failover, only(has_replicas, 25)),
+        (Action::Flush, 6),
+        (Action::KillScript, 1),
+        (Action::Shutdown, 18),
+        (Action::AbortShutdown, 3),
+        (Action::ChangeCores, only(is_single, 5)),
+        (Action::Kill, if setup.shape == Shape::Replicated { 30 } else { 14 }),
+        (Action::KillWhileForming, only(matches!(setup.shape, Shape::Masters | Shape::Replicated), 5)),
+        (Action::PowerCut, 7),
+        (Action::FullDisk, 2),
+        (Action::FailingDisk, 2),
+        (Action::SlowDisk, 7),
+        (Action::Cut, only(!is_single, 10)),
+        (Action::Delay, only(!is_single, 10)),
+        (Action::Reset, if is_single { 2 } else { 5 }),
+        (Action::Stall, 7),
+        (Action::Stop, if is_single { 1 } else { 4 }),
+        (Action::StepClock, 2),
+    ]
+}
+
+impl Action {
+    /// How many such steps a run has at most. Restarts take much CPU time, and many of them excuse too much.
+    fn most(self) -> usize {
+        match self {
+            Action::Balance | Action::KillWhileForming | Action::Subscribers => 1,
+            Action::Kill | Action::PowerCut | Action::ChangeCores | Action::Flush | Action::Resync => 2,
+            Action::MoveSlots | Action::BackgroundSave => 6,
+            _ => 3,
+        }
+    }
+}
+
+impl Plan {
+    /// The plan of a seed.
+    pub fn draw(seed: u64) -> Plan {
+        let dice = &mut Dice::new(seed);
+        let setup = Setup::draw(dice);
+        let mut weights = weights(&setup);
+        let mut actions = Vec::new();
+        for _ in 0..dice.between(2, 7) {
+            let action = dice.weighted(&weights);
+            weights.retain(|(other, _)| *other != action);
+            actions.extend((0..dice.between(1, action.most())).map(|_| action));
+        }
+        // Elections and synchronizations take seconds.
+        let latest_ms = if setup.has_replicas() { 4000 } else { 1500 };
+        let moments: Vec<Duration> = (0..dice.between(1, 3))
+            .map(|_| Duration::from_millis(dice.between(100, latest_ms) as u64))
+            .collect();
+        let favorite = dice.below(setup.machines);
+        let step = |dice: &mut Dice, action, at, length| {
+            let machine = if dice.chance(60) { favorite } else { dice.below(setup.machines) };
+            let disk_events = if action != Action::Client && dice.chance(25) { dice.scale(1, 12) } else { 0 };
+            Step { action, at, disk_events, length, machine, seed: dice.seed() }
+        };
+        let mut steps: Vec<Step> = Vec::new();
+        while !actions.is_empty() {
+            let action = actions.swap_remove(dice.below(actions.len()));
+            let at = match dice.below(10) {
+                0..=3 if !steps.is_empty() => dice.pick(&steps).at + dice.micros(10, 20_000),
+                4 if !steps.is_empty() => {
+                    let other = dice.pick(&steps);
+                    other.at + other.length * dice.below(120) as u32 / 100
+                }
+                _ => dice.pick(&moments) + dice.micros(20, 100_000),
+            };
+            let longest = if dice.chance(30) { 2 * setup.node_timeout.as_micros() as usize } else { 300_000 };
+            let length = dice.micros(longest / 100, longest);
+            steps.push(step(dice, action, at, length));
+        }
+        let others = steps.clone();
+        for _ in 0..dice.between(4, 10) {
+            let length = dice.micros(2000, 300_000);
+            let at = dice.pick(&others).at.saturating_sub(length * dice.below(70) as u32 / 100);
+            steps.push(step(dice, Action::Client, at, length));
+        }
+        let end = others.iter().map(|other| other.at + other.length).max().unwrap_or_default();
+        steps.push(step(dice, Action::Client, Duration::ZERO, end));
+        steps.sort_by_key(|step| step.at);
+        Plan { setup, steps }
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Step { action, at, disk_events, length, machine, .. } = self;
+        write!(f, "at {:.6} s", at.as_secs_f64())?;
+        if *disk_events > 0 {
+            write!(f, " and {disk_events} disk events")?;
+        }
+        write!(f, ": {action:?}, machine {machine}, length {length:?}")
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.setup.fmt(f)
+    }
+}

@@ -1,0 +1,140 @@
+//! A whole run: forms the cluster, writes the first data, takes the steps of the plan, and checks what is left.
+
+use std::time::Duration;
+
+use super::books::Kind;
+use super::checks::{self, HEALS};
+use super::clients::{self, Client};
+use super::connection::{Command, Node};
+use super::dice::Dice;
+use super::history::{Ending, History};
+use super::plan::{Action, Plan, Step};
+use super::requests::{Operation, Request, library};
+use super::rest::{self, answer, eventually, healed};
+use super::setup::{Shape, address};
+use super::world::World;
+use super::{faults, moves, observers, operator};
+
+/// Plays a plan. A broken promise ends the run by `kernel::fail`.
+pub async fn play(plan: Plan) {
+    let world = World::new(plan.setup);
+    for machine in &world.machines[..world.setup.machines] {
+        kernel::spawn(machine.supervise(world));
+    }
+    let (early, steps) = plan.steps.into_iter().partition(|step| step.action == Action::KillWhileForming);
+    take_all(world, early).await;
+    form(world).await;
+    fill(world).await;
+    // The first data is safe only now, so nothing before can excuse its loss.
+    world.history.replace(History::default());
+    kernel::note("the cluster is ready, and the steps begin");
+    take_all(world, steps).await;
+    rest::check(world).await;
+}
+
+/// Waits until all slots are served and each master has its replica, if it is to have one.
+async fn form(world: &'static World) {
+    if world.setup.shape == Shape::Pair {
+        for (master, replica) in world.cores_of(0).into_iter().zip(world.cores_of(1)) {
+            let id = eventually(async || answer(world, master, "CLUSTER MYID").await).await;
+            eventually(async || {
+                answer(world, replica, format!("CLUSTER MEET {} {}", address(0), master.port)).await
+            })
+            .await;
+            eventually(async || answer(world, replica, format!("CLUSTER REPLICATE {}", id.text())).await)
+                .await;
+        }
+    }
+    let wanted = if world.setup.has_replicas() { world.cores().len() / 2 } else { 0 };
+    eventually(async || match healed(world).await?.iter().filter(|view| !view.is_master()).count() {
+        replicas if replicas == wanted => Ok(()),
+        replicas => Err((HEALS, format!("the new cluster has {replicas} replicas instead of {wanted}"))),
+    })
+    .await;
+}
+
+/// Loads the function library and the ballast, and makes them as safe as the setup allows.
+async fn fill(world: &'static World) {
+    let (setup, dice) = (&world.setup, &mut Dice::new(world.setup.seed));
+    eventually(async || {
+        for view in healed(world).await?.iter().filter(|view| view.is_master()) {
+            answer(world, view.node, Command::from("FUNCTION LOAD REPLACE").with(library())).await?;
+        }
+        Ok(())
+    })
+    .await;
+    let ballast = world.books.borrow().select(|record| matches!(record.kind, Kind::Ballast(_)));
+    let mut tasks = Vec::new();
+    for record in ballast {
+        let mut client = Client::new(world, 0, false, world.books.borrow().records[record].database);
+        let mut requests = vec![Request { record, operation: Operation::Fill, padding: dice.scale(1, 300) }];
+        let patience = Duration::from_secs(10);
+        requests.extend(setup.has_replicas().then(|| Request::new(record, Operation::Wait(patience))));
+        requests.extend(setup.appendonly.then(|| Request::new(record, Operation::WaitAof(patience))));
+        tasks.push(kernel::spawn(async move { client.send(&requests).await }));
+    }
+    for task in tasks {
+        checks::require(HEALS, task.await, || "the new cluster does not take its first data");
+    }
+    for machine in
+        (0..setup.machines).filter(|_| !setup.appendonly && (setup.has_save_points || dice.chance(50)))
+    {
+        operator::save(world, Node::ingress(machine)).await;
+    }
+}
+
+async fn take_all(world: &'static World, steps: Vec<Step>) {
+    let tasks: Vec<_> = steps.into_iter().map(|step| kernel::spawn(take(world, step))).collect();
+    for task in tasks {
+        task.await;
+    }
+}
+
+async fn take(world: &'static World, step: Step) {
+    let (dice, machine) = (&mut Dice::new(step.seed), step.machine);
+    if step.action != Action::KillWhileForming {
+        kernel::sleep(step.at).await;
+        let events = async {
+            for _ in 0..step.disk_events {
+                world.machines[machine].host.disk_event().await;
+            }
+        };
+        kernel::timeout(Duration::from_millis(100), events).await;
+    }
+    let port = world.some_port(machine, dice);
+    match step.action {
+        Action::Client => clients::mixed(world, step, dice).await,
+        Action::Workers => clients::workers(world, step, dice).await,
+        Action::SlowScript => clients::slow_script(world, dice).await,
+        Action::Cache => _ = observers::cache(world, step, dice).await,
+        Action::Census => _ = observers::census(world, step, dice).await,
+        Action::Subscribers => _ = observers::subscribers(world, step, dice).await,
+        Action::Save => _ = operator::save(world, port).await,
+        Action::BackgroundSave if dice.chance(10) => _ = world.order(port, "BGSAVE CANCEL").await,
+        Action::BackgroundSave => _ = world.order(port, dice.pick(&["BGSAVE", "BGSAVE SCHEDULE"])).await,
+        Action::Rewrite => _ = world.order(port, "BGREWRITEAOF").await,
+        Action::SwitchAof => _ = operator::switch_aof(world, step).await,
+        Action::Resync => _ = operator::resync(world, step, dice).await,
+        Action::MoveSlots => _ = moves::move_slots(world, dice).await,
+        Action::MigrateKeys => _ = moves::migrate_keys(world, dice).await,
+        Action::Balance => moves::balance(world, step).await,
+        Action::LimitMemory => _ = operator::limit_memory(world, step, dice).await,
+        Action::RefuseWrites => operator::refuse_writes(world, step).await,
+        Action::Pause => _ = operator::pause(world, step, dice).await,
+        Action::Failover => operator::fail_over(world, dice).await,
+        Action::Flush => _ = operator::flush(world, step, dice).await,
+        Action::KillScript => _ = world.order(port, dice.pick(&["SCRIPT KILL", "FUNCTION KILL"])).await,
+        Action::Shutdown => _ = operator::restart(world, step, dice).await,
+        Action::AbortShutdown => _ = operator::abort_shutdown(world, step, dice).await,
+        Action::ChangeCores => moves::change_cores(world, step, dice).await,
+        Action::Kill => _ = faults::crash(world, machine, Ending::Crash, step.length),
+        Action::KillWhileForming => faults::kill_while_forming(world, step, dice).await,
+        Action::PowerCut => _ = faults::crash(world, machine, Ending::PowerCut, step.length),
+        Action::FullDisk | Action::FailingDisk | Action::SlowDisk => faults::disk(world, step, dice).await,
+        Action::Cut | Action::Delay => faults::network(world, step, dice).await,
+        Action::Reset => faults::reset(world, step, dice),
+        Action::Stall => _ = faults::stall(world, step, dice).await,
+        Action::Stop => _ = faults::stop(world, step).await,
+        Action::StepClock => faults::step_clock(world, step, dice).await,
+    }
+}

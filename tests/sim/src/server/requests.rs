@@ -1,0 +1,441 @@
+//! The requests of clients: how each is written, and how its reply is entered in the books.
+
+use std::time::Duration;
+
+use super::books::{Books, Effect, Kind, Outcome, Reading, Record, Sent, Source};
+use super::checks::{self, Judge};
+use super::connection::{Command, Connection, Node, Value};
+use super::world::World;
+
+/// Adds an element to both keys, and computes in between. Its arguments are the microseconds to compute, and the
+/// command without its key.
+const SCRIPT: &str = "redis.call(ARGV[2], KEYS[1], unpack(ARGV, 3)) \
+                      local last = os.clock() + ARGV[1] / 1e6 while os.clock() < last do end \
+                      redis.call(ARGV[2], KEYS[2], unpack(ARGV, 3)) return ARGV[1]";
+
+/// The library whose function `add` does the same as [`SCRIPT`].
+pub fn library() -> String {
+    format!("#!lua name=books\nredis.register_function('add', function(KEYS, ARGV) {SCRIPT} end)")
+}
+
+/// What a client asks for. A side is one of the two keys of a record.
+#[derive(Clone, Copy)]
+pub enum Operation {
+    Add {
+        side: usize,
+    },
+    Transaction,
+    /// A transaction on a connection that has been watching the first key since then.
+    Watched(Sent),
+    Script {
+        micros: usize,
+        call: ScriptCall,
+    },
+    Replace,
+    Delete,
+    Push,
+    Pop {
+        side: usize,
+        blocks: Option<Duration>,
+    },
+    Advance {
+        blocks: Option<Duration>,
+    },
+    /// Writes ballast.
+    Fill,
+    /// Reads one key, or both in a transaction.
+    Read {
+        side: Option<usize>,
+        source: Source,
+    },
+    Echo,
+    Wait(Duration),
+    WaitAof(Duration),
+}
+
+/// How a script is run.
+#[derive(Clone, Copy)]
+pub enum ScriptCall {
+    Eval,
+    Function,
+    InTransaction,
+}
+
+/// An operation on a record.
+#[derive(Clone, Copy)]
+pub struct Request {
+    pub record: usize,
+    pub operation: Operation,
+    /// The length of the element that it adds, beyond the number.
+    pub padding: usize,
+}
+
+/// How a request has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Answer {
+    Done,
+    Refused,
+    /// It is refused with ASK.
+    Ask(Node),
+    /// The connection has ended.
+    Lost,
+}
+
+/// A request that has been sent.
+struct Pending {
+    request: Request,
+    sent: Sent,
+    commands: Vec<Command>,
+    /// Its number, if it is a write.
+    write: Option<usize>,
+}
+
+/// The name and the arguments of the command that adds `element` to a key of this kind.
+fn adding(kind: Kind, element: &str) -> (&'static str, String) {
+    match kind {
+        Kind::String | Kind::Ballast(_) => ("APPEND", format!("{element},")),
+        Kind::List | Kind::Queue => ("RPUSH", element.to_owned()),
+        Kind::Stream => ("XADD", format!("* element {element}")),
+        Kind::Hash => ("HINCRBY", format!("{element} 1")),
+        Kind::SortedSet => ("ZINCRBY", format!("1 {element}")),
+    }
+}
+
+fn reading(record: &Record, side: usize) -> String {
+    let key = &record.keys[side];
+    match record.kind {
+        Kind::String => format!("GET {key}"),
+        Kind::List | Kind::Queue => format!("LRANGE {key} 0 -1"),
+        Kind::Stream => format!("XRANGE {key} - +"),
+        Kind::Hash => format!("HGETALL {key}"),
+        Kind::SortedSet => format!("ZRANGE {key} 0 -1 WITHSCORES"),
+        Kind::Ballast(_) => record.ballast().fold("MGET".to_owned(), |line, key| line + " " + &key),
+    }
+}
+
+/// The elements in the reply to [`reading`]. Returns `None` if it cannot be such a reply.
+fn elements(kind: Kind, reply: &Value) -> Option<Vec<&str>> {
+    let items = reply.items();
+    match (kind, reply) {
+        (Kind::String, Value::Null | Value::Text(_)) => Some(reply.text().split_terminator(',').collect()),
+        (Kind::List | Kind::Queue, Value::Array(_)) => Some(items.iter().map(Value::text).collect()),
+        (Kind::Stream, Value::Array(_)) => {
+            items.iter().map(|entry| Some(entry.items().get(1)?.items().get(1)?.text())).collect()
+        }
+        (Kind::Hash | Kind::SortedSet, Value::Array(_)) => {
+            let repeated = |pair: &'_ [Value]| pair.get(1)?.text().parse::<usize>().ok();
+            let counts: Vec<usize> = items.chunks(2).map(repeated).collect::<Option<_>>()?;
+            Some(
+                items
+                    .iter()
+                    .step_by(2)
+                    .zip(counts)
+                    .flat_map(|(name, count)| vec![name.text(); count])
+                    .collect(),
+            )
+        }
+        // Ballast is there only if all of its keys are.
+        (Kind::Ballast(count), Value::Array(_)) if items.len() == count => {
+            let is_whole = items.iter().all(|item| *item != Value::Null && *item == items[0]);
+            Some(if is_whole { vec![items[0].text()] } else { Vec::new() })
+        }
+        _ => None,
+    }
+}
+
+impl Operation {
+    /// What it does to which keys, if it is a write.
+    fn effect(self) -> Option<(Effect, [bool; 2])> {
+        let first = [true, false];
+        Some(match self {
+            Operation::Add { side } => (Effect::Add, [side == 0, side == 1]),
+            Operation::Transaction | Operation::Watched(_) | Operation::Script { .. } => {
+                (Effect::Add, [true; 2])
+            }
+            Operation::Replace => (Effect::Replace, [true; 2]),
+            Operation::Delete => (Effect::Clear, [true; 2]),
+            Operation::Push | Operation::Fill => (Effect::Add, first),
+            Operation::Pop { .. } => (Effect::Pop(None), first),
+            Operation::Advance { .. } => (Effect::Advance(None), first),
+            Operation::Read { .. } | Operation::Echo | Operation::Wait(_) | Operation::WaitAof(_) => {
+                return None;
+            }
+        })
+    }
+
+    fn commands(self, record: &Record, element: &str, sent: Sent) -> Vec<Command> {
+        let ([a, b], (name, arguments)) = (&record.keys, adding(record.kind, element));
+        let add = |side: usize| Command::from(format!("{name} {} {arguments}", record.keys[side]));
+        let transaction =
+            |commands: Vec<Command>| [vec!["MULTI".into()], commands, vec!["EXEC".into()]].concat();
+        let line = match self {
+            Operation::Add { side } => return vec![add(side)],
+            Operation::Push => return vec![add(1)],
+            Operation::Transaction | Operation::Watched(_) => return transaction(vec![add(0), add(1)]),
+            Operation::Script { micros, call } => {
+                let rest = format!("2 {a} {b} {micros} {name} {arguments}");
+                let eval = rest.split(' ').fold(Command::from("EVAL").with(SCRIPT), Command::with);
+                match call {
+                    ScriptCall::Eval => return vec![eval],
+                    ScriptCall::InTransaction => return transaction(vec![eval, reading(record, 0).into()]),
+                    ScriptCall::Function => format!("FCALL add {rest}"),
+                }
+            }
+            Operation::Replace => format!("MSET {a} {element}, {b} {element},"),
+            Operation::Delete => format!("DEL {a} {b}"),
+            Operation::Pop { side, blocks: None } => format!("LPOP {}", record.keys[side]),
+            Operation::Pop { side, blocks: Some(time) } => {
+                format!("BLPOP {} {:.3}", record.keys[side], time.as_secs_f64())
+            }
+            Operation::Advance { blocks: None } => format!("LMOVE {b} {a} LEFT RIGHT"),
+            Operation::Advance { blocks: Some(time) } => {
+                format!("BLMOVE {b} {a} LEFT RIGHT {:.3}", time.as_secs_f64())
+            }
+            Operation::Fill => {
+                record.ballast().fold("MSET".to_owned(), |line, key| line + &format!(" {key} {element}"))
+            }
+            Operation::Read { side: Some(side), .. } => reading(record, side),
+            Operation::Read { side: None, .. } => {
+                return transaction([0, 1].map(|side| reading(record, side).into()).into());
+            }
+            Operation::Echo => format!("ECHO {}", sent.at.tick),
+            Operation::Wait(time) => format!("WAIT 1 {}", time.as_millis()),
+            Operation::WaitAof(time) => format!("WAITAOF 1 0 {}", time.as_millis()),
+        };
+        vec![line.into()]
+    }
+}
+
+impl Request {
+    pub fn new(record: usize, operation: Operation) -> Request {
+        Request { record, operation, padding: 0 }
+    }
+
+    /// The request that reads a whole record.
+    pub fn read_all(books: &Books, record: usize, source: Source) -> Request {
+        let side = matches!(books.records[record].kind, Kind::Ballast(_)).then_some(0);
+        Request::new(record, Operation::Read { side, source })
+    }
+
+    /// Enters the request in the books, and writes its commands.
+    fn begin(self, world: &World, connection: &Connection) -> Pending {
+        let sent = Sent { connection: connection.id, at: world.stamp() };
+        let books = &mut *world.books.borrow_mut();
+        let write = self.operation.effect().map(|(effect, sides)| {
+            let write = books.enter(self.record, effect, sides, sent);
+            write.padding = self.padding;
+            let may_split = world.setup.splits_commands && connection.node.is_ingress();
+            write.is_split = may_split && matches!(effect, Effect::Replace | Effect::Clear);
+            write.number
+        });
+        let element = write.map(|number| books.writes[number].element()).unwrap_or_default();
+        let commands = self.operation.commands(&books.records[self.record], &element, sent);
+        Pending { request: self, sent, commands, write }
+    }
+}
+
+/// Calls `check` with all facts so far.
+pub fn judge<T>(world: &World, check: impl FnOnce(&Judge<'_>) -> T) -> T {
+    check(&Judge { setup: &world.setup, history: &world.history.borrow(), books: &world.books.borrow() })
+}
+
+/// How a client sends a pipeline.
+#[derive(Clone, Copy, Default)]
+pub struct Pace {
+    /// The time from one request to the next.
+    pub gap: Duration,
+    /// How long it leaves the replies unread.
+    pub idle: Duration,
+}
+
+/// Sends `requests` as a pipeline, and then reads and checks the replies.
+pub async fn exchange(
+    world: &World,
+    connection: &mut Connection,
+    requests: &[Request],
+    Pace { gap, idle }: Pace,
+) -> Vec<Answer> {
+    let mut pipeline: Vec<Pending> = Vec::new();
+    for part in requests.chunks(if gap.is_zero() { requests.len() } else { 1 }) {
+        let sent = pipeline.len();
+        pipeline.extend(part.iter().map(|request| request.begin(world, connection)));
+        connection.send(pipeline[sent..].iter().flat_map(|pending| &pending.commands));
+        kernel::sleep(if pipeline.len() < requests.len() { gap } else { idle }).await;
+    }
+    let mut answers = Vec::new();
+    'pipeline: for pending in &pipeline {
+        let mut replies = Vec::new();
+        for command in &pending.commands {
+            let Some(reply) = connection.read(command).await else { break 'pipeline };
+            replies.push(reply);
+        }
+        answers.push(pending.finish(world, connection.node, &replies));
+    }
+    if connection.process.exit().is_some() {
+        for number in pipeline[answers.len()..].iter().filter_map(|pending| pending.write) {
+            world.books.borrow_mut().writes[number].over.get_or_insert(world.stamp());
+        }
+    }
+    answers.resize(requests.len(), Answer::Lost);
+    answers
+}
+
+/// Sends a write on a connection that has subscribed to a channel, where it must be refused.
+pub async fn write_as_subscriber(world: &World, connection: &mut Connection, request: Request) -> Option<()> {
+    let Pending { commands, write, .. } = request.begin(world, connection);
+    let reply = connection.call(commands[0].clone()).await?;
+    checks::reply_fits(&commands[0], &reply, reply.error().is_some());
+    let write = &mut world.books.borrow_mut().writes[write?];
+    checks::refused_write_is_unseen(write, &reply);
+    write.outcome = Outcome::Refused;
+    Some(())
+}
+
+impl Pending {
+    /// Checks the `replies` to its commands, and enters what they say.
+    fn finish(&self, world: &World, node: Node, replies: &[Value]) -> Answer {
+        let (reply, earlier) = replies.split_last().expect("a request has a command");
+        for (place, (reply, command)) in earlier.iter().zip(&self.commands).enumerate() {
+            let fits =
+                if place == 0 { reply.is_ok() } else { reply.text() == "QUEUED" || reply.error().is_some() };
+            checks::reply_fits(command, reply, fits);
+        }
+        let command = &self.commands[earlier.len().min(1)];
+        let is_wait = matches!(self.request.operation, Operation::Wait(_) | Operation::WaitAof(_));
+        let outcome = match replies.iter().find_map(Value::error) {
+            // These are errors on a replica, and without an AOF.
+            Some(_) if is_wait => return Answer::Refused,
+            Some(error) => {
+                checks::reply_fits(command, reply, reply.error().is_some());
+                judge(world, |judge| judge.error(command, error))
+            }
+            None => {
+                let outcome = self.accept(world, reply);
+                checks::reply_fits(command, reply, outcome.is_some());
+                outcome.unwrap_or(Outcome::Unknown)
+            }
+        };
+        if let Some(number) = self.write {
+            let write = &mut world.books.borrow_mut().writes[number];
+            match outcome {
+                Outcome::Applied => {
+                    checks::write_was_allowed(write, world.machines[node.machine].refuses_since.get());
+                    write.confirm(self.sent.at.time, world.stamp());
+                }
+                Outcome::Unknown => {}
+                Outcome::Refused => {
+                    checks::refused_write_is_unseen(write, reply);
+                    write.outcome = Outcome::Refused;
+                }
+            }
+        }
+        match replies.iter().find_map(Value::error) {
+            Some(error) => follow(world, node, error),
+            None => Answer::Done,
+        }
+    }
+
+    /// Takes in a reply that is no error. Returns `None` if it cannot be the reply to this request.
+    fn accept(&self, world: &World, reply: &Value) -> Option<Outcome> {
+        let Request { record, operation, .. } = self.request;
+        let is_added = |reply: &Value| matches!(reply, Value::Integer(1..) | Value::Text(_));
+        let fits = match (operation, reply) {
+            (_, Value::Array(items)) if items.iter().any(|item| item.error().is_some()) => {
+                return Some(Outcome::Unknown);
+            }
+            (Operation::Watched(_) | Operation::Pop { .. } | Operation::Advance { .. }, Value::Null) => {
+                return Some(Outcome::Refused);
+            }
+            (Operation::Add { .. } | Operation::Push, _) => is_added(reply),
+            (Operation::Transaction | Operation::Watched(_), Value::Array(items)) => {
+                if let (Operation::Watched(since), Some(write)) = (operation, self.write) {
+                    judge(world, |judge| judge.watch_has_held(record, since, &judge.books.writes[write]));
+                }
+                items.len() == 2 && items.iter().all(is_added)
+            }
+            (Operation::Script { micros, .. }, _) => {
+                reply.items().first().unwrap_or(reply).text() == micros.to_string()
+            }
+            (Operation::Replace | Operation::Fill, _) => reply.is_ok(),
+            (Operation::Delete, Value::Integer(0..=2)) => true,
+            (Operation::Pop { .. } | Operation::Advance { .. }, Value::Text(_) | Value::Array(_)) => {
+                self.enter_job(world, reply.items().last().unwrap_or(reply).text()).is_some()
+            }
+            (Operation::Read { side, source }, _) => self.enter_reading(world, side, source, reply).is_some(),
+            (Operation::Echo, _) => reply.text() == self.sent.at.tick.to_string(),
+            (Operation::Wait(_), Value::Integer(_)) | (Operation::WaitAof(_), Value::Array(_)) => {
+                if matches!(reply.items().first().unwrap_or(reply), Value::Integer(1..)) {
+                    self.enter_wait(world);
+                }
+                true
+            }
+            _ => false,
+        };
+        fits.then_some(Outcome::Applied)
+    }
+
+    fn enter_job(&self, world: &World, element: &str) -> Option<()> {
+        let (record, number) = (self.request.record, self.write?);
+        let job = judge(world, |judge| judge.origin(record, element));
+        let effect = match self.request.operation {
+            Operation::Pop { .. } => {
+                judge(world, |judge| judge.job_is_taken_once(record, job, &judge.books.writes[number]));
+                Effect::Pop(Some(job))
+            }
+            _ => Effect::Advance(Some(job)),
+        };
+        world.books.borrow_mut().writes[number].effect = effect;
+        Some(())
+    }
+
+    fn enter_reading(&self, world: &World, side: Option<usize>, source: Source, reply: &Value) -> Option<()> {
+        let record = self.request.record;
+        let reading = judge(world, |judge| {
+            let kind = judge.books.records[record].kind;
+            let numbers = |reply: &Value| -> Option<Vec<usize>> {
+                Some(elements(kind, reply)?.iter().map(|element| judge.origin(record, element)).collect())
+            };
+            let mut reading =
+                Reading { record, sent: self.sent, sides: [None, None], waiting: Vec::new(), source };
+            match (side, reply.items()) {
+                (Some(side), _) => reading.sides[side] = Some(numbers(reply)?),
+                (None, [first, second]) if kind == Kind::Queue => {
+                    reading.waiting = numbers(second)?;
+                    reading.sides[0] = Some([numbers(first)?, reading.waiting.clone()].concat());
+                }
+                (None, [first, second]) => reading.sides = [Some(numbers(first)?), Some(numbers(second)?)],
+                _ => return None,
+            }
+            judge.reading(&reading);
+            Some(reading)
+        })?;
+        world.books.borrow_mut().confirm(&reading, world.stamp());
+        Some(())
+    }
+
+    /// Notes that WAIT or WAITAOF has counted the earlier writes of its connection.
+    fn enter_wait(&self, world: &World) {
+        for write in &mut world.books.borrow_mut().writes {
+            let is_earlier =
+                write.sent.connection == self.sent.connection && write.sent.at.tick < self.sent.at.tick;
+            match self.request.operation {
+                _ if !is_earlier || write.outcome != Outcome::Applied => {}
+                Operation::Wait(_) => _ = write.replicated.get_or_insert(world.stamp()),
+                _ => write.is_synced = true,
+            }
+        }
+    }
+}
+
+/// Learns from an `error` of `node` that may be a redirection.
+fn follow(world: &World, node: Node, error: &str) -> Answer {
+    if let [code, slot, to] = error.split(' ').collect::<Vec<_>>()[..]
+        && let (Ok(slot), Some(to)) = (slot.parse(), node.resolve(to))
+    {
+        if code == "ASK" {
+            return Answer::Ask(to);
+        }
+        world.routes.borrow_mut().insert(slot, to);
+    }
+    Answer::Refused
+}

@@ -1,0 +1,200 @@
+//! Waits until the cluster is at rest, and gathers what the checks need then.
+
+use std::time::Duration;
+
+use kernel::Link;
+
+use super::books::Source;
+use super::checks::{self, FILES_EQUAL, HEALS, MEMORY, ONE_OWNER, PATIENCE, REPLICAS_EQUAL, Unmet};
+use super::clients::Client;
+use super::connection::{Command, Connection, Node, Value};
+use super::dice::Dice;
+use super::moves::is_migrating;
+use super::requests::Request;
+use super::topology::{View, survey};
+use super::world::World;
+
+/// Tries until there is no unmet promise, less and less often. Ends the run if that takes too long.
+pub async fn eventually<T>(mut attempt: impl AsyncFnMut() -> Result<T, Unmet>) -> T {
+    let began = kernel::now();
+    loop {
+        let (promise, why) = match attempt().await {
+            Ok(result) => return result,
+            Err(unmet) => unmet,
+        };
+        let waited = kernel::now() - began;
+        if waited > PATIENCE {
+            kernel::fail(promise, format_args!("after {waited:?}, {why}"));
+        }
+        kernel::detail(format_args!("waiting: {why}"));
+        kernel::sleep(Duration::from_millis(10) + waited / 3).await;
+    }
+}
+
+/// The reply of a node, which must be no error.
+pub async fn answer(world: &'static World, node: Node, command: impl Into<Command>) -> Result<Value, Unmet> {
+    let command = command.into();
+    match world.ask(node, command.clone()).await {
+        Some(Value::Error(error)) => Err((HEALS, format!("{node} refuses {command}: {error}"))),
+        reply => reply.ok_or_else(|| (HEALS, format!("{node} does not answer"))),
+    }
+}
+
+/// The views of all cores, if they agree and have no work left.
+pub async fn healed(world: &'static World) -> Result<Vec<View>, Unmet> {
+    let views = survey(world).await;
+    if let Some(node) = world.cores().iter().find(|node| views.iter().all(|view| view.node != **node)) {
+        return Err((HEALS, format!("{node} does not answer")));
+    }
+    checks::nodes_agree(&views)?;
+    for View { node, .. } in &views {
+        let info = answer(world, *node, "INFO persistence replication").await?;
+        checks::core_is_at_rest(*node, &info, &answer(world, *node, "CLUSTER INFO").await?)?;
+        if is_migrating(world, *node).await {
+            return Err((HEALS, format!("{node} is still migrating slots")));
+        }
+    }
+    for slot in world.books.borrow().records.iter().flat_map(|record| record.slots) {
+        let owner = views.iter().find(|view| view.owns(slot)).expect("each slot has an owner");
+        world.routes.borrow_mut().insert(slot, owner.node);
+    }
+    Ok(views)
+}
+
+/// Makes all checks of a cluster whose steps have ended.
+pub async fn check(world: &'static World) {
+    let dice = &mut Dice::new(world.setup.seed);
+    kernel::note("all steps have ended");
+    // A failover or a failure report that is still under way can disturb any of these once more.
+    eventually(async || {
+        let views = healed(world).await?;
+        read_all_records(world).await?;
+        compare_replicas(world, &views).await?;
+        count_keys(world, &views).await
+    })
+    .await;
+    kernel::count(ONE_OWNER);
+    kernel::count(HEALS);
+    let machine = dice.below(world.setup.machines);
+    compare_files(world, machine).await;
+    flush_and_measure(world, machine).await;
+}
+
+async fn read_all_records(world: &'static World) -> Result<(), Unmet> {
+    for database in 0..world.setup.databases {
+        let mut clients = [false, true].map(|uses_ingress| Client::new(world, 0, uses_ingress, database));
+        let records = world.books.borrow().select(|record| record.database == database);
+        for record in records {
+            let request = Request::read_all(&world.books.borrow(), record, Source::MasterAtRest);
+            let crosses_slots = world.books.borrow().records[record].crosses_slots();
+            if !clients[usize::from(crosses_slots)].send(&[request]).await {
+                return Err((HEALS, format!("{} cannot be read", world.books.borrow().records[record])));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// A hash of the keys of a core, with the number of its function libraries.
+async fn digest(world: &'static World, node: Node) -> Result<String, Unmet> {
+    let libraries = answer(world, node, "FUNCTION LIST").await?.items().len();
+    let (keys, digest) = (answer(world, node, "DBSIZE").await?, answer(world, node, "DEBUG DIGEST").await?);
+    Ok(format!("{libraries} libraries, and {keys} keys in database 0, with the digest {digest}"))
+}
+
+async fn compare_replicas(world: &'static World, views: &[View]) -> Result<(), Unmet> {
+    for replica in views.iter().filter(|view| !view.is_master()) {
+        let is_its_master = |view: &&View| Some(&view.myself.id) == replica.myself.master.as_ref();
+        let master =
+            views.iter().find(is_its_master).ok_or((HEALS, format!("{} has no master", replica.node)))?;
+        let (wanted, found) = (digest(world, master.node).await?, digest(world, replica.node).await?);
+        if wanted != found {
+            return Err((
+                REPLICAS_EQUAL,
+                format!("{} has {wanted}; {} has {found}", master.node, replica.node),
+            ));
+        }
+        kernel::count(REPLICAS_EQUAL);
+    }
+    Ok(())
+}
+
+/// Checks that the masters count the keys that they list, and have only keys of their own slots.
+async fn count_keys(world: &'static World, views: &[View]) -> Result<(), Unmet> {
+    for view in views.iter().filter(|view| view.is_master()) {
+        for database in 0..world.setup.databases {
+            let silent = || (HEALS, format!("{} does not list its keys", view.node));
+            let mut connection = Connection::open(world, view.node, database).await.ok_or_else(silent)?;
+            let reply = connection.transaction(&["DBSIZE", "KEYS *"]).await.ok_or_else(silent)?;
+            let [Value::Integer(size), Value::Array(keys)] = reply.items() else { return Err(silent()) };
+            checks::keys_are_own_and_counted(view, keys, *size)?;
+        }
+    }
+    Ok(())
+}
+
+async fn digests(world: &'static World, machine: usize) -> Result<Vec<String>, Unmet> {
+    let mut digests = Vec::new();
+    for node in world.cores_of(machine) {
+        digests.push(digest(world, node).await?);
+    }
+    Ok(digests)
+}
+
+/// Starts the spare machine from a copy of the files of another, and compares their data.
+async fn compare_files(world: &'static World, index: usize) {
+    let (machine, spare) = (&world.machines[index], &world.machines[world.setup.machines]);
+    if world.history.borrow().has_cache_keys {
+        // Keys that expire during the comparison would spoil it. A clock step can have given them more time.
+        let ms = if world.history.borrow().has_clock_steps { 16_000 } else { 500 };
+        kernel::sleep(Duration::from_millis(ms)).await;
+    }
+    let wanted = eventually(async || {
+        if !machine.appendonly.get() {
+            answer(world, Node::ingress(index), "SAVE").await?;
+        }
+        digests(world, index).await
+    })
+    .await;
+    kernel::note(format_args!("the spare machine gets the files of machine {index}"));
+    machine.host.copy_disk_to(spare.host);
+    for other in &world.machines[..world.setup.machines] {
+        spare.host.set_link(other.host, Link::Cut);
+        other.host.set_link(spare.host, Link::Cut);
+    }
+    spare.cores.set(machine.cores.get());
+    spare.appendonly.set(machine.appendonly.get());
+    let process = spare.start(&world.setup);
+    let found = eventually(async || {
+        checks::require(FILES_EQUAL, process.exit().is_none(), || "the server does not start from the copy");
+        digests(world, world.setup.machines).await
+    })
+    .await;
+    for (core, (wanted, found)) in wanted.iter().zip(&found).enumerate() {
+        checks::require(FILES_EQUAL, wanted == found, || {
+            format!("core {core} has {wanted}; its files have {found}")
+        });
+    }
+    process.signal(kernel::Signal::Kill);
+}
+
+async fn flush_and_measure(world: &'static World, machine: usize) {
+    eventually(async || {
+        for view in survey(world).await.iter().filter(|view| view.is_master()) {
+            // After a failed save, the server takes no writes until one has succeeded.
+            answer(world, view.node, "CONFIG SET stop-writes-on-bgsave-error no").await?;
+            answer(world, view.node, "FLUSHALL SYNC").await?;
+        }
+        Ok(())
+    })
+    .await;
+    eventually(async || {
+        let mut infos = Vec::new();
+        for node in world.cores_of(machine) {
+            infos.push((node, answer(world, node, "INFO memory").await?));
+        }
+        checks::memory_has_returned(&infos, &answer(world, Node::ingress(machine), "INFO memory").await?)
+    })
+    .await;
+    kernel::count(MEMORY);
+}

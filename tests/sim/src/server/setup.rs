@@ -1,0 +1,172 @@
+//! The machines of a run and their configuration.
+
+use std::fmt;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use super::dice::Dice;
+
+/// The port of the first core of every process.
+pub const FIRST_PORT: u16 = 7000;
+pub const INGRESS_PORT: u16 = 6000;
+pub const MOST_CORES: usize = 4;
+
+/// How the processes belong together. Each has a machine of its own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Shape {
+    /// One process.
+    Single,
+    /// A process of masters, and a process of their replicas.
+    Pair,
+    /// A cluster of masters.
+    Masters,
+    /// Three processes, each with a master and the replica of another.
+    Replicated,
+}
+
+/// What a run begins with.
+pub struct Setup {
+    pub shape: Shape,
+    pub machines: usize,
+    pub cores: usize,
+    pub databases: usize,
+    pub appendonly: bool,
+    /// `appendfsync` is `always`, and not `everysec`.
+    pub syncs_always: bool,
+    pub has_save_points: bool,
+    pub node_timeout: Duration,
+    pub splits_commands: bool,
+    pub has_parallel_scripts: bool,
+    /// The output buffer limit of replicas is so low that they can be disconnected at any time.
+    pub drops_replicas: bool,
+    /// The seed of the keys.
+    pub seed: u64,
+    /// The directives that no check depends on.
+    tuning: Vec<(&'static str, &'static str)>,
+}
+
+/// Directives with values that make rare branches common. A run has about a third of them.
+const TUNING: &[(&str, &[&str])] = &[
+    ("repl-backlog-size", &["1", "16kb", "64kb"]),
+    ("repl-diskless-sync", &["no"]),
+    ("repl-diskless-load", &["swapdb", "on-empty-db"]),
+    ("repl-ping-replica-period", &["1"]),
+    ("auto-aof-rewrite-min-size", &["1kb", "8kb", "64kb"]),
+    ("auto-aof-rewrite-percentage", &["1", "10"]),
+    ("aof-use-rdb-preamble", &["no"]),
+    ("aof-timestamp-enabled", &["yes"]),
+    ("rdbcompression", &["no"]),
+    ("rdb-key-save-delay", &["10", "50", "200"]),
+    ("key-load-delay", &["10", "100"]),
+    ("list-max-listpack-size", &["1", "4"]),
+    ("hash-max-listpack-entries", &["0", "4"]),
+    ("zset-max-listpack-entries", &["0", "4"]),
+    ("stream-node-max-entries", &["2"]),
+    ("lazyfree-lazy-user-del", &["no"]),
+    ("cluster-require-full-coverage", &["no"]),
+    ("cluster-slot-stats-enabled", &["yes"]),
+    ("notify-keyspace-events", &["KEA"]),
+    ("coalesce-usec", &["20", "200"]),
+];
+
+/// The address of a machine.
+pub fn address(machine: usize) -> Ipv4Addr {
+    Ipv4Addr::new(10, 0, 0, machine as u8 + 1)
+}
+
+impl Setup {
+    pub fn draw(dice: &mut Dice) -> Setup {
+        let shapes = [(Shape::Single, 62), (Shape::Pair, 14), (Shape::Masters, 12), (Shape::Replicated, 12)];
+        let shape = dice.weighted(&shapes);
+        let (machines, cores) = match shape {
+            Shape::Single => (1, dice.pick(&[1, 2, 2, 2, 2, 3, 3, MOST_CORES])),
+            Shape::Pair => (2, dice.between(1, 2)),
+            Shape::Masters => (dice.between(2, 3), dice.between(1, 2)),
+            Shape::Replicated => (3, 2),
+        };
+        let (appendonly, has_save_points) = (dice.chance(50), dice.chance(75));
+        let mut tuning = vec![
+            ("save", if has_save_points { dice.pick(&["3600 1", "3600 1", "1 1"]) } else { "" }),
+            ("busy-reply-threshold", dice.pick(&["1", "1", "1", "5", "5000"])),
+            ("repl-diskless-sync-delay", "0"),
+        ];
+        for (name, values) in TUNING {
+            if dice.chance(33) {
+                tuning.push((name, dice.pick(values)));
+            }
+        }
+        Setup {
+            shape,
+            machines,
+            cores,
+            databases: if dice.chance(15) { 2 } else { 1 },
+            appendonly,
+            syncs_always: dice.chance(45),
+            has_save_points,
+            node_timeout: Duration::from_millis(dice.pick(&[1000, 2000, 3000])),
+            splits_commands: dice.chance(25),
+            has_parallel_scripts: dice.chance(25),
+            drops_replicas: dice.chance(10),
+            seed: dice.seed(),
+            tuning,
+        }
+    }
+
+    pub fn has_replicas(&self) -> bool {
+        matches!(self.shape, Shape::Pair | Shape::Replicated)
+    }
+
+    /// The directives that all machines share and that never change.
+    fn directives(&self) -> Vec<(&'static str, String)> {
+        let mut directives = vec![
+            ("appendfsync", if self.syncs_always { "always" } else { "everysec" }.to_owned()),
+            ("cluster-node-timeout", self.node_timeout.as_millis().to_string()),
+            ("cluster-databases", self.databases.to_string()),
+            ("ingress-split-commands", yes_or_no(self.splits_commands).to_owned()),
+            ("ingress-parallel-scripts", yes_or_no(self.has_parallel_scripts).to_owned()),
+        ];
+        if self.drops_replicas {
+            directives.push(("client-output-buffer-limit", "replica 32kb 0 0".to_owned()));
+        }
+        directives.extend(self.tuning.iter().map(|(name, value)| (*name, (*value).to_owned())));
+        directives
+    }
+
+    /// The arguments of the server on a machine.
+    pub fn arguments(&self, machine: usize, cores: usize, appendonly: bool) -> Vec<String> {
+        let mut line = format!(
+            "--port {FIRST_PORT} --ingress-port {INGRESS_PORT} --bind {} --dir /data --cores {cores} --appendonly {} \
+             --protected-mode no --enable-debug-command yes --cluster-allow-replica-migration no",
+            address(machine),
+            yes_or_no(appendonly),
+        );
+        match self.shape {
+            Shape::Single | Shape::Pair if machine == 0 => line += " --bootstrap yes",
+            Shape::Masters | Shape::Replicated if machine < self.machines => {
+                line += &format!(" --cluster-replicas {} --cluster-seeds", u8::from(self.has_replicas()));
+                line.extend((0..self.machines).map(|seed| format!(" {}", address(seed))));
+            }
+            _ => {}
+        }
+        for (name, value) in self.directives() {
+            line += &format!(" --{name} {value}");
+        }
+        line.split(' ').map(str::to_owned).collect()
+    }
+}
+
+pub fn yes_or_no(is_yes: bool) -> &'static str {
+    if is_yes { "yes" } else { "no" }
+}
+
+impl fmt::Display for Setup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "shape {:?}, machines {}, cores {}", self.shape, self.machines, self.cores)?;
+        write!(f, "appendonly {}", yes_or_no(self.appendonly))?;
+        for (index, (name, value)) in self.directives().iter().enumerate() {
+            let value = if value.is_empty() { "\"\"" } else { value };
+            write!(f, ",{}{name} {value}", if index % 4 == 3 { '\n' } else { ' ' })?;
+        }
+        Ok(())
+    }
+}
