@@ -5,11 +5,12 @@
 //! never evicted.
 
 use std::cell::Cell;
+use std::collections::HashMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use foldhash::HashMap;
 use sha1_smol::Sha1;
+use store::hash::Seeded;
 
 use crate::flags::{Flags, read_shebang};
 use crate::lua::{RegistryRef, Stack};
@@ -36,9 +37,9 @@ pub struct Script {
 /// All scripts of a core.
 #[derive(Default)]
 pub(crate) struct Scripts {
-    by_digest: HashMap<Digest, Rc<Script>>,
+    by_digest: HashMap<Digest, Rc<Script>, Seeded>,
     /// The same scripts for EVAL: the SHA-1 of a text costs more than most scripts take to run.
-    by_body: HashMap<Bytes, Rc<Script>>,
+    by_body: HashMap<Bytes, Rc<Script>, Seeded>,
     /// Scripts that may be evicted.
     evaluated: Vec<Rc<Script>>,
     /// Number of script runs, used as the clock for eviction.

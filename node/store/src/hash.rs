@@ -8,12 +8,11 @@
 //! The seed belongs to the process, not to a table. So a table can move to another core, or two tables can
 //! merge, without rehashing.
 
-use std::hash::Hasher;
+use std::hash::{BuildHasher, Hasher};
 use std::sync::OnceLock;
 
-use foldhash::SharedSeed;
-use foldhash::fast::SeedableRandomState;
 use foldhash::quality::FoldHasher;
+use foldhash::{SharedSeed, fast};
 
 /// The seed if [`set_hash_seed`] is not called. It makes the order of items in tests reproducible.
 const DEFAULT_SEED: u64 = 0x243F_6A88_85A3_08D3;
@@ -53,10 +52,18 @@ pub fn key_hash(key: &[u8]) -> u64 {
     hasher.finish()
 }
 
-/// Hashers with the seed of the process, for temporary maps of what clients have chosen.
-pub(crate) fn seeded_state() -> SeedableRandomState {
-    let secrets = SECRETS.get_or_init(|| Secrets::new(DEFAULT_SEED));
-    SeedableRandomState::with_seed(secrets.start, &secrets.multipliers)
+/// Hashers with the seed of the process, for other maps of what clients have chosen.
+#[derive(Clone, Copy, Default)]
+pub struct Seeded;
+
+impl BuildHasher for Seeded {
+    type Hasher = fast::FoldHasher<'static>;
+
+    #[inline]
+    fn build_hasher(&self) -> Self::Hasher {
+        let secrets = SECRETS.get_or_init(|| Secrets::new(DEFAULT_SEED));
+        fast::FoldHasher::with_seed(secrets.start, &secrets.multipliers)
+    }
 }
 
 #[cfg(test)]

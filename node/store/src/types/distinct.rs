@@ -2,18 +2,16 @@
 
 use std::collections::HashMap;
 
-use foldhash::fast::SeedableRandomState;
-
 use super::listpack::Item;
-use crate::hash::seeded_state;
+use crate::hash::Seeded;
 
 /// The different elements seen so far, numbered in their order.
-pub struct Distinct<'a>(HashMap<Item<'a>, usize, SeedableRandomState>);
+pub struct Distinct<'a>(HashMap<Item<'a>, usize, Seeded>);
 
 impl<'a> Distinct<'a> {
     /// None yet, with room for `len`.
     pub fn with_capacity(len: usize) -> Distinct<'a> {
-        Distinct(HashMap::with_capacity_and_hasher(len, seeded_state()))
+        Distinct(HashMap::with_capacity_and_hasher(len, Seeded))
     }
 
     /// None yet, with room for the union of collections of these lengths, as far as that is no waste if all are equal.
