@@ -15,7 +15,7 @@ use std::hint::black_box;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicIsize, Ordering};
 
-use libmimalloc_sys::{mi_malloc, mi_realloc, mi_usable_size, mi_zalloc};
+use libmimalloc_sys::{mi_good_size, mi_malloc, mi_realloc, mi_usable_size, mi_zalloc};
 use mimalloc::MiMalloc;
 
 use crate::mapped;
@@ -73,7 +73,7 @@ pub fn measure_allocation<T>(make: impl FnOnce() -> T) -> (T, isize) {
     (made, held_bytes() - before)
 }
 
-/// Whether [`Allocator`] is the global allocator. It is in the server, but not in unit tests, the fuzzer or the simulator.
+/// Whether [`Allocator`] is the global allocator. It is in the server and its simulator, but not in unit tests or the fuzzer.
 static IS_GLOBAL: LazyLock<bool> = LazyLock::new(|| {
     // The compiler may otherwise drop the allocation, or assume that it leaves the count alone.
     let before = black_box(HELD.get());
@@ -93,18 +93,21 @@ pub fn bytes_of<T>(buffer: &Vec<T>) -> isize {
     }
     // SAFETY: a vector with a non-zero capacity owns a live block of the global allocator. That is this one, and it
     // takes a block of this size from mimalloc.
-    unsafe { mi_usable_size(buffer.as_ptr().cast()) as isize }
+    unsafe { counted_size(buffer.as_ptr().cast(), size, align_of::<T>()) }
 }
 
-/// Counts a block: `sign` is 1 for an allocation and -1 for a free.
+/// The bytes that a block counts for; 0 for null. What mimalloc adds for a greater alignment is left out, because it
+/// depends on the address. The count must be the same whenever the simulator repeats a run.
 ///
 /// # Safety
-/// `pointer` must be null or point to a live block of mimalloc.
+/// `block` must be null or point to a live block of mimalloc.
 #[inline]
-unsafe fn count(pointer: *mut u8, sign: isize) {
-    // SAFETY: the caller guarantees that the pointer is null or a live block, and the function accepts both.
-    let bytes = unsafe { mi_usable_size(pointer.cast()) };
-    HELD.set(HELD.get() + sign * bytes as isize);
+unsafe fn counted_size(block: *const u8, size: usize, align: usize) -> isize {
+    // SAFETY: `mi_usable_size` accepts null and live blocks, and `mi_good_size` takes a number only.
+    unsafe {
+        let is_exact = align <= ALWAYS_ALIGNED || block.is_null();
+        (if is_exact { mi_usable_size(block.cast()) } else { mi_good_size(size) }) as isize
+    }
 }
 
 /// Whether a block is a mapping of its own, and not mimalloc's. No page is smaller than 4 KiB.
@@ -156,7 +159,7 @@ unsafe impl GlobalAlloc for Allocator {
                 ..=ALWAYS_ALIGNED => mi_malloc(layout.size()).cast(),
                 _ => MiMalloc.alloc(layout),
             };
-            count(pointer, 1);
+            add_held_bytes(counted_size(pointer, layout.size(), layout.align()));
             pointer
         }
     }
@@ -172,7 +175,7 @@ unsafe impl GlobalAlloc for Allocator {
                 ..=ALWAYS_ALIGNED => mi_zalloc(layout.size()).cast(),
                 _ => MiMalloc.alloc_zeroed(layout),
             };
-            count(pointer, 1);
+            add_held_bytes(counted_size(pointer, layout.size(), layout.align()));
             pointer
         }
     }
@@ -185,7 +188,7 @@ unsafe impl GlobalAlloc for Allocator {
                 add_held_bytes(-(layout.size() as isize));
                 return mapped::free(pointer, layout.size());
             }
-            count(pointer, -1);
+            add_held_bytes(-counted_size(pointer, layout.size(), layout.align()));
             MiMalloc.dealloc(pointer, layout);
         }
     }
@@ -197,14 +200,13 @@ unsafe impl GlobalAlloc for Allocator {
             if is_mapped(layout.size().max(new_size), layout.align()) {
                 return realloc_mapped(pointer, layout, new_size);
             }
-            let before = mi_usable_size(pointer.cast()) as isize;
+            let before = counted_size(pointer, layout.size(), layout.align());
             let new: *mut u8 = match layout.align() {
                 ..=ALWAYS_ALIGNED => mi_realloc(pointer.cast(), new_size).cast(),
                 _ => MiMalloc.realloc(pointer, layout, new_size),
             };
             if !new.is_null() {
-                HELD.set(HELD.get() - before);
-                count(new, 1);
+                add_held_bytes(counted_size(new, new_size, layout.align()) - before);
             }
             new
         }
@@ -218,6 +220,17 @@ mod tests {
     #[test]
     fn the_blocks_of_another_allocator_are_not_looked_at() {
         assert_eq!(bytes_of(&vec![0u8; 100]), 0);
+    }
+
+    #[test]
+    fn the_count_of_a_block_does_not_depend_on_its_address() {
+        let layout = Layout::from_size_align(384, 256).unwrap();
+        // SAFETY: the layout has a size, and each block is freed with it.
+        let blocks: Vec<_> =
+            (0..50).map(|_| measure_allocation(|| unsafe { Allocator.alloc(layout) })).collect();
+        assert!(blocks.iter().all(|(_, bytes)| *bytes == 384), "{blocks:?}");
+        // SAFETY: see above.
+        blocks.into_iter().for_each(|(block, _)| unsafe { Allocator.dealloc(block, layout) });
     }
 
     #[test]
