@@ -200,7 +200,7 @@ pub fn compute() {
     let deadline = with(|k| {
         let step = k.up_to(k.hardware.step);
         let thread = k.thread();
-        let spun = (4 * thread.spins).min(MS);
+        let spun = (16 * thread.spins).min(MS);
         thread.spins += 1;
         thread.cpu += step + spun;
         // Other CPUs work at the same time, so only a short step may be added to the time of all.

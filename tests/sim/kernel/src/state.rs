@@ -63,7 +63,7 @@ impl Hardware {
             socket_buffer: pick(&[4 << 10, 32 << 10, 1 << 20]) as usize,
             splitting: pick(&[u64::MAX, 30, 5]),
             fsync: pick(&[100 * US, MS, 8 * MS]),
-            ring_entries: pick(&[4, 16, 1 << 16]) as u32,
+            ring_entries: pick(&[2, 4, 16, 1 << 16]) as u32,
             is_recent: pick(&[0, 1, 1]) == 1,
             same_pid: pick(&[0, 1]) == 1,
         }
