@@ -12,7 +12,6 @@ use std::time::Instant;
 use base::Random;
 use base::probe::Mark;
 
-use super::report;
 use super::seed::Replay;
 
 /// The first argument of a worker.
@@ -75,11 +74,17 @@ impl Totals {
     }
 }
 
+/// `sim server`. Seeds run only in new processes, because simulated servers inherit the statics of their parent.
+fn simulator() -> Command {
+    let mut command = Command::new(std::env::current_exe().expect("the program has a path"));
+    command.arg("server");
+    command
+}
+
 fn start_worker(seeds: &RangeInclusive<u64>, index: usize, workers: usize) -> Child {
     let numbers =
         [*seeds.start(), *seeds.end(), index as u64, workers as u64].map(|number| number.to_string());
-    let mut command = Command::new(std::env::current_exe().expect("the program has a path"));
-    command.args(["server", WORKER]).args(numbers).stdout(Stdio::piped()).spawn().expect("a worker starts")
+    simulator().arg(WORKER).args(numbers).stdout(Stdio::piped()).spawn().expect("a worker starts")
 }
 
 /// Runs `seeds`, and shows the first that fails. Returns whether all have passed.
@@ -109,7 +114,7 @@ pub fn run(seeds: RangeInclusive<u64>, stops_at_failure: bool) -> bool {
     totals.print_counts();
     match totals.failed.first() {
         Some(&seed) if stops_at_failure => println!("to shrink it: {}", Replay { seed, steps: None }),
-        Some(&seed) => _ = report::show(Replay { seed, steps: None }, false),
+        Some(&seed) => _ = simulator().args(["--seed", &seed.to_string()]).status().expect("it starts"),
         None => {}
     }
     println!("{} seeds from {}: {} failed", totals.seeds, seeds.start(), totals.failed.len());

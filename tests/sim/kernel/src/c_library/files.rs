@@ -2,7 +2,7 @@
 
 use std::slice;
 
-use libc::{EINVAL, ENOENT, ENOSYS, c_char, c_int, c_uint, c_void, mode_t, off_t, size_t, ssize_t};
+use libc::{EINVAL, ENOENT, ENOSYS, c_char, c_int, c_uint, mode_t, off_t, size_t, ssize_t};
 
 use super::{blocking, text};
 use crate::descriptors::Object;
@@ -89,6 +89,10 @@ fn describe(disk: &Disk, inode: usize) -> libc::stat64 {
 
 fn describe_path(path: &str) -> Result<libc::stat64> {
     with(|k| k.machine().disk.find(path).map(|inode| describe(&k.machine().disk, inode)))
+}
+
+fn describe_open(fd: c_int) -> Result<libc::stat64> {
+    with_inode(fd, |disk, inode| describe(disk, inode))
 }
 
 /// Runs `work` on the inode of a descriptor.
@@ -233,7 +237,7 @@ simulate! {
     }
 
     fn fstat64(fd: c_int, status: *mut libc::stat64) -> c_int {
-        status.write(with_inode(fd, |disk, inode| describe(disk, inode))?);
+        status.write(describe_open(fd)?);
         Ok(0)
     }
 
@@ -315,9 +319,22 @@ simulate! {
 
     fn fchmod(fd: c_int, _mode: mode_t) -> c_int { with_inode(fd, |_, _| 0) }
 
-    // Rust's standard library falls back on the calls above if these are missing.
-    fn statx(_at: c_int, _path: *const c_char, _flags: c_int, _mask: c_uint, _status: *mut c_void) -> c_int { Err(ENOSYS) }
+    fn statx(at: c_int, path: *const c_char, _flags: c_int, _mask: c_uint, status: *mut libc::statx) -> c_int {
+        // Rust's standard library asks in this way whether the call exists.
+        if path.is_null() {
+            return Err(libc::EFAULT);
+        }
+        let is_open = *path == 0 && at != libc::AT_FDCWD;
+        let found = if is_open { describe_open(at)? } else { describe_path(&resolve_at(at, path)?)? };
+        status.write_bytes(0, 1);
+        let status = &mut *status;
+        (status.stx_mask, status.stx_mode) = (libc::STATX_BASIC_STATS, found.st_mode as u16);
+        (status.stx_ino, status.stx_nlink) = (found.st_ino, found.st_nlink as u32);
+        (status.stx_size, status.stx_blksize) = (found.st_size as u64, found.st_blksize as u32);
+        Ok(0)
+    }
 
+    // Rust's standard library reads and writes if these are missing.
     fn copy_file_range(_from: c_int, _at: usize, _to: c_int, _to_at: usize, _len: size_t, _flags: c_uint) -> ssize_t {
         Err(ENOSYS)
     }
