@@ -4,9 +4,7 @@
 
 use commands::glob::{self, Case};
 use std::fs::{self, File};
-use std::hash::{BuildHasher, RandomState};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt, PermissionsExt};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 /// The largest accepted configuration file in bytes.
@@ -105,104 +103,6 @@ fn expand(path: &Path, part: &str) -> Vec<PathBuf> {
     names.filter(wanted).map(|name| path.join(name)).collect()
 }
 
-/// Spare bytes that [`write_without_sync`] adds to a file, so that later content fits.
-const SPARE_BYTES: usize = 1024;
-
-/// Replaces the file at `path` atomically: after a crash it has either the old or the new content. A temporary file in
-/// the same directory is written, synced and renamed. Blocks until fsync is done.
-pub fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
-    let new = Replacement::write(path, content)?;
-    new.file().sync_all()?;
-    new.put()?.sync_all()
-}
-
-/// Writes `content` to the file at `path` without fsync. The content survives a crash of the process; after a crash of
-/// the machine, the file may have the old content or none. Only for line-based files that may contain blank lines: if
-/// the content fits, it overwrites the old content in a single write and is padded with line feeds, which costs a
-/// twentieth of replacing the file.
-///
-/// # Errors
-/// An I/O error. The old content is still there then.
-pub fn write_without_sync(path: &Path, content: &[u8]) -> io::Result<()> {
-    let Ok(file) = File::options().write(true).open(path) else {
-        return Replacement::write(path, content)?.put().map(drop);
-    };
-    let room = usize::try_from(file.metadata()?.len()).unwrap_or(0);
-    if content.len() <= room && room - content.len() < 2 * SPARE_BYTES {
-        return file.write_all_at(&filled(content, room), 0);
-    }
-    Replacement::write(path, &filled(content, content.len() + SPARE_BYTES))?.put().map(drop)
-}
-
-/// `content`, padded with line feeds to `len` bytes.
-fn filled(content: &[u8], len: usize) -> Vec<u8> {
-    let mut bytes = content.to_vec();
-    bytes.resize(len, b'\n');
-    bytes
-}
-
-/// New content for a file, complete in a temporary file in the same directory.
-pub struct Replacement {
-    path: PathBuf,
-    temporary: PathBuf,
-    file: File,
-}
-
-impl Replacement {
-    /// Writes `content` to a temporary file in the directory of `path`.
-    ///
-    /// # Errors
-    /// An I/O error.
-    pub fn write(path: &Path, content: &[u8]) -> io::Result<Replacement> {
-        // The file may contain passwords, so the new one is at no time open to more people than the old one.
-        let permissions = fs::metadata(path).ok().map(|old| old.permissions());
-        let (temporary, file) = create_beside(path, permissions.as_ref().map_or(0o666, |old| old.mode()))?;
-        let mut new = Replacement { path: path.to_owned(), temporary, file };
-        if let Some(permissions) = permissions {
-            new.file.set_permissions(permissions)?; // The umask may have taken some away.
-        }
-        new.file.write_all(content)?;
-        Ok(new)
-    }
-
-    /// The temporary file, which must be synced before [`Replacement::put`].
-    pub fn file(&self) -> &File {
-        &self.file
-    }
-
-    /// Renames the temporary file to its final path. The rename is durable after the returned directory is synced.
-    ///
-    /// # Errors
-    /// An I/O error. The old content is still there then.
-    pub fn put(self) -> io::Result<File> {
-        fs::rename(&self.temporary, &self.path)?;
-        let folder = self.path.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        File::open(folder)
-    }
-}
-
-/// Creates `<path>.<random number>.tmp`, which nobody else writes. The process ID would not do as the number: cores
-/// share it, and in every container it is 1.
-fn create_beside(path: &Path, mode: u32) -> io::Result<(PathBuf, File)> {
-    loop {
-        let mut name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?.to_owned();
-        name.push(format!(".{}.tmp", RandomState::new().hash_one(path) as u32));
-        let beside = path.with_file_name(name);
-        match File::options().write(true).create_new(true).mode(mode).open(&beside) {
-            Err(e) if e.kind() == io::ErrorKind::AlreadyExists => {}
-            opened => return Ok((beside, opened?)),
-        }
-    }
-}
-
-impl Drop for Replacement {
-    fn drop(&mut self) {
-        // After a successful rename there is nothing to remove. Otherwise this is best effort; the caller reports the
-        // original error.
-        let _ = fs::remove_file(&self.temporary);
-    }
-}
-
 /// The text of an I/O error without the error number, as Redis shows it.
 pub fn reason(error: &io::Error) -> String {
     let text = error.to_string();
@@ -214,7 +114,10 @@ pub fn reason(error: &io::Error) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
     use super::*;
+    use crate::durable::{SPARE_BYTES, write_atomically, write_without_sync};
 
     #[test]
     fn write_read_and_glob() {

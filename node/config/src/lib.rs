@@ -21,6 +21,7 @@
 mod announced_ports;
 mod checks;
 mod directives;
+pub mod durable;
 mod files;
 mod help;
 mod kind;
@@ -52,7 +53,7 @@ pub use directives::replication::Replication;
 pub use directives::ringmaster::Ringmaster;
 pub use directives::security::Security;
 pub use directives::tls::Tls;
-pub use files::{Disk, Files, Replacement, read_text, reason, write_atomically, write_without_sync};
+pub use files::{Disk, Files, read_text, reason};
 pub use help::help;
 pub use kind::{Kind, Unit};
 pub use load::{ConfigError, Loaded, load};

@@ -10,7 +10,8 @@ use std::path::Path;
 
 use cluster::Cluster;
 use commands::{CommandResult, Error, Origin, error};
-use config::{self, Change, Config, Disk, Files, SetContext, SetError, is_per_core_port, write_atomically};
+use config::durable::write_atomically;
+use config::{self, Change, Config, Disk, Files, SetContext, SetError, is_per_core_port};
 use resp::parse_integer;
 use runtime::log::{notice, warning};
 

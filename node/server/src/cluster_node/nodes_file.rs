@@ -15,7 +15,8 @@ use std::io;
 
 use bytes::Bytes;
 use cluster::{Cluster, LinkId, Save, Write};
-use config::{Replacement, reason, write_atomically, write_without_sync};
+use config::durable::{Replacement, write_atomically, write_without_sync};
+use config::reason;
 use runtime::log::warning;
 
 use crate::client::Clients;

@@ -12,7 +12,8 @@ use std::os::fd::{AsRawFd, RawFd};
 
 use bytes::Bytes;
 use cluster::{Cluster, Found, FsyncBarrier, LinkId, Save, Write};
-use config::{Config, Replacement, reason};
+use config::durable::Replacement;
+use config::{Config, reason};
 use runtime::log::warning;
 use runtime::ring::{ClientRing, Op, Token};
 

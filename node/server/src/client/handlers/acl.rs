@@ -6,7 +6,8 @@
 use acl::{Defaults, Entry, Selector, User, Users, merge};
 use commands::table::CommandRef;
 use commands::{Args, CommandResult, Error, error, table};
-use config::{AclPubsubDefault, Disk, Files, reason, write_atomically};
+use config::durable::write_atomically;
+use config::{AclPubsubDefault, Disk, Files, reason};
 use resp::{Reply, parse_integer};
 use runtime::log::warning;
 

@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use ::aof::Manifest;
-use config::{reason, write_atomically};
+use config::durable::write_atomically;
+use config::reason;
 use runtime::log::{notice, warning};
 
 /// The path of an AOF and the names of its files.

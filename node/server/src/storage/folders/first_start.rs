@@ -10,7 +10,8 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use config::{reason, write_atomically};
+use config::durable::write_atomically;
+use config::reason;
 
 use crate::process::folders::lock_briefly;
 
