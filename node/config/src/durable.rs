@@ -1,10 +1,46 @@
 //! Changes of files and directories that survive a power failure.
+//!
+//! An fsync of a file covers its content but not its name. A name that is created, changed or removed is on disk only
+//! after an fsync of its directory, and until then the changes of different directories may be lost in any order. So
+//! whatever a start relies on is changed by the functions here, which block until the change is on disk. Only several
+//! changes in one directory may share one [`sync_folder_of`] after the last: file systems keep their order.
 
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+
+/// Opens the directory that has the name `path`.
+fn folder_of(path: &Path) -> io::Result<File> {
+    File::open(path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new(".")))
+}
+
+/// Syncs the directory that has the name `path`, whether or not that name exists.
+pub fn sync_folder_of(path: &Path) -> io::Result<()> {
+    folder_of(path)?.sync_all()
+}
+
+/// Creates a directory unless it exists. Its name is synced either way: a process may have ended just after creating it.
+pub fn create_folder(path: &Path) -> io::Result<()> {
+    match fs::create_dir(path) {
+        Err(e) if !path.is_dir() => Err(e),
+        _ => sync_folder_of(path),
+    }
+}
+
+/// Renames a file or a directory.
+pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to)?;
+    sync_folder_of(to)?;
+    if from.parent() == to.parent() { Ok(()) } else { sync_folder_of(from) }
+}
+
+/// Removes a file.
+pub fn remove(path: &Path) -> io::Result<()> {
+    fs::remove_file(path)?;
+    sync_folder_of(path)
+}
 
 /// Spare bytes that [`write_without_sync`] adds to a file, so that later content fits.
 pub(crate) const SPARE_BYTES: usize = 1024;
@@ -77,8 +113,7 @@ impl Replacement {
     /// An I/O error. The old content is still there then.
     pub fn put(self) -> io::Result<File> {
         fs::rename(&self.temporary, &self.path)?;
-        let folder = self.path.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        File::open(folder)
+        folder_of(&self.path)
     }
 }
 

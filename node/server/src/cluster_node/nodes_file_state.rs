@@ -12,7 +12,7 @@ use std::os::fd::{AsRawFd, RawFd};
 
 use bytes::Bytes;
 use cluster::{Cluster, Found, FsyncBarrier, LinkId, Save, Write};
-use config::durable::Replacement;
+use config::durable::{Replacement, write_atomically};
 use config::{Config, reason};
 use runtime::log::warning;
 use runtime::ring::{ClientRing, Op, Token};
@@ -201,7 +201,8 @@ pub fn restore_lost(
     for i in cluster::restore_identities(cores, &found, now).into_iter().filter(|i| found[*i].state) {
         let file = folders::cluster_file(config, &locations[i]);
         let kept = file.with_extension(format!("conf.kept-{now}"));
-        fs::copy(&file, &kept)
+        fs::read(&file)
+            .and_then(|content| write_atomically(&kept, &content))
             .map_err(|e| format!("{} cannot be written: {}", kept.display(), reason(&e)))?;
         warning!(
             "The node ID in {} is not the one that the other cores have for core {i}. The file is kept as {}",

@@ -5,7 +5,7 @@ use std::fs;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use config::{Config, reason};
+use config::{Config, durable, reason};
 use runtime::log::{notice, warning};
 
 use crate::ingress::import::feed::Feed;
@@ -105,8 +105,8 @@ fn finish_import(host: &mut impl ImportFiles) -> Result<(), String> {
     }
     // If the mark came back after a power failure, the next start would drop all that was written since.
     let mark = unfinished_import_mark(host.env().config(), host.env().process().cores());
-    let removed = fs::remove_file(&mark).and_then(|()| fs::File::open(mark.with_file_name("."))?.sync_all());
-    removed.map_err(|e| format!("{} cannot be removed: {}. Exiting.", mark.display(), reason(&e)))?;
+    durable::remove(&mark)
+        .map_err(|e| format!("{} cannot be removed: {}. Exiting.", mark.display(), reason(&e)))?;
     host.end_cross_core(true);
     Ok(())
 }

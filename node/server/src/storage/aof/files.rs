@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use ::aof::Manifest;
-use config::durable::write_atomically;
+use config::durable::{self, write_atomically};
 use config::reason;
 use runtime::log::{notice, warning};
 
@@ -63,13 +63,8 @@ impl Folder {
 
     /// Creates the folder if it is missing.
     pub fn create(&self) -> io::Result<()> {
-        match fs::create_dir(self.home.join(&self.name)) {
-            Err(e) if e.kind() != io::ErrorKind::AlreadyExists => {
-                warning!("Can't open or create append-only dir {}: {}", self.name, reason(&e));
-                Err(e)
-            }
-            _ => Ok(()),
-        }
+        durable::create_folder(&self.home.join(&self.name))
+            .inspect_err(|e| warning!("Can't open or create append-only dir {}: {}", self.name, reason(e)))
     }
 
     /// Reads the manifest; an empty one if there is no file.
@@ -147,7 +142,7 @@ impl Folder {
         self.create().map_err(|e| failed("Can't open or create append-only dir", e))?;
         manifest.import_old_file(&self.prefix);
         self.save_manifest(manifest).map_err(|e| failed("The AOF manifest cannot be written", e))?;
-        fs::rename(&old, self.path(&self.prefix)).map_err(|e| {
+        durable::rename(&old, &self.path(&self.prefix)).map_err(|e| {
             let what =
                 format!("Error trying to move the old AOF file {} into dir {}", self.prefix, self.name);
             failed(&what, e)

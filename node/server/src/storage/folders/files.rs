@@ -3,10 +3,9 @@
 //! While files move, the cluster state file is in `dir`: it leaves last and arrives first. So after an interrupted move,
 //! a start with any number of cores finds the state in `dir` and none in the folder, and gathers the files.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
-use config::Config;
+use config::{Config, durable};
 use runtime::log::notice;
 
 use crate::process::folders::OWN_FOLDER_CONFIG;
@@ -97,5 +96,6 @@ pub fn move_to_root(config: &Config, root: &Path, folder: &Path) -> Result<(), S
 /// # Errors
 /// A message with both names and the reason.
 pub fn rename(from: &Path, to: &Path) -> Result<(), String> {
-    fs::rename(from, to).map_err(|e| format!("{} cannot be moved to {}: {e}", from.display(), to.display()))
+    durable::rename(from, to)
+        .map_err(|e| format!("{} cannot be moved to {}: {e}", from.display(), to.display()))
 }

@@ -6,11 +6,10 @@
 //! the change.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
-use config::durable::write_atomically;
+use config::durable::{self, write_atomically};
 use config::reason;
 
 use crate::process::folders::lock_briefly;
@@ -23,12 +22,12 @@ const PENDING: &str = "nodes.conf.pending";
 /// # Errors
 /// A message that names the file and the reason.
 pub fn write_together(dir: &Path, files: impl Iterator<Item = (PathBuf, String)>) -> Result<(), String> {
-    let folder = lock_briefly(dir)?;
-    apply_pending(dir, &folder)?;
+    let _lock = lock_briefly(dir)?;
+    apply_pending(dir)?;
     let relative = |path: PathBuf| path.strip_prefix(dir).unwrap_or(&path).display().to_string();
     let files: serde_json::Value = files.map(|(path, content)| (relative(path), content)).collect();
     write(&dir.join(PENDING), &files.to_string())?;
-    apply_pending(dir, &folder)
+    apply_pending(dir)
 }
 
 /// Finishes a change that an earlier start began. Call it before anything reads the cores' folders.
@@ -36,10 +35,14 @@ pub fn write_together(dir: &Path, files: impl Iterator<Item = (PathBuf, String)>
 /// # Errors
 /// A message that names the file and the reason.
 pub fn finish_interrupted(dir: &Path) -> Result<(), String> {
-    if dir.join(PENDING).exists() { apply_pending(dir, &lock_briefly(dir)?) } else { Ok(()) }
+    if !dir.join(PENDING).exists() {
+        return Ok(());
+    }
+    let _lock = lock_briefly(dir)?;
+    apply_pending(dir)
 }
 
-fn apply_pending(dir: &Path, folder: &File) -> Result<(), String> {
+fn apply_pending(dir: &Path) -> Result<(), String> {
     let pending = dir.join(PENDING);
     let failed = |e: io::Error| {
         format!("The start that left {} cannot be finished: {}", pending.display(), reason(&e))
@@ -51,11 +54,11 @@ fn apply_pending(dir: &Path, folder: &File) -> Result<(), String> {
     let files: BTreeMap<String, String> = serde_json::from_slice(&text).map_err(|e| failed(e.into()))?;
     for (path, content) in files {
         let path = dir.join(path);
-        fs::create_dir_all(path.parent().unwrap_or(dir)).map_err(failed)?;
+        durable::create_folder(path.parent().unwrap_or(dir)).map_err(failed)?;
         write(&path, &content)?;
     }
     // If it came back after a power cut, it would undo what the cores save from now on.
-    fs::remove_file(&pending).and_then(|()| folder.sync_all()).map_err(failed)
+    durable::remove(&pending).map_err(failed)
 }
 
 fn write(path: &Path, content: &str) -> Result<(), String> {

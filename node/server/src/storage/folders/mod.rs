@@ -18,7 +18,7 @@ use std::fs;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
-use config::Config;
+use config::{Config, durable};
 pub use files::DataFiles;
 use files::rename;
 
@@ -98,7 +98,7 @@ fn remove_unfinished(state: &Path, name: &str) {
 /// A message that names the folder and the reason.
 pub fn make<'a>(dir: &Path, names: impl Iterator<Item = &'a String>) -> Result<(), String> {
     for folder in names.map(|name| dir.join(name)) {
-        fs::create_dir_all(&folder)
+        durable::create_folder(&folder)
             .map_err(|e| format!("The folder {} cannot be made: {e}", folder.display()))?;
     }
     Ok(())
@@ -128,9 +128,9 @@ fn plan_import(config: &Config, root: &Path, homes: &[PathBuf]) -> Result<(), St
     let imports = is_first && has_data(root) && config.ingress_port() != 0 && config.ringmaster.bootstrap;
     let mark = homes[0].join(UNFINISHED_IMPORT);
     match (imports, mark.exists()) {
-        (true, _) => fs::write(&mark, ""),
+        (true, _) => fs::write(&mark, "").and_then(|()| durable::sync_folder_of(&mark)),
         // Left by a start that was refused before its cores came to be.
-        (false, true) => fs::remove_file(&mark),
+        (false, true) => durable::remove(&mark),
         (false, false) => Ok(()),
     }
     .map_err(|e| format!("The file {} cannot be written: {e}", mark.display()))

@@ -8,7 +8,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use config::{Config, reason};
+use config::{Config, durable, reason};
 use runtime::clock;
 use runtime::log::warning;
 
@@ -103,8 +103,8 @@ fn set_parts_aside(config: &Config, files: &DataFiles) -> Result<(), String> {
     };
     let (parts, kept) = (entries(&files.aof_folder).filter(is_part), kept_name(&files.aof_folder));
     for part in parts.collect::<Vec<_>>() {
-        fs::create_dir_all(&kept)
-            .and_then(|()| fs::rename(&part, kept.join(part.file_name().unwrap_or_default())))
+        durable::create_folder(&kept)
+            .and_then(|()| durable::rename(&part, &kept.join(part.file_name().unwrap_or_default())))
             .map_err(|e| cannot_keep(&part, &e))?;
         warning!(
             "{} is not read, as {} is missing. It is kept in {}",
@@ -122,7 +122,7 @@ fn set_parts_aside(config: &Config, files: &DataFiles) -> Result<(), String> {
 /// A message with the reason.
 pub fn set_aside(path: &Path) -> Result<(), String> {
     let kept = kept_name(path);
-    fs::rename(path, &kept).map_err(|e| cannot_keep(path, &e))?;
+    durable::rename(path, &kept).map_err(|e| cannot_keep(path, &e))?;
     warning!(
         "{} is not read: the files of the first core are being moved there. It is kept as {}",
         path.display(),
@@ -140,9 +140,13 @@ fn keep(path: &Path) -> Result<PathBuf, String> {
         }
         fs::create_dir(&kept)?;
         let mut files = entries(path).filter(|file| file.is_file());
-        files.try_for_each(|file| fs::hard_link(&file, kept.join(file.file_name().unwrap_or_default())))
+        files.try_for_each(|file| fs::hard_link(&file, kept.join(file.file_name().unwrap_or_default())))?;
+        fs::File::open(&kept)?.sync_all()
     };
-    link().or_else(|_| fs::rename(path, &kept)).map_err(|e| cannot_keep(path, &e))?;
+    link()
+        .or_else(|_| fs::rename(path, &kept))
+        .and_then(|()| durable::sync_folder_of(&kept))
+        .map_err(|e| cannot_keep(path, &e))?;
     Ok(kept)
 }
 

@@ -23,6 +23,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use base::Slot;
 use base::probe::{self, Mark};
 use cluster::SlotSet;
+use config::durable::sync_folder_of;
 use config::reason;
 use rdb::format::Versions;
 use rdb::load::{Event, Loader};
@@ -175,14 +176,6 @@ pub fn replace(new: &Path, path: &Path, assumed: &SlotSet) -> io::Result<Option<
     }
     fs::rename(new, path)?;
     Ok(old_file)
-}
-
-/// Makes the renames in the folder of `path` survive a power failure.
-///
-/// # Errors
-/// The system's error.
-pub fn sync_folder_of(path: &Path) -> io::Result<()> {
-    File::open(path.with_file_name("."))?.sync_all()
 }
 
 /// Deletes the replaced files whose slots are all in newer files. `paths` are the RDB files of all cores, and `own` is

@@ -11,6 +11,7 @@ use std::{fs, io};
 
 use base::probe;
 use cluster::{Cluster, SlotSet};
+use config::durable;
 use futures_lite::future;
 use runtime::executor;
 use runtime::executor::File;
@@ -152,7 +153,7 @@ pub fn write_blocking(
 ) -> io::Result<()> {
     let written = pull_all(snapshots, id, temporary).and_then(|()| {
         dumps::replace(temporary, to, assumed)?;
-        dumps::sync_folder_of(to)
+        durable::sync_folder_of(to)
     });
     if let Err(e) = &written {
         warning!("Write error saving DB on disk: {e}");

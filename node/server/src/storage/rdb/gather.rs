@@ -11,7 +11,7 @@ use std::time::Duration;
 use base::Slot;
 use base::probe::{self, Mark};
 use cluster::{Cluster, SlotSet};
-use config::reason;
+use config::{durable, reason};
 use runtime::executor;
 use runtime::log::{notice, warning};
 use store::Databases;
@@ -237,16 +237,17 @@ impl Gatherer<'_> {
         if kept.exists() {
             kept.set_file_name(name + "-2");
         }
-        let mut written = Ok(());
-        if !self.saves.is_loaded || std::fs::hard_link(rdb_file(self.env), &kept).is_err() {
+        let written = if self.saves.is_loaded && std::fs::hard_link(rdb_file(self.env), &kept).is_ok() {
+            durable::sync_folder_of(&kept)
+        } else {
             let slots = Some(slots_where(|slot| slots.contains(slot)));
             let options =
                 SnapshotOptions { slots, aux: Vec::new(), functions: Vec::new(), on_flush: OnFlush::Cancel };
             let mut snapshots = Snapshotter::new(self.env, self.data, self.scheduler);
             let id = snapshots.begin(options);
             let temporary = temporary_path(self.env, self.cluster, "temp", id, "rdb");
-            written = write_blocking(&mut snapshots, id, &temporary, &kept, &self.saves.slots_at_start);
-        }
+            write_blocking(&mut snapshots, id, &temporary, &kept, &self.saves.slots_at_start)
+        };
         let outcome = match &written {
             Ok(()) => format!("They are kept in {}", kept.display()),
             Err(e) => format!("They cannot be kept ({}): copy the folder before the next save", reason(e)),

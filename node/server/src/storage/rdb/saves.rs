@@ -12,6 +12,7 @@ use base::Slot;
 use base::probe::{self, Mark};
 use cluster::Cluster;
 use commands::Error;
+use config::durable;
 use runtime::executor;
 use runtime::log::{notice, warning};
 
@@ -171,7 +172,7 @@ async fn write_in_background(host: &RefCell<impl SaveHost>, id: SnapshotId) -> R
     let old = renamed?;
     let finish = move || {
         drop(old);
-        dumps::sync_folder_of(&to)
+        durable::sync_folder_of(&to)
     };
     Ok(executor::run_on_helper(finish).await?)
 }
