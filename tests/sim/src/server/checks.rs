@@ -39,6 +39,10 @@ const SYNC_LAG: Duration = Duration::from_secs(2);
 /// A replica that is in sync lacks at most a second of writes, as measured by pings that are 350 ms apart.
 const REPLICA_LAG: Duration = Duration::from_millis(1500);
 
+/// How the errors begin with which the server may refuse a request of the workload.
+const REFUSALS: &str = "MOVED,ASK,TRYAGAIN,CLUSTERDOWN,LOADING,BUSY,OOM,MISCONF,NOREPLICAS,READONLY,EXECABORT,\
+                        ERR Script killed,ERR The server is shutting down";
+
 /// A reason for which data may differ from what was acknowledged.
 #[derive(Clone, Copy)]
 struct Exception(&'static str);
@@ -390,10 +394,7 @@ impl Judge<'_> {
 
     /// What an error in reply to a request says about it. Only errors that the manual describes may come.
     pub fn error(&self, request: &Command, error: &str) -> Outcome {
-        const REFUSALS: &str =
-            "MOVED ASK TRYAGAIN CLUSTERDOWN LOADING BUSY OOM MISCONF NOREPLICAS READONLY EXECABORT";
-        let code = error.split(' ').next().unwrap_or_default();
-        if code == "UNBLOCKED" {
+        if error.starts_with("UNBLOCKED") {
             return Outcome::Unknown;
         }
         if error.starts_with("ERR Function not found") {
@@ -403,9 +404,7 @@ impl Judge<'_> {
                 fail(WRITES_STAY, format_args!("{request}: {error}"))
             };
             count(name);
-        } else if !REFUSALS.split(' ').any(|refusal| refusal == code)
-            && !error.starts_with("ERR Script killed")
-        {
+        } else if !REFUSALS.split(',').any(|refusal| error.starts_with(refusal)) {
             fail(IN_ORDER, format_args!("{request} gets the error {error}"));
         }
         Outcome::Refused

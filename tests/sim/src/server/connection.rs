@@ -152,6 +152,8 @@ pub struct Connection {
     pub process: Process,
     /// [`Machine::life`](super::machine::Machine::life) of that process.
     life: u64,
+    /// The process has answered on it. Until then, it may be with the listener that a killed process has left.
+    is_established: bool,
 }
 
 impl Connection {
@@ -165,7 +167,16 @@ impl Connection {
             return None;
         }
         let id = world.stamp().tick;
-        let mut connection = Connection { world, stream, input: Vec::new(), id, node, process, life };
+        let mut connection = Connection {
+            world,
+            stream,
+            input: Vec::new(),
+            id,
+            node,
+            process,
+            life,
+            is_established: life == 1,
+        };
         let is_selected = database == 0 || connection.call(format!("SELECT {database}")).await?.is_ok();
         is_selected.then_some(connection)
     }
@@ -187,6 +198,7 @@ impl Connection {
             if let Some(reply) = checks::reply_is_resp(self.node, request, resp::parse_reply(&self.input)) {
                 let (value, length) = (Value::of(reply), reply.raw().len());
                 self.input.drain(..length);
+                self.is_established = true;
                 kernel::detail(format_args!("client {} gets {value}", self.id));
                 return Some(value);
             }
@@ -194,6 +206,7 @@ impl Connection {
                 Some(Ok(bytes)) if !bytes.is_empty() => self.input.extend(bytes),
                 _ if self.process.exit().is_some() => return None,
                 None => checks::request_ends(self.node, request, kernel::now() - began),
+                Some(_) if !self.is_established => return None,
                 Some(_) => {
                     let machine = &self.world.machines[self.node.machine];
                     let is_ending = machine.life.get() != self.life || machine.is_asked_to_end();

@@ -302,7 +302,12 @@ impl Pending {
         }
         let command = &self.commands[earlier.len().min(1)];
         let is_wait = matches!(self.request.operation, Operation::Wait(_) | Operation::WaitAof(_));
-        let outcome = match replies.iter().find_map(Value::error) {
+        // As in Redis, a script without flags is not known to write before it does. So it can be refused within EXEC.
+        let is_script = matches!(self.request.operation, Operation::Script { .. });
+        let reply =
+            reply.items().first().filter(|first| is_script && first.error().is_some()).unwrap_or(reply);
+        let error = earlier.iter().chain([reply]).find_map(Value::error);
+        let outcome = match error {
             // These are errors on a replica, and without an AOF.
             Some(_) if is_wait => return Answer::Refused,
             Some(error) => {
@@ -329,10 +334,7 @@ impl Pending {
                 }
             }
         }
-        match replies.iter().find_map(Value::error) {
-            Some(error) => follow(world, node, error),
-            None => Answer::Done,
-        }
+        error.map_or(Answer::Done, |error| follow(world, node, error))
     }
 
     /// Takes in a reply that is no error. Returns `None` if it cannot be the reply to this request.
