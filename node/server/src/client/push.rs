@@ -81,7 +81,9 @@ impl Pusher<'_> {
     /// ended its last subscription to a shard channel, so the caller tells whether it `has_subscriptions` now.
     pub fn write_deferred_pushes(&mut self, client: &mut Client, has_subscriptions: bool) {
         let pushes = std::mem::take(&mut self.clients.deferred_pushes);
-        client.push(|reply| pushes.append_to(reply));
+        // Unlike other messages, they do not overtake replies that siblings have yet to send. With CLIENT REPLY OFF,
+        // the confirmations of SUBSCRIBE are among them.
+        pushes.append_to(client.reply_mut());
         if pushes.exceed_limit() {
             close_slow_reader(client);
             self.telemetry.count_output_buffer_disconnection();

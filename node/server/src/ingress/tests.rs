@@ -71,6 +71,20 @@ fn a_local_reply_waits_for_an_earlier_forwarded_one() {
 }
 
 #[test]
+fn a_confirmation_waits_for_an_earlier_forwarded_reply_even_if_replies_are_off() {
+    for (mode, command, confirmation) in [
+        ("OFF", "SUBSCRIBE c", "*3 $9 subscribe $1 c :1"),
+        ("SKIP", "PUNSUBSCRIBE c", "*3 $12 punsubscribe $1 c :0"),
+    ] {
+        let mut pair = Pair::new(|_| ());
+        for line in ["INCR a", &format!("CLIENT REPLY {mode}"), command] {
+            assert_eq!(pair.send(line), "", "{line}");
+        }
+        assert_eq!(pair.exchange(), format!(":1 {confirmation}"));
+    }
+}
+
+#[test]
 fn a_transaction_on_one_slot_runs_on_its_owner_and_sees_its_watches() {
     let mut pair = Pair::new(|_| ());
     let mut transaction = |is_disturbed: bool| {
