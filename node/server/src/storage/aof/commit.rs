@@ -40,8 +40,11 @@ impl Committer<'_> {
         let fsyncs = if self.aof.is_recording() { self.commit_file(ring, offset) } else { 0 };
         let mark = if fsyncs == 0 { 0 } else { self.held_replies.passed(Source::Aof) + fsyncs };
         self.held_replies.require(Source::Aof, mark);
-        if !self.aof.writer().is_some_and(Writer::is_syncing) && self.aof.closing_writer.is_none() {
-            // Everything is on disk, or the policy has changed and the awaited fsync will not come.
+        // Without an fsync in progress, everything is on disk or the awaited fsync will not come. And whoever leaves
+        // `always` because the disk stalls must get a reply, which may be queued behind those that wait for the disk.
+        let is_syncing =
+            self.aof.writer().is_some_and(Writer::is_syncing) || self.aof.closing_writer.is_some();
+        if !is_syncing || self.env.config().persistence.appendfsync != AppendFsync::Always {
             self.held_replies.pass_all(Source::Aof);
         }
     }
