@@ -116,12 +116,10 @@ impl Router<'_> {
         match place {
             Place::Here(slot) => admission.check_owner(
                 demand,
-                slot.is_some_and(|slot| {
-                    is_moving(slot)
-                        || self.migration.holds_command(slot, demand.command, args, || {
-                            self.scripting.flags_of(demand.command, args)
-                        })
-                }),
+                slot.is_some_and(is_moving)
+                    || self.migration.holds_command(slot, demand.command, args, || {
+                        self.scripting.flags_of(demand.command, args)
+                    }),
             ),
             _ => {
                 admission.check_sender(demand.flags)?;
@@ -166,6 +164,7 @@ impl Router<'_> {
             is_migrating = transaction.has_writes() && self.migration.holds_writes_in(slot);
         }
         let check = |queued: &Queued| {
+            let is_migrating = is_migrating || self.migration.holds_flush(queued.command);
             admission.check_owner(Demand::request(queued.command, queued.flags), is_migrating)
         };
         transaction.queue().iter().try_for_each(check).map(|()| None)

@@ -29,7 +29,7 @@ mod wire;
 use base::{NodeId, Slot};
 use bytes::Bytes;
 use commands::Args;
-use commands::table::{Command, CommandRef, Flags};
+use commands::table::{Command, CommandRef, Flags, WRITE};
 use store::DbIndex;
 
 pub use self::atomic::{
@@ -93,18 +93,31 @@ impl Migration {
         self.migrate.migrating_keys.holds_key(key)
     }
 
-    /// Whether a command on keys of `slot` must wait. `flags` is only called while writes to the slot are held back.
+    /// Whether a command must wait. `slot` is that of its keys, if it names any. `flags` is only called while writes to
+    /// the slot are held back.
     #[inline(always)]
     pub fn holds_command(
         &self,
-        slot: Slot,
+        slot: Option<Slot>,
         command: CommandRef,
         args: &Args<'_>,
         flags: impl FnOnce() -> Flags,
     ) -> bool {
         self.holds_writes()
-            && self.holds_writes_in(slot)
-            && self.migrate.migrating_keys.holds(slot, command, flags(), args)
+            && match slot {
+                Some(slot) => {
+                    self.holds_writes_in(slot)
+                        && self.migrate.migrating_keys.holds(slot, command, flags(), args)
+                }
+                None => self.holds_flush(command),
+            }
+    }
+
+    /// Whether a command must wait because it changes whole databases. It would miss the keys that are on their way:
+    /// their slots still count as this node's, and it is too late to keep the target from serving them.
+    #[inline]
+    pub fn holds_flush(&self, command: CommandRef) -> bool {
+        self.holds_writes() && command.is_on_all_keys() && command.has(WRITE)
     }
 
     /// Whether the commands of ingress clients for `slot` must wait, because it has just moved between two cores.

@@ -147,6 +147,25 @@ fn an_export_learns_of_changes_in_its_slots_and_fails_on_a_flush() {
 }
 
 #[test]
+fn a_flush_waits_while_an_export_has_paused_writes() {
+    let Pair { source, .. } = &mut Pair::new();
+    let (single, transaction) = (source.connect(), source.connect());
+    source.request(0, "SET {b}1 v");
+    source.migration.migrate.migrating_keys.block_writes(SLOT);
+    assert_eq!(source.request(single, "FLUSHALL"), "");
+    assert_eq!(
+        ["MULTI", "FLUSHDB", "EXEC"].map(|line| source.request(transaction, line)),
+        ["+OK", "+QUEUED", ""]
+    );
+    assert!(source.request(0, "EVAL redis.call('FLUSHALL') 0").starts_with("-TRYAGAIN"));
+    assert_eq!(source.request(0, "DBSIZE"), ":1");
+    source.migration.migrate.migrating_keys.allow_writes(SLOT);
+    source.clients.resume_postponed();
+    source.resume_clients();
+    assert_eq!([source.output(single), source.output(transaction)], ["+OK", "*1 +OK"]);
+}
+
+#[test]
 fn imported_keys_are_hidden_until_their_slot_is_granted() {
     let mut pair = Pair::new();
     let link = pair.pause_import();

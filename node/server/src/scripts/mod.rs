@@ -162,8 +162,8 @@ pub trait RunScripts:
     fn check_owners(&mut self, demand: Demand, args: &Args<'_>, context: ExecContext)
     -> Result<(), Obstacle>;
 
-    /// Whether a command would write keys of `slot` that are being migrated.
-    fn writes_migrating_keys(&self, slot: Slot, command: CommandRef, args: &Args<'_>) -> bool;
+    /// Whether a command would write keys that are being migrated. `slot` is that of its keys, if it names any.
+    fn writes_migrating_keys(&self, slot: Option<Slot>, command: CommandRef, args: &Args<'_>) -> bool;
 
     /// Whether memory is over the limit and nothing can be evicted.
     fn is_out_of_memory(&self) -> bool;

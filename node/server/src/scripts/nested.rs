@@ -132,10 +132,7 @@ fn check_keys(
     args: &Args<'_>,
 ) -> Result<Option<Slot>, Error> {
     let slot = host.script_calls().check_slot(command, args)?;
-    match slot {
-        Some(slot) if host.writes_migrating_keys(slot, command, args) => Err(route::SCRIPT_KEY_MIGRATING),
-        _ => Ok(slot),
-    }
+    if host.writes_migrating_keys(slot, command, args) { Err(route::SCRIPT_KEY_MIGRATING) } else { Ok(slot) }
 }
 
 /// Whether the script's user may run the command.

@@ -50,7 +50,7 @@ impl RunScripts for Core {
         admit_across_cores(self, demand, args, context)
     }
 
-    fn writes_migrating_keys(&self, slot: Slot, command: CommandRef, args: &Args<'_>) -> bool {
+    fn writes_migrating_keys(&self, slot: Option<Slot>, command: CommandRef, args: &Args<'_>) -> bool {
         self.migration.holds_command(slot, command, args, || self.scripting.flags_of(command, args))
     }
 
