@@ -200,7 +200,7 @@ pub fn compute() {
     let deadline = with(|k| {
         let step = k.up_to(k.hardware.step);
         let thread = k.thread();
-        let spun = (16 * thread.spins).min(MS);
+        let spun = (16 * thread.spins).min(100 * US);
         thread.spins += 1;
         thread.cpu += step + spun;
         // Other CPUs work at the same time, so only a short step may be added to the time of all.
@@ -217,6 +217,13 @@ pub fn compute() {
     if let Some(deadline) = deadline {
         give_way(deadline);
     }
+}
+
+/// Like [`compute`], for a thread that begins a new round of its work. If it never sleeps it stays slow, but not so slow
+/// that a time slice is over before its first step.
+pub fn begin_round() {
+    with(|k| k.thread().spins = k.thread().spins.min(400));
+    compute();
 }
 
 fn give_way(deadline: Time) {

@@ -214,7 +214,7 @@ pub unsafe fn enter(
     flags: u32,
     wait: *const WaitArguments,
 ) -> Result<u32> {
-    baton::compute();
+    baton::begin_round();
     let (ring, start, mut submitted) = (with(|k| k.ring_of(fd))?, with(|k| k.now), 0);
     // SAFETY: guaranteed by the caller.
     unsafe {
