@@ -4,23 +4,21 @@
 //! collected during an event loop iteration and sent as one message, so a batch costs one queue operation. The receiver
 //! is woken through its io_uring, and only if it sleeps.
 //!
-//! A core that goes to sleep sets a flag, then looks for mail again. A sender reports its mail, then checks the
-//! flag. Whichever comes second sees what the other did, so no wake-up is lost.
-//!
 //! An iteration visits only the siblings that have sent something or get something, so it costs the same with any number.
 //!
 //! - `message`: what cores send one another. It names the payload types of higher subjects.
 //! - `frame`: the format of forwarded commands and of their replies.
 //! - `sized_message`: keeps the memory count of each core right.
+//! - `waker`: wakes up a core that sleeps.
 
 pub mod frame;
 pub mod message;
 pub mod sized_message;
+mod waker;
 
 use std::collections::VecDeque;
 use std::os::fd::RawFd;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
+use std::sync::{self, Arc};
 
 use base::NodeId;
 use base::probe::{self, Mark};
@@ -31,6 +29,7 @@ use runtime::ring::ClientRing;
 
 use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
+use crate::mesh::waker::{CoreBits, CoreWaker};
 use crate::process::session::SessionId;
 
 /// Capacity of a queue, in messages. Further messages stay in the sender's backlog. With many cores the queues are shorter,
@@ -38,9 +37,6 @@ use crate::process::session::SessionId;
 fn queue_len(cores: usize) -> usize {
     probe::limit((2048 / cores).clamp(32, 256), 2)
 }
-
-/// A set of cores. With more than 64, several share a bit.
-type CoreBits = u64;
 
 fn bit_of(core: usize) -> CoreBits {
     1 << (core % 64)
@@ -57,28 +53,6 @@ fn cores_in(bits: CoreBits, cores: usize) -> impl Iterator<Item = usize> {
 
 /// Initial capacity of a frame buffer, in bytes. It should rarely have to grow.
 const NEW_BUFFER: usize = 4096;
-
-/// What the siblings need to wake up a core. It shares its cache lines with nothing else.
-#[derive(Default)]
-#[repr(align(128))]
-struct CoreWaker {
-    /// The siblings that have sent something since the core last looked.
-    mail: AtomicU64,
-    waiting: AtomicBool,
-    ring_fd: AtomicI32,
-}
-
-impl CoreWaker {
-    /// A waker without a ring; see [`CoreWaker::attach`].
-    fn new() -> CoreWaker {
-        CoreWaker { ring_fd: AtomicI32::new(-1), ..CoreWaker::default() }
-    }
-
-    /// Sets the file descriptor of the core's ring.
-    fn attach(&self, ring_fd: i32) {
-        self.ring_fd.store(ring_fd, Ordering::Release);
-    }
-}
 
 struct PeerQueue {
     sender: Producer<SizedMessage>,
@@ -172,7 +146,7 @@ impl PeerQueue {
             }
         }
         if self.has_sent {
-            self.waker.mail.fetch_or(sender, Ordering::SeqCst);
+            self.waker.report_mail(sender);
         }
         std::mem::take(&mut self.has_sent)
     }
@@ -315,7 +289,7 @@ impl Mesh {
 
     /// Whether there is a message to handle.
     pub fn has_incoming(&self) -> bool {
-        let senders = self.unread | self.waker.mail.load(Ordering::SeqCst);
+        let senders = self.unread | self.waker.mail();
         !self.passed_over.is_empty() || self.any_of(senders, |peer| !peer.receiver.is_empty())
     }
 
@@ -323,10 +297,10 @@ impl Mesh {
     fn receive(&mut self) -> Option<(u16, Message)> {
         loop {
             if self.unread == 0 {
-                if self.waker.mail.load(Ordering::Relaxed) == 0 {
+                self.unread = self.waker.take_mail();
+                if self.unread == 0 {
                     return None;
                 }
-                self.unread = self.waker.mail.swap(0, Ordering::SeqCst);
             }
             let first = 1 << self.unread.trailing_zeros();
             for core in cores_in(first, self.cores()) {
@@ -362,10 +336,9 @@ impl Mesh {
         for core in cores_in(std::mem::take(&mut self.addressed), self.cores()) {
             let Some(peer) = &mut self.peers[core] else { continue };
             if peer.flush(self.own, &mut self.spare, true)
-                && peer.waker.waiting.load(Ordering::SeqCst)
-                && peer.waker.waiting.swap(false, Ordering::AcqRel)
+                && let Some(ring_fd) = peer.waker.claim_wake_up()
             {
-                wake(peer.waker.ring_fd.load(Ordering::Acquire));
+                wake(ring_fd);
             }
             if peer.has_outgoing() {
                 self.addressed |= bit_of(core);
@@ -383,17 +356,13 @@ impl Mesh {
         if self.peers.len() < 2 {
             return true;
         }
-        self.waker.waiting.store(true, Ordering::SeqCst);
-        let quiet = !self.has_incoming() && !self.any_of(self.addressed, |peer| !peer.backlog.is_empty());
-        if !quiet {
-            self.end_wait();
-        }
-        quiet
+        let has_backlog = || self.any_of(self.addressed, |peer| !peer.backlog.is_empty());
+        self.waker.announce_wait(|| !self.has_incoming() && !has_backlog())
     }
 
     /// Withdraws the announcement: senders need not wake up this core.
     pub fn end_wait(&self) {
-        self.waker.waiting.store(false, Ordering::Relaxed);
+        self.waker.end_wait();
     }
 }
 
