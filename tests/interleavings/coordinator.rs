@@ -1,0 +1,191 @@
+//! The coordinator lock: jobs see what the coordinator wrote and the reverse, and no core sleeps while it is needed.
+
+#[path = "../../node/runtime/src/coordinator/lock.rs"]
+mod lock;
+
+use std::any::Any;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
+
+use Step::{Job, Suspend};
+use lock::{CoordinatorLock, Threads};
+use loom::cell::UnsafeCell;
+use loom::sync::Notify;
+use loom::thread;
+
+use crate::{explore, sync};
+
+/// By core: what ends `thread::park`, and what ends the sleep of the event loop.
+pub struct CoreThreads {
+    unparked: Vec<Notify>,
+    woken: Vec<Notify>,
+}
+
+// SAFETY: `wait` leaves its loop only when `is_over` is true. After a panic, loom resumes no other thread.
+unsafe impl Threads for CoreThreads {
+    fn wait(&self, me: u16, is_over: impl Fn() -> bool) {
+        while !is_over() {
+            self.unparked[usize::from(me)].wait();
+        }
+    }
+
+    fn unpark(&self, core: u16) {
+        self.unparked[usize::from(core)].notify();
+    }
+
+    fn wake(&self, core: u16) {
+        self.woken[usize::from(core)].notify();
+    }
+
+    fn lingers(&self, _since: Instant, is_wanted: impl Fn() -> bool) -> bool {
+        is_wanted()
+    }
+}
+
+/// A number in plain memory. Loom reports two accesses that are not ordered.
+#[derive(Default)]
+struct Counter(UnsafeCell<usize>);
+
+// SAFETY: loom runs one thread at a time.
+unsafe impl Sync for Counter {}
+
+impl Counter {
+    /// Adds 1 and returns the sum.
+    fn increment(&self) -> usize {
+        // SAFETY: loom runs one thread at a time, and the pointer is valid during the call.
+        self.0.with_mut(|count| unsafe {
+            *count += 1;
+            *count
+        })
+    }
+}
+
+/// The state of a core.
+#[derive(Default)]
+struct Core {
+    index: usize,
+    jobs: usize,
+}
+
+enum Step {
+    /// These cores run a job.
+    Job(&'static [u16]),
+    /// The coordinator releases the other cores and keeps the lock, as for a suspended script.
+    Suspend,
+}
+
+type Transaction = &'static [Step];
+
+struct Process {
+    lock: CoordinatorLock,
+    /// Only the coordinator uses it.
+    commits: Counter,
+    /// By core. The coordinator uses them too while it holds that core, as it does with lent values.
+    keys: Vec<Counter>,
+    /// The cores that have transactions left. It is hidden from loom, so that it orders nothing.
+    working: std::sync::atomic::AtomicUsize,
+}
+
+impl Process {
+    fn cores(&self) -> std::ops::Range<u16> {
+        0..self.lock.threads.woken.len() as u16
+    }
+
+    fn run_job(&self, core: &mut Core, cores: &[u16]) {
+        let data: Vec<Counter> = self.cores().map(|_| Counter::default()).collect();
+        self.lock.run(core.index as u16, core, cores, &|state: &mut dyn Any| {
+            let core = state.downcast_mut::<Core>().unwrap();
+            core.jobs += 1;
+            self.keys[core.index].increment();
+            data[core.index].increment();
+        });
+        for (other, counter) in self.cores().zip(&data) {
+            assert_eq!(counter.increment(), 1 + usize::from(cores.contains(&other)), "core {other}");
+        }
+        for other in cores {
+            self.keys[usize::from(*other)].increment();
+        }
+    }
+
+    fn coordinate(&self, core: &mut Core, transaction: Transaction) {
+        let (me, mut held) = (core.index as u16, BTreeSet::new());
+        for step in transaction.iter().chain([&Suspend]) {
+            match step {
+                Job(cores) => {
+                    self.run_job(core, cores);
+                    held.extend(cores.iter().filter(|other| **other != me));
+                }
+                Suspend => std::mem::take(&mut held).into_iter().for_each(|other| self.lock.release(other)),
+            }
+        }
+        self.commits.increment();
+        self.lock.unlock(me);
+    }
+
+    /// Runs the transactions of a core, and then its event loop until all cores have run theirs.
+    fn run_core(&self, me: u16, transactions: &[Transaction], gives_up: fn(&Core) -> bool) {
+        let mut core = Core { index: me.into(), jobs: 0 };
+        for transaction in transactions {
+            if self.lock.lock(me, &mut core, gives_up) {
+                self.coordinate(&mut core, transaction);
+            }
+        }
+        if self.working.fetch_sub(1, Relaxed) == 1 {
+            return self.cores().filter(|other| *other != me).for_each(|other| self.lock.threads.wake(other));
+        }
+        while self.working.load(Relaxed) > 0 {
+            self.keys[core.index].increment();
+            match self.lock.is_wanted(me) {
+                true => self.lock.attend(me, &mut core, |_| true),
+                false => self.lock.threads.woken[usize::from(me)].wait(),
+            }
+        }
+    }
+}
+
+/// Explores a process in which each core has these transactions.
+fn check(cores: &'static [&'static [Transaction]], gives_up: fn(&Core) -> bool) {
+    explore(if cores.len() > 2 { 1 } else { 2 }, move || {
+        let signals = || cores.iter().map(|_| Notify::new()).collect();
+        let process = Arc::new(Process {
+            lock: CoordinatorLock::new(cores.len(), CoreThreads { unparked: signals(), woken: signals() }),
+            commits: Counter::default(),
+            keys: cores.iter().map(|_| Counter::default()).collect(),
+            working: cores.len().into(),
+        });
+        let start = |me: u16| {
+            let process = process.clone();
+            thread::spawn(move || process.run_core(me, cores[usize::from(me)], gives_up))
+        };
+        let others: Vec<_> = process.cores().skip(1).map(start).collect();
+        process.run_core(0, cores[0], gives_up);
+        others.into_iter().for_each(|other| other.join().unwrap());
+    });
+}
+
+#[test]
+fn a_held_core_runs_one_job_after_another() {
+    check(&[&[&[Job(&[1]), Job(&[0, 1])]], &[]], |_| false);
+}
+
+#[test]
+fn a_released_core_is_held_again() {
+    check(&[&[&[Job(&[1])], &[Job(&[1])]], &[]], |_| false);
+}
+
+#[test]
+fn two_coordinators_need_each_other() {
+    check(&[&[&[Job(&[1])]], &[&[Job(&[0])]]], |_| false);
+}
+
+#[test]
+fn a_core_gives_up_its_place_in_the_queue_and_is_held_again() {
+    check(&[&[&[Job(&[1]), Suspend, Job(&[1])]], &[&[Job(&[0])]]], |core| core.jobs > 0);
+}
+
+#[test]
+fn two_coordinators_need_a_third_core() {
+    check(&[&[&[Job(&[2])]], &[&[Job(&[2])]], &[]], |_| false);
+}
