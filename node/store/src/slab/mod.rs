@@ -26,6 +26,7 @@ mod tests;
 use std::alloc::{Layout, handle_alloc_error};
 use std::cell::Cell;
 use std::ptr::NonNull;
+use std::sync::LazyLock;
 
 use class::Class;
 
@@ -37,6 +38,14 @@ const ALIGN: usize = 8;
 thread_local! {
     /// Bytes allocated minus bytes freed by this thread.
     static ALLOCATED: Cell<isize> = const { Cell::new(0) };
+}
+
+/// Whether small blocks also come from the global allocator. A memory checker knows only the blocks of `malloc`, so it
+/// would not see a use after free or an overrun within a page. Release builds do not have this switch.
+#[inline]
+fn uses_malloc() -> bool {
+    static IS_SET: LazyLock<bool> = LazyLock::new(|| std::env::var_os("SLAB_USES_MALLOC").is_some());
+    cfg!(debug_assertions) && *IS_SET
 }
 
 /// Allocates `size` bytes, which must not be 0. The address is a multiple of 8.
@@ -59,7 +68,7 @@ fn alloc_aligned(size: usize, align: usize) -> NonNull<u8> {
     match Class::of(size) {
         Some(class) => {
             ALLOCATED.set(ALLOCATED.get() + class.size() as isize);
-            heap::alloc(class)
+            if uses_malloc() { alloc_large(size, align) } else { heap::alloc(class) }
         }
         None => alloc_large(size, align),
     }
@@ -87,19 +96,19 @@ pub unsafe fn free_lines(pointer: NonNull<u8>, count: usize) {
 }
 
 /// # Safety
-/// `pointer` came from `alloc_aligned` with a size of the same class or, if there is no class for it, with
-/// the same size and alignment. It is not used afterwards.
+/// `pointer` came from `alloc_aligned` with the same alignment, and with a size that rounds up to the same multiple
+/// of 8. It is not used afterwards.
 #[inline]
 unsafe fn free_aligned(pointer: NonNull<u8>, size: usize, align: usize) {
-    match Class::of(size) {
-        Some(class) => {
-            ALLOCATED.set(ALLOCATED.get() - class.size() as isize);
+    if let Some(class) = Class::of(size) {
+        ALLOCATED.set(ALLOCATED.get() - class.size() as isize);
+        if !uses_malloc() {
             // SAFETY: the caller guarantees that this is a block of this class from the heap of some thread.
-            unsafe { heap::free(pointer) }
+            return unsafe { heap::free(pointer) };
         }
-        // SAFETY: the caller guarantees that `alloc_large` returned it for the same layout.
-        None => unsafe { std::alloc::dealloc(pointer.as_ptr(), large_layout(size, align)) },
     }
+    // SAFETY: the caller guarantees that `alloc_large` returned it for the same layout.
+    unsafe { std::alloc::dealloc(pointer.as_ptr(), large_layout(size, align)) }
 }
 
 /// The memory that an allocation of `size` bytes takes. Beyond the size classes this is an estimate: general
