@@ -184,7 +184,7 @@ fn lines_are_aligned_whatever_their_number() {
 }
 
 #[test]
-#[ignore = "a deliberate fault, with which tests/run checks that valgrind sees the blocks"]
+#[ignore = "a deliberate fault, with which tests/memcheck checks that valgrind sees the blocks"]
 fn planted_use_after_free() {
     let block = alloc(24);
     // SAFETY: the read is not sound. It runs only under valgrind, which keeps freed blocks mapped and must report it.
