@@ -69,6 +69,10 @@ pub fn follow(host: &mut (impl LinkHost + WaitHost), ip: String, port: u16, fore
     }
     let RoleSwitch { clients, replication, .. } = host.role_switch();
     replication.close_link(clients);
+    if foreign {
+        // The old ID would outlive the link in a snapshot, or as the second ID after a promotion.
+        replication.change_id();
+    }
     let (attempt, resume) = old.unwrap_or((replication.last_attempt, true));
     replication.upstream = Some(Upstream::new(ip, port, attempt, resume && !foreign));
     role_changed(host);

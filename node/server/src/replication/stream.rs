@@ -147,7 +147,7 @@ impl Replication {
         self.backlog.as_ref().map_or(0, |backlog| (backlog.memory() as u64).saturating_sub(size))
     }
 
-    /// DEBUG CHANGE-REPL-ID: starts a new history, so that no replica can resume the old one.
+    /// Starts a new history, so that no node can resume the old one with these data.
     pub fn change_id(&mut self) {
         self.history = History::new(random_id());
     }

@@ -147,3 +147,16 @@ fn a_promoted_replica_lets_replicas_of_its_old_master_resume() {
     assert_eq!(core.request(beyond, &format!("PSYNC {old_id} {}", offset + 2)), "");
     assert_eq!(core.replication.sync_counts, SyncCounts { full: 1, partial_ok: 1, partial_err: 1 });
 }
+
+#[test]
+fn data_that_need_a_full_sync_are_not_passed_off_as_part_of_the_old_stream() {
+    let mut core = Core::for_test();
+    add_replica(&mut core);
+    let (old_id, offset) = (core.replication.history.id, core.replication.offset());
+    follow(&mut core, "127.0.0.1".to_owned(), 1, true);
+    let saved = core.replication.aux_fields(&core.cluster);
+    assert!(!saved.contains(&("repl-id", old_id.to_string().into_bytes())));
+    unfollow(&mut core);
+    let other = core.connect();
+    assert_eq!(core.request(other, &format!("PSYNC {old_id} {}", offset + 1)), "");
+}
