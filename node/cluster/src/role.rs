@@ -57,7 +57,8 @@ impl Cluster {
             self.follow_head_of_chain();
             let shard = self.nodes[master].shard_id;
             self.set_shard(sender, shard);
-            self.todo.request_save(Save::Soon);
+            // After a power cut, a master waits only for the replicas in its file (`restart`).
+            self.save_later(master == self.me);
         }
     }
 

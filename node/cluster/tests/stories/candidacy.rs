@@ -1,6 +1,6 @@
 //! Only a replica that was in step replaces a killed master before the node timeout.
 
-use cluster::{Config, NoFailover};
+use cluster::{Config, Effect, NoFailover, Save};
 
 use crate::failover::until;
 use crate::kit::{Net, config};
@@ -148,4 +148,14 @@ fn an_order_does_not_take_an_offset_of_the_past_for_the_last_write() {
     assert!(net.nodes[3].myself().is_replica());
     net.left_behind.clear();
     assert!(time_to_promotion(&mut net) < 500);
+}
+
+/// A master that has forgotten its replica in a power cut would not ask whether that one has newer data.
+#[test]
+fn a_master_syncs_its_file_when_it_gets_a_replica() {
+    let mut net = Net::cluster(2, 1);
+    net.ok(2, &format!("replicate {}", net.id(1)));
+    net.advance(2000);
+    assert!(net.nodes[1].has_replicas());
+    assert!(net.seen.contains(&(1, Effect::SaveConfig { save: Save::Durable })));
 }
