@@ -191,3 +191,18 @@ fn so_does_one_in_a_cluster_with_replicas() {
         wait_until_formed(&processes);
     }
 }
+
+#[test]
+fn a_replica_does_not_keep_a_key_that_expired_while_its_master_was_down() {
+    let (mut master, replica) = pair(&["--shutdown-failover", "no", "--enable-debug-command", "yes"]);
+    assert_eq!(ask(&master, "DEBUG SET-ACTIVE-EXPIRE 0"), "OK");
+    assert_eq!(ask(&master, "SET a old PX 1"), "OK");
+    assert!(master.end());
+    master.restart(&[]).expect("it starts");
+    wait_until("the master serves", || ask(&master, "APPEND a new") == "3");
+    write_to_both(&master, "new");
+    assert_eq!(master.info("sync_full"), "0");
+    let mut client = Client::connect(replica.port);
+    client.line("READONLY");
+    assert_eq!(client.line("GET a").text(), "new");
+}

@@ -9,7 +9,7 @@ pub const OPEN_SLOTS: &str = "cluster-slot-states";
 /// What to do with expired keys in a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ExpiredPolicy {
-    /// Skip them.
+    /// Skip them, unless the snapshot has a position in a replication stream.
     Drop,
     /// Load them: the master or the append-only file will delete them.
     Keep,

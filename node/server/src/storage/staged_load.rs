@@ -184,7 +184,9 @@ impl StagedLoad {
             }
             return Ok(());
         };
-        if self.expired == ExpiredPolicy::Drop && expire_ms.is_some_and(|at_ms| at_ms < env.now_ms()) {
+        // Replicas that resume from the snapshot's position have the key too, and need its deletion in the stream.
+        let may_drop = self.expired == ExpiredPolicy::Drop && self.replication_position().is_none();
+        if may_drop && expire_ms.is_some_and(|at_ms| at_ms < env.now_ms()) {
             self.counts.expired += 1;
             return Ok(());
         }
