@@ -271,19 +271,19 @@ fn core_main(
 
 /// Loads a core's data from its files. The last core to finish logs that the server is ready.
 async fn load_and_serve(core: Rc<RefCell<Core>>) {
-    let had_files = storage::load_data(&core).await;
+    let loaded = storage::load_data(&core).await;
     let (is_last, imports) = {
         let core = &mut *core.borrow_mut();
         core.key_reader().check_loaded_databases().unwrap_or_else(|sentence| fatal(&sentence));
         Propagate::update_recording(core);
         let imports = folders::unfinished_import_mark(core.env.config(), core.env.process().cores()).exists();
-        if imports || awaits_functions(core, had_files) {
+        if imports || awaits_functions(core, loaded.had_files) {
             core.loading.begin(core.env.now_ms(), 0)
         } else {
             core.loading.end()
         }
-        // An AOF may hold writes that no replica has got.
-        if !imports && !core.env.config().persistence.appendonly {
+        // A current AOF may hold writes that no replica has got.
+        if !imports && !loaded.is_current {
             let (offset, now) = (core.replication.facts().offset, core.env.bus_now());
             core.cluster.snapshot_loaded(offset, now);
         }

@@ -206,3 +206,15 @@ fn a_replica_does_not_keep_a_key_that_expired_while_its_master_was_down() {
     client.line("READONLY");
     assert_eq!(client.line("GET a").text(), "new");
 }
+
+#[test]
+fn a_master_whose_aof_is_missing_or_outdated_gives_way() {
+    for appendonly in ["no", "yes"] {
+        let (mut master, replica) = pair(&["--appendonly", appendonly]);
+        assert_eq!(ask(&master, "CONFIG SET appendonly no"), "OK");
+        write_to_both(&master, "new");
+        master.kill();
+        master.restart(&["--appendonly", "yes"]).expect("it starts");
+        wait_until("the replica takes over", || is_master(&replica) && ask(&replica, "GET b") == "new");
+    }
+}

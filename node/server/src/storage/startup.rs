@@ -19,9 +19,16 @@ pub trait StartupHost: AofLoadHost + GatherHost {
     fn restore_loaded_position(&mut self, db: DbIndex, position: Option<(Id, u64)>);
 }
 
-/// Loads the AOF if it is on and there is one, and otherwise the RDB file. Returns whether the core had a file. Ends
-/// the process if a file cannot be used.
-pub async fn load_data(host: &RefCell<impl StartupHost>) -> bool {
+/// What a core has found at its start.
+pub struct Loaded {
+    /// It had an AOF or an RDB file.
+    pub had_files: bool,
+    /// It had an AOF that was getting its writes until the end.
+    pub is_current: bool,
+}
+
+/// Loads the AOF if it is on and there is one, and otherwise the RDB file. Ends the process if a file cannot be used.
+pub async fn load_data(host: &RefCell<impl StartupHost>) -> Loaded {
     let files = DataFiles::of(host.borrow().env().config(), &host.borrow().env().folder());
     let appendonly = host.borrow().env().config().persistence.appendonly;
     let reads_aof = appendonly && files.aof().is_some();
@@ -36,7 +43,8 @@ pub async fn load_data(host: &RefCell<impl StartupHost>) -> bool {
     }
     let had_files = reads_aof || files.dump.exists();
     gather_slots(host).await;
-    had_files
+    let is_outdated = appendonly && host.borrow_mut().aof_mut().take_outdated();
+    Loaded { had_files, is_current: reads_aof && !is_outdated }
 }
 
 async fn load_rdb_file(host: &RefCell<impl StartupHost>) {

@@ -113,6 +113,32 @@ impl Folder {
         self.path(&format!("temp-{}.incr", self.prefix))
     }
 
+    /// Path of the file that tells the next start that the files of the manifest no longer get the writes.
+    fn outdated_mark(&self) -> PathBuf {
+        self.path(&format!("{}.outdated", self.prefix))
+    }
+
+    /// Notes that the files of the manifest, if there is one, no longer get the writes.
+    pub fn mark_outdated(&self) {
+        let mark = self.outdated_mark();
+        if self.path(&self.manifest_name()).exists()
+            && !mark.exists()
+            && let Err(e) = File::create(&mark).and_then(|_| durable::sync_folder_of(&mark))
+        {
+            warning!("Failed to create {}: {}", mark.display(), reason(&e));
+        }
+    }
+
+    /// Takes [`Folder::mark_outdated`] back. Returns whether there was a mark.
+    pub fn clear_outdated(&self) -> bool {
+        let mark = self.outdated_mark();
+        let is_marked = mark.exists();
+        if is_marked && let Err(e) = durable::remove(&mark) {
+            warning!("Failed to remove {}: {}", mark.display(), reason(&e));
+        }
+        is_marked
+    }
+
     /// Like [`Folder::open`], for a file that the manifest does not name.
     pub fn open_path(&self, path: &Path, fresh: bool) -> io::Result<File> {
         let mut options = OpenOptions::new();

@@ -193,6 +193,11 @@ impl Aof {
         Ok(files)
     }
 
+    /// After the files were loaded: whether they had stopped getting the writes. From now on they get them again.
+    pub(super) fn take_outdated(&mut self) -> bool {
+        self.folder.clear_outdated()
+    }
+
     /// Notes that `bytes` were cut off a file. `grows` tells whether it is the file that commands are appended to.
     pub(super) fn note_truncation(&mut self, bytes: u64, grows: bool) {
         if !grows {
@@ -258,6 +263,7 @@ impl Aof {
             // The file may not exist yet.
             let _ = fs::remove_file(self.folder.temporary_incremental());
         }
+        self.folder.mark_outdated();
         self.state = State::Off;
         self.synced_offset = 0;
         self.rewrites.unschedule();

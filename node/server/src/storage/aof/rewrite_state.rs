@@ -11,7 +11,8 @@
 //! deleted.
 //!
 //! An AOF that is turned on while the server runs has no base file yet. Its commands go to a temporary file, which
-//! becomes the first incremental file when the base file is complete. If the process dies before that, there is no AOF.
+//! becomes the first incremental file when the base file is complete. If the process dies before that, there is no AOF,
+//! or an older one. That one is marked as outdated, so that a master which starts from it asks its replicas first.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -213,6 +214,7 @@ impl Aof {
             let name = manifest.begin_incremental(self.folder.prefix()).to_owned();
             self.folder.path(&name)
         } else {
+            self.folder.mark_outdated();
             self.folder.temporary_incremental()
         };
         let file = self.folder.open_path(&path, true)?;
@@ -260,6 +262,7 @@ impl Aof {
         self.set_base_bytes(fs::metadata(self.folder.path(&base))?.len());
         if self.state == State::WaitingForBase {
             self.state = State::On;
+            self.folder.clear_outdated();
         }
         if let Some(writer) = &mut self.writer {
             writer.note_rewrite();
