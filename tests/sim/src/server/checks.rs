@@ -58,7 +58,7 @@ const SPLIT: Exception = Exception("exception: a command that runs for each key 
 // These are promises that the server does not keep yet. The change that keeps one removes its line.
 const TORN_ACROSS_CORES: Exception = Exception("exception: a crash tears a cross-core transaction");
 const NOT_REPLICATED: Exception = Exception("exception: a failover loses what the replica lacks");
-const SEVERAL_FAULTS: Exception = Exception("exception: a failover after several faults loses any write");
+const SEVERAL_FAULTS: Exception = Exception("exception: several faults lose what is not on disk");
 const STALE_READ: Exception = Exception("exception: a former owner still answers reads");
 const MOVE_AND_FAILOVER: Exception = Exception("exception: a failover after a move loses the slot");
 const KEY_BY_KEY: Exception = Exception("exception: a fault around a move by MIGRATE");
@@ -122,7 +122,11 @@ impl Judge<'_> {
             return None;
         }
         let not_on_disk = self.not_on_disk(end, write);
-        if has_other_ends || has_outages && not_on_disk.is_some() {
+        // One fault may take the write from the master's files, and another keep its replica from taking over.
+        let mut later = self.history.ends.iter().filter(|end| end.down.from >= write.sent.at.time);
+        if (has_outages || later.clone().count() > 1)
+            && later.any(|end| self.not_on_disk(end, write).is_some())
+        {
             return Some(SEVERAL_FAULTS);
         }
         // A master with an AOF resumes with that, even if its replica has more.
@@ -131,7 +135,7 @@ impl Judge<'_> {
         }
         // Before the node timeout, only a replica that was in sync may replace the master.
         let is_old = write.acknowledged().saturating_add(REPLICA_LAG) < end.down.from;
-        let is_safe = is_old && not_on_disk.is_none() && self.is_back_in_time(end);
+        let is_safe = is_old && !has_other_ends && not_on_disk.is_none() && self.is_back_in_time(end);
         (!is_safe && write.replicated.is_none()).then_some(NOT_REPLICATED)
     }
 
