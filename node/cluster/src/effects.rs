@@ -25,10 +25,8 @@ pub enum Level {
 /// How durably `nodes.conf` must be saved, in ascending order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Save {
-    /// Written to the file, so that it survives a crash of the process.
+    /// Written at once, so that it survives a crash of the process, and synced within a second. Nothing waits for that.
     Soon,
-    /// Also synced to disk within a second; nothing waits for it.
-    Synced,
     /// Synced to disk before any later packet leaves.
     Durable,
 }

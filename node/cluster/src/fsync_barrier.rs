@@ -2,8 +2,8 @@
 //! implements the rule of [`crate::Effect::SaveConfig`].
 //!
 //! One save runs at a time, and each save has a number. An item sent after a [`Save::Durable`] request is held until
-//! that save or a later one is on disk; held items leave in their original order. The file cannot be written while a
-//! save is in progress, so a [`Save::Soon`] request during that time is treated like [`Save::Durable`].
+//! that save or a later one is on disk; held items leave in their original order. Nothing waits for a
+//! [`Save::Soon`] request: its change is written at once, and a later save puts it on disk.
 
 use std::collections::VecDeque;
 
@@ -14,7 +14,7 @@ use crate::effects::Save;
 pub enum Write {
     /// Nothing; a later save includes the change.
     Nothing,
-    /// Write the current state without fsync.
+    /// Write the current state without fsync, and leave the synced file as it is.
     Soon,
     /// Replace the file by the current state with fsync, then call [`FsyncBarrier::saved`].
     Synced,
@@ -50,24 +50,19 @@ impl<T> Default for FsyncBarrier<T> {
 impl<T> FsyncBarrier<T> {
     /// Requests that the current state be saved as durably as `save` says.
     pub fn save(&mut self, save: Save) -> Write {
-        self.needs_sync |= save == Save::Synced;
-        match (save, self.saving) {
-            (Save::Soon | Save::Synced, None) => Write::Soon,
-            (Save::Synced, Some(_)) => Write::Nothing,
-            (Save::Soon | Save::Durable, _) => {
-                self.requested += 1;
-                if self.saving.is_some() { Write::Nothing } else { self.begin() }
-            }
+        if save == Save::Soon {
+            self.needs_sync = true;
+            return Write::Soon;
         }
+        self.requested += 1;
+        if self.saving.is_some() { Write::Nothing } else { self.begin() }
     }
 
     /// Called periodically: syncs changes that nothing waits for, so that thousands of changes need only a few saves,
     /// and retries a failed save.
     pub fn sync(&mut self) -> Write {
-        if std::mem::take(&mut self.failed) {
-            return Write::Synced;
-        }
-        if self.needs_sync && self.saving.is_none() { self.begin() } else { Write::Nothing }
+        let is_due = std::mem::take(&mut self.failed) || self.needs_sync && self.saving.is_none();
+        if is_due { self.begin() } else { Write::Nothing }
     }
 
     fn begin(&mut self) -> Write {
@@ -75,20 +70,20 @@ impl<T> FsyncBarrier<T> {
         Write::Synced
     }
 
-    /// Called when a write failed. Items that wait for the save stay held until a retry succeeds.
+    /// Called when the save in progress has failed. Items that wait for it stay held until a retry succeeds.
     pub fn failed(&mut self) {
         self.failed = self.saving.is_some();
-        self.needs_sync |= !self.failed;
     }
 
     /// Called when the save in progress is on disk. Returns what to write for changes made meanwhile.
     pub fn saved(&mut self) -> Write {
         self.saved = self.saving.take().unwrap_or(self.saved);
-        match self.requested > self.saved {
-            true => self.begin(),
-            false if self.needs_sync => Write::Soon,
-            false => Write::Nothing,
-        }
+        if self.requested > self.saved { self.begin() } else { Write::Nothing }
+    }
+
+    /// Whether a state has been written without fsync since the last save began.
+    pub fn has_newer_write(&self) -> bool {
+        self.needs_sync
     }
 
     /// The number of the save that an item sent now must wait for.
@@ -162,26 +157,18 @@ mod tests {
         }
         assert_eq!(promises.saved(), Write::Nothing);
         assert_eq!(promises.take(), Some("promised"));
-        assert_eq!(promises.save(Save::Soon), Write::Soon);
-        promises.failed();
-        assert_eq!(promises.pass_or_hold("of no promise"), Some("of no promise"));
-        assert_eq!((promises.sync(), promises.saved()), (Write::Synced, Write::Nothing));
     }
 
     #[test]
     fn what_nobody_waits_for_is_written_at_once_and_synced_later() {
         let mut promises = FsyncBarrier::<()>::default();
         assert_eq!(promises.save(Save::Soon), Write::Soon);
-        assert_eq!(promises.sync(), Write::Nothing);
-        assert_eq!(promises.save(Save::Synced), Write::Soon);
-        assert_eq!(promises.pass_or_hold(()), Some(()));
         assert_eq!((promises.sync(), promises.sync()), (Write::Synced, Write::Nothing));
-        assert_eq!(promises.save(Save::Synced), Write::Nothing);
-        assert_eq!(promises.saved(), Write::Soon, "it may not wait for the next sync to outlive the process");
-        assert_eq!(promises.sync(), Write::Synced);
-        // The file cannot be written now, and later packets may refer to the change.
-        assert_eq!(promises.save(Save::Soon), Write::Nothing);
-        assert_eq!(promises.pass_or_hold(()), None);
-        assert_eq!((promises.saved(), promises.saved()), (Write::Synced, Write::Nothing));
+        assert!(!promises.has_newer_write());
+        assert_eq!(promises.save(Save::Soon), Write::Soon, "also during a save");
+        assert_eq!((promises.pass_or_hold(()), promises.sync()), (Some(()), Write::Nothing));
+        assert_eq!((promises.saved(), promises.has_newer_write()), (Write::Nothing, true));
+        assert_eq!((promises.sync(), promises.saved()), (Write::Synced, Write::Nothing));
+        assert!(!promises.has_unsynced());
     }
 }

@@ -85,7 +85,7 @@ impl Cluster {
         // the machine crashes, the siblings agree on an owner at the next start, whichever of their files is older.
         // That may be the one without the keys, so the claim must not stay unsynced for long.
         let is_sibling = self.nodes.find(from).is_some_and(|giver| self.nodes[giver].sibling);
-        self.todo.request_save(if is_sibling { Save::Synced } else { Save::Durable });
+        self.todo.request_save(if is_sibling { Save::Soon } else { Save::Durable });
         self.broadcast_pong(now);
         self.finish(now);
     }

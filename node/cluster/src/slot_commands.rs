@@ -176,7 +176,7 @@ impl Cluster {
         // Keys leave a migrating slot, so a node that forgot the migration could not find them. But resharding sends
         // thousands of SETSLOT commands, and waiting for fsync on each would be too slow. As in Redis, only a crash of
         // the machine can lose one.
-        self.todo.request_save(Save::Synced);
+        self.todo.request_save(Save::Soon);
         self.slots_changed(now);
         Ok(())
     }

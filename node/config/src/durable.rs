@@ -8,7 +8,7 @@
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 /// Opens the directory that has the name `path`.
@@ -42,40 +42,12 @@ pub fn remove(path: &Path) -> io::Result<()> {
     sync_folder_of(path)
 }
 
-/// Spare bytes that [`write_without_sync`] adds to a file, so that later content fits.
-pub(crate) const SPARE_BYTES: usize = 1024;
-
 /// Replaces the file at `path` atomically: after a crash it has either the old or the new content. A temporary file in
 /// the same directory is written, synced and renamed. Blocks until fsync is done.
 pub fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
     let new = Replacement::write(path, content)?;
     new.file().sync_all()?;
     new.put()?.sync_all()
-}
-
-/// Writes `content` to the file at `path` without fsync. The content survives a crash of the process; after a crash of
-/// the machine, the file may have the old content or none. Only for line-based files that may contain blank lines: if
-/// the content fits, it overwrites the old content in a single write and is padded with line feeds, which costs a
-/// twentieth of replacing the file.
-///
-/// # Errors
-/// An I/O error. The old content is still there then.
-pub fn write_without_sync(path: &Path, content: &[u8]) -> io::Result<()> {
-    let Ok(file) = File::options().write(true).open(path) else {
-        return Replacement::write(path, content)?.put().map(drop);
-    };
-    let room = usize::try_from(file.metadata()?.len()).unwrap_or(0);
-    if content.len() <= room && room - content.len() < 2 * SPARE_BYTES {
-        return file.write_all_at(&filled(content, room), 0);
-    }
-    Replacement::write(path, &filled(content, content.len() + SPARE_BYTES))?.put().map(drop)
-}
-
-/// `content`, padded with line feeds to `len` bytes.
-fn filled(content: &[u8], len: usize) -> Vec<u8> {
-    let mut bytes = content.to_vec();
-    bytes.resize(len, b'\n');
-    bytes
 }
 
 /// New content for a file, complete in a temporary file in the same directory.

@@ -117,7 +117,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
-    use crate::durable::{SPARE_BYTES, write_atomically, write_without_sync};
+    use crate::durable::write_atomically;
 
     #[test]
     fn write_read_and_glob() {
@@ -126,11 +126,6 @@ mod tests {
         let path = folder.join("sub/a.conf");
         write_atomically(&path, b"old").unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
-        for content in ["new", "longer than it was", "short", &"very long ".repeat(500), "short again"] {
-            write_without_sync(&path, content.as_bytes()).unwrap();
-            assert_eq!(fs::read_to_string(&path).unwrap().trim_end_matches('\n'), content);
-        }
-        assert!(fs::metadata(&path).unwrap().len() < 2 * SPARE_BYTES as u64, "it shrinks when much is gone");
         write_atomically(&path, b"new").unwrap();
         write_atomically(&folder.join("sub/.b.conf"), b"hidden").unwrap();
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);

@@ -31,7 +31,7 @@ use crate::process::{
     users,
 };
 use crate::propagation::Propagate;
-use crate::storage::folders::{self, cluster_state, first_start, resize};
+use crate::storage::folders::{self, cluster_state, resize};
 use crate::{mesh, replication, shutdown, storage, tls};
 
 /// Runs the process until it shuts down.
@@ -63,7 +63,7 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
         disable_huge_pages();
     }
     shutdown::block_signals();
-    first_start::finish_interrupted(config.general.dir.as_ref())?;
+    cluster_state::recover(&config)?;
     let gone = resize::fit_folders(&config, count)?;
     let locations = assign_cores(&config, count, cpus)?;
     let mut clusters = cluster_state::load_clusters(&config, &locations)?;

@@ -3,6 +3,7 @@
 //! - `route`: decides whether a command runs on this node, and builds all redirections.
 //! - `bus`: the links to other nodes.
 //! - `nodes_file`: saves `nodes.conf`, and holds back what announces a change until it is on disk.
+//! - `unsynced_file`: the changes that are not in `nodes.conf` yet, for a start after a crash.
 //! - `seeds`: meets the nodes in `cluster-seeds`.
 //! - `maintenance`: tells clients of failovers and slot moves.
 //! - `handlers`: the CLUSTER command. `slots_reply` caches the reply to CLUSTER SLOTS.
@@ -22,6 +23,7 @@ mod seeds;
 mod slots_reply;
 #[cfg(test)]
 mod tests;
+pub mod unsynced_file;
 
 pub use bus::connect_link;
 use cluster::Cluster;

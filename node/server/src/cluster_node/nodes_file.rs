@@ -5,24 +5,25 @@
 //!
 //! The file is replaced atomically: write a new file, fsync it, rename it, fsync the folder. Both fsyncs run on the
 //! core's io_uring. One save runs at a time, and changes made meanwhile go into the next one. SETSLOT commits to
-//! nothing, so its change is written at once and synced later, together with others.
+//! nothing, so its change is written at once to `unsynced_file`, and saved later together with others.
 //!
 //! If a write fails, it is retried at every tick, and messages that wait for it keep waiting. Redis exits then,
 //! because a node must not announce what it may forget. This node keeps serving clients but sends nothing on the bus,
 //! so a replica eventually replaces it. Commands that change the cluster get an error meanwhile.
 
 use std::io;
+use std::path::PathBuf;
 
 use bytes::Bytes;
 use cluster::{Cluster, LinkId, Save, Write};
-use config::durable::{Replacement, write_atomically, write_without_sync};
+use config::durable::{Replacement, write_atomically};
 use config::reason;
 use runtime::log::warning;
 
 use crate::client::Clients;
 use crate::client::connection::{Client, Role};
-use crate::cluster_node::ClusterNode;
 use crate::cluster_node::nodes_file_state::HeldMessage;
+use crate::cluster_node::{ClusterNode, unsynced_file};
 use crate::mesh::Mesh;
 use crate::mesh::sized_message::SizedMessage;
 use crate::process::env::Env;
@@ -55,26 +56,34 @@ impl NodesWriter<'_> {
         self.write_nodes_conf(write);
     }
 
+    fn path(&self) -> PathBuf {
+        folders::cluster_file(self.env.config(), self.env.location())
+    }
+
     fn write_nodes_conf(&mut self, write: Write) {
         if write == Write::Nothing {
             return;
         }
-        let file = folders::cluster_file(self.env.config(), self.env.location());
-        let content = self.cluster.nodes_conf();
+        let (file, content) = (self.path(), self.cluster.nodes_conf());
         if write == Write::Soon {
-            return match write_without_sync(&file, content.as_bytes()) {
-                Ok(()) => self.wrote_nodes_conf(),
-                Err(e) => self.failed_nodes_conf(&e),
-            };
+            if let Err(e) = unsynced_file::write(&file, self.node.nodes_file.coming_checksum(), &content) {
+                self.failed_nodes_conf(&e);
+            }
+            return;
         }
         match Replacement::write(&file, content.as_bytes()) {
             Ok(new) => {
-                self.node.nodes_file.begin_sync(new);
+                self.node.nodes_file.begin_sync(new, unsynced_file::checksum(content.as_bytes()));
                 // The event loop owns the ring and must submit the fsync.
                 self.scheduler.keep_awake();
             }
-            Err(e) => self.failed_nodes_conf(&e),
+            Err(e) => self.failed_save(&e),
         }
+    }
+
+    fn failed_save(&mut self, e: &io::Error) {
+        self.node.nodes_file.retry_save();
+        self.failed_nodes_conf(e);
     }
 
     fn failed_nodes_conf(&mut self, e: &io::Error) {
@@ -91,12 +100,6 @@ impl NodesWriter<'_> {
         };
         let waiting: Vec<u32> = self.clients.iter().filter(waits).map(Client::index).collect();
         waiting.into_iter().for_each(|index| self.clients.close(index));
-    }
-
-    fn wrote_nodes_conf(&mut self) {
-        if self.node.nodes_file.write_succeeded() {
-            warning!("The cluster configuration file can be written again.");
-        }
     }
 
     /// Sends a message to a sibling as soon as the changes that it announces are on disk.
@@ -130,14 +133,18 @@ impl NodesWriter<'_> {
     pub fn synced_nodes_conf(&mut self, result: i32) {
         match self.node.nodes_file.end_fsync(result) {
             Ok(true) => self.saved_nodes_conf(),
+            // The fsync of the folder, which comes next, covers the removal too.
+            Ok(false) if !self.node.nodes_file.has_newer_write() => unsynced_file::remove(&self.path()),
             Ok(false) => {}
-            Err(e) => self.failed_nodes_conf(&e),
+            Err(e) => self.failed_save(&e),
         }
     }
 
     /// Completes a save: sends what waited for it, and saves the changes made meanwhile.
     fn saved_nodes_conf(&mut self) {
-        self.wrote_nodes_conf();
+        if self.node.nodes_file.write_succeeded() {
+            warning!("The cluster configuration file can be written again.");
+        }
         let write = self.node.nodes_file.complete_save();
         while let Some(held) = self.node.nodes_file.next_released() {
             self.send_held(held);
@@ -148,9 +155,9 @@ impl NodesWriter<'_> {
     /// Writes and syncs all changes, blocking. For the end of the process.
     pub fn finish_nodes_conf(&mut self) {
         if self.node.nodes_file.abandon_save() {
-            let file = folders::cluster_file(self.env.config(), self.env.location());
-            if let Err(e) = write_atomically(&file, self.cluster.nodes_conf().as_bytes()) {
-                warning!("Could not write the cluster configuration file: {}", reason(&e));
+            match write_atomically(&self.path(), self.cluster.nodes_conf().as_bytes()) {
+                Ok(()) => unsynced_file::remove(&self.path()),
+                Err(e) => warning!("Could not write the cluster configuration file: {}", reason(&e)),
             }
         }
     }

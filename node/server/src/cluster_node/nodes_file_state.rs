@@ -49,8 +49,8 @@ pub struct NodesFile {
 
 /// What to fsync next: the new file, then its folder.
 enum FsyncStep {
-    /// The new file. After its fsync, it replaces the old one.
-    Content(Replacement),
+    /// The new file, and its checksum. After its fsync, it replaces the old one.
+    Content(Replacement, u64),
     /// The folder, which makes the replacement durable.
     Folder(File),
 }
@@ -75,8 +75,18 @@ impl ClusterNode {
 
 impl NodesFile {
     /// Starts to sync `new`, which replaces the old file after its fsync.
-    pub(super) fn begin_sync(&mut self, new: Replacement) {
-        self.next_step(FsyncStep::Content(new));
+    pub(super) fn begin_sync(&mut self, new: Replacement, checksum: u64) {
+        self.next_step(FsyncStep::Content(new, checksum));
+    }
+
+    /// The checksum of the file that is about to replace the old one.
+    pub(super) fn coming_checksum(&self) -> Option<u64> {
+        if let Some(FsyncStep::Content(_, checksum)) = self.step { Some(checksum) } else { None }
+    }
+
+    /// Whether a state has been written without fsync since the last save began.
+    pub(super) fn has_newer_write(&self) -> bool {
+        self.barrier.has_newer_write()
     }
 
     fn next_step(&mut self, step: FsyncStep) {
@@ -88,7 +98,7 @@ impl NodesFile {
     fn next_fsync(&mut self) -> Option<RawFd> {
         let step = self.step.as_ref().filter(|_| !self.fsync_submitted)?;
         let file = match step {
-            FsyncStep::Content(new) => new.file().as_raw_fd(),
+            FsyncStep::Content(new, _) => new.file().as_raw_fd(),
             FsyncStep::Folder(folder) => folder.as_raw_fd(),
         };
         self.fsync_submitted = true;
@@ -105,7 +115,7 @@ impl NodesFile {
             return Err(io::Error::from_raw_os_error(-result));
         }
         match step {
-            FsyncStep::Content(new) => {
+            FsyncStep::Content(new, _) => {
                 self.next_step(FsyncStep::Folder(new.put()?));
                 Ok(false)
             }
@@ -140,9 +150,13 @@ impl NodesFile {
         self.barrier.has_unsynced()
     }
 
+    /// The save in progress has failed. It is tried again at the next tick.
+    pub(super) fn retry_save(&mut self) {
+        self.barrier.failed();
+    }
+
     /// Notes that a write failed. Returns whether it is the first failure since the last success.
     pub(super) fn write_failed(&mut self) -> bool {
-        self.barrier.failed();
         !std::mem::replace(&mut self.failing, true)
     }
 
@@ -151,7 +165,7 @@ impl NodesFile {
         self.failing
     }
 
-    /// Notes that a write succeeded. Returns whether the one before had failed.
+    /// Notes that a save succeeded. Returns whether a write before it had failed.
     pub(super) fn write_succeeded(&mut self) -> bool {
         std::mem::take(&mut self.failing)
     }

@@ -90,7 +90,9 @@ impl World {
         let node = &mut self.nodes[i];
         let Some((text, claim)) = node.disk.saving.take() else { return };
         node.synced_conf.clone_from(&text);
-        node.conf = text;
+        if !node.disk.promises.has_newer_write() {
+            node.conf = text;
+        }
         self.checks.claims(claim);
         let write = self.nodes[i].disk.promises.saved();
         while let Some(saying) = self.nodes[i].disk.promises.take() {

@@ -4,13 +4,31 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use cluster::Cluster;
-use config::{Config, read_text};
+use config::{Config, read_text, reason};
 use runtime::clock;
 
 use crate::cluster_node::nodes_file_state::restore_lost;
-use crate::process::folders::cluster_file;
+use crate::cluster_node::unsynced_file;
+use crate::process::folders::{OWN_FOLDER_CONFIG, cluster_file, lock_briefly};
 use crate::process::{CoreLocation, own_address, random_u64, settings};
-use crate::storage::folders::first_start;
+use crate::storage::folders::{first_start, is_locked, resize};
+
+/// Brings the `nodes.conf` files in `dir` up to date after a crash. Call it before anything reads or moves them.
+///
+/// # Errors
+/// A message that names the file and the reason.
+pub fn recover(config: &Config) -> Result<(), String> {
+    let root = Path::new(&config.general.dir);
+    let _lock = lock_briefly(root)?;
+    first_start::apply_pending(root)?;
+    let folders = resize::idle_ports(root).into_iter().map(|port| root.join(port.to_string()));
+    let files =
+        folders.map(|folder| folder.join(OWN_FOLDER_CONFIG)).chain([root.join(&config.cluster.config_file)]);
+    files.filter(|file| !is_locked(file)).try_for_each(|file| {
+        unsynced_file::recover(&file)
+            .map_err(|e| format!("{} cannot be written: {}", file.display(), reason(&e)))
+    })
+}
 
 /// Loads the cluster state of each core from its `nodes.conf`. If no core has one and `bootstrap` is on, the cores form
 /// a new cluster. Otherwise a core without a file starts as a new node, and joins the cluster of the others if there is
@@ -51,11 +69,12 @@ fn has_no_state(file: &Path) -> bool {
     !fs::metadata(file).is_ok_and(|meta| meta.is_file() && meta.len() > 0)
 }
 
-/// Saves the cluster state of all cores at once, if there are new ones that the others know.
+/// Saves the cluster state of new cores. If the others know them, the states of all cores are saved at once.
 pub fn save_new_cores(config: &Config, locations: &[CoreLocation], cores: &[&Cluster]) -> Result<(), String> {
     let files = locations.iter().map(|location| cluster_file(config, location)).zip(cores);
     if !files.clone().any(|(file, core)| has_no_state(&file) && core.nodes().count() > 1) {
-        return Ok(());
+        let mut new = files.filter(|(file, _)| has_no_state(file));
+        return new.try_for_each(|(file, core)| first_start::write(&file, &core.nodes_conf()));
     }
     first_start::write_together(
         config.general.dir.as_ref(),

@@ -30,19 +30,8 @@ pub fn write_together(dir: &Path, files: impl Iterator<Item = (PathBuf, String)>
     apply_pending(dir)
 }
 
-/// Finishes a change that an earlier start began. Call it before anything reads the cores' folders.
-///
-/// # Errors
-/// A message that names the file and the reason.
-pub fn finish_interrupted(dir: &Path) -> Result<(), String> {
-    if !dir.join(PENDING).exists() {
-        return Ok(());
-    }
-    let _lock = lock_briefly(dir)?;
-    apply_pending(dir)
-}
-
-fn apply_pending(dir: &Path) -> Result<(), String> {
+/// Finishes a change that this start or an earlier one began. The caller has locked `dir`.
+pub(super) fn apply_pending(dir: &Path) -> Result<(), String> {
     let pending = dir.join(PENDING);
     let failed = |e: io::Error| {
         format!("The start that left {} cannot be finished: {}", pending.display(), reason(&e))
@@ -61,7 +50,8 @@ fn apply_pending(dir: &Path) -> Result<(), String> {
     durable::remove(&pending).map_err(failed)
 }
 
-fn write(path: &Path, content: &str) -> Result<(), String> {
+/// Replaces one file.
+pub(super) fn write(path: &Path, content: &str) -> Result<(), String> {
     write_atomically(path, content.as_bytes())
         .map_err(|e| format!("{} cannot be written: {}", path.display(), reason(&e)))
 }

@@ -10,7 +10,7 @@
 
 pub mod cluster_state;
 mod files;
-pub mod first_start;
+mod first_start;
 pub mod resize;
 pub mod unread;
 
@@ -77,7 +77,9 @@ fn lock(state: &Path) -> Result<(), String> {
     // The lock lasts as long as the descriptor is open.
     std::mem::forget(file);
     remove_unfinished(state, &name);
-    Ok(())
+    // The last process may have ended between a rename and its fsync, and this one goes on from that file.
+    durable::sync_folder_of(state)
+        .map_err(|e| format!("The folder of {} cannot be synced: {e}", state.display()))
 }
 
 /// Removes what a process left that ended while it replaced the state file.

@@ -73,7 +73,7 @@ fn state(root: &Path, port: usize) -> PathBuf {
 }
 
 /// The ports whose folders hold the state of a core that does not run, in ascending order.
-fn idle_ports(root: &Path) -> Vec<usize> {
+pub(super) fn idle_ports(root: &Path) -> Vec<usize> {
     let entries = fs::read_dir(root).into_iter().flatten().flatten();
     let ports = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u16>().ok()).map(usize::from);
     let is_idle =
