@@ -200,7 +200,7 @@ fn what_is_no_log_ends_the_start() {
     let good = commands(&["SET a 1"]);
     for (content, why) in [
         ([&good[..], b"!!!", &good].concat(), "Bad file format reading the append only file"),
-        ([&good[..], &[0; 100]].concat(), "Bad file format reading the append only file"),
+        ([&good[..], &[0; 100], &good].concat(), "Bad file format reading the append only file"),
         (commands(&["SET a 1", "BLA x", "SET b 1"]), "Unknown command 'BLA' reading the append only file"),
         (commands(&["SELECT 3", "SET a 1"]), "keys in database 3"),
     ] {

@@ -111,3 +111,20 @@ fn a_transaction_without_exec_is_cut_off_only_if_truncation_is_allowed() {
     assert_eq!(core.request(client, "GET k"), "$1 2");
     assert!(fs::read_to_string(&file).unwrap().ends_with(&encode("EXEC")));
 }
+
+#[test]
+fn zeros_at_the_end_are_cut_off_with_the_command_that_they_have_torn() {
+    let (first, second) = (encode("SET k synced"), encode("SET k unsynced"));
+    for torn in 0..second.len() {
+        let folder = TestFolder::new();
+        let file = folder.write_aof(&[]);
+        fs::write(&file, format!("{first}{}{}", &second[..torn], "\0".repeat(5000))).unwrap();
+        let (mut core, client) = folder.core(|_| ());
+        reload_aof(&mut core).unwrap();
+        assert_eq!(core.request(client, "GET k"), "$6 synced");
+        assert_eq!(fs::read_to_string(&file).unwrap(), first);
+
+        fs::write(&file, format!("{first}\0{second}")).unwrap();
+        assert!(reload_aof(&mut core).unwrap_err().starts_with("Bad file format"), "a gap is no end");
+    }
+}

@@ -6,8 +6,9 @@
 //!
 //! The commands between MULTI and EXEC run when EXEC was read, or not at all.
 //!
-//! A crash during a write can leave an incomplete command at the end of the last file. With `aof-load-truncated` it is
-//! cut off and logged; without, startup fails. Any other damage ends startup as well: the loader never guesses.
+//! A crash during a write can leave an incomplete command at the end of the last file, and a power failure can leave
+//! zeros there. With `aof-load-truncated` these are cut off and logged; without, startup fails. Any other damage ends
+//! startup as well: the loader never guesses.
 //!
 //! Keys do not expire by the clock while commands are replayed: the AOF contains the deletion of each expired key.
 
@@ -15,7 +16,8 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io;
-use std::io::Read;
+use std::io::{Read, Take};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -111,7 +113,9 @@ struct Loader {
 struct OpenFile {
     name: String,
     kind: &'static str,
-    file: File,
+    /// The file, without the `zeros` at its end.
+    file: Take<File>,
+    zeros: u64,
     reader: Reader,
     /// Bytes read; those from `start` on are not processed yet.
     buffer: Vec<u8>,
@@ -175,14 +179,17 @@ impl Loader {
     }
 
     fn open_next(&mut self) -> Result<bool, String> {
-        let Some((name, _, kind)) = self.files.pop_front() else { return Ok(false) };
-        let file = File::open(self.folder.path(&name)).map_err(|e| {
-            format!("Fatal error: can't open the append log file {name} for reading: {}", reason(&e))
-        })?;
+        let Some((name, size, kind)) = self.files.pop_front() else { return Ok(false) };
+        let failed =
+            |e| format!("Fatal error: can't open the append log file {name} for reading: {}", reason(&e));
+        let file = File::open(self.folder.path(&name)).map_err(failed)?;
+        // A base file was synced before it got its name, and a snapshot may end with zeros.
+        let zeros = if kind == "incr" { zeros_at_end(&file, size).map_err(failed)? } else { 0 };
         self.current = Some(OpenFile {
             name,
             kind,
-            file,
+            file: file.take(size - zeros),
+            zeros,
             reader: Reader::default(),
             buffer: Vec::new(),
             start: 0,
@@ -204,7 +211,7 @@ impl Loader {
         if in_multi.is_some() {
             warning!("Revert incomplete MULTI/EXEC transaction in AOF file {name}");
         }
-        if in_multi.is_some() || current.start < current.buffer.len() {
+        if in_multi.is_some() || current.start < current.buffer.len() || current.zeros > 0 {
             probe::mark(Mark::AofTailIsCut);
             let valid = in_multi.unwrap_or(current.valid);
             self.truncate(name, valid)?;
@@ -212,7 +219,8 @@ impl Loader {
             if self.files.iter().any(|(_, size, _)| *size > 0) {
                 return Err("Fatal error: the truncated file is not the last file".to_owned());
             }
-            aof.note_truncation(current.offset + current.buffer.len() as u64 - valid, self.files.is_empty());
+            let size = current.offset + current.buffer.len() as u64 + current.zeros;
+            aof.note_truncation(size - valid, self.files.is_empty());
         }
         notice!("DB loaded from {kind} file {name}: {:.3} seconds", started.elapsed().as_secs_f64());
         Ok(())
@@ -237,6 +245,22 @@ impl Loader {
              'aof-load-truncated' configuration option to yes and restart the server."
         ))
     }
+}
+
+/// The number of zeros at the end of a file of `size` bytes. They stand where the new size of the file has reached the
+/// disk and the data has not. No command ends with one.
+fn zeros_at_end(file: &File, size: u64) -> io::Result<u64> {
+    let (mut block, mut end) = ([0; 4096], size);
+    while end > 0 {
+        let start = end.saturating_sub(block.len() as u64);
+        let block = &mut block[..(end - start) as usize];
+        file.read_exact_at(block, start)?;
+        if let Some(last) = block.iter().rposition(|byte| *byte != 0) {
+            return Ok(size - (start + last as u64 + 1));
+        }
+        end = start;
+    }
+    Ok(size)
 }
 
 fn cut_file(path: &Path, len: u64) -> io::Result<()> {
