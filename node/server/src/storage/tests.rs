@@ -128,3 +128,20 @@ fn zeros_at_the_end_are_cut_off_with_the_command_that_they_have_torn() {
         assert!(reload_aof(&mut core).unwrap_err().starts_with("Bad file format"), "a gap is no end");
     }
 }
+
+#[test]
+fn a_failed_fsync_is_not_forgotten_by_a_restart() {
+    let folder = TestFolder::new();
+    let start = || {
+        let (mut core, client) = folder.core(|config| config.persistence.appendonly = true);
+        core.aof.find_files().unwrap();
+        core.rewriter().open_aof().unwrap();
+        (core, client)
+    };
+    let (mut first, _) = start();
+    let (serial, _) = first.aof.writer_mut().unwrap().begin_sync();
+    first.aof.finish_sync(serial, -libc::EIO);
+    let (mut second, client) = start();
+    assert!(second.aof.needs_rewrite());
+    assert!(second.request(client, "SET k v").starts_with("-MISCONF"));
+}

@@ -139,6 +139,12 @@ impl Folder {
         is_marked
     }
 
+    /// Path of the file that tells the next start of a failed fsync. The kernel may still show the data that it could not
+    /// write, so the AOF looks complete. The mark needs no fsync, because that lasts only until the machine stops.
+    pub fn failed_sync_mark(&self) -> PathBuf {
+        self.path(&format!("{}.fsync-failed", self.prefix))
+    }
+
     /// Like [`Folder::open`], for a file that the manifest does not name.
     pub fn open_path(&self, path: &Path, fresh: bool) -> io::Result<File> {
         let mut options = OpenOptions::new();

@@ -27,9 +27,9 @@ use std::{fs, io};
 
 use ::aof::{Manifest, write_timestamp};
 use commands::Error;
-use config::{Config, reason};
+use config::{Config, durable, reason};
 use resp::Segment;
-use runtime::log::notice;
+use runtime::log::{notice, warning};
 use store::DbIndex;
 
 use crate::propagation::batch::{DatabaseSpan, select};
@@ -231,23 +231,51 @@ impl Aof {
         };
         let file = self.folder.open(&name, false)?;
         let size = file.metadata()?.len();
-        if manifest != self.manifest {
+        if manifest == self.manifest {
+            durable::sync_folder_of(&self.folder.path(&name))
+                .inspect_err(|e| warning!("Fail to fsync the AOF directory: {}", reason(e)))?;
+        } else {
             self.folder.save_manifest(&manifest)?;
         }
         let verb = if opened.is_some() { "Opening" } else { "Creating" };
         notice!("{verb} AOF incr file {name} on server start");
         self.manifest = manifest;
-        self.writer = Some(Writer::new(file, size, 0));
+        let writer = self.writer.insert(Writer::new(file, size, 0));
         self.state = State::On;
-        Ok(())
+        if self.folder.failed_sync_mark().exists() {
+            warning!(
+                "An fsync of the AOF has failed before this start. Writes are refused until it is rewritten."
+            );
+            writer.inherit_sync_failure();
+        }
+        // A process that was killed may have left commands that are not on disk, and clients are about to see them.
+        if size > 0 { self.flush() } else { Ok(()) }
+    }
+
+    /// Writes and fsyncs everything, blocking. After a failed fsync, the AOF needs a rewrite instead.
+    ///
+    /// # Errors
+    /// The write has failed, and no rewrite will make up for that.
+    fn flush(&mut self) -> io::Result<()> {
+        let flushed = self.writer.as_mut().map_or(Ok(()), Writer::flush);
+        self.mark_failed_sync();
+        if self.needs_rewrite() { Ok(()) } else { flushed }
+    }
+
+    /// If an fsync has failed, leaves a mark in case the process ends before the rewrite.
+    fn mark_failed_sync(&self) {
+        // The disk may refuse this too.
+        if self.needs_rewrite() {
+            let _ = fs::write(self.folder.failed_sync_mark(), "");
+        }
     }
 
     /// Writes and fsyncs everything. A failure is only logged: the process is about to end, or the AOF was turned off.
     pub fn finish(&mut self) {
-        if let Some(writer) = &mut self.writer {
+        if self.is_recording() {
             notice!("Calling fsync() on the AOF file.");
-            if let Err(e) = writer.flush() {
-                runtime::log::warning!("Fail to fsync the AOF file: {}", reason(&e));
+            if let Err(e) = self.flush() {
+                warning!("Fail to fsync the AOF file: {}", reason(&e));
             }
         }
     }
@@ -302,6 +330,7 @@ impl Aof {
     /// Handles the end of fsync `serial`; false if it is not one of the current writer's.
     pub(super) fn finish_sync(&mut self, serial: u32, result: i32) -> bool {
         let known = self.writer.as_mut().is_some_and(|writer| writer.finish_sync(serial, result));
+        self.mark_failed_sync();
         let synced = self.writer.as_ref().map_or(0, Writer::synced);
         while self.sync_points.front().is_some_and(|(appended, _)| *appended <= synced) {
             self.synced_offset = self.sync_points.pop_front().map_or(0, |(_, offset)| offset);

@@ -202,13 +202,11 @@ impl Aof {
         if self.state == State::Off {
             return Ok(());
         }
-        if let Some(writer) = &mut self.writer {
-            // The attempts after a failed fsync share a file, or a bad disk would fill the manifest.
-            if self.state == State::On && writer.is_unused_replacement() {
-                return Ok(());
-            }
-            writer.flush().or_else(|e| if writer.needs_rewrite() { Ok(()) } else { Err(e) })?;
+        // The attempts after a failed fsync share a file, or a bad disk would fill the manifest.
+        if self.state == State::On && self.writer().is_some_and(Writer::is_unused_replacement) {
+            return Ok(());
         }
+        self.flush()?;
         let mut manifest = self.manifest.clone();
         let path = if self.state == State::On {
             let name = manifest.begin_incremental(self.folder.prefix()).to_owned();
@@ -266,6 +264,10 @@ impl Aof {
         }
         if let Some(writer) = &mut self.writer {
             writer.note_rewrite();
+        }
+        if !self.needs_rewrite() {
+            // There is usually none.
+            let _ = fs::remove_file(self.folder.failed_sync_mark());
         }
         Ok(())
     }

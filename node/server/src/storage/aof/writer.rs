@@ -138,6 +138,11 @@ impl Writer {
         }
     }
 
+    /// Notes that an fsync of the file has failed in an earlier process.
+    pub fn inherit_sync_failure(&mut self) {
+        self.sync_failure = Some(SyncFailure { errno: libc::EIO, is_of_current_file: true, is_new: false });
+    }
+
     /// Whether an fsync has failed, so that the files may lack commands.
     pub fn needs_rewrite(&self) -> bool {
         self.sync_failure.is_some()

@@ -62,7 +62,7 @@ pub async fn gather_slots(host: &RefCell<impl GatherHost>) {
     let (own, offered) = host.borrow_mut().gatherer().offer_files();
     host.borrow().ownership().show_imported_keys();
     wait_for_siblings(host).await;
-    if take_newer_slots(host, own).await {
+    if take_newer_slots(host, own).await || host.borrow().aof().needs_rewrite() {
         store_all(host).await;
     }
     wait_for_siblings(host).await;
