@@ -195,8 +195,8 @@ impl Aof {
             }
         }
         self.folder.create()?;
-        if self.manifest.is_empty() {
-            // An AOF that was turned off earlier may have left files here: they become history.
+        if self.state != State::On {
+            // An AOF that was turned off, or a rewrite that failed, may have left files here: they become history.
             self.manifest = self.folder.load_manifest().map_err(io::Error::other)?;
         }
         if self.state == State::Off {
@@ -241,21 +241,15 @@ impl Aof {
         let mut manifest = self.manifest.clone();
         let base = manifest.begin_base(&prefix, format).to_owned();
         fs::rename(temporary, self.folder.path(&base))?;
-        let mut adopted = None;
         if self.state == State::WaitingForBase {
             manifest.retire_incremental(0);
             let name = manifest.begin_incremental(&prefix).to_owned();
             fs::rename(self.folder.temporary_incremental(), self.folder.path(&name))?;
-            adopted = Some(name);
         } else {
             manifest.retire_incremental(usize::from(self.state == State::On));
         }
-        self.folder.save_manifest(&manifest).inspect_err(|_| {
-            // The rename is undone: the manifest does not name the file, so it goes on as the temporary one.
-            if let Some(name) = &adopted {
-                let _ = fs::rename(self.folder.path(name), self.folder.temporary_incremental());
-            }
-        })?;
+        // The renames stay after an error: if only the last fsync has failed, the manifest names the files already.
+        self.folder.save_manifest(&manifest)?;
         self.manifest = manifest;
         self.set_base_bytes(fs::metadata(self.folder.path(&base))?.len());
         if self.state == State::WaitingForBase {
