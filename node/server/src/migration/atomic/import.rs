@@ -163,6 +163,9 @@ pub fn advance_import(host: &mut impl SyncSlotsHost, client: &mut Client, word: 
 /// Claims the slots, which the source has granted while its writes are paused.
 fn claim_import(host: &mut impl SyncSlotsHost, client: &mut Client) {
     fail_hopeless_imports(host);
+    if !host.slot_files().sync_imported_keys() {
+        return fail_import(host, client, "The imported keys cannot be written to the AOF");
+    }
     let Importer { data, migration, .. } = host.importer();
     let Some(import) = migration.imports.take_of(client.session()) else { return client.shut() };
     client.end_import();

@@ -11,7 +11,6 @@
 
 use base::Slot;
 use cluster::{Cluster, Owner, SlotSet};
-use config::AppendFsync;
 
 use crate::keyspace::Data;
 use crate::process::env::Env;
@@ -140,11 +139,14 @@ view! {
 }
 
 impl SlotFiles<'_> {
-    /// Call this before claiming `slots`, whose keys were copied here: their source deletes its keys then.
+    /// Syncs the AOF, because the source of an import deletes its keys after the claim. Returns whether it has them all.
+    pub fn sync_imported_keys(&mut self) -> bool {
+        self.aof.finish();
+        self.aof.error().is_none()
+    }
+
+    /// Call this before claiming `slots`, whose keys were copied here.
     pub fn store_imported_slots(&mut self, slots: &SlotSet) {
-        if self.env.config().persistence.appendfsync == AppendFsync::EverySec {
-            self.aof.finish();
-        }
         let mut claimed = self.env.process().dumps().claimed();
         *claimed = claimed.iter().chain(slots.iter()).collect();
         drop(claimed);
