@@ -33,7 +33,7 @@ pub const MEMORY: &str = "memory counts agree";
 pub const STARTS_AND_EXITS: &str = "a process starts from its files, and exits only when asked";
 
 /// How long anything may take. It is longer than all faults and timeouts of a run together.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const PATIENCE: Duration = Duration::from_secs(30);
 /// `appendfsync everysec` begins an fsync once a second, and that takes a moment.
 const SYNC_LAG: Duration = Duration::from_secs(2);
 /// A replica that is in sync lacks at most a second of writes, as measured by pings that are 350 ms apart.
@@ -469,8 +469,18 @@ pub fn keys_count_once(history: &History, keys: &[Value], size: i64) {
     let mut distinct = BTreeSet::new();
     let twice = keys.iter().find(|key| !distinct.insert(key.text()));
     require(KEYS_COUNT_ONCE, twice.is_none(), || format!("KEYS lists {twice:?} twice"));
-    let is_equal = size == keys.len() as i64 || history.has_cache_keys;
+    let is_equal = size == keys.len() as i64 || history.has_other_keys;
     require(KEYS_COUNT_ONCE, is_equal, || format!("DBSIZE is {size}, and KEYS lists {}", keys.len()));
+}
+
+/// Checks the replies to XREADGROUP after one XADD, and to XPENDING.
+pub fn group_remembers(key: &str, read: &Value, pending: &Value, unacknowledged: i64) {
+    let entries =
+        read.items().first().and_then(|stream| stream.items().get(1)).map_or(0, |new| new.items().len());
+    let holds = entries == 1 && pending.items().first() == Some(&Value::Integer(unacknowledged));
+    require(WRITES_STAY, holds, || {
+        format!("{key} delivers {read}, with {pending} pending instead of {unacknowledged}")
+    });
 }
 
 /// A promise that does not hold yet, and why. The cluster has [`PATIENCE`] to make it hold.

@@ -84,8 +84,8 @@ pub struct History {
     pub has_resets: bool,
     pub has_disk_errors: bool,
     pub has_clock_steps: bool,
-    /// There may be keys that are not in the books.
-    pub has_cache_keys: bool,
+    /// There may be keys that are not in the books, and that expire.
+    pub has_other_keys: bool,
 }
 
 impl History {

@@ -120,7 +120,7 @@ async fn advance(world: &'static World, slot: u16, id: &str, dice: &mut Dice) ->
                 break;
             }
             let (ip, port) = (address(target.node.machine), target.node.port);
-            let migrate = Command::from(format!("MIGRATE {ip} {port}  {database} 30000 REPLACE KEYS"));
+            let migrate = Command::from(format!("MIGRATE {ip} {port}  {database} 15000 REPLACE KEYS"));
             let reply = connection.call(keys.iter().map(Value::text).fold(migrate, Command::with)).await?;
             if reply.error().is_some() {
                 return None;

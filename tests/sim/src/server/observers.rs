@@ -1,4 +1,4 @@
-//! The clients that need no record of their own: they list keys, fill a cache, or publish and subscribe.
+//! The clients that need no record of their own: they list keys, fill a cache, consume a stream, or subscribe.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,7 +25,7 @@ pub async fn census(world: &'static World, step: Step, dice: &mut Dice) -> Optio
         } else if dice.chance(30) {
             if let Value::Integer(size) = connection.call("DBSIZE").await? {
                 let most = world.books.borrow().most_keys(database) as i64;
-                let holds = size <= most || world.history.borrow().has_cache_keys;
+                let holds = size <= most || world.history.borrow().has_other_keys;
                 checks::require(KEYS_COUNT_ONCE, holds, || {
                     format!("DBSIZE is {size}, of {most} possible keys")
                 });
@@ -75,7 +75,7 @@ fn check_ballast(world: &World, database: usize, sent: Sent, keys: &[Value]) {
 
 /// Writes keys and hash fields that expire soon, and checks that a key is gone when its time is over.
 pub async fn cache(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
-    world.history.borrow_mut().has_cache_keys = true;
+    world.history.borrow_mut().has_other_keys = true;
     let mut connection = Connection::open(world, Node::ingress(step.machine), 0).await?;
     let (rounds, longest) = (dice.between(5, 40), dice.pick(&[10, 1000, 10_000]));
     for _ in 0..rounds {
@@ -99,6 +99,29 @@ pub async fn cache(world: &'static World, step: Step, dice: &mut Dice) -> Option
             checks::require(DELETES_STAY, holds, || format!("{key} is still there after its {ms} ms"));
         }
         kernel::sleep(step.length / rounds as u32).await;
+    }
+    Some(())
+}
+
+/// Adds to a stream, and reads and acknowledges in a consumer group. It stops if its stream is flushed or evicted.
+pub async fn consumer(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
+    world.history.borrow_mut().has_other_keys = true;
+    let mut connection = Connection::open(world, Node::ingress(step.machine), 0).await?;
+    let near = dice.pick(&world.books.borrow().select(|_| true));
+    let key = format!("{}:stream:{}", world.books.borrow().records[near].keys[0], connection.id);
+    let mut call = async |line: String| connection.call(line).await.filter(|reply| reply.error().is_none());
+    call(format!("XGROUP CREATE {key} group 0 MKSTREAM")).await?;
+    let (rounds, mut unacknowledged) = (dice.between(5, 40), 0);
+    for number in 1..=rounds {
+        call(format!("XADD {key} {number}-0 job {number}")).await?;
+        let read = call(format!("XREADGROUP GROUP group worker STREAMS {key} >")).await?;
+        match dice.chance(70) {
+            true => _ = call(format!("XACK {key} group {number}-0")).await?,
+            false => unacknowledged += 1,
+        }
+        let pending = call(format!("XPENDING {key} group")).await?;
+        checks::group_remembers(&key, &read, &pending, unacknowledged);
+        kernel::sleep(step.length.min(Duration::from_millis(50)) / rounds as u32).await;
     }
     Some(())
 }

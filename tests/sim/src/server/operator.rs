@@ -53,7 +53,8 @@ pub async fn switch_aof(world: &'static World, step: Step) -> Option<()> {
         kernel::sleep(POLL).await;
         reply = world.ask(connection.node, &order).await.filter(Value::is_ok);
     }
-    if !reply?.is_ok() {
+    if let Some(error) = reply?.error() {
+        kernel::note(format_args!("{} refuses {order}: {error}", connection.node));
         return enter(before, !turns_on);
     }
     enter(if turns_on { Aof::Starting } else { Aof::Off }, turns_on)?;
@@ -140,13 +141,13 @@ pub async fn pause(world: &'static World, step: Step, dice: &mut Dice) -> Option
     Some(())
 }
 
-/// Disconnects the replicas of a machine's masters. They come back with a partial or a full synchronization.
+/// Disconnects the replicas of some masters. They come back with a partial or a full synchronization.
 pub async fn resync(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
     world.history.borrow_mut().has_resyncs = true;
-    let (is_full, delay) = (dice.chance(65), dice.pick(&[0, 1, 5]));
-    for view in
-        survey(world).await.iter().filter(|view| view.node.machine == step.machine && view.is_master())
-    {
+    let (is_full, delay) = (dice.chance(70), dice.pick(&[0, 1, 5, 5]));
+    let is_everywhere = dice.chance(40);
+    let is_chosen = |view: &&View| view.is_master() && (is_everywhere || view.node.machine == step.machine);
+    for view in survey(world).await.iter().filter(is_chosen) {
         if is_full {
             world.order(view.node, format!("CONFIG SET repl-diskless-sync-delay {delay}")).await?;
             world.order(view.node, "DEBUG CHANGE-REPL-ID").await?;

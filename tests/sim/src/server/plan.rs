@@ -17,6 +17,8 @@ pub enum Action {
     SlowScript,
     Cache,
     Census,
+    Consumer,
+
     Subscribers,
     Save,
     BackgroundSave,
@@ -80,6 +82,7 @@ fn weights(setup: &Setup) -> Vec<(Action, usize)> {
         (Action::SlowScript, 12),
         (Action::Cache, 4),
         (Action::Census, only(is_single, 8)),
+        (Action::Consumer, only(is_single, 4)),
         (Action::Subscribers, 3),
         (Action::Save, 5),
         (Action::BackgroundSave, if setup.appendonly { 4 } else { 16 }),
@@ -88,7 +91,7 @@ fn weights(setup: &Setup) -> Vec<(Action, usize)> {
         (Action::Resync, only(has_replicas, 25)),
         (Action::MoveSlots, only(has_masters, if setup.shape == Shape::Masters { 45 } else { 25 })),
         (Action::MigrateKeys, only(has_masters, 7)),
-        (Action::Balance, only(is_single && has_masters, 1)),
+        (Action::Balance, only(is_single && has_masters, 2)),
         (Action::LimitMemory, 7),
         (Action::RefuseWrites, 4),
         (Action::Pause, 7),
@@ -101,8 +104,8 @@ fn weights(setup: &Setup) -> Vec<(Action, usize)> {
         (Action::Kill, if setup.shape == Shape::Replicated { 30 } else { 14 }),
         (Action::KillWhileForming, only(matches!(setup.shape, Shape::Masters | Shape::Replicated), 5)),
         (Action::PowerCut, 7),
-        (Action::FullDisk, 2),
-        (Action::FailingDisk, 2),
+        (Action::FullDisk, 5),
+        (Action::FailingDisk, 3),
         (Action::SlowDisk, 7),
         (Action::Cut, only(!is_single, 10)),
         (Action::Delay, only(!is_single, 10)),
@@ -138,7 +141,7 @@ impl Plan {
             actions.extend((0..dice.between(1, action.most())).map(|_| action));
         }
         // Elections and synchronizations take seconds.
-        let latest_ms = if setup.has_replicas() { 4000 } else { 1500 };
+        let latest_ms = if setup.has_replicas() { 4500 } else { 1500 };
         let moments: Vec<Duration> = (0..dice.between(1, 3))
             .map(|_| Duration::from_millis(dice.between(100, latest_ms) as u64))
             .collect();
@@ -157,6 +160,7 @@ impl Plan {
                     let other = dice.pick(&steps);
                     other.at + other.length * dice.below(120) as u32 / 100
                 }
+                5..=7 if setup.has_replicas() => Duration::from_millis(dice.below(latest_ms) as u64),
                 _ => dice.pick(&moments) + dice.micros(20, 100_000),
             };
             let longest = if dice.chance(30) { 2 * setup.node_timeout.as_micros() as usize } else { 300_000 };

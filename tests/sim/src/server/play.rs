@@ -108,6 +108,7 @@ async fn take(world: &'static World, step: Step) {
         Action::SlowScript => clients::slow_script(world, dice).await,
         Action::Cache => _ = observers::cache(world, step, dice).await,
         Action::Census => _ = observers::census(world, step, dice).await,
+        Action::Consumer => _ = observers::consumer(world, step, dice).await,
         Action::Subscribers => _ = observers::subscribers(world, step, dice).await,
         Action::Save => _ = operator::save(world, port).await,
         Action::BackgroundSave if dice.chance(10) => _ = world.order(port, "BGSAVE CANCEL").await,

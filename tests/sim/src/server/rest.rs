@@ -144,7 +144,7 @@ async fn digests(world: &'static World, machine: usize) -> Result<Vec<String>, U
 /// Starts the spare machine from a copy of the files of another, and compares their data.
 async fn compare_files(world: &'static World, index: usize) {
     let (machine, spare) = (&world.machines[index], &world.machines[world.setup.machines]);
-    if world.history.borrow().has_cache_keys {
+    if world.history.borrow().has_other_keys {
         // Keys that expire during the comparison would spoil it. A clock step can have given them more time.
         let ms = if world.history.borrow().has_clock_steps { 16_000 } else { 500 };
         kernel::sleep(Duration::from_millis(ms)).await;
