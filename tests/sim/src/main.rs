@@ -1,4 +1,5 @@
-//! Runs seeds, a mass join, or the loss of machines. Without arguments it prints their options.
+//! Runs the simulator of the server (`server`), or that of the cluster protocol: seeds, a mass join, or the loss of
+//! machines. Without arguments it prints their options.
 //!
 //! Exit codes: 0 for success, 1 for a violated invariant or missing convergence, 2 for invalid arguments. For a failed
 //! seed, the command that repeats it is printed. A crash of the simulator itself is a panic (101).
@@ -48,6 +49,7 @@ fn main() -> ExitCode {
             report(lose(1, Loss { masters, replicas, machines, node_timeout, silent, standard, limit_ms }))
         }
         _ => {
+            eprintln!("{}", server::USAGE);
             eprintln!("sim [--moves] [--small] [--disk MS] (--seed N [--trace] | --seeds FROM COUNT)");
             eprintln!("sim --storm NODES [CORES [TIMEOUT_MS]]");
             eprintln!(

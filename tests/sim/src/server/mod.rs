@@ -36,7 +36,8 @@ use std::process::ExitCode;
 
 use self::seed::Replay;
 
-const USAGE: &str = "\
+/// The ways to call `sim server`.
+pub const USAGE: &str = "\
 sim server --seeds FIRST LAST [--first-failure]   runs these seeds on all CPUs, and prints their digest last
 sim server --seed N [--trace]                     runs one seed, and shrinks it if it fails
 sim server --seed N --steps 0,3,4 [--trace]       runs only these steps of the seed";

@@ -1,0 +1,89 @@
+//! The server in the simulator: some seeds, all that once failed, and that a seed repeats exactly.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+const SIM: &str = env!("CARGO_BIN_EXE_sim");
+
+/// The functions of the C library that the binary may import, because the kernel need not replace them. Any other one
+/// would let a simulated server reach the real machine.
+const NOT_SIMULATED: &[&str] = &[
+    // They only compute.
+    "acos asin atan atan2 cos cosh exp frexp hypot ldexp log log10 log2 modf pow sin sincos sinh tan tanh",
+    "bcmp memchr memcmp memcpy memmove memset sprintf strcat strchr strcmp strcoll strcpy strcspn strlen strncat",
+    "strncpy strpbrk strtod strtol strtoul strerror gai_strerror localeconv difftime gmtime gmtime_r sigaddset",
+    "sigemptyset gnu_get_libc_version",
+    // Memory, and the bookkeeping of real threads.
+    "malloc calloc realloc free posix_memalign freeaddrinfo madvise mmap64 mprotect mremap munmap sysconf sysinfo",
+    "getauxval gettid pthread_self pthread_detach pthread_getattr_np pthread_setspecific sigaction sigaltstack signal",
+    "pthread_attr_* pthread_key_* pthread_mutex_* dl_iterate_phdr dlsym abort pause getenv environ",
+    // Before `main`, the allocator reads the kernel's settings and Rust checks the standard streams.
+    "open poll dup",
+    // Lua's own library refers to them, but scripts cannot call them.
+    "fclose feof ferror fopen fputc fputs fread freopen getc ungetc stdin stdout stderr mkstemp remove system",
+    "localtime mktime strftime setlocale rand srand sleep",
+    // The simulator starts its own processes with them.
+    "fork waitpid waitid execvp posix_spawn* pidfd_* pipe2 socketpair sendmsg recvmsg readv ioctl dup2 chroot",
+    "setgid setgroups setpgid setsid setuid sched_getcpu sched_setscheduler",
+];
+
+/// The output of `command`, which must succeed.
+fn output(command: &mut Command) -> String {
+    let output = command.output().unwrap_or_else(|e| panic!("{command:?}: {e}"));
+    let [printed, errors] =
+        [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+    assert!(output.status.success(), "{command:?} has failed:\n{printed}{errors}");
+    printed
+}
+
+/// The digest that `command` prints last, after `server` and `words`.
+fn digest(command: &mut Command, words: &str) -> String {
+    let printed = output(command.arg("server").args(words.split(' ')));
+    let digest = printed.lines().last().and_then(|line| line.strip_prefix("digest "));
+    digest.unwrap_or_else(|| panic!("there is no digest in {printed}")).to_owned()
+}
+
+#[test]
+fn the_first_seeds_pass() {
+    digest(&mut Command::new(SIM), "--seeds 1 200");
+}
+
+#[test]
+fn seeds_that_once_failed_pass() {
+    let lines = include_str!("failed_seeds.txt").lines().filter(|line| !line.starts_with('#'));
+    let seeds: BTreeSet<&str> = lines.filter_map(|line| line.split_whitespace().next()).collect();
+    assert!(!seeds.is_empty());
+    seeds.iter().for_each(|seed| _ = digest(&mut Command::new(SIM), &format!("--seed {seed}")));
+}
+
+#[test]
+fn seeds_repeat_exactly() {
+    let on_all_cpus = digest(&mut Command::new(SIM), "--seeds 201 220");
+    let cpu = runtime::executor::allowed_cpus()[0].to_string();
+    let on_one =
+        digest(Command::new("taskset").args(["-c", &cpu, SIM]).env("TZ", "Asia/Seoul"), "--seeds 201 220");
+    assert_eq!(on_all_cpus, on_one);
+    let [plain, traced, other] =
+        ["--seed 201", "--seed 201 --trace", "--seed 202"].map(|words| digest(&mut Command::new(SIM), words));
+    assert_eq!(plain, traced);
+    assert_ne!(plain, other);
+}
+
+#[test]
+fn the_server_cannot_bypass_the_simulated_kernel() {
+    let imports = output(Command::new("nm").args(["--dynamic", "--undefined-only", SIM]));
+    let names: Vec<&str> =
+        imports.lines().filter_map(|line| line.split_whitespace().last()?.split('@').next()).collect();
+    assert!(names.contains(&"memcpy"), "{imports}");
+    let covers = |name: &str, listed: &str| {
+        listed.strip_suffix('*').map_or(name == listed, |start| name.starts_with(start))
+    };
+    let is_listed =
+        |name: &str| NOT_SIMULATED.iter().flat_map(|line| line.split(' ')).any(|listed| covers(name, listed));
+    // Names with an underscore in front belong to the compiler's and the library's own machinery.
+    let unknown: Vec<_> = names.iter().filter(|name| !name.starts_with('_') && !is_listed(name)).collect();
+    assert!(
+        unknown.is_empty(),
+        "simulate these in kernel/src/c_library, or list them as harmless: {unknown:?}"
+    );
+}
