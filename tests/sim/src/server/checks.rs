@@ -219,7 +219,8 @@ impl Judge<'_> {
     fn absence(&self, reading: &Reading, write: &Write) -> Option<Exception> {
         let lag = self.history.outage() + Duration::from_secs(1);
         let is_fresh = write.acknowledged().saturating_add(lag) >= reading.sent.at.time;
-        let may_be_stale = reading.source == Source::Master && self.history.has_handovers && is_fresh;
+        let has_new_owner = self.history.has_handovers || self.setup.has_replicas() && self.has_long_outage();
+        let may_be_stale = reading.source == Source::Master && has_new_owner && is_fresh;
         self.loss(write).or(may_be_stale.then_some(STALE_READ))
     }
 
@@ -471,6 +472,18 @@ pub fn keys_count_once(history: &History, keys: &[Value], size: i64) {
     require(KEYS_COUNT_ONCE, twice.is_none(), || format!("KEYS lists {twice:?} twice"));
     let is_equal = size == keys.len() as i64 || history.has_other_keys;
     require(KEYS_COUNT_ONCE, is_equal, || format!("DBSIZE is {size}, and KEYS lists {}", keys.len()));
+}
+
+/// Checks the reply to DBSIZE, for a database whose records have at `most` so many keys.
+pub fn size_is_possible(history: &History, size: i64, most: usize) {
+    let holds = size <= most as i64 || history.has_other_keys;
+    require(KEYS_COUNT_ONCE, holds, || format!("DBSIZE is {size}, of {most} possible keys"));
+}
+
+/// Checks the reply to a GET that was sent after the key's time was over. A stalled core still has the time from before.
+pub fn key_has_expired(history: &History, key: &str, reply: &Value) {
+    let holds = reply.text().is_empty() || history.has_clock_steps || !history.outages.is_empty();
+    require(DELETES_STAY, holds, || format!("{key} is still there after its expire time"));
 }
 
 /// Checks the replies to XREADGROUP after one XADD, and to XPENDING.

@@ -274,7 +274,11 @@ pub async fn slow_script(world: &'static World, dice: &mut Dice) {
         return;
     }
     let record = dice.pick(&records);
-    let script = Operation::Script { micros: dice.scale(8000, 500_000), call: script_call(dice) };
+    let micros = dice.scale(8000, 500_000);
+    let script = Operation::Script { micros, call: script_call(dice) };
+    if world.setup.scripts_block() {
+        world.history.borrow_mut().enter_outage(Duration::from_micros(micros as u64));
+    }
     let write = Request { record, operation: Operation::Add { side: 0 }, padding: dice.scale(1, 4000) };
     let requests = [write, Request::new(record, script), write];
     // The first request finds the owner.

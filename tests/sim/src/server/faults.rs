@@ -6,7 +6,7 @@ use kernel::{DiskFaults, Host, Link, Signal};
 
 use super::connection::Node;
 use super::dice::Dice;
-use super::history::{Ending, Span};
+use super::history::Ending;
 use super::machine::Restart;
 use super::plan::{Action, Step};
 use super::topology::View;
@@ -39,13 +39,6 @@ pub async fn kill_while_forming(world: &'static World, step: Step, dice: &mut Di
     }
 }
 
-/// Notes that some node cannot be reached for this long.
-fn enter_outage(world: &World, length: Duration) {
-    let history = &mut *world.history.borrow_mut();
-    history.outages.push(Span::from_now(length));
-    history.has_handovers |= world.setup.has_replicas();
-}
-
 /// Makes a disk full, failing or slow.
 pub async fn disk(world: &'static World, step: Step, dice: &mut Dice) {
     let machine = &world.machines[step.machine];
@@ -68,7 +61,7 @@ pub async fn disk(world: &'static World, step: Step, dice: &mut Dice) {
     machine.disk_errors.set(machine.disk_errors.get() + usize::from(fails));
     world.history.borrow_mut().has_disk_errors |= fails;
     // A node says nothing new until its nodes.conf is on disk, and SAVE blocks a core.
-    enter_outage(world, step.length + delay);
+    world.history.borrow_mut().enter_outage(step.length + delay);
     machine.host.set_disk(faults);
     kernel::sleep(step.length).await;
     machine.host.set_disk(DiskFaults::default());
@@ -94,7 +87,7 @@ pub async fn network(world: &'static World, step: Step, dice: &mut Dice) {
         delay.map_or("cut".into(), |by| format!("{by:?} slow"))
     ));
     // A connection and a request on it take two round trips.
-    enter_outage(world, delay.map_or(step.length, |delay| 4 * delay));
+    world.history.borrow_mut().enter_outage(delay.map_or(step.length, |delay| 4 * delay));
     let host = |machine: usize| world.machines[machine].host;
     for (from, to) in &links {
         host(*from).set_link(host(*to), delay.map_or(Link::Cut, Link::Slow));
@@ -125,7 +118,7 @@ pub async fn stall(world: &'static World, step: Step, dice: &mut Dice) -> Option
     let machine = &world.machines[step.machine];
     let (process, core) = (machine.running()?, dice.below(machine.cores.get()));
     kernel::note(format_args!("core {core} of machine {} stalls for {:?}", step.machine, step.length));
-    enter_outage(world, step.length);
+    world.history.borrow_mut().enter_outage(step.length);
     process.stall_core(core, step.length);
     kernel::sleep(step.length).await;
     Some(())
@@ -135,7 +128,7 @@ pub async fn stall(world: &'static World, step: Step, dice: &mut Dice) -> Option
 pub async fn stop(world: &'static World, step: Step) -> Option<()> {
     let process = world.machines[step.machine].running()?;
     kernel::note(format_args!("machine {} is stopped for {:?}", step.machine, step.length));
-    enter_outage(world, step.length);
+    world.history.borrow_mut().enter_outage(step.length);
     process.signal(Signal::Stop);
     kernel::sleep(step.length).await;
     process.signal(Signal::Cont);

@@ -79,7 +79,7 @@ pub struct History {
     pub evictions: Vec<Span>,
     /// Slots may have gone to another process, by a move or a failover.
     pub has_handovers: bool,
-    /// A replica has been made to synchronize again.
+    /// A replica may have had to synchronize again.
     pub has_resyncs: bool,
     pub has_resets: bool,
     pub has_disk_errors: bool,
@@ -89,6 +89,11 @@ pub struct History {
 }
 
 impl History {
+    /// Notes that some node cannot be reached for this long.
+    pub fn enter_outage(&mut self, length: Duration) {
+        self.outages.push(Span::from_now(length));
+    }
+
     /// The sum of all outages. Several short ones can add up to a node timeout.
     pub fn outage(&self) -> Duration {
         self.outages.iter().map(|span| span.until - span.from).sum()

@@ -131,12 +131,21 @@ impl Machine {
             }
             self.enter_end(world, restart);
             if let Some(core) = restart.loses_nodes_file {
-                kernel::note(format_args!("core {core} of machine {} loses its nodes.conf", self.index));
-                self.host.write_file(&format!("/data/{}/nodes.conf", FIRST_PORT + core as u16), b"");
+                self.lose_nodes_file(core);
             }
             kernel::sleep(restart.downtime).await;
             self.cores.set(restart.cores.unwrap_or(self.cores.get()));
             most_cores = most_cores.max(self.cores.get());
+        }
+    }
+
+    /// Empties the `nodes.conf` of a core, if all cores have one from which it can be restored.
+    fn lose_nodes_file(&self, core: usize) {
+        let path = |core: usize| format!("/data/{}/nodes.conf", FIRST_PORT + core as u16);
+        let has_file = |core| self.host.read_file(&path(core)).is_some_and(|content| !content.is_empty());
+        if (0..self.cores.get()).all(has_file) {
+            kernel::note(format_args!("core {core} of machine {} loses its nodes.conf", self.index));
+            self.host.write_file(&path(core), b"");
         }
     }
 

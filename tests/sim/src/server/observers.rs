@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::books::{Kind, Outcome, Reading, Sent, Source};
-use super::checks::{self, DELETES_STAY, KEYS_COUNT_ONCE};
+use super::checks;
 use super::clients::is_log;
 use super::connection::{Command, Connection, Node, Value};
 use super::dice::Dice;
@@ -24,11 +24,11 @@ pub async fn census(world: &'static World, step: Step, dice: &mut Dice) -> Optio
             check_ballast(world, database, sent, &keys);
         } else if dice.chance(30) {
             if let Value::Integer(size) = connection.call("DBSIZE").await? {
-                let most = world.books.borrow().most_keys(database) as i64;
-                let holds = size <= most || world.history.borrow().has_other_keys;
-                checks::require(KEYS_COUNT_ONCE, holds, || {
-                    format!("DBSIZE is {size}, of {most} possible keys")
-                });
+                checks::size_is_possible(
+                    &world.history.borrow(),
+                    size,
+                    world.books.borrow().most_keys(database),
+                );
             }
         } else if let [Value::Integer(size), Value::Array(keys)] =
             connection.transaction(&["DBSIZE", "KEYS *"]).await?.items()
@@ -93,10 +93,9 @@ pub async fn cache(world: &'static World, step: Step, dice: &mut Dice) -> Option
             _ => format!("SET {key} {value} PX {ms}"),
         };
         if connection.call(line).await?.is_ok() && dice.chance(10) {
-            kernel::sleep(Duration::from_millis(ms as u64 + 2)).await;
+            kernel::sleep(Duration::from_millis(ms as u64 + 20)).await;
             let reply = connection.call(format!("GET {key}")).await?;
-            let holds = reply.text().is_empty() || world.history.borrow().has_clock_steps;
-            checks::require(DELETES_STAY, holds, || format!("{key} is still there after its {ms} ms"));
+            checks::key_has_expired(&world.history.borrow(), &key, &reply);
         }
         kernel::sleep(step.length / rounds as u32).await;
     }

@@ -169,10 +169,11 @@ pub async fn fail_over(world: &'static World, dice: &mut Dice) {
     }
     let is_forced = dice.chance(8);
     world.history.borrow_mut().has_handovers = true;
+    world.history.borrow_mut().has_resyncs = true;
     for node in replicas {
         if is_forced {
             // FORCE treats the master as if it could not be reached.
-            world.history.borrow_mut().outages.push(Span::from_now(world.setup.node_timeout));
+            world.history.borrow_mut().enter_outage(world.setup.node_timeout);
         }
         world.order(node, if is_forced { "CLUSTER FAILOVER FORCE" } else { "CLUSTER FAILOVER" }).await;
     }

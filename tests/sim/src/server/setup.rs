@@ -116,6 +116,11 @@ impl Setup {
         matches!(self.shape, Shape::Pair | Shape::Replicated)
     }
 
+    /// Whether `busy-reply-threshold` is so high that no script of the workload is suspended.
+    pub fn scripts_block(&self) -> bool {
+        self.tuning.contains(&("busy-reply-threshold", "5000"))
+    }
+
     /// The directives that all machines share and that never change.
     fn directives(&self) -> Vec<(&'static str, String)> {
         let mut directives = vec![
