@@ -1,7 +1,8 @@
 //! What the manual promises, and the exceptions to it.
 //!
-//! The other files gather facts, and only this one judges them. A broken promise ends the run, unless an [`Exception`]
-//! applies. A long run counts how often each promise was checked and each exception was needed.
+//! The other files gather facts, and this one judges them. A broken promise ends the run, unless an [`Exception`]
+//! applies; `exceptions` works out when one does. A long run counts how often each promise was checked and each
+//! exception was needed.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -11,11 +12,11 @@ use base::SLOT_COUNT;
 use kernel::{count, fail};
 use resp::{NotResp, ParsedReply};
 
-use super::books::{Books, Effect, Outcome, Reading, Record, Sent, Source, Stamp, Write};
+use super::books::{Books, Effect, Outcome, Reading, Sent, Source, Stamp, Write};
 use super::connection::{Command, Node, Value};
-use super::history::{Aof, End, Ending, Files, History, Move};
+use super::history::{Files, History};
 use super::setup::Setup;
-use super::topology::{View, contains};
+use super::topology::View;
 
 pub const WRITES_STAY: &str = "acknowledged writes are there";
 pub const DELETES_STAY: &str = "deleted data stays away";
@@ -34,10 +35,6 @@ pub const STARTS_AND_EXITS: &str = "a process starts from its files, and exits o
 
 /// How long anything may take. It is longer than all faults and timeouts of a run together.
 pub const PATIENCE: Duration = Duration::from_secs(30);
-/// `appendfsync everysec` begins an fsync once a second, and that takes a moment.
-const SYNC_LAG: Duration = Duration::from_secs(2);
-/// A replica that is in sync lacks at most a second of writes, as measured by pings that are 350 ms apart.
-const REPLICA_LAG: Duration = Duration::from_millis(1500);
 
 /// How the errors begin with which the server may refuse a request of the workload.
 const REFUSALS: &str = "MOVED,ASK,TRYAGAIN,CLUSTERDOWN,LOADING,BUSY,OOM,MISCONF,NOREPLICAS,READONLY,EXECABORT,\
@@ -45,23 +42,23 @@ const REFUSALS: &str = "MOVED,ASK,TRYAGAIN,CLUSTERDOWN,LOADING,BUSY,OOM,MISCONF,
 
 /// A reason for which data may differ from what was acknowledged.
 #[derive(Clone, Copy)]
-struct Exception(&'static str);
+pub struct Exception(&'static str);
 
 // These follow from the settings, as in Redis.
-const NOT_SAVED: Exception = Exception("exception: a write after the last snapshot");
-const NOT_SYNCED: Exception = Exception("exception: a power cut before the fsync of everysec");
-const DISK_ERROR: Exception = Exception("exception: a crash while the AOF cannot be written");
-const AOF_SWITCH: Exception = Exception("exception: an end while appendonly is being switched");
-const EVICTED: Exception = Exception("exception: eviction by an allkeys policy");
-const SPLIT: Exception = Exception("exception: a command that runs for each key or core separately");
+pub const NOT_SAVED: Exception = Exception("exception: a write after the last snapshot");
+pub const NOT_SYNCED: Exception = Exception("exception: a power cut before the fsync of everysec");
+pub const DISK_ERROR: Exception = Exception("exception: a crash while the AOF cannot be written");
+pub const AOF_SWITCH: Exception = Exception("exception: an end while appendonly is being switched");
+pub const EVICTED: Exception = Exception("exception: eviction by an allkeys policy");
+pub const SPLIT: Exception = Exception("exception: a command that runs for each key or core separately");
 
 // These are promises that the server does not keep yet. The change that keeps one removes its line.
-const TORN_ACROSS_CORES: Exception = Exception("exception: a crash tears a cross-core transaction");
-const NOT_REPLICATED: Exception = Exception("exception: a failover loses what the replica lacks");
-const SEVERAL_FAULTS: Exception = Exception("exception: several faults lose what is not on disk");
-const STALE_READ: Exception = Exception("exception: a former owner still answers reads");
-const MOVE_AND_FAILOVER: Exception = Exception("exception: a failover after a move loses the slot");
-const KEY_BY_KEY: Exception = Exception("exception: a fault around a move by MIGRATE");
+pub const TORN_ACROSS_CORES: Exception = Exception("exception: a crash tears a cross-core transaction");
+pub const NOT_REPLICATED: Exception = Exception("exception: a failover loses what the replica lacks");
+pub const SEVERAL_FAULTS: Exception = Exception("exception: several faults lose what is not on disk");
+pub const STALE_READ: Exception = Exception("exception: a former owner still answers reads");
+pub const MOVE_AND_FAILOVER: Exception = Exception("exception: a failover after a move loses the slot");
+pub const KEY_BY_KEY: Exception = Exception("exception: a fault around a move by MIGRATE");
 
 /// Ends the run unless the promise `holds`.
 pub fn require<T: Display>(promise: &'static str, holds: bool, why: impl FnOnce() -> T) {
@@ -78,152 +75,8 @@ pub struct Judge<'a> {
     pub books: &'a Books,
 }
 
-/// When the exceptions apply.
+/// The promises about data.
 impl Judge<'_> {
-    /// Why an acknowledged write may be gone.
-    fn loss(&self, write: &Write) -> Option<Exception> {
-        let mut ends = self.history.ends.iter();
-        if !self.setup.has_replicas() {
-            return ends
-                .filter(|end| write.confirmed <= end.down.from)
-                .find_map(|end| self.not_on_disk(end, write));
-        }
-        let is_recent = |until: Duration| write.confirmed <= until + self.time_to_settle();
-        let is_cut_off =
-            self.has_long_outage() && self.history.outages.iter().any(|span| is_recent(span.until));
-        ends.find_map(|end| self.loss_with_replicas(end, write))
-            .or((is_cut_off && write.replicated.is_none()).then_some(NOT_REPLICATED))
-    }
-
-    /// Why the files that a process has left may lack a write.
-    fn not_on_disk(&self, end: &End, write: &Write) -> Option<Exception> {
-        let Files { aof, saved_at, unsynced_since, failing_since } = end.files;
-        let is_near = |time: Duration| write.acknowledged() >= time.saturating_sub(SYNC_LAG);
-        match (aof, end.how) {
-            (Aof::Switching, _) | (Aof::Starting, Ending::Crash | Ending::PowerCut) => Some(AOF_SWITCH),
-            (Aof::Off, Ending::Shutdown) if self.setup.has_save_points => None,
-            (Aof::Off, _) => (write.acknowledged() >= saved_at).then_some(NOT_SAVED),
-            (_, Ending::Shutdown | Ending::ShutdownNosave) => None,
-            _ if self.setup.syncs_always || write.is_synced => None,
-            _ if failing_since.is_some_and(is_near) => Some(DISK_ERROR),
-            (_, Ending::Crash) => None,
-            (_, Ending::PowerCut) => is_near(unsynced_since.min(end.down.from)).then_some(NOT_SYNCED),
-        }
-    }
-
-    fn loss_with_replicas(&self, end: &End, write: &Write) -> Option<Exception> {
-        let (has_outages, has_other_ends) = (!self.history.outages.is_empty(), self.history.ends.len() > 1);
-        let last = if has_outages || has_other_ends {
-            end.down.until + self.time_to_settle()
-        } else {
-            end.down.from
-        };
-        if write.confirmed > last || self.is_harmless(end) {
-            return None;
-        }
-        let not_on_disk = self.not_on_disk(end, write);
-        // One fault may take the write from the master's files, and another keep its replica from taking over.
-        let mut later = self.history.ends.iter().filter(|end| end.down.from >= write.sent.at.time);
-        if (has_outages || later.clone().count() > 1)
-            && later.any(|end| self.not_on_disk(end, write).is_some())
-        {
-            return Some(SEVERAL_FAULTS);
-        }
-        // A master with an AOF resumes with that, even if its replica has more.
-        if end.files.aof != Aof::Off && not_on_disk.is_some() {
-            return not_on_disk;
-        }
-        // Before the node timeout, only a replica that was in sync may replace the master.
-        let is_old = write.acknowledged().saturating_add(REPLICA_LAG) < end.down.from;
-        let is_safe = is_old && !has_other_ends && not_on_disk.is_none() && self.is_back_in_time(end);
-        (!is_safe && write.replicated.is_none()).then_some(NOT_REPLICATED)
-    }
-
-    /// Whether this was a graceful shutdown that has stored all data, and that no lagging replica can have used.
-    fn is_harmless(&self, end: &End) -> bool {
-        let History { ends, outages, has_resyncs, has_resets, .. } = self.history;
-        let may_lag =
-            ends.len() > 1 || !outages.is_empty() || *has_resyncs || *has_resets || self.setup.drops_replicas;
-        self.has_stored_all(end) && (!self.setup.has_replicas() || !may_lag || self.is_back_in_time(end))
-    }
-
-    fn has_stored_all(&self, end: &End) -> bool {
-        match (end.how, end.files.aof) {
-            (Ending::Crash | Ending::PowerCut, _) | (_, Aof::Switching) => false,
-            (how, Aof::Off) => how == Ending::Shutdown && self.setup.has_save_points,
-            _ => true,
-        }
-    }
-
-    fn is_back_in_time(&self, end: &End) -> bool {
-        let away = end.down.until - end.down.from + Duration::from_millis(500);
-        away < self.setup.node_timeout && self.history.outages.is_empty()
-    }
-
-    /// Whether a node may have been taken for failed although it was running.
-    fn has_long_outage(&self) -> bool {
-        self.history.outage() >= self.setup.node_timeout / 2
-    }
-
-    /// How long a replaced master may go on after a fault. The manual reports 3.4 node timeouts.
-    fn time_to_settle(&self) -> Duration {
-        self.setup.node_timeout * 4
-    }
-
-    /// Why anything may have happened to the keys of a slot that has moved.
-    fn damage(&self, moved: &Move) -> Option<Exception> {
-        let history = self.history;
-        let ends = history.ends.iter().filter(|end| end.down.until >= moved.span.from);
-        let mut faults = ends.clone().filter(|end| !self.is_harmless(end));
-
-        if self.setup.has_replicas() && (faults.clone().next().is_some() || self.has_long_outage()) {
-            return Some(MOVE_AND_FAILOVER);
-        }
-        match (moved.is_key_by_key, moved.is_between_processes) {
-            (false, false) => None,
-            (false, true) => {
-                let has_no_file = |end: &End| end.files.aof == Aof::Off && !self.setup.has_save_points;
-                faults.any(has_no_file).then_some(NOT_SAVED)
-            }
-            (true, true) => (faults.next().is_some() || history.has_resets).then_some(KEY_BY_KEY),
-            (true, false) => {
-                let is_unsynced = |end: &End| end.how == Ending::PowerCut && !self.setup.syncs_always;
-                faults.any(|end| end.files.aof == Aof::On && is_unsynced(end)).then_some(KEY_BY_KEY)
-            }
-        }
-    }
-
-    fn moves_of<'a>(&'a self, record: &'a Record) -> impl Iterator<Item = &'a Move> {
-        self.history
-            .moves
-            .iter()
-            .filter(|moved| record.slots.iter().any(|slot| contains(&moved.slots, *slot)))
-    }
-
-    /// Why a write may have reached only one of its keys.
-    fn tear(&self, record: &Record, write: &Write) -> Option<Exception> {
-        let has_crashed = self.history.ends.iter().any(|end| !self.is_harmless(end));
-        let is_unfinished = write.outcome == Outcome::Unknown || self.loss(write).is_some();
-        match write.outcome {
-            Outcome::Refused => None,
-            _ if write.is_split => Some(SPLIT),
-            _ => (record.crosses_slots() && has_crashed && is_unfinished).then_some(TORN_ACROSS_CORES),
-        }
-    }
-
-    fn eviction(&self, write: &Write) -> Option<Exception> {
-        self.history.evictions.iter().any(|span| write.sent.at.time <= span.until).then_some(EVICTED)
-    }
-
-    /// Why a read may not show the effect of a write that was acknowledged before it.
-    fn absence(&self, reading: &Reading, write: &Write) -> Option<Exception> {
-        let lag = self.history.outage() + Duration::from_secs(1);
-        let is_fresh = write.acknowledged().saturating_add(lag) >= reading.sent.at.time;
-        let has_new_owner = self.history.has_handovers || self.setup.has_replicas() && self.has_long_outage();
-        let may_be_stale = reading.source == Source::Master && has_new_owner && is_fresh;
-        self.loss(write).or(may_be_stale.then_some(STALE_READ))
-    }
-
     /// Deals with a broken promise: ends the run unless there is an `exception`, or one for the whole record.
     fn broken(&self, promise: &'static str, index: usize, exception: Option<Exception>, why: impl Display) {
         let record = &self.books.records[index];
@@ -237,10 +90,7 @@ impl Judge<'_> {
             None => fail(promise, format_args!("{record}: {why}")),
         }
     }
-}
 
-/// The promises about data.
-impl Judge<'_> {
     /// The number of the write whose `element` was found in a record.
     pub fn origin(&self, record: usize, element: &str) -> usize {
         let number = element.split(':').next().and_then(|digits| digits.parse::<usize>().ok());
@@ -346,13 +196,6 @@ impl Judge<'_> {
                 self.broken(DELETES_STAY, reading.record, exception, why);
             }
         }
-    }
-
-    /// With snapshots, a crash can bring back deleted keys of a slot that MIGRATE has moved between cores.
-    fn comeback(&self, record: &Record) -> Option<Exception> {
-        let has_crashed =
-            self.history.ends.iter().any(|end| end.files.aof == Aof::Off && !self.is_harmless(end));
-        (has_crashed && self.moves_of(record).any(|moved| moved.is_key_by_key)).then_some(KEY_BY_KEY)
     }
 
     fn transactions_are_whole(&self, index: usize, first: &[usize], second: &[usize]) {

@@ -1,6 +1,6 @@
 //! What has happened to the servers in a run, as far as the promises of the manual depend on it.
 //!
-//! These are only facts. `checks` decides what they excuse.
+//! These are only facts. `exceptions` decides what they excuse.
 
 use std::time::Duration;
 

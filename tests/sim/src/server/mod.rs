@@ -1,6 +1,6 @@
 //! Runs the real server on a simulated Linux (`kernel`), with clients, an operator and faults that a seed draws.
 //!
-//! `checks` has what the manual promises, with the exceptions. Read it first.
+//! `checks` has what the manual promises, and the exceptions to it. Read it first. `exceptions` says when they apply.
 //!
 //! - What a seed draws: `setup`, the machines and their configuration; `plan`, the steps; `dice`, the random choices
 //! - A run: `play`, from the first start to the last step; `rest`, the checks after that
@@ -14,6 +14,7 @@ mod checks;
 mod clients;
 mod connection;
 mod dice;
+mod exceptions;
 mod faults;
 mod history;
 mod machine;
