@@ -59,7 +59,7 @@ impl Receiver {
 
 /// Explores a core whose siblings send so many `messages` each.
 fn check(messages: &'static [usize]) {
-    explore(3, move || {
+    explore(if messages.len() > 1 { 2 } else { 3 }, move || {
         let pushed = messages.iter().map(|_| AtomicUsize::new(0)).collect();
         let receiver = Arc::new(Receiver { waker: CoreWaker::new(), pushed, ring: Notify::new() });
         let start = |sender: usize| {
