@@ -116,6 +116,7 @@ impl Core {
                         self.node.forget_promotion();
                     }
                 }
+                migration::fail_silent_imports(self);
                 migration::balance_slots(self);
             }
             replication::cron(self);

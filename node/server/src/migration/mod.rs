@@ -34,7 +34,8 @@ use store::DbIndex;
 
 pub use self::atomic::{
     AbortHost, ExportHost, ImportFileHost, ImportHost, RequestHost, SyncSlotsHost, cancel_migration,
-    fail_hopeless_imports, fail_import, fail_import_of, fail_slot_migrations, run_import,
+    fail_hopeless_imports, fail_import, fail_import_of, fail_silent_imports, fail_slot_migrations,
+    run_import,
 };
 pub use self::balance::{CoreLoad, balance_slots};
 pub use self::barrier::{BarrierHost, barrier_returned, forward_barrier, slots_moved};

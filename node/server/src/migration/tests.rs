@@ -205,6 +205,17 @@ fn an_import_fails_on_a_key_of_another_slot_and_on_a_flush() {
 }
 
 #[test]
+fn a_silent_source_is_sent_keepalives_until_its_import_times_out() {
+    let mut pair = Pair::new();
+    let link = pair.begin_import();
+    let limit_s = pair.target.env.config().replication.repl_timeout;
+    (0..limit_s).for_each(|_| fail_silent_imports(&mut pair.target));
+    assert!(pair.target.output(link).ends_with("ACK") && pair.target.migration.is_importing(SLOT));
+    fail_silent_imports(&mut pair.target);
+    pair.assert_import_failed(link, "Timed out waiting for the source");
+}
+
+#[test]
 fn the_log_drops_the_oldest_ended_migrations_and_no_running_one() {
     let Pair { source: Core { env, random, .. }, .. } = &mut Pair::new();
     let mut log = MigrationLog::default();

@@ -12,7 +12,7 @@ use runtime::log::warning;
 use crate::client::Clients;
 use crate::client::connection::Client;
 use crate::keyspace::{self, ChangeKeys, Data};
-use crate::migration::atomic::imports::Import;
+use crate::migration::atomic::imports::{Import, send_word};
 use crate::migration::atomic::role_forbids_migration;
 use crate::migration::{HasMigration, Migration};
 use crate::process::env::Env;
@@ -20,6 +20,10 @@ use crate::process::session::SessionId;
 
 pub const COMMAND_FAILED: &str =
     "Failed to process command during slot migration. Check logs for more information";
+
+/// A source that has been silent for so many seconds is sent keepalives. If its host has restarted, only sending shows
+/// that the connection is gone.
+const KEEPALIVE_AFTER_S: u32 = 3;
 
 view! {
     /// Clears away what is left of an import.
@@ -63,6 +67,23 @@ pub fn fail_hopeless_imports(host: &mut impl AbortHost) {
             !owns_all(cluster, import.source, &import.slots)
         }),
     }
+}
+
+/// Fails the imports whose source has been silent for `repl-timeout`. Call this once a second.
+pub fn fail_silent_imports(host: &mut impl AbortHost) {
+    let ImportCleaner { env, clients, migration, .. } = host.import_cleaner();
+    for Import { sender, progress, .. } in migration.imports.iter_mut() {
+        let Some(source) = clients.of_mut(*sender) else { continue };
+        progress.count_silence(source.active_ms());
+        if progress.is_silent_for(KEEPALIVE_AFTER_S) {
+            send_word(source, "ACK");
+            clients.queue_flush(sender.index);
+        }
+    }
+    let limit_s = env.config().replication.repl_timeout;
+    fail_imports_if(host, "Timed out waiting for the source", |_, import| {
+        import.progress.is_silent_for(limit_s)
+    });
 }
 
 /// Fails the import of `session`, if it has one, because a command that it had to wait for failed.

@@ -266,7 +266,7 @@ impl<H: ExportHost> Task<H> {
         words.extend([me.to_string(), "NAME".into(), self.name.to_string(), "SLOTSRANGE".into()]);
         words.extend(ranges.iter().flat_map(|(first, last)| [first.to_string(), last.to_string()]));
         link.send(&words.iter().map(|word| word.as_bytes()).collect::<Vec<_>>()).await?;
-        link.expect_ok().await?;
+        link.expect_established().await?;
         link.send_word("ACK").await?;
         Ok(link)
     }

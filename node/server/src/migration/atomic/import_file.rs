@@ -75,9 +75,9 @@ fn fail_unsaved_import(host: &mut impl AbortHost, sender: SessionId) {
 }
 
 fn tell_source(host: &mut (impl HasMigration + HasClients), sender: SessionId, word: &str) {
-    if host.migration().imports.of(sender).is_some()
-        && let Some(client) = host.clients_mut().get_mut(sender.index)
-    {
+    let Some(import) = host.migration_mut().imports.of_mut(sender) else { return };
+    import.progress.excuse_silence();
+    if let Some(client) = host.clients_mut().get_mut(sender.index) {
         send_word(client, word);
         host.clients_mut().queue_flush(sender.index);
     }

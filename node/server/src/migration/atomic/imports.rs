@@ -37,6 +37,10 @@ pub struct Progress {
     stage: Stage,
     /// When this stage began, unix ms.
     since_ms: u64,
+    /// When the source last sent something, unix ms.
+    heard_ms: u64,
+    /// The seconds since then. They are counted, so that a change of the system clock does not matter.
+    silent_s: u32,
 }
 
 impl Progress {
@@ -56,6 +60,22 @@ impl Progress {
         };
         (self.stage, self.since_ms) = (stage, now_ms);
         Some((Some(state), response))
+    }
+
+    /// Notes that a second has passed. The source was last heard at `heard_ms`.
+    pub fn count_silence(&mut self, heard_ms: u64) {
+        self.silent_s = if heard_ms == self.heard_ms { self.silent_s + 1 } else { 0 };
+        self.heard_ms = heard_ms;
+    }
+
+    /// Notes that the source is waiting for this node, and so has nothing to say.
+    pub fn excuse_silence(&mut self) {
+        self.silent_s = 0;
+    }
+
+    /// Whether the source has been silent for `seconds`.
+    pub fn is_silent_for(&self, seconds: u32) -> bool {
+        self.silent_s >= seconds
     }
 
     /// How long the present stage has lasted, in ms.
@@ -86,6 +106,10 @@ impl Imports {
     /// See [`Imports::of`].
     pub fn of_mut(&mut self, sender: SessionId) -> Option<&mut Import> {
         self.0.iter_mut().find(|import| import.sender == sender)
+    }
+
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Import> {
+        self.0.iter_mut()
     }
 
     /// Removes the import that `sender` feeds.

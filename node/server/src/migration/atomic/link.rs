@@ -75,10 +75,25 @@ impl Link {
         self.flush().await
     }
 
+    /// Reads from the target of a migration, and sends keepalives meanwhile. If its host has restarted, only sending
+    /// shows that the connection is gone.
+    async fn read_from_target(&mut self) -> io::Result<Vec<String>> {
+        let start = Instant::now();
+        loop {
+            match self.input.read(&mut self.stream, KEEPALIVE, words_of).await {
+                Err(e) if e.kind() == io::ErrorKind::TimedOut && start.elapsed() < self.limit => {
+                    self.send_keepalive().await?;
+                    self.flush().await?;
+                }
+                words => return words,
+            }
+        }
+    }
+
     /// Waits for `CLUSTER SYNCSLOTS word`, ignoring keepalives.
     pub async fn expect_word(&mut self, word: &str) -> io::Result<()> {
         loop {
-            let words = self.input.read(&mut self.stream, self.limit, words_of).await?;
+            let words = self.read_from_target().await?;
             match words.get(2).map(String::as_str) {
                 Some(heard) if heard.eq_ignore_ascii_case(word) => return Ok(()),
                 Some(heard) if heard.eq_ignore_ascii_case("ack") => {}
@@ -90,9 +105,18 @@ impl Link {
     /// Sends the queue and waits for `+OK`.
     pub async fn expect_ok(&mut self) -> io::Result<()> {
         self.flush().await?;
-        let words = self.input.read(&mut self.stream, self.limit, words_of).await?;
-        if words == ["+OK"] { Ok(()) } else { Err(io::Error::other(words.join(" "))) }
+        check_ok(&self.input.read(&mut self.stream, self.limit, words_of).await?)
     }
+
+    /// Like [`Link::expect_ok`], for the command that begins a migration. Keepalives may follow that one.
+    pub async fn expect_established(&mut self) -> io::Result<()> {
+        self.flush().await?;
+        check_ok(&self.read_from_target().await?)
+    }
+}
+
+fn check_ok(words: &[String]) -> io::Result<()> {
+    if words == ["+OK"] { Ok(()) } else { Err(io::Error::other(words.join(" "))) }
 }
 
 /// The words of a command. Any other reply counts as one word, with its type byte: `+OK`.

@@ -35,7 +35,8 @@ use cluster::Cluster;
 use commands::Error;
 
 pub use self::abort::{
-    AbortHost, cancel_migration, fail_hopeless_imports, fail_import, fail_import_of, fail_slot_migrations,
+    AbortHost, cancel_migration, fail_hopeless_imports, fail_import, fail_import_of, fail_silent_imports,
+    fail_slot_migrations,
 };
 pub use self::export::{ExportHost, begin_export};
 pub use self::exports::Exports;
