@@ -85,6 +85,10 @@ fn take_step(host: &mut (impl PauseHost + StoreHost + AbortHost + HasMesh)) {
             host.shutdown_mut().enter(Step::Ready { plan, has_snapshot });
         }
     }
+    // A shutdown can be cancelled before this core has taken any step.
+    for session in host.shutdown_mut().take_cancelled_waiters(requested.map(|(attempt, _)| attempt)) {
+        host.clients_mut().resume_waiter(session, |reply| reply.error(FAILED.as_str()));
+    }
 }
 
 /// Cancels the imports, whose sources keep their slots then. A sibling ends its exports itself before it pauses.
@@ -115,9 +119,6 @@ fn cancel(host: &mut impl PauseHost) {
     host.pause_mut().stop(PauseReason::Shutdown);
     host.update_expired_keys_mode();
     host.resume_paused();
-    for session in host.shutdown_mut().take_waiters() {
-        host.clients_mut().resume_waiter(session, |reply| reply.error(FAILED.as_str()));
-    }
     host.scheduler_mut().keep_awake();
 }
 

@@ -80,14 +80,15 @@ impl Shutdown {
         self.is_requested.load(Ordering::Relaxed)
     }
 
-    /// Requests a shutdown. If one is in progress, it continues unchanged.
-    pub fn request(&self, request: ShutdownRequest) {
+    /// Requests a shutdown. If one is in progress, it continues unchanged. Returns its number.
+    pub fn request(&self, request: ShutdownRequest) -> u64 {
         let mut state = self.state();
         if state.request.is_none() {
             let (attempt, cores) = (state.attempt + 1, state.cores);
             *state = State { attempt, request: Some(request), cores, paused: 0, ready: 0, failed: false };
             self.is_requested.store(true, Ordering::Relaxed);
         }
+        state.attempt
     }
 
     /// Cancels the shutdown; returns false if there was none, or if the process is stopping already.
@@ -141,8 +142,8 @@ impl Shutdown {
 #[derive(Default)]
 pub struct CoreShutdown {
     step: Step,
-    /// Clients that sent SHUTDOWN. They get a reply only if it fails or is cancelled.
-    waiting: Vec<SessionId>,
+    /// Clients that sent SHUTDOWN, with the number of that shutdown. They get a reply only if it fails or is cancelled.
+    waiting: Vec<(SessionId, u64)>,
 }
 
 part!(pub trait HasShutdown { fn shutdown / shutdown_mut -> CoreShutdown });
@@ -163,15 +164,15 @@ pub fn abort(process: &Process) -> Result<(), Error> {
 impl CoreShutdown {
     /// Requests a shutdown for the client of `session`. It gets a reply only if the shutdown does not happen.
     pub fn request(&mut self, env: &Env, session: SessionId, flags: u32) {
-        self.waiting.push(session);
-        env.process().shutdown().request(ShutdownRequest::Command(flags));
+        let attempt = env.process().shutdown().request(ShutdownRequest::Command(flags));
+        self.waiting.push((session, attempt));
         env.process().wake_cores();
     }
 
-    /// Whether a shutdown was requested, or this core has yet to undo the steps of a cancelled one.
+    /// Whether a shutdown was requested, or this core has yet to undo the steps or answer the clients of a cancelled one.
     #[inline]
     pub fn is_in_progress(&self, env: &Env) -> bool {
-        env.process().is_shutdown_requested() || self.step != Step::None
+        env.process().is_shutdown_requested() || self.step != Step::None || !self.waiting.is_empty()
     }
 
     /// The last step that this core has taken.
@@ -205,14 +206,17 @@ impl CoreShutdown {
         self.waiting.len()
     }
 
-    /// Removes and returns the clients that wait.
-    pub(super) fn take_waiters(&mut self) -> Vec<SessionId> {
-        std::mem::take(&mut self.waiting)
+    /// Removes and returns the clients that wait for another shutdown than the `current` one.
+    pub(super) fn take_cancelled_waiters(&mut self, current: Option<u64>) -> Vec<SessionId> {
+        self.waiting
+            .extract_if(.., |(_, attempt)| Some(*attempt) != current)
+            .map(|(session, _)| session)
+            .collect()
     }
 
     /// Removes a client that has disconnected.
     pub fn forget(&mut self, session: SessionId) {
-        self.waiting.retain(|waiting| *waiting != session);
+        self.waiting.retain(|(waiting, _)| *waiting != session);
     }
 }
 
@@ -271,8 +275,7 @@ mod tests {
     use super::*;
 
     fn request(shutdown: &Shutdown) -> u64 {
-        shutdown.request(ShutdownRequest::Terminate);
-        shutdown.requested().unwrap().0
+        shutdown.request(ShutdownRequest::Terminate)
     }
 
     #[test]

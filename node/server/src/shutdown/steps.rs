@@ -231,6 +231,22 @@ mod tests {
     }
 
     #[test]
+    fn a_shutdown_that_is_aborted_before_its_first_step_answers_its_client_and_no_other() {
+        let mut core = Core::for_test();
+        for is_repeated in [false, true] {
+            let (first, second) = (core.connect(), core.connect());
+            core.request(first, "SHUTDOWN");
+            abort(core.env.process()).unwrap();
+            if is_repeated {
+                core.request(second, "SHUTDOWN");
+            }
+            advance(&mut core);
+            assert_eq!(core.output(first), "-ERR Errors trying to SHUTDOWN. Check logs.");
+            assert_eq!(core.shutdown.waiters(), usize::from(is_repeated));
+        }
+    }
+
+    #[test]
     fn a_shutdown_during_loading_never_saves_the_incomplete_data() {
         let mut core = Core::for_test();
         core.loading.begin(0, 0);
