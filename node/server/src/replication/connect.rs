@@ -5,6 +5,7 @@
 //! client on the ring (`apply`). If that client disconnects, the next task begins.
 
 use std::cell::RefCell;
+use std::io;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -33,6 +34,9 @@ const RETRY: Duration = Duration::from_secs(1);
 
 /// Time between two looks whether the master has answered on the bus.
 const PONG_POLL: Duration = Duration::from_millis(5);
+
+/// A master that is silent for this long during a synchronization is sent an empty line.
+const KEEPALIVE: Duration = Duration::from_secs(3);
 
 /// The version this replica announces to its master: the newest one whose snapshots it can read.
 const SPEAKS_VERSION: &str = "9.0.0";
@@ -226,6 +230,16 @@ async fn connect(host: &RefCell<impl LinkHost>, attempt: u64) -> Result<Channel,
     Ok(stream)
 }
 
+/// Reads once. If the master's host has restarted, only sending something shows that the connection is gone.
+async fn read_with_keepalives(stream: &mut Channel, buffer: &mut [u8]) -> io::Result<usize> {
+    loop {
+        match executor::with_timeout(KEEPALIVE, stream.read(buffer)).await {
+            Some(read) => return read,
+            None => stream.write_all(b"\n").await?,
+        }
+    }
+}
+
 /// Reads once into `buffer` and returns the number of bytes.
 pub(super) async fn read(
     host: &RefCell<impl LinkHost>,
@@ -233,7 +247,7 @@ pub(super) async fn read(
     stream: &mut Channel,
     buffer: &mut [u8],
 ) -> Result<usize, LinkError> {
-    let read = stream.read(buffer).await;
+    let read = read_with_keepalives(stream, buffer).await;
     let mut host = host.borrow_mut();
     let now = host.env().bus_now();
     let upstream = host.replication_mut().upstream_of(attempt)?;
