@@ -412,7 +412,7 @@ pub fn memory_has_returned(cores: &[(Node, Value)], ingress: &Value) -> Result<(
     for (node, info) in cores {
         let [used, overhead, startup] =
             ["used_memory", "used_memory_overhead", "used_memory_startup"].map(|name| info.number(name));
-        if used < startup - NOISE || used > overhead + KEPT {
+        if used < overhead - NOISE || used > overhead + KEPT {
             return Err((
                 MEMORY,
                 format!("{node} uses {used} bytes; its overhead is {overhead}, and was {startup}"),

@@ -267,17 +267,17 @@ pub async fn workers(world: &'static World, step: Step, dice: &mut Dice) {
 }
 
 /// A script that is likely to exceed `busy-reply-threshold`, in a pipeline with other writes.
-pub async fn slow_script(world: &'static World, dice: &mut Dice) {
+pub async fn slow_script(world: &'static World, step: Step, dice: &mut Dice) {
     let mut client = some_client(world, dice);
     let records = client.records(is_log);
     if records.is_empty() {
         return;
     }
     let record = dice.pick(&records);
-    let micros = dice.scale(8000, 500_000);
+    let micros = step.length.as_micros() as usize;
     let script = Operation::Script { micros, call: script_call(dice) };
     if world.setup.scripts_block() {
-        world.history.borrow_mut().enter_outage(Duration::from_micros(micros as u64));
+        world.history.borrow_mut().enter_outage(step.length);
     }
     let write = Request { record, operation: Operation::Add { side: 0 }, padding: dice.scale(1, 4000) };
     let requests = [write, Request::new(record, script), write];

@@ -152,7 +152,7 @@ async fn drain_last_core(world: &'static World) -> Option<()> {
 pub async fn balance(world: &'static World, step: Step) {
     drain_last_core(world).await;
     world.history.borrow_mut().begin_move(&[(0, SLOT_COUNT as u16 - 1)], false, false);
-    let step = Step { length: step.length + Duration::from_secs(5), ..step };
+    let step = Step { length: step.length + Duration::from_secs(7), ..step };
     set_for_a_while(world, step, "slot-balance auto", "slot-balance off").await;
 }
 

@@ -36,7 +36,7 @@ pub async fn census(world: &'static World, step: Step, dice: &mut Dice) -> Optio
             checks::keys_count_once(&world.history.borrow(), keys, *size);
             check_ballast(world, database, sent, keys);
         }
-        kernel::sleep(step.length.min(Duration::from_millis(50)) / rounds as u32).await;
+        kernel::sleep(step.length / rounds as u32).await;
     }
     Some(())
 }
@@ -120,7 +120,7 @@ pub async fn consumer(world: &'static World, step: Step, dice: &mut Dice) -> Opt
         }
         let pending = call(format!("XPENDING {key} group")).await?;
         checks::group_remembers(&key, &read, &pending, unacknowledged);
-        kernel::sleep(step.length.min(Duration::from_millis(50)) / rounds as u32).await;
+        kernel::sleep(step.length / rounds as u32).await;
     }
     Some(())
 }

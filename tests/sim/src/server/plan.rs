@@ -117,6 +117,16 @@ fn weights(setup: &Setup) -> Vec<(Action, usize)> {
 }
 
 impl Action {
+    /// For how many microseconds a client of this kind works, at least and at most. It is `None` for other steps.
+    fn client_length(self) -> Option<(usize, usize)> {
+        match self {
+            Action::Client | Action::Workers | Action::Cache => Some((2000, 300_000)),
+            Action::SlowScript => Some((12_000, 500_000)),
+            Action::Census | Action::Consumer | Action::Subscribers => Some((2000, 60_000)),
+            _ => None,
+        }
+    }
+
     /// How many such steps a run has at most. Restarts take much CPU time, and many of them excuse too much.
     fn most(self) -> usize {
         match self {
@@ -133,51 +143,55 @@ impl Plan {
     pub fn draw(seed: u64) -> Plan {
         let dice = &mut Dice::new(seed);
         let setup = Setup::draw(dice);
-        let mut weights = weights(&setup);
-        let mut actions = Vec::new();
-        for _ in 0..dice.between(2, 7) {
-            let action = dice.weighted(&weights);
-            weights.retain(|(other, _)| *other != action);
-            actions.extend((0..dice.between(1, action.most())).map(|_| action));
-        }
+        let mut actions = draw_actions(&setup, dice);
+        // The clients are placed last, so that they are at work when something else happens.
+        actions.sort_by_key(|action| action.client_length().is_some());
         // Elections and synchronizations take seconds.
         let latest_ms = if setup.has_replicas() { 4500 } else { 1500 };
-        let moments: Vec<Duration> = (0..dice.between(1, 3))
-            .map(|_| Duration::from_millis(dice.between(100, latest_ms) as u64))
-            .collect();
+        let some_time = |dice: &mut Dice| Duration::from_millis(dice.between(100, latest_ms) as u64);
+        let moments: Vec<Duration> = (0..dice.between(1, 3)).map(|_| some_time(dice)).collect();
         let favorite = dice.below(setup.machines);
-        let step = |dice: &mut Dice, action, at, length| {
-            let machine = if dice.chance(60) { favorite } else { dice.below(setup.machines) };
-            let disk_events = if action != Action::Client && dice.chance(25) { dice.scale(1, 12) } else { 0 };
-            Step { action, at, disk_events, length, machine, seed: dice.seed() }
-        };
         let mut steps: Vec<Step> = Vec::new();
-        while !actions.is_empty() {
-            let action = actions.swap_remove(dice.below(actions.len()));
-            let at = match dice.below(10) {
-                0..=3 if !steps.is_empty() => dice.pick(&steps).at + dice.micros(10, 20_000),
-                4 if !steps.is_empty() => {
-                    let other = dice.pick(&steps);
-                    other.at + other.length * dice.below(120) as u32 / 100
-                }
-                5..=7 if setup.has_replicas() => Duration::from_millis(dice.below(latest_ms) as u64),
+        for action in actions {
+            let longest = if dice.chance(30) { 2 * setup.node_timeout.as_micros() as usize } else { 300_000 };
+            let (least, most) = action.client_length().unwrap_or((longest / 100, longest));
+            let (length, is_client) = (dice.micros(least, most), action.client_length().is_some());
+            let others: Vec<&Step> = steps.iter().filter(|step| step.action != Action::Client).collect();
+            let other = (!others.is_empty()).then(|| *dice.pick(&others));
+            let part = |dice: &mut Dice, of: Duration, percent| of * dice.below(percent) as u32 / 100;
+            let at = match (other, dice.below(10)) {
+                (Some(other), 0..=8) if is_client => other.at.saturating_sub(part(dice, length, 70)),
+                (Some(other), 0) => other.at.saturating_sub(part(dice, length, 70)),
+                (Some(other), 1..=4) => other.at + dice.micros(10, 20_000),
+                (Some(other), 5) => other.at + part(dice, other.length, 120),
+                (_, 6..=8) if setup.has_replicas() => some_time(dice),
                 _ => dice.pick(&moments) + dice.micros(20, 100_000),
             };
-            let longest = if dice.chance(30) { 2 * setup.node_timeout.as_micros() as usize } else { 300_000 };
-            let length = dice.micros(longest / 100, longest);
-            steps.push(step(dice, action, at, length));
+            let disk_events = if !is_client && dice.chance(25) { dice.scale(1, 12) } else { 0 };
+            let machine = if dice.chance(60) { favorite } else { dice.below(setup.machines) };
+            steps.push(Step { action, at, disk_events, length, machine, seed: dice.seed() });
         }
-        let others = steps.clone();
-        for _ in 0..dice.between(4, 10) {
-            let length = dice.micros(2000, 300_000);
-            let at = dice.pick(&others).at.saturating_sub(length * dice.below(70) as u32 / 100);
-            steps.push(step(dice, Action::Client, at, length));
-        }
-        let end = others.iter().map(|other| other.at + other.length).max().unwrap_or_default();
-        steps.push(step(dice, Action::Client, Duration::ZERO, end));
+        // One client is there all the time.
+        let length = steps.iter().map(|step| step.at + step.length).max().unwrap_or_default();
+        let (action, at) = (Action::Client, Duration::ZERO);
+        steps.push(Step { action, at, disk_events: 0, length, machine: favorite, seed: dice.seed() });
         steps.sort_by_key(|step| step.at);
         Plan { setup, steps }
     }
+}
+
+/// Draws a few kinds of steps, and returns some steps of each in a random order, followed by ordinary clients.
+fn draw_actions(setup: &Setup, dice: &mut Dice) -> Vec<Action> {
+    let (mut weights, mut actions) = (weights(setup), Vec::new());
+    for _ in 0..dice.between(2, 7) {
+        let action = dice.weighted(&weights);
+        weights.retain(|(other, _)| *other != action);
+        for _ in 0..dice.between(1, action.most()) {
+            actions.insert(dice.between(0, actions.len()), action);
+        }
+    }
+    actions.extend(vec![Action::Client; dice.between(4, 10)]);
+    actions
 }
 
 impl fmt::Display for Step {

@@ -105,7 +105,7 @@ async fn take(world: &'static World, step: Step) {
     match step.action {
         Action::Client => clients::mixed(world, step, dice).await,
         Action::Workers => clients::workers(world, step, dice).await,
-        Action::SlowScript => clients::slow_script(world, dice).await,
+        Action::SlowScript => clients::slow_script(world, step, dice).await,
         Action::Cache => _ = observers::cache(world, step, dice).await,
         Action::Census => _ = observers::census(world, step, dice).await,
         Action::Consumer => _ = observers::consumer(world, step, dice).await,
