@@ -191,8 +191,6 @@ async fn flush_and_measure(world: &'static World, machine: usize) {
     eventually(async || {
         let mut infos = Vec::new();
         for node in world.cores_of(machine) {
-            // This frees the latency histograms.
-            answer(world, node, "CONFIG RESETSTAT").await?;
             infos.push((node, answer(world, node, "INFO memory").await?));
         }
         checks::memory_has_returned(&infos, &answer(world, Node::ingress(machine), "INFO memory").await?)
