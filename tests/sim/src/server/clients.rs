@@ -241,7 +241,7 @@ pub async fn mixed(world: &'static World, step: Step, dice: &mut Dice) {
         client.pace.idle = dice.micros(500, 50_000);
     }
     if dice.chance(30) {
-        client.pace.gap = dice.micros(2, 500);
+        client.pace.gap = dice.micros(4, 4000);
     }
     let has_all_kinds = dice.chance(25);
     let habits = Habits::draw(dice, client.records(|kind| has_all_kinds || is_log(kind)));

@@ -39,10 +39,27 @@ pub async fn kill_while_forming(world: &'static World, step: Step, dice: &mut Di
     }
 }
 
+fn usual_disk(world: &World) -> DiskFaults {
+    DiskFaults { fsync_delay: world.setup.fsync_delay, ..DiskFaults::default() }
+}
+
+fn usual_link(world: &World) -> Link {
+    if world.setup.link_delay.is_zero() { Link::Up } else { Link::Slow(world.setup.link_delay) }
+}
+
+/// Makes the disks and the links as slow as the setup says.
+pub fn slow_down(world: &World) {
+    let hosts = || world.machines[..world.setup.machines].iter().map(|machine| machine.host);
+    for host in hosts() {
+        host.set_disk(usual_disk(world));
+        hosts().filter(|other| *other != host).for_each(|other| host.set_link(other, usual_link(world)));
+    }
+}
+
 /// Makes a disk full, failing or slow.
 pub async fn disk(world: &'static World, step: Step, dice: &mut Dice) {
     let machine = &world.machines[step.machine];
-    let mut faults = DiskFaults::default();
+    let mut faults = usual_disk(world);
     match step.action {
         Action::FullDisk => faults.free_bytes = Some(dice.scale(1, 50_000) as u64 - 1),
         Action::FailingDisk => faults.failing_fsyncs_percent = dice.pick(&[10, 50, 100]),
@@ -64,7 +81,7 @@ pub async fn disk(world: &'static World, step: Step, dice: &mut Dice) {
     world.history.borrow_mut().enter_outage(step.length + delay);
     machine.host.set_disk(faults);
     kernel::sleep(step.length).await;
-    machine.host.set_disk(DiskFaults::default());
+    machine.host.set_disk(usual_disk(world));
     machine.disk_errors.set(machine.disk_errors.get() - usize::from(fails));
     kernel::note(format_args!("disk {} is healthy", step.machine));
 }
@@ -94,7 +111,7 @@ pub async fn network(world: &'static World, step: Step, dice: &mut Dice) {
     }
     kernel::sleep(step.length).await;
     for (from, to) in &links {
-        host(*from).set_link(host(*to), Link::Up);
+        host(*from).set_link(host(*to), usual_link(world));
     }
     kernel::note(format_args!("the links {links:?} are up"));
 }

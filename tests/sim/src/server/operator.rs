@@ -105,11 +105,9 @@ pub async fn refuse_writes(world: &'static World, step: Step) {
     machine.demands_replicas.set(false);
 }
 
-/// Sets `maxmemory` to about what is used, so that the next writes reach it.
-pub async fn limit_memory(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
-    let info = world.ask(Node::ingress(step.machine), "INFO memory").await?;
-    let used = info.number("used_memory") - info.number("mem_not_counted_for_evict");
-    let limit = (used + dice.scale(1000, 200_000) as i64 - 10_000).max(1);
+/// Sets `maxmemory` to about what is used, again and again, so that the next writes reach it.
+pub async fn limit_memory(world: &'static World, step: Step, dice: &mut Dice) {
+    let node = Node::ingress(step.machine);
     let policy = match dice.below(10) {
         0 => dice.pick(&["allkeys-lru", "allkeys-lfu", "allkeys-random"]),
         1..=3 => dice.pick(&["volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"]),
@@ -119,12 +117,19 @@ pub async fn limit_memory(world: &'static World, step: Step, dice: &mut Dice) ->
     if policy.starts_with("allkeys") {
         world.history.borrow_mut().evictions.push(Span::from_now(Span::OPEN));
     }
-    set_for_a_while(world, step, &format!("maxmemory-policy {policy} maxmemory {limit}"), "maxmemory 0")
-        .await;
+    let rounds = dice.between(1, 10);
+    for _ in 0..rounds {
+        if let Some(info @ Value::Text(_)) = world.ask(node, "INFO memory").await {
+            let used = info.number("used_memory") - info.number("mem_not_counted_for_evict");
+            let limit = (used + dice.scale(1000, 100_000) as i64 - 10_000).max(1);
+            world.order(node, format!("CONFIG SET maxmemory-policy {policy} maxmemory {limit}")).await;
+        }
+        kernel::sleep(step.length / rounds as u32).await;
+    }
+    set_back(world, node, "maxmemory 0").await;
     if policy.starts_with("allkeys") {
         world.history.borrow_mut().evictions[index].until = kernel::now();
     }
-    Some(())
 }
 
 /// Pauses the clients a few times.

@@ -59,6 +59,8 @@ pub struct Step {
     pub at: Duration,
     /// It is then put off until the disk of its machine has changed a directory or synced a file this many times.
     pub disk_events: usize,
+    /// How often it is taken, one time after the other.
+    pub times: usize,
     /// How long it lasts, or how long the process stays down.
     pub length: Duration,
     pub machine: usize,
@@ -127,12 +129,20 @@ impl Action {
         }
     }
 
+    /// Whether it is so short that it may be taken several times in a row, which makes it more likely to meet another.
+    fn repeats(self) -> bool {
+        matches!(
+            self,
+            Action::MoveSlots | Action::BackgroundSave | Action::Rewrite | Action::Flush | Action::SlowScript
+        )
+    }
+
     /// How many such steps a run has at most. Restarts take much CPU time, and many of them excuse too much.
     fn most(self) -> usize {
         match self {
             Action::Balance | Action::KillWhileForming | Action::Subscribers => 1,
             Action::Kill | Action::PowerCut | Action::ChangeCores | Action::Flush | Action::Resync => 2,
-            Action::MoveSlots | Action::BackgroundSave => 6,
+            Action::MoveSlots | Action::BackgroundSave => 4,
             _ => 3,
         }
     }
@@ -162,19 +172,30 @@ impl Plan {
             let at = match (other, dice.below(10)) {
                 (Some(other), 0..=8) if is_client => other.at.saturating_sub(part(dice, length, 70)),
                 (Some(other), 0) => other.at.saturating_sub(part(dice, length, 70)),
-                (Some(other), 1..=4) => other.at + dice.micros(10, 20_000),
+                (Some(other), 1..=4) => {
+                    other.at + dice.micros(10, 20_000) + part(dice, setup.fsync_delay, 300)
+                }
                 (Some(other), 5) => other.at + part(dice, other.length, 120),
                 (_, 6..=8) if setup.has_replicas() => some_time(dice),
                 _ => dice.pick(&moments) + dice.micros(20, 100_000),
             };
             let disk_events = if !is_client && dice.chance(25) { dice.scale(1, 12) } else { 0 };
             let machine = if dice.chance(60) { favorite } else { dice.below(setup.machines) };
-            steps.push(Step { action, at, disk_events, length, machine, seed: dice.seed() });
+            let times = if action.repeats() && dice.chance(50) { dice.between(2, 6) } else { 1 };
+            steps.push(Step { action, at, disk_events, times, length, machine, seed: dice.seed() });
         }
         // One client is there all the time.
         let length = steps.iter().map(|step| step.at + step.length).max().unwrap_or_default();
         let (action, at) = (Action::Client, Duration::ZERO);
-        steps.push(Step { action, at, disk_events: 0, length, machine: favorite, seed: dice.seed() });
+        steps.push(Step {
+            action,
+            at,
+            disk_events: 0,
+            times: 1,
+            length,
+            machine: favorite,
+            seed: dice.seed(),
+        });
         steps.sort_by_key(|step| step.at);
         Plan { setup, steps }
     }
@@ -190,18 +211,24 @@ fn draw_actions(setup: &Setup, dice: &mut Dice) -> Vec<Action> {
             actions.insert(dice.between(0, actions.len()), action);
         }
     }
+    // What the other steps have left in the files shows only in a crash. Being last, it is placed near one of them.
+    let crashes = [Action::Kill, Action::Kill, Action::PowerCut];
+    if !actions.iter().any(|action| crashes.contains(action)) && dice.chance(35) {
+        actions.push(dice.pick(&crashes));
+    }
     actions.extend(vec![Action::Client; dice.between(4, 10)]);
     actions
 }
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Step { action, at, disk_events, length, machine, .. } = self;
+        let Step { action, at, disk_events, times, length, machine, .. } = self;
         write!(f, "at {:.6} s", at.as_secs_f64())?;
         if *disk_events > 0 {
             write!(f, " and {disk_events} disk events")?;
         }
-        write!(f, ": {action:?}, machine {machine}, length {length:?}")
+        write!(f, ": {action:?}, machine {machine}, length {length:?}")?;
+        if *times > 1 { write!(f, ", {times} times") } else { Ok(()) }
     }
 }
 

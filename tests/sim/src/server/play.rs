@@ -27,6 +27,7 @@ pub async fn play(plan: Plan) {
     fill(world).await;
     // The first data is safe only now, so nothing before can excuse its loss.
     world.history.replace(History::default());
+    faults::slow_down(world);
     kernel::note("the cluster is ready, and the steps begin");
     take_all(world, steps).await;
     rest::check(world).await;
@@ -101,7 +102,15 @@ async fn take(world: &'static World, step: Step) {
         };
         kernel::timeout(Duration::from_millis(100), events).await;
     }
-    let port = world.some_port(machine, dice);
+    for _ in 1..step.times {
+        act(world, step, dice).await;
+        kernel::sleep(dice.micros(50, 10_000)).await;
+    }
+    act(world, step, dice).await;
+}
+
+async fn act(world: &'static World, step: Step, dice: &mut Dice) {
+    let (machine, port) = (step.machine, world.some_port(step.machine, dice));
     match step.action {
         Action::Client => clients::mixed(world, step, dice).await,
         Action::Workers => clients::workers(world, step, dice).await,
@@ -119,7 +128,7 @@ async fn take(world: &'static World, step: Step) {
         Action::MoveSlots => _ = moves::move_slots(world, dice).await,
         Action::MigrateKeys => _ = moves::migrate_keys(world, dice).await,
         Action::Balance => moves::balance(world, step).await,
-        Action::LimitMemory => _ = operator::limit_memory(world, step, dice).await,
+        Action::LimitMemory => operator::limit_memory(world, step, dice).await,
         Action::RefuseWrites => operator::refuse_writes(world, step).await,
         Action::Pause => _ = operator::pause(world, step, dice).await,
         Action::Failover => operator::fail_over(world, dice).await,

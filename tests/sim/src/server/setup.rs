@@ -39,6 +39,10 @@ pub struct Setup {
     pub has_parallel_scripts: bool,
     /// The output buffer limit of replicas is so low that they can be disconnected at any time.
     pub drops_replicas: bool,
+    /// What every fsync and every packet between the servers take in addition, from the first step on. Saves and moves
+    /// then last long enough to meet something. Neither is long enough to excuse a loss.
+    pub fsync_delay: Duration,
+    pub link_delay: Duration,
     /// The seed of the keys.
     pub seed: u64,
     /// The directives that no check depends on.
@@ -95,6 +99,9 @@ impl Setup {
                 tuning.push((name, dice.pick(values)));
             }
         }
+        let delay = |dice: &mut Dice, most| {
+            if dice.chance(35) { dice.micros(most / 10, most) } else { Duration::ZERO }
+        };
         Setup {
             shape,
             machines,
@@ -107,6 +114,11 @@ impl Setup {
             splits_commands: dice.chance(25),
             has_parallel_scripts: dice.chance(25),
             drops_replicas: dice.chance(10),
+            fsync_delay: delay(
+                dice,
+                if matches!(shape, Shape::Single | Shape::Masters) { 150_000 } else { 20_000 },
+            ),
+            link_delay: if machines > 1 { delay(dice, 40_000) } else { Duration::ZERO },
             seed: dice.seed(),
             tuning,
         }
@@ -167,6 +179,7 @@ pub fn yes_or_no(is_yes: bool) -> &'static str {
 impl fmt::Display for Setup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "shape {:?}, machines {}, cores {}", self.shape, self.machines, self.cores)?;
+        writeln!(f, "delay of fsyncs {:?}, of links {:?}", self.fsync_delay, self.link_delay)?;
         write!(f, "appendonly {}", yes_or_no(self.appendonly))?;
         for (index, (name, value)) in self.directives().iter().enumerate() {
             let value = if value.is_empty() { "\"\"" } else { value };

@@ -62,7 +62,8 @@ impl View {
     }
 
     pub async fn of(world: &'static World, node: Node) -> Option<View> {
-        View::parse(node, kernel::timeout(PATIENCE, world.ask(node, "CLUSTER NODES")).await??.text())
+        let patience = PATIENCE + 4 * world.setup.fsync_delay;
+        View::parse(node, kernel::timeout(patience, world.ask(node, "CLUSTER NODES")).await??.text())
     }
 
     pub fn is_master(&self) -> bool {
