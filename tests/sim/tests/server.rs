@@ -58,10 +58,10 @@ fn seeds_that_once_failed_pass() {
 
 #[test]
 fn seeds_repeat_exactly() {
-    let on_all_cpus = digest(&mut Command::new(SIM), "--seeds 201 220");
+    let on_all_cpus = digest(&mut Command::new(SIM), "--seeds 201 240");
     let cpu = runtime::executor::allowed_cpus()[0].to_string();
     let on_one =
-        digest(Command::new("taskset").args(["-c", &cpu, SIM]).env("TZ", "Asia/Seoul"), "--seeds 201 220");
+        digest(Command::new("taskset").args(["-c", &cpu, SIM]).env("TZ", "Asia/Seoul"), "--seeds 201 240");
     assert_eq!(on_all_cpus, on_one);
     let [plain, traced, other] =
         ["--seed 201", "--seed 201 --trace", "--seed 202"].map(|words| digest(&mut Command::new(SIM), words));

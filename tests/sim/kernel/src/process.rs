@@ -45,6 +45,8 @@ pub struct ProcessState {
     /// The open file of each descriptor.
     pub descriptors: Vec<Option<usize>>,
     pub working_directory: String,
+    /// The address space that its calls of `mmap` have taken.
+    pub mapped_bytes: usize,
     /// Whether it has blocked signals in order to wait for them. Until then they end it.
     pub takes_signals: bool,
     pub signals: VecDeque<libc::c_int>,

@@ -129,6 +129,8 @@ fn fork(main: impl FnOnce()) -> libc::pid_t {
             return pid;
         }
         libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL);
+        // A process is too short-lived to make up for clearing huge pages.
+        libc::prctl(libc::PR_SET_THP_DISABLE, 1, 0, 0, 0);
         libc::setrlimit(libc::RLIMIT_CPU, &libc::rlimit { rlim_cur: CPU_LIMIT_S, rlim_max: 2 * CPU_LIMIT_S });
         libc::setrlimit(libc::RLIMIT_CORE, &libc::rlimit { rlim_cur: 0, rlim_max: 0 });
         shared().holder.store(libc::getpid(), SeqCst);

@@ -11,6 +11,9 @@ use crate::{baton, ring};
 /// The limit of open files.
 const OPEN_FILES: u64 = 1 << 20;
 
+/// The address of the first mapping that a program makes itself: above those of mimalloc, and below the binary.
+const MAPPINGS: usize = 48 << 40;
+
 /// The monotonic clock at the virtual time `now`. Programs subtract from it, so it does not begin at 0.
 pub fn uptime(now: Time) -> Time {
     1000 * SECOND + now
@@ -37,6 +40,17 @@ fn read_clock(clock: libc::clockid_t) -> Time {
 fn fill_randomly(bytes: &mut [u8]) -> ssize_t {
     with(|k| bytes.fill_with(|| k.random.next_u64() as u8));
     bytes.len() as ssize_t
+}
+
+/// Where the running process gets its next mapping. Addresses must repeat too: Lua hashes tables by their addresses,
+/// which decides when it collects garbage. Nothing else is mapped in this region, so Linux follows the hint.
+fn next_address(len: usize) -> *mut c_void {
+    with(|k| {
+        let mapped = &mut k.process().mapped_bytes;
+        let address = MAPPINGS + *mapped;
+        *mapped += len.next_multiple_of(2 << 20);
+        std::ptr::without_provenance_mut(address)
+    })
 }
 
 simulate! {
@@ -83,6 +97,7 @@ simulate! {
 
     // Memory is real. The only file that can be mapped is an io_uring.
     fn mmap(address: *mut c_void, len: size_t, access: c_int, flags: c_int, fd: c_int, offset: off_t) -> *mut c_void {
+        let address = if address.is_null() { next_address(len) } else { address };
         if fd < 0 {
             return Ok(mmap(address, len, access, flags, fd, offset));
         }
