@@ -209,7 +209,7 @@ impl Rewriter<'_> {
     /// Whether a rewrite must begin now. Logs the growth if that is the reason.
     fn is_due(&self) -> bool {
         let aof = &*self.aof;
-        if !aof.rewrites.may_begin() || self.saves.is_running() {
+        if !aof.rewrites.may_begin(aof.is_rewrite_urgent()) || self.saves.is_running() {
             return false;
         }
         if aof.rewrites.is_scheduled() || aof.needs_rewrite() {

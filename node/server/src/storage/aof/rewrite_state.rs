@@ -34,8 +34,8 @@ const RETRY_DELAY_MIN_MS: u64 = 60_000;
 /// The longest delay, in ms.
 const RETRY_DELAY_MAX_MS: u64 = 3_600_000;
 
-/// The delay after each failure while writes are refused for want of a rewrite, in ms.
-const URGENT_RETRY_DELAY_MS: u64 = 2000;
+/// The delay after each failure while a rewrite is [urgent](Aof::is_rewrite_urgent).
+const URGENT_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// The results of a core's AOF rewrites so far.
 pub struct RewriteResults {
@@ -56,8 +56,8 @@ pub struct Rewrites {
     running: Option<Running>,
     /// A rewrite is to begin as soon as nothing prevents it.
     scheduled: bool,
-    /// No automatic rewrite begins before this time.
-    not_before: Option<Instant>,
+    /// When the last rewrite failed, and for how long no automatic one begins after that.
+    delay: Option<(Instant, Duration)>,
 }
 
 /// A rewrite in progress.
@@ -75,7 +75,7 @@ impl Default for Rewrites {
             results: RewriteResults { last_ok: true, last_took_s: None, count: 0, failures: 0 },
             running: None,
             scheduled: false,
-            not_before: None,
+            delay: None,
         }
     }
 }
@@ -109,7 +109,7 @@ impl Rewrites {
     /// Schedules a rewrite and ends the delay after failures.
     pub fn schedule_without_delay(&mut self) {
         self.scheduled = true;
-        self.not_before = None;
+        self.delay = None;
     }
 
     /// Notes that no rewrite is scheduled any more.
@@ -118,8 +118,11 @@ impl Rewrites {
     }
 
     /// Whether a rewrite may begin: none is in progress, and the delay after failures is over.
-    pub fn may_begin(&self) -> bool {
-        self.running.is_none() && self.not_before.is_none_or(|at| Instant::now() >= at)
+    pub fn may_begin(&self, is_urgent: bool) -> bool {
+        // It may have become urgent during a long delay.
+        let longest = if is_urgent { URGENT_RETRY_DELAY } else { Duration::MAX };
+        self.running.is_none()
+            && self.delay.is_none_or(|(since, delay)| since.elapsed() >= delay.min(longest))
     }
 
     /// Notes that a rewrite begins. Snapshot `id` is written to `temporary`.
@@ -141,7 +144,7 @@ impl Rewrites {
 
     /// Notes a successful rewrite.
     pub fn note_success(&mut self) {
-        (self.results.last_ok, self.results.failures, self.not_before) = (true, 0, None);
+        (self.results.last_ok, self.results.failures, self.delay) = (true, 0, None);
         self.results.count += 1;
     }
 
@@ -150,20 +153,16 @@ impl Rewrites {
         self.results.last_ok = false;
         self.results.failures += 1;
         if is_urgent {
-            self.delay(URGENT_RETRY_DELAY_MS);
+            self.delay = Some((Instant::now(), URGENT_RETRY_DELAY));
         } else if self.results.failures >= FAILURES_MAX {
             let doubled = (self.results.failures - FAILURES_MAX).min(16);
             let wait_ms = (RETRY_DELAY_MIN_MS << doubled).min(RETRY_DELAY_MAX_MS);
-            self.delay(wait_ms);
+            self.delay = Some((Instant::now(), Duration::from_millis(wait_ms)));
             warning!(
                 "Background AOF rewrite has repeatedly failed and triggered the limit, will retry in {} minutes",
                 wait_ms / 60_000
             );
         }
-    }
-
-    fn delay(&mut self, ms: u64) {
-        self.not_before = Some(Instant::now() + Duration::from_millis(ms));
     }
 }
 
@@ -171,6 +170,11 @@ impl Aof {
     /// Whether an fsync has failed, so that only a rewrite makes the files complete again.
     pub fn needs_rewrite(&self) -> bool {
         self.writer().is_some_and(Writer::needs_rewrite)
+    }
+
+    /// Whether writes are refused, or are not durable, until a rewrite has succeeded.
+    pub(super) fn is_rewrite_urgent(&self) -> bool {
+        self.needs_rewrite() || self.state == State::WaitingForBase
     }
 
     /// Schedules a rewrite if the AOF was turned on, still needs its base file, and nothing is writing it.
@@ -182,7 +186,7 @@ impl Aof {
 
     /// Notes a failed rewrite.
     pub(super) fn note_failed_rewrite(&mut self) {
-        self.rewrites.note_failure(self.needs_rewrite());
+        self.rewrites.note_failure(self.is_rewrite_urgent());
     }
 
     /// Closes the current file and begins the next one, in the core's folder `home`.
@@ -288,15 +292,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn repeated_failures_delay_a_rewrite_unless_a_client_asks_for_it() {
+    fn repeated_failures_delay_a_rewrite_unless_it_is_urgent_or_a_client_asks_for_it() {
         let mut rewrites = Rewrites::default();
         for _ in 0..FAILURES_MAX {
-            assert!(rewrites.may_begin());
+            assert!(rewrites.may_begin(false));
             rewrites.note_failure(false);
         }
         rewrites.schedule();
-        assert!(!rewrites.may_begin());
+        assert_eq!([false, true].map(|is_urgent| rewrites.may_begin(is_urgent)), [false, false]);
+        rewrites.delay = rewrites.delay.map(|(since, delay)| (since - URGENT_RETRY_DELAY, delay));
+        assert_eq!([false, true].map(|is_urgent| rewrites.may_begin(is_urgent)), [false, true]);
         rewrites.schedule_without_delay();
-        assert!(rewrites.may_begin());
+        assert!(rewrites.may_begin(false));
     }
 }
