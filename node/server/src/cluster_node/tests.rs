@@ -6,6 +6,7 @@ use cluster::{ClientTransport, Owner};
 use super::maintenance::HasMaintenanceNotifier;
 use super::route::{self, KeysPresent, Route, RouteFlags};
 use crate::core::Core;
+use crate::process::listeners::ListenerKind;
 
 /// The keys of a node that has none.
 struct NoKeys;
@@ -104,4 +105,17 @@ fn a_move_that_fails_is_still_told_with_its_end() {
     assert_eq!(pushes_at(1000, true), "");
     assert!(pushes_at(2000, false).starts_with(">3 $8 MIGRATED"));
     assert_eq!(pushes_at(3000, false), "");
+}
+
+#[test]
+fn a_parallel_script_follows_its_key_to_the_core_that_imports_the_slot() {
+    let mut cores = Core::siblings_for_test(2, |config| config.ringmaster.ingress_parallel_scripts = true);
+    let [target, source] = &mut cores[..] else { unreachable!("there are two") };
+    set_slot(target, "importing", source);
+    set_slot(source, "migrating", target);
+    let client = source.connect_to(ListenerKind::Ingress);
+    assert_eq!(source.request(client, "EVAL redis.call('INCR',KEYS[1]) 1 a"), "");
+    source.mesh.send_early();
+    target.handle_messages();
+    assert_eq!(target.data.keys().total_in_slot(key_slot(b"a")), 1);
 }

@@ -32,7 +32,7 @@ use crate::migration::HasMigration;
 use crate::prefetch::{HasPrefetcher, PrefetchBatch, PrefetchKey, REQUESTS};
 use crate::process::session::SessionId;
 use crate::propagation::Propagate;
-use crate::scripts::{HasInternalClient, with_internal_client};
+use crate::scripts::{Caller, HasInternalClient, with_internal_client};
 use crate::telemetry::HasTelemetry;
 use crate::tracking::HasInvalidator;
 
@@ -64,7 +64,7 @@ pub trait RunForwarded:
     /// Runs a script whose keys are all on this core.
     fn run_forwarded_script(
         &mut self,
-        context: ExecContext,
+        caller: Caller,
         command: CommandRef,
         args: &Args<'_>,
         reply: &mut Reply,
@@ -226,8 +226,7 @@ fn admit_forwarded(host: &mut impl RunForwarded, request: Forwarded<'_>) -> Resu
 #[inline(always)]
 fn admit_frame(host: &impl RunForwarded, header: &Header, args: &Args<'_>) -> Result<Option<Hop>, Obstacle> {
     let command = header.command();
-    let route_flags = RouteFlags { asking: header.kind == Kind::Asking, ..RouteFlags::default() };
-    let route = host.key_reader().route(command, args, header.db, header.slot, route_flags);
+    let route = host.key_reader().route(command, args, header.db, header.slot, route_flags_of(header));
     if route != Route::Here {
         return next_hop_of(host.cluster(), header, route).map(Some);
     }
@@ -235,6 +234,12 @@ fn admit_frame(host: &impl RunForwarded, header: &Header, args: &Args<'_>) -> Re
         Demand { may_refuse: !header.is_admitted, ..Demand::request(command, host.flags_of(command, args)) };
     // Reads wait too: the new owner may already take writes.
     host.check_owner(demand, host.migration().holds_writes_in(header.slot)).map(|()| None)
+}
+
+/// How a command is routed, and the commands that it calls if it is a script.
+#[inline(always)]
+fn route_flags_of(header: &Header) -> RouteFlags {
+    RouteFlags { asking: header.kind == Kind::Asking, ..RouteFlags::default() }
 }
 
 fn next_hop_of(cluster: &Cluster, header: &Header, route: Route) -> Result<Hop, Obstacle> {
@@ -330,7 +335,8 @@ fn run_frame(
         Run::Server(_) if command.is_script() => {
             let (start, before) = (TscInstant::now(), reply.len());
             let was_suspended = host.scripting().is_suspended();
-            let outcome = host.run_forwarded_script(context, command, args, reply);
+            let caller = Caller { context, route_flags: route_flags_of(header) };
+            let outcome = host.run_forwarded_script(caller, command, args, reply);
             if was_suspended || !host.scripting().is_suspended() {
                 host.call_counter().count_script(
                     command,

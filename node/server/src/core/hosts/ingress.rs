@@ -5,9 +5,7 @@ use commands::{Args, CommandResult, Error};
 use resp::Reply;
 
 use crate::admin::report::{CoreReport, ReportRequest};
-use crate::client::exec_context::ExecContext;
 use crate::client::permissions::update_users;
-use crate::cluster_node::route::RouteFlags;
 use crate::coordinator::Coordinate;
 use crate::core::Core;
 use crate::ingress::import::{ApplyImport, FollowSource, ImportFiles, ShareFunctions};
@@ -62,18 +60,12 @@ impl CollectReports for Core {
 impl RunForwarded for Core {
     fn run_forwarded_script(
         &mut self,
-        context: ExecContext,
+        caller: Caller,
         command: CommandRef,
         args: &Args<'_>,
         reply: &mut Reply,
     ) -> CommandResult {
-        scripts::run_script(
-            self,
-            Caller { context, route_flags: RouteFlags::default() },
-            command,
-            args,
-            reply,
-        )
+        scripts::run_script(self, caller, command, args, reply)
     }
 
     fn forget_forwarded_session(&mut self, session: SessionId) {
