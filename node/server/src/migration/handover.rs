@@ -26,7 +26,9 @@ use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
 use crate::mesh::{HasMesh, Mesh};
 use crate::migration::Migration;
-use crate::migration::atomic::{ExportHost, MANUAL_MIGRATION, begin_export};
+use crate::migration::atomic::{
+    ExportHost, MANUAL_MIGRATION, begin_export, check_not_replaced, may_be_replaced,
+};
 use crate::migration::log::{Direction, MigrationJob, random_name};
 use crate::process::env::Env;
 use crate::process::session::SessionId;
@@ -127,6 +129,7 @@ fn copy_slots(host: &mut (impl GiveSlots + ExportHost), slots: SlotSet, target: 
     if host.shutdown_forbids_moves() {
         return Err(SHUTTING_DOWN);
     }
+    check_not_replaced(host.cluster())?;
     host.env().process().dumps().release_claim(slots.iter());
     begin_export(host, slots, target);
     Ok(())
@@ -174,6 +177,7 @@ impl SlotGiver<'_> {
         if self.data.is_recording() {
             return Err(RECORDED);
         }
+        check_not_replaced(self.cluster)?;
         self.cluster.check_handover(slots, self.mesh.node_id(to)).map_err(refusal)
     }
 
@@ -263,7 +267,8 @@ pub fn take_handover(host: &mut impl HandoverHost, from: u16, handover: Box<Hand
 impl SlotTaker<'_> {
     /// Sends the slots back if this core cannot take them. Its own slots it always takes back.
     fn accept_or_return(&mut self, from: u16, mut handover: Box<Handover>) -> Option<Box<Handover>> {
-        if handover.returned || self.cluster.myself().is_master() && !self.data.is_recording() {
+        let is_master = self.cluster.myself().is_master() && !may_be_replaced(self.cluster);
+        if handover.returned || is_master && !self.data.is_recording() {
             return Some(handover);
         }
         handover.returned = true;

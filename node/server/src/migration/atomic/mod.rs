@@ -31,7 +31,7 @@ mod imports;
 mod link;
 mod request;
 
-use cluster::Cluster;
+use cluster::{Cluster, DownReason, State};
 use commands::Error;
 
 pub use self::abort::{
@@ -49,11 +49,28 @@ pub const NOT_A_MASTER: Error = Error::new("ERR Slot migration can only be used 
 
 pub const MANUAL_MIGRATION: Error = Error::new("ERR Slots are being manually migrated");
 
+const MAY_BE_REPLACED: &str = "A replica may have replaced this node, which has just started or was cut off";
+
+/// Whether this master cannot rule out that a replica has taken its place. Its keys may be outdated then, and the new
+/// epoch of a migration would take slots from that replica, or lose the keys when the replica claims them.
+pub fn may_be_replaced(cluster: &Cluster) -> bool {
+    let is_unsure = !matches!(cluster.state(), State::Ok | State::Fail(DownReason::SlotsUncovered));
+    cluster.has_replicas() && (is_unsure || cluster.may_be_stale())
+}
+
+/// Fails if [`may_be_replaced`] keeps this master from giving slots away.
+pub fn check_not_replaced(cluster: &Cluster) -> Result<(), Error> {
+    if may_be_replaced(cluster) { Err(Error::text(format!("CLUSTERDOWN {MAY_BE_REPLACED}"))) } else { Ok(()) }
+}
+
 /// Why this node can neither send nor receive slots. The replica that takes over in a manual failover would not know
 /// how the migration has ended.
 fn role_forbids_migration(cluster: &Cluster) -> Option<&'static str> {
     if !cluster.myself().is_master() {
         return Some("I was demoted to a replica");
+    }
+    if may_be_replaced(cluster) {
+        return Some(MAY_BE_REPLACED);
     }
     cluster.is_failing_over().then_some("A manual failover is in progress")
 }
