@@ -94,6 +94,8 @@ pub struct Config {
     pub fast_failure_detection: bool,
     /// The time limit of a manual failover, ms (Redis: 5000, Valkey 9: `cluster-manual-failover-timeout`).
     pub manual_failover_timeout: u64,
+    /// Whether SETSLOT waits for the fsync of `nodes.conf`, as writes do with `appendfsync always`.
+    pub syncs_set_slot: bool,
     /// Elect and vote by the rules of the specification alone. No directive sets it: such nodes stand for Redis in the
     /// simulator.
     pub standard_elections: bool,
@@ -133,6 +135,7 @@ impl Default for Config {
             blacklist_ttl_s: 60,
             fast_failure_detection: true,
             manual_failover_timeout: 5_000,
+            syncs_set_slot: false,
             standard_elections: false,
         }
     }

@@ -3,7 +3,6 @@
 use base::{NodeId, Slot};
 
 use crate::command_error::CommandError;
-use crate::effects::Save;
 use crate::node::NodeIndex;
 use crate::slot_set::SlotSet;
 use crate::slots::Owner;
@@ -175,8 +174,8 @@ impl Cluster {
         }
         // Keys leave a migrating slot, so a node that forgot the migration could not find them. But resharding sends
         // thousands of SETSLOT commands, and waiting for fsync on each would be too slow. As in Redis, only a crash of
-        // the machine can lose one.
-        self.todo.request_save(Save::Soon);
+        // the machine can lose one, unless the configuration says that it must lose nothing.
+        self.save_later(self.config.syncs_set_slot);
         self.slots_changed(now);
         Ok(())
     }

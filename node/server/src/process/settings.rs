@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use commands::{ExpiredKeys, Lfu, Settings};
-use config::{Config, EndpointType, MaxmemoryPolicy, NoFailover, RdbFamily, RdbVersionCheck};
+use config::{AppendFsync, Config, EndpointType, MaxmemoryPolicy, NoFailover, RdbFamily, RdbVersionCheck};
 use rdb::dump::Checks;
 use rdb::format::{Family, Versions};
 use store::types::Limits;
@@ -126,6 +126,8 @@ pub fn cluster_config(config: &Config, core: usize, location: &CoreLocation) -> 
         blacklist_ttl_s: c.blacklist_ttl,
         fast_failure_detection: config.ringmaster.cluster_fast_failure_detection,
         manual_failover_timeout: c.manual_failover_timeout,
+        syncs_set_slot: config.persistence.appendonly
+            && config.persistence.appendfsync == AppendFsync::Always,
         standard_elections: false,
     }
 }
