@@ -97,7 +97,7 @@ fn rerun_or_redirect(host: &mut impl ServeBlocked, session: SessionId) {
     let Some(wait) = host.blocked().get(session) else { return };
     let (slot, words): (_, Vec<&[u8]>) = (wait.slot, wait.args.iter().map(|arg| &arg[..]).collect());
     // The command would not be waiting without ASKING, if ASKING was needed.
-    let route_flags = RouteFlags { asking: true, readonly: false, transport };
+    let route_flags = RouteFlags { asking: true, transport, ..RouteFlags::default() };
     match host.key_reader().route(wait.command, &Args::new(&words), wait.context.db, slot, route_flags) {
         route if route == Route::Here || host.slot_transfer(slot).is_importing => {
             rerun_blocked(host, session)

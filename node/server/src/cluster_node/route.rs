@@ -58,6 +58,8 @@ pub struct RouteFlags {
     pub readonly: bool,
     /// How the client is connected. Redirections name an endpoint that it can reach in the same way.
     pub transport: ClientTransport,
+    /// The command is the rest of a request that must not be left half done, even if the cluster is down by now.
+    pub must_finish: bool,
 }
 
 /// Counts how many of a command's keys exist on this node. Needed only while the slot is migrating.
@@ -141,11 +143,12 @@ fn route_slow_path<'a>(
     if owner == Owner::None {
         return Route::Refuse(NOT_SERVED);
     }
-    if !cluster.is_ok() && command.has(table::PUBSUB) {
+    let is_down = !cluster.is_ok() && !route_flags.must_finish;
+    if is_down && command.has(table::PUBSUB) {
         if !cluster.config().allow_pubsubshard_when_down {
             return Route::Refuse(DOWN);
         }
-    } else if !cluster.is_ok() {
+    } else if is_down {
         if !cluster.config().allow_reads_when_down {
             return Route::Refuse(DOWN);
         }

@@ -79,7 +79,7 @@ impl Router<'_> {
         }
         // READONLY does not let a replica run a script that may write: it goes to the master.
         let readonly = client.is_readonly() && self.scripting.flags_of(command, args) & table::WRITE == 0;
-        let route_flags = RouteFlags { asking, readonly, transport: client.transport() };
+        let route_flags = RouteFlags { asking, readonly, transport: client.transport(), must_finish: false };
         match KeyReader::new(self.env, self.cluster, self.data).route(
             command,
             args,
@@ -184,6 +184,7 @@ impl Router<'_> {
             asking: client.is_asking(),
             readonly: client.is_readonly(),
             transport: client.transport(),
+            must_finish: false,
         };
         let presence = || self.present_keys(client.db(), transaction, slot);
         match route::route(self.cluster, sample.command, slot, route_flags, presence) {

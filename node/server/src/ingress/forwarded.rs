@@ -239,7 +239,11 @@ fn admit_frame(host: &impl RunForwarded, header: &Header, args: &Args<'_>) -> Re
 /// How a command is routed, and the commands that it calls if it is a script.
 #[inline(always)]
 fn route_flags_of(header: &Header) -> RouteFlags {
-    RouteFlags { asking: header.kind == Kind::Asking, ..RouteFlags::default() }
+    RouteFlags {
+        asking: header.kind == Kind::Asking,
+        must_finish: header.is_admitted,
+        ..RouteFlags::default()
+    }
 }
 
 fn next_hop_of(cluster: &Cluster, header: &Header, route: Route) -> Result<Hop, Obstacle> {

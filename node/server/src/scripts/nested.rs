@@ -11,7 +11,7 @@ use scripting::{Call, PropagateTo};
 use crate::client::exec_context::ExecContext;
 use crate::client::permissions;
 use crate::cluster_node::route;
-use crate::cluster_node::route::{KeySlots, Route};
+use crate::cluster_node::route::{KeySlots, Route, RouteFlags};
 use crate::command::{Demand, Obstacle};
 use crate::keyspace::KeyReader;
 use crate::pubsub::monitor;
@@ -121,18 +121,18 @@ fn check_nested(
     if let Some(running) = host.scripting_mut().running_mut().filter(|_| command.has(table::WRITE)) {
         running.mark_dirty();
     }
-    if is_cross_core { Ok(None) } else { check_keys(host, command, args) }
+    if is_cross_core { Ok(None) } else { check_keys(host, demand, args) }
 }
 
 /// Like `check_slot`, and also refuses writes to keys that are being migrated. A script that declares its
 /// keys is postponed as a whole before it starts; one that does not can only fail here.
-fn check_keys(
-    host: &mut impl RunScripts,
-    command: CommandRef,
-    args: &Args<'_>,
-) -> Result<Option<Slot>, Error> {
-    let slot = host.script_calls().check_slot(command, args)?;
-    if host.writes_migrating_keys(slot, command, args) { Err(route::SCRIPT_KEY_MIGRATING) } else { Ok(slot) }
+fn check_keys(host: &mut impl RunScripts, demand: Demand, args: &Args<'_>) -> Result<Option<Slot>, Error> {
+    let slot = host.script_calls().check_slot(demand, args)?;
+    if host.writes_migrating_keys(slot, demand.command, args) {
+        Err(route::SCRIPT_KEY_MIGRATING)
+    } else {
+        Ok(slot)
+    }
 }
 
 /// Whether the script's user may run the command.
@@ -187,7 +187,8 @@ impl ScriptCalls<'_> {
     }
 
     /// The slot of the command's keys, if this node serves it and the script may access it.
-    fn check_slot(&mut self, command: CommandRef, args: &Args<'_>) -> Result<Option<Slot>, Error> {
+    fn check_slot(&mut self, demand: Demand, args: &Args<'_>) -> Result<Option<Slot>, Error> {
+        let command = demand.command;
         let slot = match route::keys_of(&command, args) {
             KeySlots::None => return Ok(None),
             KeySlots::In(slot) => slot,
@@ -204,7 +205,7 @@ impl ScriptCalls<'_> {
             args,
             running.db,
             slot,
-            running.caller.route_flags,
+            RouteFlags { must_finish: !demand.may_refuse, ..running.caller.route_flags },
         ) {
             Route::Here => {}
             Route::Node(_) | Route::Ask(_) => return Err(NOT_LOCAL),

@@ -97,7 +97,9 @@ impl Locator<'_> {
         key: &[u8],
         asking: bool,
     ) -> Result<Option<(u16, bool)>, Obstacle> {
-        let (slot, route_flags) = (key_slot(key), RouteFlags { asking, ..RouteFlags::default() });
+        let route_flags =
+            RouteFlags { asking, must_finish: !question.demand.may_refuse, ..RouteFlags::default() };
+        let slot = key_slot(key);
         let route = route::route(self.cluster, &question.demand.command, slot, route_flags, || {
             let (mut presence, entry) =
                 (KeysPresent::default(), self.data.keys().get_in(question.context.db, slot, key));
