@@ -182,8 +182,7 @@ impl ClusterAdmin<'_> {
     /// Sends SETSLOT to the replicas first, so that the change is not lost if this master fails right after it. Returns
     /// whether the client now waits for their acknowledgements.
     fn replicate_set_slot(&mut self, call: &mut Call<'_>, words: &[&str]) -> Result<bool, Error> {
-        let replicas = self.replication.replicas().applying_set_slot();
-        if self.cluster.myself().is_replica() || replicas == 0 {
+        if self.cluster.myself().is_replica() || !self.replication.streams_set_slot() {
             return Ok(false);
         }
         let refused = |e: cluster::CommandError| Error::text(e.to_string());
@@ -193,8 +192,9 @@ impl ClusterAdmin<'_> {
         let mut command = Vec::new();
         resp::write_command(&mut command, call.args.iter().copied());
         self.replication.feed(&[resp::Segment::Bytes(&command)], DatabaseSpan::default());
-        if !call.may_block {
-            // A transaction cannot wait.
+        let replicas = self.replication.replicas().applying_set_slot();
+        // A transaction cannot wait.
+        if replicas == 0 || !call.may_block {
             return Ok(false);
         }
         let timeout = words.iter().position(|word| word.eq_ignore_ascii_case("timeout"));

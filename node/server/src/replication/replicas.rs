@@ -195,6 +195,12 @@ impl Replicas {
         self.iter().filter(|replica| replica.has_acked(offset)).count()
     }
 
+    /// Whether there are replicas, and none of them applies SETSLOT.
+    pub(super) fn all_ignore_set_slot(&self) -> bool {
+        self.iter().any(|replica| replica.stage != ReplicaState::Handshake)
+            && !self.iter().any(|replica| replica.applies_set_slot)
+    }
+
     /// The number of replicas that receive the stream and apply SETSLOT.
     pub fn applying_set_slot(&self) -> usize {
         self.iter()

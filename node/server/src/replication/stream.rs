@@ -15,6 +15,11 @@ const GET_ACK: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
 pub const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 
 impl Replication {
+    /// Whether SETSLOT belongs in the stream. Replicas that are synchronizing, or will resume later, need it too.
+    pub fn streams_set_slot(&self) -> bool {
+        self.backlog.is_some() && !self.replicas().all_ignore_set_slot()
+    }
+
     /// The replication offset: bytes written as master, or applied as replica.
     pub fn offset(&self) -> u64 {
         self.backlog.as_ref().map_or(self.offset, Backlog::end)
