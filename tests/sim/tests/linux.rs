@@ -155,8 +155,10 @@ fn calls_return_what_they_do_on_linux() {
         });
         assert_eq!(outcome.failure, None, "seed {seed}");
         let printed: Vec<_> = outcome.entries.iter().filter(|entry| entry.kind == Kind::Log).collect();
+        // `stringify!` wraps long expressions.
+        let real: Vec<_> = real.iter().flat_map(|line| line.lines()).collect();
+        real.iter().zip(&printed).for_each(|(real, entry)| assert_eq!(format!("server: {real}"), entry.text));
         assert_eq!(printed.len(), real.len());
-        real.iter().zip(printed).for_each(|(real, entry)| assert_eq!(format!("server: {real}"), entry.text));
     }
 }
 
