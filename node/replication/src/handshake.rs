@@ -241,7 +241,7 @@ impl Handshake {
             self.pending.push_back(PendingRequest::SnapshotHeader);
             return Ok(None);
         }
-        if text.starts_with("-NOMASTERLINK") || text.starts_with("-LOADING") {
+        if ["-NOMASTERLINK", "-LOADING", "-BUSY"].iter().any(|code| text.starts_with(code)) {
             return Err(Failure(format!(
                 "Primary is currently unable to PSYNC but should be in the future: {text}"
             )));
@@ -339,7 +339,9 @@ mod tests {
             let result = handshake.receive(answer);
             (result.map(|answer| answer.map(|(_, used)| used)), said(&mut handshake))
         };
-        assert!(ready(b"-LOADING x\r\n").0.unwrap_err().to_string().contains("in the future"));
+        for passing in [&b"-LOADING x\r\n"[..], b"-BUSY x\r\n"] {
+            assert!(ready(passing).0.unwrap_err().to_string().contains("in the future"));
+        }
         assert!(ready(b"+FULLRESYNC x\r\n").0.is_err() && ready(b"+CONTINUE\r\n").0.is_err());
         assert_eq!(ready(b"-ERR unknown command\r\n"), (Ok(None), "SYNC".into()));
         assert!(ready(&[b'x'; LINE_MAX + 1]).0.is_err());

@@ -201,10 +201,11 @@ impl Replicas {
             && !self.iter().any(|replica| replica.applies_set_slot)
     }
 
-    /// The number of replicas that receive the stream and apply SETSLOT.
+    /// The number of replicas that receive the stream, apply SETSLOT and acknowledge it.
     pub fn applying_set_slot(&self) -> usize {
         self.iter()
-            .filter(|replica| replica.stage == ReplicaState::Online && replica.applies_set_slot)
+            .filter(|replica| replica.stage == ReplicaState::Online)
+            .filter(|replica| replica.applies_set_slot && replica.acknowledges)
             .count()
     }
 
