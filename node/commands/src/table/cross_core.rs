@@ -148,6 +148,8 @@ pub const LOCAL_IN_TRANSACTION: Rules = 1 << 3;
 pub const AFTER_EARLIER: Rules = 1 << 4;
 /// The later commands of its client wait for its reply.
 pub const BEFORE_LATER: Rules = 1 << 5;
+/// Its effect on the client's core cannot be taken back, and it uses no keys. So no other core refuses it.
+pub const DECIDED_BY_FIRST: Rules = 1 << 6;
 
 impl Command {
     /// Whether the command runs on all cores under this rule.

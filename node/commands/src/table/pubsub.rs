@@ -26,7 +26,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Pubsub,
         since: "2.0.0",
         summary: "Sends a message to a channel's subscribers.",
-        cross_core: CrossCore::AllCores(Merge::Sum, 0),
+        cross_core: CrossCore::AllCores(Merge::Sum, DECIDED_BY_FIRST),
         run: Run::Server(ServerCommand::Publish),
         ..ROW
     },
@@ -62,7 +62,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Pubsub,
         since: "7.0.0",
         summary: "Sends a message to a shard channel's subscribers.",
-        cross_core: CrossCore::AllCores(Merge::Sum, 0),
+        cross_core: CrossCore::AllCores(Merge::Sum, DECIDED_BY_FIRST),
         run: Run::Server(ServerCommand::Spublish),
         ..ROW
     },

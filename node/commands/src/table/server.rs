@@ -391,7 +391,7 @@ const CONFIG_SUBCOMMANDS: &[Command] = &[
         since: "2.0.0",
         summary: "Changes directives, all or none.",
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
-        cross_core: CrossCore::AllCores(Merge::Ok, LOCAL_IN_TRANSACTION),
+        cross_core: CrossCore::AllCores(Merge::Ok, LOCAL_IN_TRANSACTION | DECIDED_BY_FIRST),
         run: Run::Server(ServerCommand::ConfigSet),
         ..ROW
     },

@@ -5,7 +5,7 @@ use std::iter;
 use base::probe::{self, Mark};
 use bytes::Bytes;
 use cluster::{ClientTransport, Cluster};
-use commands::table::{CommandRef, Run};
+use commands::table::{self, CommandRef, Run};
 use commands::{Args, CommandResult, Error, Origin};
 use resp::{Proto, Reply};
 use runtime::clock::TscInstant;
@@ -211,6 +211,7 @@ fn admit_forwarded(host: &mut impl RunForwarded, request: Forwarded<'_>) -> Resu
             }
             Ok(None)
         }
+        Kind::Part if header.command().has_rule(table::DECIDED_BY_FIRST) => Ok(None),
         // It does not wait, because the core that received the command has checked its own pause.
         Kind::Part => {
             match host.check_owner(Demand::request(header.command(), header.command().flags), false) {

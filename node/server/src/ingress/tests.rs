@@ -128,6 +128,16 @@ fn the_replies_of_all_cores_are_merged() {
 }
 
 #[test]
+fn a_busy_sibling_does_not_refuse_what_has_already_taken_effect() {
+    let mut pair = Pair::new(|config| config.limits.busy_reply_threshold = 1);
+    let runner = pair.cores[1].connect();
+    pair.cores[1].request_words(runner, &["EVAL", "while true do end", "1", "a"]);
+    assert!(pair.request("GET a").starts_with("-BUSY"));
+    assert_eq!(pair.request("CONFIG SET maxmemory-samples 7"), "+OK");
+    assert_eq!(pair.request("PUBLISH channel text"), ":0");
+}
+
+#[test]
 fn the_arguments_can_decide_how_a_command_reaches_the_cores() {
     let (pair, single) = (Pair::new(|_| ()), Core::for_test());
     let plan = |core: &Core, line| with_command(line, |command, args| plan_of(&core.env, command, args));
