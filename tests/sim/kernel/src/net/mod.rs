@@ -236,8 +236,8 @@ impl Kernel {
 
     /// Ends a connection on this side, or stops listening.
     fn break_socket(&mut self, id: usize, error: Option<c_int>) {
+        self.lose_segments(id);
         let socket = &mut self.sockets[id];
-        socket.on_the_way.clear();
         (socket.state, socket.error) = (State::Broken, error);
         take(&mut socket.backlog).into_iter().for_each(|waiting| self.abort(waiting));
         self.notify(id);
@@ -255,10 +255,23 @@ impl Kernel {
 
     /// Makes the sockets of a machine vanish.
     pub fn forget_sockets(&mut self, host: usize) {
-        for socket in self.sockets.iter_mut().filter(|socket| socket.host == host) {
-            socket.state = State::Closed;
-            socket.on_the_way.clear();
-            socket.backlog.clear();
+        for id in 0..self.sockets.len() {
+            if self.sockets[id].host == host {
+                self.sockets[id].state = State::Closed;
+                self.sockets[id].backlog.clear();
+                self.lose_segments(id);
+            }
+        }
+    }
+
+    /// Drops what a socket has sent and what has not arrived. A peer whose handshake is lost with it tries again.
+    fn lose_segments(&mut self, id: usize) {
+        let lost = take(&mut self.sockets[id].on_the_way);
+        if let (Some((_, Segment::Accept)), Some(peer)) = (lost.front(), self.sockets[id].peer)
+            && self.sockets[peer].is_connecting()
+        {
+            self.sockets[peer].peer = None;
+            self.transmit(peer, Segment::Connect);
         }
     }
 
