@@ -172,7 +172,7 @@ pub async fn fail_over(world: &'static World, dice: &mut Dice) {
     if !replicas.is_empty() && dice.chance(50) {
         replicas = vec![dice.pick(&replicas)];
     }
-    let is_forced = dice.chance(8);
+    let is_forced = dice.chance(20);
     world.history.borrow_mut().has_handovers = true;
     world.history.borrow_mut().has_resyncs = true;
     for node in replicas {
