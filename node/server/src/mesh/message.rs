@@ -135,4 +135,10 @@ impl Mesh {
             }
         }
     }
+
+    /// Whether slots are waiting for room in the queue to one of `cores`.
+    pub fn has_unsent_handover(&self, cores: &[u16]) -> bool {
+        let peers = cores.iter().filter_map(|core| self.peers[usize::from(*core)].as_ref());
+        peers.flat_map(|peer| &peer.backlog).any(|unsent| matches!(unsent.peek(), Message::Handover(_)))
+    }
 }

@@ -69,6 +69,11 @@ impl SizedMessage {
         self.bytes
     }
 
+    /// The message, without taking over its memory.
+    pub(super) fn peek(&self) -> &Message {
+        &self.message
+    }
+
     /// Takes the message out and adds its size to the count of this core, which will free it.
     pub fn open(self) -> Message {
         allocator::add_held_bytes(self.bytes);

@@ -292,17 +292,26 @@ impl SlotTaker<'_> {
     }
 }
 
-/// Takes over the slots that have arrived, without handling the messages before them.
-pub fn take_arrived_slots(host: &mut impl HandoverHost) {
+/// Takes over the slots that have arrived, without handling the messages before them. Returns whether there were any.
+pub fn take_arrived_slots(host: &mut impl HandoverHost) -> bool {
+    let mut has_taken = false;
     while let Some((from, handover)) = host.mesh_mut().next_handover() {
         probe::mark(Mark::SlotIsTakenEarly);
         take_handover(host, from, handover);
+        has_taken = true;
     }
+    has_taken
 }
 
 /// Within a cross-core transaction: holds `cores` and completes the handovers between them, so that every key is on a
-/// core.
+/// core. That takes several rounds if a queue is full, or if slots are sent back.
 pub fn collect_moving_slots(host: &mut (impl HandoverHost + Coordinate), cores: &[u16]) {
-    host.on_cores(cores, |host| host.mesh_mut().send_early());
-    host.on_cores(cores, take_arrived_slots);
+    loop {
+        host.on_cores(cores, |host| host.mesh_mut().send_early());
+        let is_unsettled =
+            host.on_cores(cores, |host| take_arrived_slots(host) || host.mesh().has_unsent_handover(cores));
+        if !is_unsettled.contains(&true) {
+            return;
+        }
+    }
 }

@@ -105,6 +105,21 @@ fn a_handover_moves_the_keys_and_fails_their_watchers() {
 }
 
 #[test]
+fn slots_behind_a_full_queue_are_known_to_be_on_their_way() {
+    let mut pair = Pair::new();
+    let name = pair.source.cluster.my_id();
+    (0..1000).for_each(|_| pair.source.mesh.send(1, || Message::HandoverTaken(name)));
+    assert_eq!(pair.migrate_slot(), "+OK");
+    pair.source.mesh.send_early();
+    assert!(!take_arrived_slots(&mut pair.target));
+    while pair.source.mesh.has_unsent_handover(&[0, 1]) {
+        pair.source.mesh.send_early();
+        take_arrived_slots(&mut pair.target);
+    }
+    assert!(pair.target.cluster.serves(SLOT));
+}
+
+#[test]
 fn a_sibling_that_records_its_writes_returns_the_tables_and_gets_a_copy() {
     let mut pair = Pair::new();
     pair.source.request(0, "SET {b}1 v");
