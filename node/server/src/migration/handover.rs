@@ -33,7 +33,7 @@ use crate::migration::log::{Direction, MigrationJob, random_name};
 use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::propagation::Propagate;
-use crate::storage::Saves;
+use crate::storage::{LoadState, Saves};
 
 const IN_TRANSACTION: Error = Error::new("ERR a slot cannot change hands inside a transaction or a script");
 
@@ -92,6 +92,7 @@ view! {
         cluster: &'a mut Cluster,
         data: &'a mut Data,
         saves: &'a mut Saves,
+        loading: &'a LoadState,
         migration: &'a mut Migration,
     }
     pub trait HasSlotTaker { fn slot_taker(&mut self); }
@@ -224,7 +225,7 @@ pub fn handover_taken(host: &mut (impl HasSlotGiver + ClusterEvents), name: Node
 }
 
 /// Takes over slots from the sibling `from`, or takes back slots that it refused. Refuses them if this core is a
-/// replica, has replicas or has an append-only file.
+/// replica, has replicas, has an append-only file or is loading.
 pub fn take_handover(host: &mut impl HandoverHost, from: u16, handover: Box<Handover>) {
     let Some(handover) = host.slot_taker().accept_or_return(from, handover) else { return };
     let Handover { name, epoch, slots: numbers, tables, blocked, returned, .. } = *handover;
@@ -253,7 +254,7 @@ pub fn take_handover(host: &mut impl HandoverHost, from: u16, handover: Box<Hand
             env,
             name,
             "cancelled",
-            "Target node records its writes: the slots are copied instead",
+            "Target node records its writes or is loading: the slots are copied instead",
         );
         if let Err(error) = copy_slots(host, slots, sibling) {
             let SlotTaker { env, migration, .. } = host.slot_taker();
@@ -268,7 +269,7 @@ impl SlotTaker<'_> {
     /// Sends the slots back if this core cannot take them. Its own slots it always takes back.
     fn accept_or_return(&mut self, from: u16, mut handover: Box<Handover>) -> Option<Box<Handover>> {
         let is_master = self.cluster.myself().is_master() && !may_be_replaced(self.cluster);
-        if handover.returned || is_master && !self.data.is_recording() {
+        if handover.returned || is_master && !self.data.is_recording() && !self.loading.is_loading() {
             return Some(handover);
         }
         handover.returned = true;

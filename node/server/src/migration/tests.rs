@@ -133,6 +133,18 @@ fn a_sibling_that_records_its_writes_returns_the_tables_and_gets_a_copy() {
 }
 
 #[test]
+fn a_sibling_that_is_loading_returns_the_tables() {
+    let mut pair = Pair::new();
+    pair.source.request(0, "SET {b}1 v");
+    pair.target.loading.begin(0, 0);
+    assert_eq!(pair.migrate_slot(), "+OK");
+    pass_handover(&mut pair.source, &mut pair.target);
+    assert!(!pair.target.cluster.serves(SLOT));
+    pass_handover(&mut pair.target, &mut pair.source);
+    assert_eq!(pair.source.request(0, "GET {b}1"), "$1 v");
+}
+
+#[test]
 fn keys_that_migrate_is_sending_can_be_read_but_neither_written_nor_moved() {
     let mut pair = Pair::new();
     let (sender, writer) = (pair.source.connect(), pair.source.connect());

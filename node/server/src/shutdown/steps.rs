@@ -51,7 +51,7 @@ impl Steps<'_> {
     pub fn advance(&mut self, requested: Option<(u64, ShutdownRequest)>) -> Option<Action> {
         let (step, now_ms) = (self.shutdown.step(), self.env.now_ms());
         match step {
-            Step::None => self.begin(requested?),
+            Step::None => return self.begin(requested?),
             _ if requested.map(|(attempt, _)| attempt) != step.plan().map(|plan| plan.attempt) => {
                 return Some(Action::Cancel);
             }
@@ -96,7 +96,7 @@ impl Steps<'_> {
     }
 
     /// Cancels the exports.
-    fn begin(&mut self, (attempt, request): (u64, ShutdownRequest)) {
+    fn begin(&mut self, (attempt, request): (u64, ShutdownRequest)) -> Option<Action> {
         let (config, now_ms) = (self.env.config(), self.env.now_ms());
         let mut flags = request.flags(config);
         if self.loading.is_loading() {
@@ -106,8 +106,11 @@ impl Steps<'_> {
         let until_ms = if flags & flag::NOW != 0 { 0 } else { now_ms + timeout_ms };
         let step_end_ms = now_ms + config.cluster.manual_failover_timeout;
         self.migration.cancel_exports();
-        self.shutdown.enter(Step::EndingMigrations { plan: Plan { attempt, flags, until_ms }, step_end_ms });
+        let plan = Plan { attempt, flags, until_ms };
+        self.shutdown.enter(Step::EndingMigrations { plan, step_end_ms });
         self.scheduler.keep_awake();
+        // This core will not save, so it must not take a write even if its load ends in the next iteration.
+        if self.loading.is_loading() { self.leave_cluster(plan) } else { None }
     }
 
     /// Asks a replica to take over, or else has writes paused at once.
@@ -255,6 +258,8 @@ mod tests {
         core.loading.end();
         let plan = core.shutdown.step().plan().unwrap();
         assert!(!core.steps().saves_at_end(plan));
+        let writer = core.connect();
+        assert_eq!(core.request(writer, "SET k v"), "", "so it must not acknowledge a write");
     }
 
     #[test]
