@@ -9,6 +9,7 @@
 //! old owner saves only after it is told that the new one has saved ([`Cluster::slots_were_taken`]). If both files
 //! claim a slot, the epochs decide at the next start. If neither did, the slot would have no owner.
 
+use std::collections::BTreeMap;
 use std::iter::successors;
 
 use base::{NodeId, Slot};
@@ -133,6 +134,7 @@ impl Cluster {
 /// circle with the greatest epoch takes it.
 pub fn resolve_handovers(siblings: &mut [Cluster], now: u64) {
     let ids: Vec<NodeId> = siblings.iter().map(Cluster::my_id).collect();
+    let mut orphans: BTreeMap<(usize, usize), Vec<Slot>> = BTreeMap::new();
     for slot in Slot::all() {
         let named = |node: &Cluster| {
             let owner = node.nodes[node.slots.owner(slot)?].id;
@@ -149,8 +151,11 @@ pub fn resolve_handovers(siblings: &mut [Cluster], now: u64) {
         let is_in_circle = |i: &usize| successors(named[*i], |j| named[*j]).take(ids.len()).any(|j| j == *i);
         let masters = (0..ids.len()).filter(is_in_circle).filter(|i| siblings[*i].myself().is_master());
         if let Some((taker, Some(giver))) = masters.max_by_key(epoch).map(|i| (i, named[i])) {
-            siblings[taker].take_slots(&[slot], ids[giver], now);
+            orphans.entry((taker, giver)).or_default().push(slot);
         }
+    }
+    for ((taker, giver), slots) in orphans {
+        siblings[taker].take_slots(&slots, ids[giver], now);
     }
 }
 

@@ -253,7 +253,7 @@ fn a_start_settles_a_handover_that_was_cut_short() {
     let mut nodes = bootstrap(siblings, &mut Random::from_number(9), NOW);
     let slot = Slot::new(5).unwrap();
     let (giver, taker) = (nodes[0].my_id(), nodes[1].my_id());
-    nodes[0].give_slots(&[slot], taker, NOW).unwrap();
+    nodes[0].give_slots(&[slot, Slot::ZERO], taker, NOW).unwrap();
     // The process died after the giver's file was written and before the taker claimed the slots.
     cluster::resolve_handovers(&mut nodes, NOW);
     let net = Net::of(nodes, NOW);
@@ -261,6 +261,7 @@ fn a_start_settles_a_handover_that_was_cut_short() {
         assert!(node.find_node(taker).unwrap().slots.contains(slot));
         assert!(!node.find_node(giver).unwrap().slots.contains(slot));
     }
+    assert!(net.logged(1, "Took over 2 slots"));
 }
 
 #[test]
