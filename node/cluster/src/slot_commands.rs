@@ -210,6 +210,9 @@ impl Cluster {
         if owner == self.my_master() && self.slots.importing.remove(&slot).is_some() {
             if let Some(giver) = giver {
                 self.slots.recent_imports.insert(slot, (giver, now));
+                // The source is told next. If this node forgot the slot then, each would redirect to the other for ever.
+                // Siblings settle that when they start.
+                self.save_later(!self.nodes[giver].sibling);
             }
             if owner == self.me {
                 // With a new epoch, the other nodes accept the new owner instead of the old one.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use base::{NodeId, Slot};
-use cluster::{Cluster, Config, Effect, Random};
+use cluster::{Cluster, Config, Effect, Random, Save};
 
 use crate::kit::{Net, config};
 
@@ -346,4 +346,18 @@ fn a_slot_in_doubt_is_left_to_a_target_that_was_not_heard() {
     net.advance(10_000);
     assert!(is_served_by(&net, slot[0], 2) && !has_deleted(&net, 2, slot[0]));
     assert!(has_deleted(&net, 0, slot[0]));
+}
+
+/// The source is told next, and gives the slot up. A target that forgot it in a power cut would leave it without an owner.
+#[test]
+fn the_end_of_an_import_is_synced_even_without_a_new_epoch() {
+    let mut net = Net::cluster(2, 0);
+    let (source, target) = (net.id(0), net.id(1));
+    for slot in [1, 2] {
+        net.ok(1, &format!("setslot {slot} importing {source}"));
+        net.advance(1000);
+        net.seen.clear();
+        net.ok(1, &format!("setslot {slot} node {target}"));
+        assert!(net.seen.contains(&(1, Effect::SaveConfig { save: Save::Durable })));
+    }
 }
