@@ -355,3 +355,13 @@ fn a_core_that_is_a_replica_can_go_as_the_refusal_says() {
     assert!(output.status.success(), "{output:?}");
     assert!(server.restart(&["--cores", "1"]).contains("Core 1 had no slots and is removed"));
 }
+
+#[test]
+fn a_removed_core_is_forgotten_even_if_the_start_that_removed_it_was_interrupted() {
+    let mut server = Server::start(2, &[]);
+    server.empty_second_core();
+    server.stop();
+    fs::rename(server.home(1), server.home(1).with_extension("removed-1")).unwrap();
+    server.resume(&["--cores", "1"]);
+    assert_eq!(server.core(0).line("CLUSTER NODES").text().lines().count(), 1);
+}

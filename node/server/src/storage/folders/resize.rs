@@ -16,6 +16,9 @@ use crate::process::folders::OWN_FOLDER_CONFIG;
 use crate::storage::folders::{self, DataFiles, rename};
 use crate::storage::rdb::dumps::carry_over;
 
+/// What stands between the port and the time in the name of a removed core's folder.
+const REMOVED: &str = ".removed-";
+
 /// Fits the folders to `count` cores. Returns the IDs of the cores that are gone, for [`forget`].
 ///
 /// # Errors
@@ -41,6 +44,15 @@ pub fn fit_folders(config: &Config, count: usize) -> Result<Vec<NodeId>, String>
     if held > count { remove_cores(config, first, count, held) } else { Ok(Vec::new()) }
 }
 
+/// The cores that earlier starts have removed and that `core` still knows, because such a start was interrupted.
+fn left_over(config: &Config, core: &Cluster) -> Vec<NodeId> {
+    let entries = fs::read_dir(&config.general.dir).into_iter().flatten().flatten();
+    let removed = entries.filter(|entry| entry.file_name().to_string_lossy().contains(REMOVED));
+    let ids = removed.filter_map(|entry| Some(load(&entry.path().join(OWN_FOLDER_CONFIG)).ok()?.my_id()));
+    // A copy of the folder may have been started elsewhere.
+    ids.filter(|id| core.find_node(*id).is_some_and(|node| node.slots.is_empty())).collect()
+}
+
 /// The number of cores that have folders from an earlier start. One that has lost its state file counts by its data.
 pub fn stored_cores(config: &Config) -> usize {
     let root = Path::new(&config.general.dir);
@@ -52,9 +64,9 @@ pub fn stored_cores(config: &Config) -> usize {
 }
 
 /// Takes the cores that are `gone` out of the cluster. Gossip tells the other nodes.
-pub fn forget(cores: &mut [Cluster], gone: &[NodeId]) {
+pub fn forget(config: &Config, cores: &mut [Cluster], gone: &[NodeId]) {
     for core in cores {
-        for id in gone {
+        for id in gone.iter().chain(&left_over(config, core)) {
             if core.find_node(*id).is_some()
                 && let Err(e) = core.forget(id.as_str(), clock::unix_ms())
             {
@@ -109,7 +121,7 @@ fn remove_cores(config: &Config, first: usize, count: usize, held: usize) -> Res
     }
     // The last first, so that an interrupted start leaves no gap.
     for i in (count..held).rev() {
-        let aside = root.join(format!("{}.removed-{}", first + i, clock::unix_ms()));
+        let aside = root.join(format!("{}{REMOVED}{}", first + i, clock::unix_ms()));
         carry_over(&DataFiles::of(config, &folder(root, first + i)).dump, &folder(root, first))?;
         rename(&folder(root, first + i), &aside)?;
         notice!("Core {i} had no slots and is removed. Its files are in {}", aside.display());
