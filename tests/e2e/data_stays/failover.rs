@@ -199,7 +199,8 @@ fn a_replica_does_not_keep_a_key_that_expired_while_its_master_was_down() {
     assert_eq!(ask(&master, "SET a old PX 1"), "OK");
     assert!(master.end());
     master.restart(&[]).expect("it starts");
-    wait_until("the master serves", || ask(&master, "APPEND a new") == "3");
+    wait_until("the master serves", || is_up(master.port));
+    assert_eq!(Client::connect(master.port).line("APPEND a new"), Value::Integer(3));
     write_to_both(&master, "new");
     assert_eq!(master.info("sync_full"), "0");
     let mut client = Client::connect(replica.port);
