@@ -141,8 +141,9 @@ impl Handshake {
         let refused = line.starts_with(b"-");
         match self.pending.pop_front() {
             Some(PendingRequest::Ping) => {
-                let locked = ["-NOAUTH", "-NOPERM", "-ERR operation not permitted"];
-                if !line.starts_with(b"+") && !locked.iter().any(|start| text.starts_with(start)) {
+                // A master that cannot write its files can still replicate, and needs its replica all the more.
+                let harmless = ["-NOAUTH", "-NOPERM", "-ERR operation not permitted", "-MISCONF"];
+                if !line.starts_with(b"+") && !harmless.iter().any(|start| text.starts_with(start)) {
                     return Err(Failure(format!("Error reply to PING from primary: '{text}'")));
                 }
                 self.note("Primary replied to PING, replication can continue...");
@@ -328,7 +329,8 @@ mod tests {
     #[test]
     fn refusals() {
         let mut shut = Handshake::new(greeting(None));
-        assert!(shut.receive(b"-MISCONF x\r\n").is_err());
+        assert!(shut.receive(b"-DENIED x\r\n").is_err());
+        assert!(Handshake::new(greeting(None)).receive(b"-MISCONF x\r\n").is_ok());
         let secret = ReplicaInfo { password: "p".into(), ..greeting(None) };
         let (mut handshake, _) = introduced(secret);
         assert!(handshake.receive(b"-WRONGPASS no\r\n").unwrap_err().to_string().contains("Unable to AUTH"));
