@@ -169,6 +169,8 @@ struct Habits {
     padding_left: usize,
     /// The longest timeout of a blocking pop, in microseconds.
     longest_block: usize,
+    /// Some of its jobs are pushed by slow scripts.
+    slow_pushes: bool,
 }
 
 impl Habits {
@@ -194,6 +196,7 @@ impl Habits {
             longest_padding: dice.weighted(&[(1, 30), (100, 10), (3000, 6), (300_000, 1)]),
             padding_left: PADDING_BUDGET,
             longest_block: 4000,
+            slow_pushes: false,
         }
     }
 
@@ -204,6 +207,7 @@ impl Habits {
         let operation = match kind {
             Kind::Ballast(_) => return Request::read_all(&books, record, Source::Master),
             Kind::Queue => match dice.below(20) {
+                0 if self.slow_pushes => Operation::SlowPush { micros: dice.scale(2000, 100_000) },
                 0..=7 => Operation::Push,
                 8..=13 => Operation::Pop { side: 1, blocks },
                 14..=15 => Operation::Pop { side: 0, blocks },
@@ -251,12 +255,14 @@ pub async fn mixed(world: &'static World, step: Step, dice: &mut Dice) {
 /// Several clients that push jobs and block for them.
 pub async fn workers(world: &'static World, step: Step, dice: &mut Dice) {
     let (mut tasks, uses_ingress) = (Vec::new(), dice.chance(50));
+    let slow_pushes = !world.setup.scripts_block() && dice.chance(40);
     for _ in 0..dice.between(2, 6) {
         let mut client = Client::new(world, dice.seed(), uses_ingress != dice.chance(15), 0);
         let habits = Habits {
             records: client.records(|kind| kind == Kind::Queue),
             depth: dice.between(1, 5),
             longest_block: (step.length.as_micros() as usize / 2).max(4000),
+            slow_pushes,
             ..Habits::draw(dice, Vec::new())
         };
         tasks.push(kernel::spawn(async move { client.work(habits, step.length).await }));

@@ -13,6 +13,10 @@ const SCRIPT: &str = "redis.call(ARGV[2], KEYS[1], unpack(ARGV, 3)) \
                       local last = os.clock() + ARGV[1] / 1e6 while os.clock() < last do end \
                       redis.call(ARGV[2], KEYS[2], unpack(ARGV, 3)) return ARGV[1]";
 
+/// Pushes a job, and then computes. Clients that are blocked on the queue must wait for its end.
+const SLOW_PUSH: &str = "local length = redis.call('RPUSH', KEYS[1], ARGV[2]) \
+                         local last = os.clock() + ARGV[1] / 1e6 while os.clock() < last do end return length";
+
 /// The library whose function `add` does the same as [`SCRIPT`].
 pub fn library() -> String {
     format!("#!lua name=books\nredis.register_function('add', function(KEYS, ARGV) {SCRIPT} end)")
@@ -34,6 +38,9 @@ pub enum Operation {
     Replace,
     Delete,
     Push,
+    SlowPush {
+        micros: usize,
+    },
     Pop {
         side: usize,
         blocks: Option<Duration>,
@@ -101,6 +108,10 @@ fn adding(kind: Kind, element: &str) -> (&'static str, String) {
     }
 }
 
+fn eval(script: &str, arguments: &str) -> Command {
+    arguments.split(' ').fold(Command::from("EVAL").with(script), Command::with)
+}
+
 fn reading(record: &Record, side: usize) -> String {
     let key = &record.keys[side];
     match record.kind {
@@ -154,7 +165,7 @@ impl Operation {
             }
             Operation::Replace => (Effect::Replace, [true; 2]),
             Operation::Delete => (Effect::Clear, [true; 2]),
-            Operation::Push | Operation::Fill => (Effect::Add, first),
+            Operation::Push | Operation::SlowPush { .. } | Operation::Fill => (Effect::Add, first),
             Operation::Pop { .. } => (Effect::Pop(None), first),
             Operation::Advance { .. } => (Effect::Advance(None), first),
             Operation::Read { .. } | Operation::Echo | Operation::Wait(_) | Operation::WaitAof(_) => {
@@ -171,10 +182,13 @@ impl Operation {
         let line = match self {
             Operation::Add { side } => return vec![add(side)],
             Operation::Push => return vec![add(1)],
+            Operation::SlowPush { micros } => {
+                return vec![eval(SLOW_PUSH, &format!("1 {b} {micros} {element}"))];
+            }
             Operation::Transaction | Operation::Watched(_) => return transaction(vec![add(0), add(1)]),
             Operation::Script { micros, call } => {
                 let rest = format!("2 {a} {b} {micros} {name} {arguments}");
-                let eval = rest.split(' ').fold(Command::from("EVAL").with(SCRIPT), Command::with);
+                let eval = eval(SCRIPT, &rest);
                 match call {
                     ScriptCall::Eval => return vec![eval],
                     ScriptCall::InTransaction => return transaction(vec![eval, reading(record, 0).into()]),
@@ -348,7 +362,7 @@ impl Pending {
             (Operation::Watched(_) | Operation::Pop { .. } | Operation::Advance { .. }, Value::Null) => {
                 return Some(Outcome::Refused);
             }
-            (Operation::Add { .. } | Operation::Push, _) => is_added(reply),
+            (Operation::Add { .. } | Operation::Push | Operation::SlowPush { .. }, _) => is_added(reply),
             (Operation::Transaction | Operation::Watched(_), Value::Array(items)) => {
                 if let (Operation::Watched(since), Some(write)) = (operation, self.write) {
                     judge(world, |judge| judge.watch_has_held(record, since, &judge.books.writes[write]));
