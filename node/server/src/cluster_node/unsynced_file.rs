@@ -91,6 +91,13 @@ mod tests {
         assert_eq!(after(|file, _| fs::write(file, "being saved")), "newest");
     }
 
+    /// A crashed process may be restarted with a later version.
+    #[test]
+    fn the_first_version_of_the_format_stays_readable() {
+        let sample = "7943701592761120891 47\n8622105577007882615 14385068458180198555\nnewest";
+        assert_eq!(newer_state(sample, b"synced"), Some("newest"));
+    }
+
     #[test]
     fn a_start_ignores_a_state_that_is_torn_or_belongs_to_another_version() {
         let tear =
