@@ -67,6 +67,8 @@ pub fn delete_migrated(host: &mut impl ChangeKeys, session: SessionId, slot: Slo
     data.effects.reset();
     let mut words = vec![&b"DEL"[..]];
     for key in keys {
+        // A snapshot may omit an evicted key, but it may be the only file that has this one.
+        data.snapshots.before_change(&data.keys, slot, key);
         if data.remove(slot, key) {
             data.effects.wrote(key, Class::Generic, "del");
             words.push(key);

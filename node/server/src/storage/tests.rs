@@ -9,6 +9,7 @@ use config::Config;
 
 use crate::core::Core;
 use crate::core::testing::TestFolder;
+use crate::keyspace::delete_migrated;
 use crate::keyspace::snapshots::{OnFlush, Pull, SnapshotId, SnapshotOptions};
 use crate::storage::aof::load::reload_aof;
 use crate::storage::rdb::dumps::Dump;
@@ -52,10 +53,12 @@ fn begin_snapshot(core: &mut Core) -> SnapshotId {
 fn a_snapshot_has_the_keys_of_the_moment_at_which_it_began() {
     let mut core = Core::for_test();
     let client = core.connect();
-    core.request(client, "MSET {k}changed old {k}deleted old");
+    core.request(client, "MSET {k}changed old {k}deleted old {k}migrated old");
     let (id, mut bytes) = (begin_snapshot(&mut core), Vec::new());
     core.request(client, "MSET {k}changed new {k}added new");
     core.request(client, "DEL {k}deleted");
+    let session = core.clients.get(client).unwrap().session();
+    delete_migrated(&mut core, session, key_slot(b"k"), &["{k}migrated".into()]);
     while core.snapshotter().pull(id, &mut bytes) == Pull::More {}
     core.snapshotter().end(id);
 
@@ -63,8 +66,11 @@ fn a_snapshot_has_the_keys_of_the_moment_at_which_it_began() {
     staged.feed(&bytes);
     assert_eq!(staged.load_slice(&core.env, &core.data, Duration::MAX), Ok(Progress::Complete));
     assert_eq!(core.request(client, "GET {k}changed"), "$3 new", "nothing changes before it is installed");
-    assert_eq!(staged.install(&mut core, ExistingKeys::Replaced).unwrap().loaded, 2);
-    assert_eq!(core.request(client, "MGET {k}changed {k}deleted {k}added"), "*3 $3 old $3 old $-1");
+    assert_eq!(staged.install(&mut core, ExistingKeys::Replaced).unwrap().loaded, 3);
+    assert_eq!(
+        core.request(client, "MGET {k}changed {k}deleted {k}migrated {k}added"),
+        "*4 $3 old $3 old $3 old $-1"
+    );
 }
 
 #[test]
