@@ -34,6 +34,8 @@ pub struct Data {
     pub(super) decoded: Option<Decoded>,
     /// Number of changes to keys since the last save.
     pub(super) dirty: u64,
+    /// The handovers of slots to siblings that have neither taken nor returned them yet.
+    open_handovers: u32,
     /// The process follows a standalone server, which alone changes and expires keys.
     pub(super) is_imported: bool,
     /// Whether active expiry is on (DEBUG SET-ACTIVE-EXPIRE).
@@ -52,6 +54,7 @@ impl Data {
             settings: data_settings(config),
             decoded: None,
             dirty: 0,
+            open_handovers: 0,
             is_imported: false,
             active_expire: true,
         }
@@ -224,6 +227,22 @@ impl Data {
 
     pub fn set_recording(&mut self, is_recording: bool) {
         self.effects.recording = is_recording;
+    }
+
+    /// Whether a sibling may still return slots. Their keys come back without any command, so the snapshot with which
+    /// a replica or an AOF begins must wait for that.
+    pub fn may_get_slots_back(&self) -> bool {
+        self.open_handovers > 0
+    }
+
+    /// Notes that slots were handed to a sibling.
+    pub fn open_handover(&mut self) {
+        self.open_handovers += 1;
+    }
+
+    /// Notes that the sibling has taken or returned them.
+    pub fn close_handover(&mut self) {
+        self.open_handovers -= 1;
     }
 
     /// Keeps the value that a helper thread has decoded for the RESTORE that runs next.

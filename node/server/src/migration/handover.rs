@@ -78,7 +78,7 @@ view! {
         random: &'a mut Random,
         mesh: &'a mut Mesh,
         cluster: &'a mut Cluster,
-        data: &'a Data,
+        data: &'a mut Data,
         migration: &'a mut Migration,
     }
     pub trait HasSlotGiver { fn slot_giver(&mut self); }
@@ -212,12 +212,14 @@ impl SlotGiver<'_> {
         });
         handover.bytes = moved + allocated;
         self.mesh.send(to, handover.into_message());
+        self.data.open_handover();
     }
 }
 
 /// The sibling serves the slots, and its claim is on disk.
 pub fn handover_taken(host: &mut (impl HasSlotGiver + ClusterEvents), name: NodeId) {
-    let SlotGiver { env, cluster, .. } = host.slot_giver();
+    let SlotGiver { env, cluster, data, .. } = host.slot_giver();
+    data.close_handover();
     cluster.slots_were_taken(env.bus_now());
     host.cluster_changed();
     let SlotGiver { env, migration, .. } = host.slot_giver();
@@ -269,7 +271,11 @@ impl SlotTaker<'_> {
     /// Sends the slots back if this core cannot take them. Its own slots it always takes back.
     fn accept_or_return(&mut self, from: u16, mut handover: Box<Handover>) -> Option<Box<Handover>> {
         let is_master = self.cluster.myself().is_master() && !may_be_replaced(self.cluster);
-        if handover.returned || is_master && !self.data.is_recording() && !self.loading.is_loading() {
+        if handover.returned {
+            self.data.close_handover();
+            return Some(handover);
+        }
+        if is_master && !self.data.is_recording() && !self.loading.is_loading() {
             return Some(handover);
         }
         handover.returned = true;

@@ -133,6 +133,26 @@ fn a_sibling_that_records_its_writes_returns_the_tables_and_gets_a_copy() {
 }
 
 #[test]
+fn no_aof_and_no_replica_begins_while_slots_may_come_back() {
+    let mut pair = Pair::new();
+    pair.source.request(0, "SET {b}1 v");
+    pair.target.data.set_recording(true);
+    assert_eq!(pair.migrate_slot(), "+OK");
+    assert_eq!(pair.source.request(0, "CONFIG SET appendonly yes repl-diskless-sync-delay 0"), "+OK");
+    let replica = pair.source.connect();
+    pair.source.request(replica, "PSYNC ? -1");
+    let begin_snapshots = |core: &mut Core| {
+        crate::storage::begin_due_aof_rewrite(core);
+        crate::replication::cron(core);
+        (core.aof.is_recording(), core.output(replica).contains("FULLRESYNC"))
+    };
+    assert_eq!(begin_snapshots(&mut pair.source), (false, false));
+    pass_handover(&mut pair.source, &mut pair.target);
+    pass_handover(&mut pair.target, &mut pair.source);
+    assert_eq!(begin_snapshots(&mut pair.source), (true, true));
+}
+
+#[test]
 fn a_sibling_that_is_loading_returns_the_tables() {
     let mut pair = Pair::new();
     pair.source.request(0, "SET {b}1 v");

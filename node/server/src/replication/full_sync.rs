@@ -179,7 +179,10 @@ pub(super) fn begin_requested_full_sync(host: &mut impl FullSyncHost) {
 pub(super) fn begin_due_full_sync(host: &mut impl FullSyncHost, at_once: bool) {
     let mut sender = host.full_sync_sender();
     // The writes of a suspended script would be in the snapshot, and again in the stream behind it.
-    if sender.replication.full_sync.is_busy() || sender.scripting.is_busy() {
+    if sender.replication.full_sync.is_busy()
+        || sender.scripting.is_busy()
+        || sender.data.may_get_slots_back()
+    {
         return;
     }
     let file_family = sender.data.settings().family;

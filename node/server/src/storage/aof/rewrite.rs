@@ -69,12 +69,17 @@ pub fn request_aof_rewrite(host: &mut impl RewriteHost) -> Result<&'static str, 
     if host.aof().rewrites.is_running() {
         return Err(IN_PROGRESS);
     }
-    if host.rewriter().saves.is_running() || host.in_batch() {
+    if host.rewriter().saves.is_running() || must_wait(host) {
         host.aof_mut().rewrites.schedule_without_delay();
         return Ok("Background append only file rewriting scheduled");
     }
     begin_rewrite(host)?;
     Ok("Background append only file rewriting started")
+}
+
+/// Whether a snapshot would now have half of a transaction, or lack slots that are about to come back.
+fn must_wait(host: &mut impl RewriteHost) -> bool {
+    host.in_batch() || host.rewriter().data.may_get_slots_back()
 }
 
 /// Begins a rewrite if one is scheduled, an fsync has failed, or the AOF has grown enough.
@@ -145,10 +150,10 @@ pub fn restart_aof(host: &mut impl RewriteHost) {
 fn start_aof(host: &mut impl RewriteHost) -> Result<(), &'static str> {
     host.rewriter().cancel();
     host.aof_mut().wait_for_base();
-    if host.in_batch() {
+    if must_wait(host) {
         host.aof_mut().rewrites.schedule();
         notice!(
-            "AOF was enabled during a transaction. An AOF background was scheduled to start when possible."
+            "AOF was enabled during a transaction or a slot migration. An AOF background was scheduled to start when possible."
         );
     } else if begin_rewrite(host).is_err() {
         host.aof_mut().abandon_base();
@@ -209,7 +214,10 @@ impl Rewriter<'_> {
     /// Whether a rewrite must begin now. Logs the growth if that is the reason.
     fn is_due(&self) -> bool {
         let aof = &*self.aof;
-        if !aof.rewrites.may_begin(aof.is_rewrite_urgent()) || self.saves.is_running() {
+        if !aof.rewrites.may_begin(aof.is_rewrite_urgent())
+            || self.saves.is_running()
+            || self.data.may_get_slots_back()
+        {
             return false;
         }
         if aof.rewrites.is_scheduled() || aof.needs_rewrite() {
