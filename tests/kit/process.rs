@@ -236,6 +236,12 @@ impl Process {
         }
     }
 
+    /// Lets a frozen process go on.
+    pub fn thaw(&self) {
+        // SAFETY: sends a signal to a child that has not been waited for, so its process ID is still valid.
+        unsafe { libc::kill(self.child.id() as i32, libc::SIGCONT) };
+    }
+
     /// Sends SIGTERM.
     pub fn terminate(&self) {
         // SAFETY: sends a signal to a child that has not been waited for, so its process ID is still valid.

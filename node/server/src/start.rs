@@ -287,6 +287,7 @@ async fn load_and_serve(core: Rc<RefCell<Core>>) {
             let (offset, now) = (core.replication.facts().offset, core.env.bus_now());
             core.cluster.snapshot_loaded(offset, now);
         }
+        core.settle_loaded_aof();
         storage::reconcile_slots(core);
         // The link to the master waited for this, because the files hold the replication offset to resume from.
         replication::reconnect(core);

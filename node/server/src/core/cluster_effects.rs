@@ -164,6 +164,13 @@ impl Core {
         self.scheduler.wake_cron_before(self.cluster.next_deadline());
     }
 
+    /// Lets an outdated AOF count as current once this core no longer waits for its replicas, and so before its first write.
+    pub fn settle_loaded_aof(&mut self) {
+        if !self.cluster.may_be_stale() {
+            self.aof.accept_as_current();
+        }
+    }
+
     /// Applies `config`, unless this core already has that version or a newer one.
     pub fn adopt_config(&mut self, version: u64, config: Config) {
         if version <= self.env.config_version() {
@@ -201,6 +208,7 @@ impl ClusterEvents for Core {
                 self.nodes_writer().save_nodes_conf(save);
             }
             effects.into_iter().for_each(|effect| self.apply_cluster_effect(effect));
+            self.settle_loaded_aof();
         }
     }
 

@@ -43,7 +43,7 @@ pub async fn load_data(host: &RefCell<impl StartupHost>) -> Loaded {
     }
     let had_files = reads_aof || files.dump.exists();
     gather_slots(host).await;
-    let is_outdated = appendonly && host.borrow_mut().aof_mut().take_outdated();
+    let is_outdated = appendonly && host.borrow_mut().aof_mut().check_outdated();
     Loaded { had_files, is_current: reads_aof && !is_outdated }
 }
 

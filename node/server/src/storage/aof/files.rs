@@ -129,14 +129,19 @@ impl Folder {
         }
     }
 
-    /// Takes [`Folder::mark_outdated`] back. Returns whether there was a mark.
-    pub fn clear_outdated(&self) -> bool {
+    /// Whether there is the mark of [`Folder::mark_outdated`].
+    pub fn is_outdated(&self) -> bool {
+        self.outdated_mark().exists()
+    }
+
+    /// Takes [`Folder::mark_outdated`] back.
+    pub fn clear_outdated(&self) {
         let mark = self.outdated_mark();
-        let is_marked = mark.exists();
-        if is_marked && let Err(e) = durable::remove(&mark) {
+        if mark.exists()
+            && let Err(e) = durable::remove(&mark)
+        {
             warning!("Failed to remove {}: {}", mark.display(), reason(&e));
         }
-        is_marked
     }
 
     /// Path of the file that tells the next start of a failed fsync. The kernel may still show the data that it could not

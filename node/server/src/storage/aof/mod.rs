@@ -54,6 +54,8 @@ pub struct Aof {
     /// The folder of its files.
     folder: Folder,
     manifest: Manifest,
+    /// The files that were loaded lack later writes, and still have the mark that says so.
+    is_outdated: bool,
     /// The file that commands are appended to; `None` while commands are not recorded.
     writer: Option<Writer>,
     /// The writer of an AOF that was turned off, kept until its last fsync completes.
@@ -86,6 +88,7 @@ impl Aof {
             state: State::Off,
             folder: Folder::new(home, &names.appenddirname, &names.appendfilename),
             manifest: Manifest::default(),
+            is_outdated: false,
             writer: None,
             closing_writer: None,
             rewrites: Rewrites::default(),
@@ -193,9 +196,17 @@ impl Aof {
         Ok(files)
     }
 
-    /// After the files were loaded: whether they had stopped getting the writes. From now on they get them again.
-    pub(super) fn take_outdated(&mut self) -> bool {
-        self.folder.clear_outdated()
+    /// After the files were loaded: whether they had stopped getting the writes.
+    pub(super) fn check_outdated(&mut self) -> bool {
+        self.is_outdated = self.folder.is_outdated();
+        self.is_outdated
+    }
+
+    /// Notes that no replica is going to replace the loaded data. Until then, another start must ask the replicas too.
+    pub fn accept_as_current(&mut self) {
+        if std::mem::take(&mut self.is_outdated) && self.state == State::On {
+            self.folder.clear_outdated();
+        }
     }
 
     /// Notes that `bytes` were cut off a file. `grows` tells whether it is the file that commands are appended to.
