@@ -365,3 +365,14 @@ fn a_removed_core_is_forgotten_even_if_the_start_that_removed_it_was_interrupted
     server.resume(&["--cores", "1"]);
     assert_eq!(server.core(0).line("CLUSTER NODES").text().lines().count(), 1);
 }
+
+#[test]
+fn a_core_whose_removal_was_interrupted_can_come_back() {
+    let mut server = Server::start(2, &[]);
+    server.empty_second_core();
+    server.stop();
+    fs::rename(server.home(1), server.home(1).with_extension("removed-1")).unwrap();
+    assert!(!server.resume(&[]).contains("Failed to forget"));
+    let id = server.core(1).line("CLUSTER MYID").text();
+    assert!(server.core(0).line("CLUSTER NODES").text().contains(&id));
+}

@@ -65,8 +65,10 @@ pub fn stored_cores(config: &Config) -> usize {
 
 /// Takes the cores that are `gone` out of the cluster. Gossip tells the other nodes.
 pub fn forget(config: &Config, cores: &mut [Cluster], gone: &[NodeId]) {
+    // A removed core that is added again may get its old ID back from its siblings.
+    let present: Vec<NodeId> = cores.iter().map(Cluster::my_id).collect();
     for core in cores {
-        for id in gone.iter().chain(&left_over(config, core)) {
+        for id in gone.iter().chain(&left_over(config, core)).filter(|id| !present.contains(id)) {
             if core.find_node(*id).is_some()
                 && let Err(e) = core.forget(id.as_str(), clock::unix_ms())
             {
