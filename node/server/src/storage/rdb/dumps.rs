@@ -230,6 +230,7 @@ pub struct Dumps {
     /// Slots that a core has claimed after a copy. Their source may not know that yet.
     claimed: Mutex<SlotSet>,
     migrated: Mutex<Migrated>,
+    owned: Mutex<BTreeMap<u16, (u64, SlotSet)>>,
     /// During the start: the keys that the cores have loaded of slots that they import from siblings.
     imported: Mutex<KeyNames>,
     /// The files that the cores have found at the start.
@@ -261,6 +262,11 @@ impl Dumps {
         slots.into_iter().for_each(|slot| {
             claimed.remove(slot);
         });
+    }
+
+    /// Locks the config epoch and the slots that each core had when it last began a save.
+    pub(super) fn owned(&self) -> MutexGuard<'_, BTreeMap<u16, (u64, SlotSet)>> {
+        self.owned.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Locks the stamps of the last MIGRATEs between cores.

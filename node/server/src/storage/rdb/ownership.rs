@@ -41,12 +41,24 @@ impl Ownership<'_> {
         let is_copy = |slot| is_copied_in(slot) || claimed.contains(slot) && is_copied_out(slot);
         // A replica that lags must not count as newer than its master in the same process.
         let counts = |slot| cluster.serves(slot) || !self.is_in_process(slot);
-        let slots = cluster.shard_slots().iter().filter(|slot| counts(*slot) && !is_copy(*slot)).collect();
-        let migrated = self.last_migrates();
-        (
-            Holding { stamp: self.env.process().dumps().next_stamp(), slots, migrated },
-            slots_where(|slot| !is_copy(slot)),
-        )
+        let (stamp, taken) = self.stamp_and_taken_slots();
+        let is_held = |slot: &Slot| counts(*slot) && !is_copy(*slot) && !taken.contains(*slot);
+        let slots = cluster.shard_slots().iter().filter(is_held).collect();
+        let mut migrated = self.last_migrates();
+        migrated.retain(|slot, _| !taken.contains(*slot));
+        (Holding { stamp, slots, migrated }, slots_where(|slot| !is_copy(slot)))
+    }
+
+    /// The stamp of a snapshot that begins now, and the slots that a sibling has saved as its own after SETSLOT NODE.
+    /// This core may not have heard of that yet. Its later file would then pass for the newer copy.
+    fn stamp_and_taken_slots(&self) -> (u64, SlotSet) {
+        let (dumps, myself) = (self.env.process().dumps(), self.cluster.myself());
+        let mut owned = dumps.owned();
+        owned.insert(self.env.index(), (myself.config_epoch, myself.slots.clone()));
+        let newer = owned.values().filter(|(epoch, _)| *epoch > myself.config_epoch);
+        let taken =
+            newer.flat_map(|(_, slots)| slots.iter()).filter(|slot| gives_to_sibling(self.cluster, *slot));
+        (dumps.next_stamp(), if self.cluster.has_open_slots() { taken.collect() } else { SlotSet::default() })
     }
 
     /// Whether this core or a sibling owns `slot`.
