@@ -107,6 +107,7 @@ pub fn set(host: &mut impl Reconfigure, call: &mut Call<'_>) -> CommandResult {
     let (version, config) = process.shared_config().change(|newest| -> Result<Config, Error> {
         let change = newest.set(&settings, context).map_err(refused)?;
         let switches_log = change.changed.contains(&"appendonly");
+        check_files_can_change(&process, &change).map_err(refused)?;
         new_password = change.changed.contains(&"requirepass");
         let config = apply(&host.config_checker(), newest, change).map_err(refused)?;
         if switches_log {
@@ -122,6 +123,16 @@ pub fn set(host: &mut impl Reconfigure, call: &mut Call<'_>) -> CommandResult {
     }
     call.client.reply_mut().ok();
     Ok(())
+}
+
+/// Refuses to begin new files during a shutdown. The process may end before they are complete.
+fn check_files_can_change(process: &Process, change: &Change) -> Result<(), SetError> {
+    let begins_files =
+        |name: &&&str| **name == "dir" || **name == "appendonly" && change.config.persistence.appendonly;
+    match change.changed.iter().find(begins_files).filter(|_| process.is_shutdown_requested()) {
+        Some(name) => Err(SetError::Failed((*name).to_owned(), "The server is shutting down".to_owned())),
+        None => Ok(()),
+    }
 }
 
 /// The core whose ports CONFIG GET and SET refer to: the client's core, or the first one on the ingress port.

@@ -263,6 +263,14 @@ mod tests {
     }
 
     #[test]
+    fn no_aof_begins_during_a_shutdown() {
+        let mut core = Core::for_test();
+        let admin = core.connect();
+        request(&core, flag::NOW);
+        assert!(core.request(admin, "CONFIG SET appendonly yes").ends_with("The server is shutting down"));
+    }
+
+    #[test]
     fn safe_keeps_a_master_with_slots_unless_force_is_given() {
         let mut core = Core::for_test();
         let mut may_exit = |flags| core.steps().may_exit(Plan { attempt: 1, flags, until_ms: 0 });
