@@ -76,8 +76,9 @@ fn evict_for(host: &mut impl EvictionHost, limit: Duration) -> EvictionResult {
         host.evictor().note_below_limit();
         return EvictionResult::BelowLimit;
     }
+    let is_loading = host.is_loading();
     let evictor = host.evictor();
-    if evictor.must_not_evict() {
+    if is_loading || evictor.must_not_evict() {
         probe::mark(Mark::EvictionIsForbidden);
         return EvictionResult::BelowLimit;
     }

@@ -96,4 +96,7 @@ pub trait EvictionHost: HasEnv + HasEviction + HasEvictor + HasScripts + ChangeK
     /// replicas and the append-only file, which evicting keys would not free, because each deletion is written to both.
     /// Nor must keys be evicted because others are on their way to a sibling.
     fn not_counted_for_eviction(&self) -> u64;
+
+    /// Whether the core is loading its keys. No file and no replica would learn of an eviction then.
+    fn is_loading(&self) -> bool;
 }

@@ -60,6 +60,10 @@ impl EvictionHost for Core {
             + self.aof.buffered()
             + self.migration.duplicated_bytes()
     }
+
+    fn is_loading(&self) -> bool {
+        self.loading.is_loading()
+    }
 }
 
 impl Unblock for Core {
