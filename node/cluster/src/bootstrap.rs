@@ -87,10 +87,14 @@ pub fn join_siblings(newcomer: &mut Cluster, host: &mut Cluster, now: u64) {
         return;
     }
     newcomer.nodes[newcomer.me].address.ip.clone_from(&host.myself().address.ip);
-    let rows = [newcomer.row_for_sibling(now), host.row_for_sibling(now)];
-    for (cluster, row) in [host, newcomer].into_iter().zip(rows) {
+    // With its slots, because the newcomer's file may be the only one from which the host's can be restored.
+    let rows = [&*newcomer, &*host].map(|core| (core.row_for_sibling(now), core.myself().slots.clone()));
+    newcomer.raise_current_epoch(host.current_epoch);
+    for (cluster, (row, slots)) in [host, newcomer].into_iter().zip(rows) {
         cluster.log_notice(format!("Adding node {} of this process to the cluster", row.id));
-        cluster.nodes.insert(row);
+        if let Some(index) = cluster.nodes.insert(row) {
+            slots.iter().for_each(|slot| cluster.slots.rebind(&mut cluster.nodes, slot, index));
+        }
         cluster.save_later(true);
         cluster.finish(now);
     }
@@ -102,7 +106,7 @@ impl Cluster {
         let myself = self.myself();
         let role = Flags(myself.flags.0 & Flags::MASTER.with(Flags::REPLICA).0);
         let mut row = Node::new(myself.id, myself.shard_id, role, now);
-        row.address = myself.address.clone();
+        (row.address, row.config_epoch) = (myself.address.clone(), myself.config_epoch);
         (row.pong_received, row.data_received) = (now, now);
         row
     }

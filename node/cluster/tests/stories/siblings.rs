@@ -265,6 +265,16 @@ fn a_start_settles_a_handover_that_was_cut_short() {
 }
 
 #[test]
+fn a_new_core_knows_the_slots_of_its_sibling_before_any_message() {
+    let mut host =
+        bootstrap(vec![("127.0.0.1".to_string(), config(0))], &mut Random::from_number(9), NOW).remove(0);
+    let mut newcomer = Cluster::new(config(1), Random::from_number(1), NOW);
+    cluster::join_siblings(&mut newcomer, &mut host, NOW);
+    let known = newcomer.find_node(host.my_id()).unwrap();
+    assert_eq!((&known.slots, known.config_epoch), (&host.myself().slots, 1));
+}
+
+#[test]
 fn a_start_finds_one_owner_after_a_chain_of_handovers() {
     let slot = Slot::new(5).unwrap();
     // The owner that the file of each core names, and who must own the slot.
