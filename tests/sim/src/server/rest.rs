@@ -149,6 +149,10 @@ async fn compare_files(world: &'static World, index: usize) {
         let ms = if world.history.borrow().has_clock_steps { 16_000 } else { 500 };
         kernel::sleep(Duration::from_millis(ms)).await;
     }
+    if world.history.borrow().has_disk_errors {
+        // Until its nodes.conf is written again, a slot may start on the core that had it before.
+        kernel::sleep(Duration::from_millis(200) + 4 * world.setup.fsync_delay).await;
+    }
     let wanted = eventually(async || {
         if !machine.appendonly.get() {
             answer(world, Node::ingress(index), "SAVE").await?;
