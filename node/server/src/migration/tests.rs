@@ -9,7 +9,6 @@ use super::*;
 use crate::core::Core;
 use crate::core::testing::TestFolder;
 use crate::mesh::message::Message;
-use crate::storage::HasOwnership;
 
 /// The slot of the hash tag `{b}`, which the first core serves.
 const SLOT: Slot = Slot::new(3300).unwrap();
@@ -163,18 +162,6 @@ fn a_sibling_that_is_loading_returns_the_tables() {
     assert!(!pair.target.cluster.serves(SLOT));
     pass_handover(&mut pair.target, &mut pair.source);
     assert_eq!(pair.source.request(0, "GET {b}1"), "$1 v");
-}
-
-#[test]
-fn a_source_that_has_not_heard_of_the_end_of_a_move_does_not_save_the_slot_as_its_own() {
-    let mut pair = Pair::new();
-    let (source, target) = (pair.source.cluster.my_id(), pair.target.cluster.my_id());
-    let holds = |core: &mut Core| core.ownership().holding(|_| false, |_| false).0.slots.contains(SLOT);
-    pair.target.request(0, &format!("CLUSTER SETSLOT {SLOT} IMPORTING {source}"));
-    pair.source.request(0, &format!("CLUSTER SETSLOT {SLOT} MIGRATING {target}"));
-    assert_eq!([holds(&mut pair.target), holds(&mut pair.source)], [false, true]);
-    pair.target.request(0, &format!("CLUSTER SETSLOT {SLOT} NODE {target}"));
-    assert_eq!([holds(&mut pair.target), holds(&mut pair.source)], [true, false]);
 }
 
 #[test]

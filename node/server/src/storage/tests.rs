@@ -14,6 +14,7 @@ use crate::keyspace::snapshots::{OnFlush, Pull, SnapshotId, SnapshotOptions};
 use crate::storage::aof::load::reload_aof;
 use crate::storage::rdb::dumps::Dump;
 use crate::storage::rdb::load::reload_rdb_file;
+use crate::storage::rdb::ownership::HasOwnership;
 use crate::storage::{
     ExistingKeys, ExpiredPolicy, HasRewriter, HasSnapshotter, Progress, StagedLoad, rdb_file,
 };
@@ -150,4 +151,23 @@ fn a_failed_fsync_is_not_forgotten_by_a_restart() {
     let (mut second, client) = start();
     assert!(second.aof.needs_rewrite());
     assert!(second.request(client, "SET k v").starts_with("-MISCONF"));
+}
+
+#[test]
+fn a_source_that_has_not_heard_of_the_end_of_a_move_does_not_save_the_slot_as_its_own() {
+    let (folder, slot) = (TestFolder::new(), key_slot(b"b"));
+    let mut cores = Core::siblings_for_test(2, |config| config.general.dir = folder.0.display().to_string());
+    let [source, target] = &mut cores[..] else { unreachable!("there are two") };
+    let [from, to] = [&source, &target].map(|core| core.cluster.my_id());
+    let set_slot = |core: &mut Core, state: String| {
+        fs::create_dir_all(core.env.folder()).unwrap();
+        let admin = core.connect();
+        core.request(admin, &format!("CLUSTER SETSLOT {slot} {state}"));
+    };
+    let holds = |core: &Core| core.ownership().holding(|_| false, |_| false).0.slots.contains(slot);
+    set_slot(target, format!("IMPORTING {from}"));
+    set_slot(source, format!("MIGRATING {to}"));
+    assert_eq!([holds(target), holds(source)], [false, true]);
+    set_slot(target, format!("NODE {to}"));
+    assert_eq!([holds(target), holds(source)], [true, false]);
 }
