@@ -7,7 +7,7 @@ use base::probe::{self, Mark};
 use cluster::{Effect, Level as ClusterLevel, SiblingMessage};
 use config::{Config, SlotBalance};
 use runtime::log;
-use runtime::log::{Level, warning};
+use runtime::log::Level;
 
 use crate::client::pause::{PauseReason, PauseScope, Resume};
 use crate::cluster_node::ClusterEvents;
@@ -185,8 +185,8 @@ impl Core {
         }
         let on = config.persistence.appendonly;
         self.apply_config(version, config);
-        if let Err(why) = storage::set_aof_enabled(self, on) {
-            warning!("CONFIG SET appendonly: {why}");
+        if storage::set_aof_enabled(self, on).is_err() {
+            storage::retry_aof(self);
         }
         self.apply_cluster_effects();
     }

@@ -32,7 +32,9 @@ pub use snapshots::{HasSnapshotter, Snapshotter, slots_where};
 pub use staged_load::{InstallHost, StagedLoad};
 pub use startup::{StartupHost, load_data};
 
-pub use self::aof::rewrite::{HasRewriter, RewriteHost, begin_due_aof_rewrite, restart_aof, set_aof_enabled};
+pub use self::aof::rewrite::{
+    HasRewriter, RewriteHost, begin_due_aof_rewrite, restart_aof, retry_aof, set_aof_enabled,
+};
 pub use self::aof::{Aof, HasAof, State as AofState};
 pub use self::rdb::files::{pause_after_key, rdb_file, temporary_path, write_temporary};
 pub use self::rdb::gather::{GatherHost, reconcile_slots};

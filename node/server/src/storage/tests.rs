@@ -171,3 +171,18 @@ fn a_source_that_has_not_heard_of_the_end_of_a_move_does_not_save_the_slot_as_it
     set_slot(target, format!("NODE {to}"));
     assert_eq!([holds(target), holds(source)], [true, false]);
 }
+
+#[test]
+fn a_core_that_cannot_follow_appendonly_yes_keeps_trying() {
+    let folder = TestFolder::new();
+    let (mut core, client) = folder.core(|_| ());
+    fs::write(folder.0.join("appendonlydir"), "a file in the way").unwrap();
+    let mut config = core.env.config().clone();
+    config.persistence.appendonly = true;
+    core.adopt_config(core.env.config_version() + 1, config);
+    let info = core.request(client, "INFO persistence");
+    assert!(
+        info.contains("aof_rewrite_scheduled:1") && info.contains("aof_last_bgrewrite_status:err"),
+        "{info}"
+    );
+}

@@ -138,11 +138,16 @@ pub fn restart_aof(host: &mut impl RewriteHost) {
     if host.aof().state() != State::Off {
         stop_aof(host);
         if start_aof(host).is_err() {
-            warning!("Failed to restart the AOF. A rewrite is scheduled to try again.");
-            host.aof_mut().wait_for_base();
-            host.aof_mut().rewrites.schedule();
+            retry_aof(host);
         }
     }
+}
+
+/// Keeps trying to turn the AOF on, where no client can be told that it has failed.
+pub fn retry_aof(host: &mut impl RewriteHost) {
+    warning!("Failed to start the AOF. A rewrite is scheduled to try again.");
+    host.aof_mut().wait_for_base();
+    host.aof_mut().rewrites.schedule();
 }
 
 /// Turns the AOF on. Unlike BGREWRITEAOF this does not wait for a save in progress: until the base file is complete,
