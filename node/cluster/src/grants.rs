@@ -34,17 +34,31 @@ pub(crate) struct Grant {
 
 impl Cluster {
     /// Grants `slots` to the node `to`, which has their keys. Writes must be paused until [`Cluster::end_grant`].
-    pub fn grant_slots(&mut self, slots: &[Slot], to: NodeId) {
+    pub fn grant_slots(&mut self, slots: &[Slot], to: NodeId, now: u64) {
         for slot in slots {
             self.slots.recent_imports.remove(slot);
         }
         let (slots, epoch) = (slots.iter().copied().collect(), self.myself().config_epoch);
         self.slots.grants.push(Grant { slots, to, epoch });
+        self.save_later(false);
+        self.finish(now);
+    }
+
+    /// The slots that this node still claims, but must not serve after a restart: the target may have taken them, and be
+    /// down before it could say so. Siblings settle that when they start, and with replicas a failover does.
+    pub(crate) fn slots_to_doubt_after_restart(&self) -> SlotSet {
+        let is_sibling = |grant: &&Grant| self.find_node(grant.to).is_some_and(|node| node.sibling);
+        let grants = self.slots.grants.iter().filter(|grant| !is_sibling(grant) && !self.has_replicas());
+        grants
+            .flat_map(|grant| grant.slots.iter())
+            .filter(|slot| self.myself().slots.contains(*slot))
+            .collect()
     }
 
     /// Ends the grant of `slots`, if there is one. This node keeps those that nobody has claimed.
     pub fn end_grant(&mut self, slots: &[Slot], now: u64) {
         self.slots.grants.retain(|grant| !slots.iter().any(|slot| grant.slots.contains(*slot)));
+        self.save_later(false);
         for &slot in slots {
             if self.owner(slot) == Owner::Me && self.slots.not_claimed.remove(slot) {
                 self.save_later(true);

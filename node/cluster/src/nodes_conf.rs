@@ -95,12 +95,13 @@ impl Cluster {
     /// The text of `nodes.conf`. Nodes still in a handshake are left out.
     pub fn nodes_conf(&self) -> String {
         let mut text = String::with_capacity(160 * self.nodes.len());
+        let granted = self.slots_to_doubt_after_restart();
         for (index, node) in self.nodes.iter().filter(|(_, node)| !node.in_handshake()) {
             let tls = self.config.tls_cluster;
             let _ = write!(text, "{} {}:{}", node.id, node.address.ip, node.main_port(tls));
             let _ = write!(text, "@{},{}", node.address.ports.bus, node.hostname);
             write_aux_fields(&mut text, node, tls);
-            self.write_node_tail(&mut text, index, &self.slots_to_remember(index));
+            self.write_node_tail(&mut text, index, &self.slots_to_remember(index, &granted));
             text.push('\n');
         }
         let (current, vote) = (self.current_epoch, self.last_vote_epoch);
@@ -108,8 +109,13 @@ impl Cluster {
         if self.formation.digest != 0 && self.myself().has_role() {
             let _ = write!(text, " formationPlan {}", self.formation.digest);
         }
-        let in_doubt: SlotSet =
-            self.slots.not_claimed.iter().filter(|slot| self.is_in_doubt(*slot)).collect();
+        let in_doubt: SlotSet = self
+            .slots
+            .not_claimed
+            .iter()
+            .filter(|slot| self.is_in_doubt(*slot))
+            .chain(granted.iter())
+            .collect();
         for (i, (first, last)) in in_doubt.ranges().into_iter().enumerate() {
             let _ = write!(text, "{}{first}-{last}", if i == 0 { " slotsInDoubt " } else { "," });
         }
@@ -117,16 +123,17 @@ impl Cluster {
         text
     }
 
-    /// The slots of a node as written to the file, without those it stopped claiming. Otherwise this node would
+    /// The slots of a node as written to the file, without those it stopped claiming or `granted`. Otherwise this node would
     /// believe after a restart that the node still claims them, and would tell a new owner with a lesser epoch to give
     /// them back. For a sibling all slots are written, because it may not have claimed slots that are being handed to
     /// it; [`crate::resolve_handovers`] resolves that.
-    fn slots_to_remember(&self, index: NodeIndex) -> Cow<'_, SlotSet> {
+    fn slots_to_remember(&self, index: NodeIndex, granted: &SlotSet) -> Cow<'_, SlotSet> {
         let node = &self.nodes[index];
-        if node.sibling || self.slots.not_claimed.is_empty() {
+        if node.sibling || self.slots.not_claimed.is_empty() && granted.is_empty() {
             return Cow::Borrowed(&node.slots);
         }
-        Cow::Owned(SlotSet::from_bits(&without(&node.slots.bits(), &self.slots.not_claimed.bits())))
+        let claimed = without(&node.slots.bits(), &self.slots.not_claimed.bits());
+        Cow::Owned(SlotSet::from_bits(&without(&claimed, &granted.bits())))
     }
 
     /// Writes the fields from the flags on, which are the same in CLUSTER NODES and `nodes.conf`.

@@ -180,7 +180,7 @@ fn first_slot(net: &Net, i: usize) -> [Slot; 1] {
 /// Node `from` grants `slots` to node `to`, which claims them.
 fn grant_and_take(net: &mut Net, slots: &[Slot], from: usize, to: usize) {
     let (giver, taker) = (net.id(from), net.id(to));
-    net.with(from, |node, _| node.grant_slots(slots, taker));
+    net.with(from, |node, now| node.grant_slots(slots, taker, now));
     net.with(to, |node, now| node.take_granted_slots(slots, giver, now));
 }
 
@@ -197,7 +197,7 @@ fn slots_that_move_in_a_ring_stay_with_their_takers() {
         let slots: Vec<_> = (0..count).map(|i| first_slot(&net, i)).collect();
         let ids: Vec<_> = (0..count).map(|i| net.id(i)).collect();
         for from in 0..count {
-            net.nodes[from].grant_slots(&slots[from], ids[(from + 1) % count]);
+            net.nodes[from].grant_slots(&slots[from], ids[(from + 1) % count], net.now);
         }
         for from in 0..count {
             net.nodes[(from + 1) % count].take_granted_slots(&slots[from], ids[from], net.now);
@@ -216,7 +216,7 @@ fn a_new_epoch_does_not_cover_a_granted_slot() {
     let mut net = Net::cluster(3, 0);
     let (slot, a, c) = (first_slot(&net, 0), net.id(0), net.id(2));
     net.silent.insert(0);
-    net.with(0, |node, _| node.grant_slots(&slot, c));
+    net.with(0, |node, now| node.grant_slots(&slot, c, now));
     net.with(2, |node, now| node.take_slots(&slot, a, now));
     net.command(0, "bumpepoch").unwrap();
     let saved =
@@ -271,7 +271,7 @@ fn a_slot_goes_back_at_once() {
 fn a_granted_slot_that_nobody_takes_is_claimed_again() {
     let mut net = Net::cluster(3, 3);
     let (slot, c) = (first_slot(&net, 0), net.id(2));
-    net.with(0, |node, _| node.grant_slots(&slot, c));
+    net.with(0, |node, now| node.grant_slots(&slot, c, now));
     net.command(0, "bumpepoch").unwrap();
     net.advance(1500);
     net.with(0, |node, now| node.end_grant(&slot, now));
@@ -284,7 +284,7 @@ fn a_granted_slot_that_nobody_takes_is_claimed_again() {
 fn source_dies_after_a_grant(replicas: usize) -> (Net, [Slot; 1]) {
     let mut net = Net::cluster(3, replicas);
     let (slot, c) = (first_slot(&net, 0), net.id(2));
-    net.with(0, |node, _| node.grant_slots(&slot, c));
+    net.with(0, |node, now| node.grant_slots(&slot, c, now));
     net.command(0, "bumpepoch").unwrap();
     net.advance(1500);
     net.kill(0);
@@ -360,4 +360,20 @@ fn the_end_of_an_import_is_synced_even_without_a_new_epoch() {
         net.ok(1, &format!("setslot {slot} node {target}"));
         assert!(net.seen.contains(&(1, Effect::SaveConfig { save: Save::Durable })));
     }
+}
+
+/// The target may have taken the slot, and be down before anybody has heard of that.
+#[test]
+fn a_source_that_restarts_during_a_grant_serves_the_slot_only_when_it_has_heard_the_target() {
+    let mut net = Net::cluster(3, 0);
+    let (slot, c) = (first_slot(&net, 0), net.id(2));
+    net.with(0, |node, now| node.grant_slots(&slot, c, now));
+    net.kill(0);
+    net.silent.insert(2);
+    restart_with_keys(&mut net, &slot);
+    net.advance(12_000);
+    assert!(!net.nodes[0].serves(slot[0]) && !has_deleted(&net, 0, slot[0]));
+    net.silent.clear();
+    net.advance(12_000);
+    assert!(is_served_by(&net, slot[0], 0));
 }

@@ -386,7 +386,7 @@ impl World {
             TransferStep::Requested(since, _) if now - since > PAUSE_MS / 2 => return None,
             TransferStep::Requested(since, heard) => {
                 let to = self.nodes[target].id;
-                self.with(source, |brain, _| brain.grant_slots(slots, to));
+                self.with(source, |brain, now| brain.grant_slots(slots, to, now));
                 self.push(now + 1, Event::Move(Move::AwaitClaim(transfer.clone(), since + PAUSE_MS)));
                 TransferStep::Granted(heard)
             }

@@ -238,8 +238,14 @@ impl<H: ExportHost> Task<H> {
             return Err(MigrationError::Failed("Target asked for the slots too late".into()));
         }
         self.enter("failover-granted")?;
-        self.host.borrow_mut().cluster_mut().grant_slots(&self.slots, self.target);
-        let shard = self.host.borrow().cluster().my_shard_id();
+        let shard = {
+            let host = &mut *self.host.borrow_mut();
+            let now = host.env().bus_now();
+            host.cluster_mut().grant_slots(&self.slots, self.target, now);
+            // The grant must be written before the target hears of it.
+            host.apply_cluster_effects();
+            host.cluster().my_shard_id()
+        };
         // A write that fails may have arrived all the same, so writes stay paused.
         let _ = link.send_word("FAILOVER-GRANTED").await;
         self.wait_for_claim(shard).await;
