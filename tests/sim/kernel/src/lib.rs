@@ -38,7 +38,7 @@ pub use journal::{Entry, Failure, Kind, Outcome, count, detail, note};
 pub use memory::Allocator;
 pub use net::Stream;
 pub use process::{Exit, Process, Signal};
-pub use run::{Options, fail, run, stay_on_cpu};
+pub use run::{Options, fail, run, stay_on_cpu, stop};
 pub use tasks::{Task, now, sleep, spawn, timeout};
 
 /// The result of a system call, with an `errno` as its error.

@@ -163,6 +163,11 @@ pub fn fail(check: &'static str, why: impl Display) -> ! {
     in_mode(Mode::Kernel, || end(Some(Failure { check, why: why.to_string() })))
 }
 
+/// Ends the run early without a failure.
+pub fn stop() -> ! {
+    in_mode(Mode::Kernel, || end(None))
+}
+
 fn end(failure: Option<Failure>) -> ! {
     // SAFETY: this thread has the baton, and never returns to a borrow of the cell that is in progress.
     unsafe { &mut *shared().kernel.as_ptr() }.journal.outcome.failure = failure;

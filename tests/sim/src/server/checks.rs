@@ -14,7 +14,7 @@ use resp::{NotResp, ParsedReply};
 
 use super::books::{Books, Effect, Outcome, Reading, Sent, Source, Stamp, Write};
 use super::connection::{Command, Node, Value};
-use super::history::{Files, History};
+use super::history::{Ending, Files, History};
 use super::setup::Setup;
 use super::topology::View;
 
@@ -49,6 +49,7 @@ pub struct Exception(&'static str);
 pub const NOT_SAVED: Exception = Exception("exception: a write after the last snapshot");
 pub const NOT_SYNCED: Exception = Exception("exception: a power cut before the fsync of everysec");
 pub const DISK_ERROR: Exception = Exception("exception: a crash while the AOF cannot be written");
+pub const AOF_HOLE: Exception = Exception("exception: a power cut after a failed fsync damages the AOF");
 pub const AOF_SWITCH: Exception = Exception("exception: an end while appendonly is being switched");
 pub const EVICTED: Exception = Exception("exception: eviction by an allkeys policy");
 pub const SPLIT: Exception = Exception("exception: a command that runs for each key or core separately");
@@ -301,6 +302,14 @@ pub fn request_ends(node: Node, request: &Command, waited: Duration) {
 pub fn connection_may_end(history: &History, node: Node, request: &Command, is_ending: bool) {
     let has_reason = is_ending || history.has_resets || history.has_disk_errors;
     require(ENDS, has_reason, || format!("{node} has closed the connection instead of answering {request}"));
+}
+
+/// Checks a start that is refused because the AOF is damaged. The run ends either way, since that takes a repair.
+pub fn aof_may_be_damaged(history: &History, machine: usize) -> ! {
+    let loses_pages = history.has_disk_errors && history.ends.iter().any(|end| end.how == Ending::PowerCut);
+    require(STARTS_AND_EXITS, loses_pages, || format!("the AOF of machine {machine} is damaged"));
+    count(AOF_HOLE.0);
+    kernel::stop()
 }
 
 /// Checks the end of a process. It has an exit `code` unless it was killed.

@@ -124,6 +124,9 @@ impl Machine {
                 self.cores.set(most_cores);
                 continue;
             }
+            if code == Some(1) && process.log().iter().any(|line| line.contains("Bad file format")) {
+                checks::aof_may_be_damaged(&world.history.borrow(), self.index);
+            }
             checks::exit_has_a_reason(self.index, code, asked.is_some(), self.files.get());
             let mut restart = asked.unwrap_or(Restart::after(Ending::Crash, USUAL_DOWNTIME));
             if code != Some(0) && restart.how != Ending::PowerCut {

@@ -122,7 +122,11 @@ async fn advance(world: &'static World, slot: u16, id: &str, dice: &mut Dice) ->
             let (ip, port) = (address(target.node.machine), target.node.port);
             let migrate = Command::from(format!("MIGRATE {ip} {port}  {database} 15000 REPLACE KEYS"));
             let reply = connection.call(keys.iter().map(Value::text).fold(migrate, Command::with)).await?;
-            if reply.error().is_some() {
+            if let Some(error) = reply.error() {
+                // After a failed save, a node takes no writes until one has succeeded.
+                for node in [source.node, target.node].into_iter().filter(|_| error.contains("MISCONF")) {
+                    world.order(node, "BGSAVE").await;
+                }
                 return None;
             }
             kernel::sleep(pause).await;
