@@ -207,7 +207,7 @@ impl Habits {
         let operation = match kind {
             Kind::Ballast(_) => return Request::read_all(&books, record, Source::Master),
             Kind::Queue => match dice.below(20) {
-                0 if self.slow_pushes => Operation::SlowPush { micros: dice.scale(2000, 100_000) },
+                0..=3 if self.slow_pushes => Operation::SlowPush { micros: dice.scale(10_000, 200_000) },
                 0..=7 => Operation::Push,
                 8..=13 => Operation::Pop { side: 1, blocks },
                 14..=15 => Operation::Pop { side: 0, blocks },
@@ -255,7 +255,7 @@ pub async fn mixed(world: &'static World, step: Step, dice: &mut Dice) {
 /// Several clients that push jobs and block for them.
 pub async fn workers(world: &'static World, step: Step, dice: &mut Dice) {
     let (mut tasks, uses_ingress) = (Vec::new(), dice.chance(50));
-    let slow_pushes = !world.setup.scripts_block() && dice.chance(40);
+    let slow_pushes = !world.setup.scripts_block() && dice.chance(50);
     for _ in 0..dice.between(2, 6) {
         let mut client = Client::new(world, dice.seed(), uses_ingress != dice.chance(15), 0);
         let habits = Habits {
