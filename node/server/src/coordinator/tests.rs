@@ -39,6 +39,15 @@ fn a_suspended_transaction_keeps_the_lock_and_forgets_the_owners() {
 }
 
 #[test]
+fn a_core_with_a_suspended_script_keeps_its_writes_apart_from_the_transaction() {
+    let core = &mut Core::for_test_with(|config| config.limits.busy_reply_threshold = 1);
+    assert!(core.prepare_for_job(true));
+    let client = core.connect();
+    core.request_words(client, &["EVAL", "while true do end", "0"]);
+    assert!(!core.prepare_for_job(true));
+}
+
+#[test]
 fn no_transaction_begins_while_the_process_stops() {
     let core = &mut Core::siblings_for_test(2, |_| ())[0];
     core.env.process().stop();

@@ -27,7 +27,8 @@ impl Coordinate for Core {
             eviction::make_room(self);
         }
         // A replica gets no writes from a transaction, and goes on with those of its master while a script is suspended.
-        !self.replication.is_replica()
+        // Nor does a core with a suspended script of its own, whose writes must not wait for the transaction's.
+        !self.replication.is_replica() && !self.scripting.is_suspended()
     }
 
     fn serve_local_waiters(&mut self) -> bool {
