@@ -251,6 +251,7 @@ impl FullSyncSender<'_> {
         let number = self.replication.full_sync.begin();
         // A replica that loads the snapshot has not selected a database yet.
         self.replication.select_again();
+        self.replication.repeat_waiting_set_slots();
         for index in receivers {
             let Some(replica) = self.replication.replicas.get(index) else { continue };
             replica.stage = ReplicaState::Receiving(number);

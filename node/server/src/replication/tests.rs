@@ -160,3 +160,17 @@ fn data_that_need_a_full_sync_are_not_passed_off_as_part_of_the_old_stream() {
     let other = core.connect();
     assert_eq!(core.request(other, &format!("PSYNC {old_id} {}", offset + 1)), "");
 }
+
+#[test]
+fn a_set_slot_that_waits_follows_the_snapshot_of_a_full_sync() {
+    let mut core = Core::for_test_with(|config| config.replication.repl_diskless_sync_delay = 0);
+    let (replica, admin, newcomer) = (add_replica(&mut core), core.connect(), core.connect());
+    core.request(replica, "REPLCONF version 9.0.0");
+    stream_of(&mut core, replica);
+    assert_eq!(core.request(admin, "CLUSTER SETSLOT 1 STABLE"), "");
+    assert!(stream_of(&mut core, replica).contains("STABLE"));
+    core.request(newcomer, "PSYNC ? -1");
+    cron(&mut core);
+    assert!(core.output(newcomer).contains("FULLRESYNC"));
+    assert!(stream_of(&mut core, replica).contains("STABLE"));
+}

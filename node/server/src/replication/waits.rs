@@ -1,12 +1,15 @@
 //! Clients that wait for replicas: by WAIT, WAITAOF, or a SETSLOT that replicas must apply first.
 
+use std::iter;
+
 use commands::{CommandResult, Error, Origin};
-use resp::Reply;
+use resp::{Reply, Segment};
 
 use crate::client::Clients;
 use crate::client::call::Call;
 use crate::process::env::Env;
 use crate::process::session::SessionId;
+use crate::propagation::batch::DatabaseSpan;
 use crate::replication::Replication;
 use crate::replication::role::NO_REPLICAS;
 use crate::storage::Aof;
@@ -116,6 +119,21 @@ impl Replication {
     pub fn begin_wait(&mut self, wait: Wait) {
         self.waits.add(wait);
         self.ask_for_acks();
+    }
+
+    /// Adds each SETSLOT that still waits to the stream again. A snapshot that begins now does not have its effect yet.
+    pub(super) fn repeat_waiting_set_slots(&mut self) {
+        let mut commands = Vec::new();
+        for wait in self.waits.iter() {
+            if let WaitKind::SetSlot(words) = &wait.kind {
+                let words: Vec<&str> =
+                    iter::once("CLUSTER").chain(words.iter().map(String::as_str)).collect();
+                resp::write_command(&mut commands, words.iter().map(|word| word.as_bytes()));
+            }
+        }
+        if !commands.is_empty() {
+            self.feed(&[Segment::Bytes(&commands)], DatabaseSpan::default());
+        }
     }
 
     /// How many nodes have the write that `wait` is about. `synced` is the offset up to which this node's append-only
