@@ -51,11 +51,10 @@ fn sockets(listener: &TcpListener, lines: &mut Vec<String>) -> io::Result<()> {
         one.write(b"c"); other.read_exact(&mut bytes).map(|()| bytes); other.read(&mut bytes); other.write_all(b"de");
         one.read_exact(&mut bytes).map(|()| bytes);
     }
-    // A close with unread data resets the connection.
+    // A close with unread data resets the connection. The first byte arrives in one segment with others.
     let (mut one, mut other) = connected(listener)?;
-    one.write_all(b"ab")?;
+    one.write_all(&[0; 1000])?;
     other.read_exact(&mut bytes[..1])?;
-    std::thread::sleep(Duration::from_millis(10));
     drop(other);
     record! { lines: one.read(&mut bytes); one.read(&mut bytes); one.write(b"c"); }
     Ok(())
