@@ -121,8 +121,12 @@ marks! {
     CompleteSaveIsUnwanted,
     /// A background save fails.
     BackgroundSaveFails,
-    /// A replaced RDB file is kept, because the new one lacks some of its slots.
-    DumpIsKeptForMovedSlot,
+    /// A save keeps the RDB file of a core that has not changed.
+    SaveSkipsCore,
+    /// A save finds that two cores serve a slot, because it has just moved.
+    SaveFindsSlotTwice,
+    /// A start renames the files of a save that had written its manifest.
+    StartCompletesSave,
     /// A kept RDB file is deleted, because newer files hold its slots.
     KeptDumpIsRemoved,
     /// A starting core takes slots from another file than its own.
@@ -143,6 +147,10 @@ marks! {
     AofIsRepairedByRewrite,
     /// A start cuts an incomplete command or transaction off the AOF.
     AofTailIsCut,
+    /// A start cuts off commands that depend on what the AOF of a sibling lacks.
+    AofIsCutForSibling,
+    /// Replies wait until a sibling has stored its share of a cross-core transaction.
+    RepliesWaitForSiblingAof,
     /// An AOF rewrite fails after it has begun.
     RewriteFails,
     /// An AOF rewrite is cancelled.

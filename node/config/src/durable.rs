@@ -84,8 +84,16 @@ impl Replacement {
     /// # Errors
     /// An I/O error. The old content is still there then.
     pub fn put(self) -> io::Result<File> {
-        fs::rename(&self.temporary, &self.path)?;
+        self.rename()?;
         folder_of(&self.path)
+    }
+
+    /// Like [`Replacement::put`], for a caller who has opened the directory.
+    ///
+    /// # Errors
+    /// An I/O error. The old content is still there then.
+    pub fn rename(&self) -> io::Result<()> {
+        fs::rename(&self.temporary, &self.path)
     }
 }
 

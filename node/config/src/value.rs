@@ -302,6 +302,10 @@ choice! {
     NoFailover { No = "no", Yes = "yes", IfEmpty = "if-empty" }
     /// Whether slots are moved between cores to balance the load (`slot-balance`).
     SlotBalance { Off = "off", Advise = "advise", Auto = "auto" }
+    /// How snapshots are written and read (`storage-io`).
+    StorageIo { Direct = "direct", Buffered = "buffered" }
+    /// What a start does if the files of the cores do not belong together (`load-mismatched-files`).
+    MismatchedFiles { No = "no", Rewind = "rewind", AsIs = "as-is" }
     /// What to do with a replicated command that fails (`propagation-error-behavior`).
     PropagationError { Ignore = "ignore", Panic = "panic", PanicOnReplicas = "panic-on-replicas" }
 }

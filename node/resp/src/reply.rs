@@ -223,6 +223,12 @@ impl Reply {
         self.raw(&other.bytes[start..to.0]);
     }
 
+    /// Inserts bytes at `mark`. This invalidates later marks.
+    pub fn insert(&mut self, mark: Mark, bytes: &[u8]) {
+        self.bytes.splice(mark.0..mark.0, bytes.iter().copied());
+        self.blobs.range_mut(mark.1..).for_each(|(at, _)| *at += bytes.len());
+    }
+
     /// Removes everything written before `mark`.
     pub fn drop_front(&mut self, mark: Mark) {
         self.bytes.drain(..mark.0);

@@ -73,6 +73,14 @@ pub fn measure_allocation<T>(make: impl FnOnce() -> T) -> (T, isize) {
     (made, held_bytes() - before)
 }
 
+/// Runs `work` without changing this thread's count. Memory that any thread may be the one to free belongs to none: it
+/// must be allocated and freed in here.
+pub fn uncounted<T>(work: impl FnOnce() -> T) -> T {
+    let (result, bytes) = measure_allocation(work);
+    add_held_bytes(-bytes);
+    result
+}
+
 /// Whether [`Allocator`] is the global allocator. It is in the server and its simulator, but not in unit tests or the fuzzer.
 static IS_GLOBAL: LazyLock<bool> = LazyLock::new(|| {
     // The compiler may otherwise drop the allocation, or assume that it leaves the count alone.

@@ -1,4 +1,5 @@
-//! The runtime of a core: its io_uring, tasks and timers, the clocks, the log and the counting allocator.
+//! The runtime of a core: its io_uring, tasks and timers, the clocks, the log, the counting allocator, and the threads
+//! that write and read large files.
 
 pub mod allocator;
 pub mod clock;
@@ -7,5 +8,6 @@ pub mod executor;
 pub mod log;
 pub mod mapped;
 pub mod ring;
+pub mod storage;
 
 pub use allocator::Allocator;

@@ -5,6 +5,8 @@
 
 use std::ptr;
 
+use crate::executor;
+
 use libc::c_void;
 
 /// Blocks of this size or more are mapped. Smaller ones gain more from being used again.
@@ -38,7 +40,11 @@ pub unsafe fn realloc(block: *mut u8, size: usize, new_size: usize) -> *mut u8 {
 /// `block` is a live block of this module with `size` bytes, and is not used afterwards.
 #[cold]
 pub unsafe fn free(block: *mut u8, size: usize) {
-    extern "C" fn unmap(block: *mut c_void) -> *mut c_void {
+    extern "C" fn unmap_aside(block: *mut c_void) -> *mut c_void {
+        executor::stand_aside(executor::allowed_cpus());
+        unmap(block)
+    }
+    fn unmap(block: *mut c_void) -> *mut c_void {
         // SAFETY: the block is this function's alone, and begins with its size. `SLICE` is a multiple of any page size.
         unsafe {
             let size = block.cast::<usize>().read();
@@ -52,7 +58,7 @@ pub unsafe fn free(block: *mut u8, size: usize) {
     unsafe {
         block.cast::<usize>().write(size);
         let mut thread = std::mem::zeroed();
-        match libc::pthread_create(&raw mut thread, ptr::null(), unmap, block.cast()) {
+        match libc::pthread_create(&raw mut thread, ptr::null(), unmap_aside, block.cast()) {
             0 => _ = libc::pthread_detach(thread),
             _ => _ = unmap(block.cast()),
         }

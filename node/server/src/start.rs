@@ -68,6 +68,7 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     let locations = assign_cores(&config, count, cpus)?;
     let mut clusters = cluster_state::load_clusters(&config, &locations)?;
     resize::forget(&config, &mut clusters, &gone);
+    storage::recover_files(&config, &locations, &clusters)?;
     let nodes = clusters.iter().map(|cluster| cluster.nodes().count()).max().unwrap_or(0);
     let config = descriptors::raise_limit(config, count, nodes);
     let listeners = Listeners::open(&config, count)?;

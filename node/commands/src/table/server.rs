@@ -13,7 +13,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Server,
         since: "1.0.0",
         summary: "Puts the keys as they are in the place of the log of how they came to be.",
-        cross_core: CrossCore::AllCores(Merge::Any, 0),
+        cross_core: CrossCore::AllCores(Merge::Any, ATOMIC | SNAPSHOT),
         run: Run::Server(ServerCommand::Bgrewriteaof),
         ..ROW
     },
@@ -25,7 +25,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Server,
         since: "1.0.0",
         summary: "Saves the keys to disk while clients are served.",
-        cross_core: CrossCore::AllCores(Merge::Any, ATOMIC | SNAPSHOT),
+        cross_core: CrossCore::Exclusive,
         run: Run::Server(ServerCommand::Bgsave),
         ..ROW
     },
@@ -196,7 +196,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Server,
         since: "1.0.0",
         summary: "Saves the keys to disk while clients wait.",
-        cross_core: CrossCore::AllCores(Merge::Ok, ATOMIC | SNAPSHOT),
+        cross_core: CrossCore::Exclusive,
         run: Run::Server(ServerCommand::Save),
         ..ROW
     },

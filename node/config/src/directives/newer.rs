@@ -16,8 +16,6 @@ const TEMPLATES: &str = "small hashes share common field names automatically";
 /// The directives of this group.
 pub const ROWS: &[Row] = &[
     // Redis.
-    memory("aof-load-corrupt-tail-max-size", 0, LONG_MAX, "0")
-        .without_effect("only a truncated last command is dropped; repair other damage with redis-check-aof"),
     number("array-slice-size", 256, 65536, "4096").without_effect(ARRAYS),
     number("array-sparse-kmax", 0, 256, "10").without_effect(ARRAYS),
     number("array-sparse-kmin", 0, 256, "5").without_effect(ARRAYS),

@@ -25,7 +25,7 @@ group! {
     /// content is understood.
     rdb_version_check: RdbVersionCheck =
         one_of("rdb-version-check", RdbVersionCheck::WORDS, "strict");
-    /// Sync an RDB file to disk in steps while it is written.
+    /// Sync an RDB file to disk in steps while it is written, unless it is written with direct I/O.
     rdb_save_incremental_fsync: bool = yes_no("rdb-save-incremental-fsync", "yes");
     /// Reject writes after a background save has failed.
     stop_writes_on_bgsave_error: bool = yes_no("stop-writes-on-bgsave-error", "yes");
@@ -48,11 +48,13 @@ group! {
     /// Minimum size of the AOF for an automatic rewrite.
     auto_aof_rewrite_min_size: u64 =
         memory("auto-aof-rewrite-min-size", 0, LONG_MAX, "64mb");
-    /// Sync a rewritten AOF to disk in steps while it is written.
+    /// Sync a rewritten AOF to disk in steps while it is written, unless it is written with direct I/O.
     aof_rewrite_incremental_fsync: bool =
         yes_no("aof-rewrite-incremental-fsync", "yes");
     /// Load an AOF even if its last command is incomplete.
     aof_load_truncated: bool = yes_no("aof-load-truncated", "yes");
+    /// Load an AOF that is damaged within this many bytes of its end, without the damaged part.
+    aof_load_corrupt_tail_max_size: u64 = memory("aof-load-corrupt-tail-max-size", 0, LONG_MAX, "0");
     /// Write the base file of the AOF in RDB format.
     aof_use_rdb_preamble: bool = yes_no("aof-use-rdb-preamble", "yes");
     /// Write timestamp annotations to the AOF.

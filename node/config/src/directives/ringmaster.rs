@@ -2,7 +2,7 @@
 
 use crate::kind::Kind;
 use crate::row::{PORT_MAX, group, number, one_of, special, yes_no};
-use crate::value::{Cores, SlotBalance};
+use crate::value::{Cores, MismatchedFiles, SlotBalance, StorageIo};
 
 group! {
     /// Settings for a process with several cores.
@@ -24,6 +24,12 @@ group! {
     /// Run a script whose keys are in one slot only on the core that owns the slot. Such scripts scale with the
     /// cores, but cannot access keys of other cores.
     ingress_parallel_scripts: bool = yes_no("ingress-parallel-scripts", "no");
+    /// `direct` writes and reads snapshots with direct I/O where the system allows it. `buffered` uses ordinary system
+    /// calls.
+    storage_io: StorageIo = one_of("storage-io", StorageIo::WORDS, "direct");
+    /// Start even if the data files of the cores do not belong together. `rewind` takes all AOFs back to the last state
+    /// that they have in common. `as-is` loads whatever there is.
+    load_mismatched_files: MismatchedFiles = one_of("load-mismatched-files", MismatchedFiles::WORDS, "no").fixed().hidden();
     /// HTTP port of the Prometheus metrics and the dashboard. 0 disables it.
     metrics_port: u16 = number("metrics-port", 0, PORT_MAX, "0").fixed().hidden();
     /// Addresses that `metrics-port` listens on, in the syntax of `bind`.

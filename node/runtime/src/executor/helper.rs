@@ -83,14 +83,19 @@ fn start() -> Sender<Job> {
     let (jobs, queue): (_, Receiver<Job>) = channel();
     let name = thread::current().name().map_or("helper".to_owned(), |core| format!("{core}-aside"));
     let run = move || {
-        // Client commands have priority. An error leaves the priority unchanged, which is safe but slows clients down.
-        // SAFETY: setpriority takes only numbers; 0 is the calling thread.
-        unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, NICE) };
-        super::pin_thread(super::allowed_cpus());
+        stand_aside(super::allowed_cpus());
         queue.into_iter().for_each(|job| job());
     };
     thread::Builder::new().name(name).spawn(run).expect("a process that serves can start a thread");
     jobs
+}
+
+/// Gives the calling thread a lower priority than the cores, and frees it from the CPU of the core that has started it.
+pub(crate) fn stand_aside(cpus: &[usize]) {
+    // An error leaves the priority unchanged, which is safe but slows clients down.
+    // SAFETY: setpriority takes only numbers; 0 is the calling thread.
+    unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, NICE) };
+    super::pin_thread(cpus);
 }
 
 /// Resolves `host` to its first address, IPv4 by preference.

@@ -18,6 +18,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 
 pub use file::{File, remove, rename};
+pub(crate) use helper::stand_aside;
 pub use helper::{resolve, resolve_all, run_on_helper};
 pub use socket::{Listener, Stream};
 pub use tasks::{has_ready, has_yielded, init, run_ready, spawn_local, yield_now};
@@ -53,7 +54,7 @@ pub fn pins(cores: usize, cpus: usize) -> bool {
 }
 
 /// Restricts the calling thread to `cpus`. An error leaves it unrestricted, which is safe but may be slower.
-fn pin_thread(cpus: &[usize]) {
+pub(crate) fn pin_thread(cpus: &[usize]) {
     // SAFETY: `cpu_set_t` is plain data, and all zeros are a valid value. The indices came out of such a set. The
     // pointer and the size belong to the same live value.
     unsafe {

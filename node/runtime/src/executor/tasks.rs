@@ -81,8 +81,9 @@ pub fn init(event_fd: &OwnedFd) -> io::Result<()> {
     spawn_local(async move {
         // Reading fails only on a closed descriptor, and this task owns it.
         while operation::read(&signals, size_of::<u64>(), 0).await.is_ok() {
-            let woken = std::mem::take(&mut *inbox.woken.lock().unwrap_or_else(PoisonError::into_inner));
-            TASKS.with(|tasks| tasks.ready.borrow_mut().extend(woken));
+            // The list keeps its memory, which counts for the thread that has allocated it.
+            let mut woken = inbox.woken.lock().unwrap_or_else(PoisonError::into_inner);
+            TASKS.with(|tasks| tasks.ready.borrow_mut().extend(woken.drain(..)));
         }
     });
     Ok(())

@@ -21,13 +21,15 @@ use crate::mesh::sized_message::SizedMessage;
 pub enum Source {
     /// The fsyncs of the append-only file; see `storage::aof::commit`.
     Aof,
+    /// The cross-core transactions that the append-only files of all their cores have; see `storage::aof::links`.
+    SiblingAofs,
     /// The saves of `nodes.conf`; see `cluster_node::nodes_file`.
     NodesConf,
 }
 
 /// A mark for each [`Source`]. Mark 0 is passed from the start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Marks([u64; 2]);
+pub(super) struct Marks([u64; 3]);
 
 impl Marks {
     /// These marks, with that of `source` at least at `mark`.

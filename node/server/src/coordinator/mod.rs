@@ -3,7 +3,8 @@
 //! A cross-core transaction runs on the core of its client, the *coordinator*. That core takes the coordinator lock of
 //! the process (`runtime::coordinator`), sends *jobs* to its siblings, and holds each sibling from its first job to the
 //! end. Keys change only on the core that owns them, so snapshots, WATCH, notifications and memory accounting work as
-//! for any command. Each core propagates its share as one batch.
+//! for any command. Each core propagates its share as one batch. At the end the shares are tied together in the
+//! append-only files, so that a crash leaves all of them or none.
 //!
 //! - This file: the state of a core, as a coordinator and as a participant.
 //! - `protocol`: [`Coordinate`], which begins and ends a transaction and runs its jobs.
@@ -35,6 +36,15 @@ pub fn distinct(cores: impl IntoIterator<Item = u16>) -> Cores {
     cores.sort_unstable();
     cores.dedup();
     cores
+}
+
+/// What a transaction depends on in the append-only file of one core.
+#[derive(Debug, Clone, Copy)]
+pub struct Share {
+    /// The position of that file at the end of the transaction.
+    pub end: u64,
+    /// The transaction has written there. Otherwise it may have read what others wrote.
+    pub has_writes: bool,
 }
 
 /// The part of a core in cross-core transactions, its own and those of its siblings.

@@ -9,7 +9,7 @@ use commands::{Error, ExpiredKeys};
 use resp::Reply;
 use smallvec::SmallVec;
 
-use crate::coordinator::{Cores, HasCoordinator, distinct};
+use crate::coordinator::{Cores, HasCoordinator, Share, distinct};
 use crate::keyspace::{HasData, with_expired_keys};
 use crate::mesh::HasMesh;
 use crate::process::env::HasEnv;
@@ -32,6 +32,12 @@ pub trait Coordinate: HasEnv + HasCoordinator + HasMesh + HasData + Propagate + 
 
     /// Serves the client at which [`Coordinate::serve_local_waiters`] stopped on `core`.
     fn serve_cross_core_waiter(&mut self, core: u16);
+
+    /// What the open transaction depends on in the append-only file of this core; `None` if no crash can undo that.
+    fn aof_share(&self) -> Option<Share>;
+
+    /// Ends this core's share of the transaction with this `number`, which needs the files of its cores up to `ends`.
+    fn seal_aof_share(&mut self, number: u64, ends: &[(u16, u64)]);
 
     /// The numbers of all cores of the process.
     fn all_cores(&self) -> Cores {
@@ -84,9 +90,10 @@ pub trait Coordinate: HasEnv + HasCoordinator + HasMesh + HasData + Propagate + 
                 if mem::take(&mut host.coordinator_mut().has_batch) {
                     host.end_batch();
                 }
-                serves_blocked && host.serve_local_waiters()
+                (serves_blocked && host.serve_local_waiters(), host.aof_share())
             });
-            let Some(place) = due.iter().position(|is_due| *is_due) else {
+            let Some(place) = due.iter().position(|(is_due, _)| *is_due) else {
+                seal_shares(self, &cores, due.iter().map(|(_, share)| *share));
                 return close(self);
             };
             self.serve_cross_core_waiter(cores[place]);
@@ -138,12 +145,11 @@ pub trait Coordinate: HasEnv + HasCoordinator + HasMesh + HasData + Propagate + 
 
     /// Lets the held cores run their event loops while a script is suspended. This core keeps the lock.
     fn suspend_cross_core(&mut self) {
-        let state = self.coordinator_mut();
-        state.is_open = false;
-        state.owners.clear();
-        for core in mem::take(&mut state.held) {
-            self.env().process().coordinator_lock().release(core);
-        }
+        // The writes of the script are still in their batches, but keys may have expired before it.
+        let cores = self.cores_of_transaction();
+        let shares = self.on_cores(&cores, |host| host.aof_share());
+        seal_shares(self, &cores, shares.iter().copied());
+        release(self);
     }
 
     /// Continues the transaction of a suspended script.
@@ -198,9 +204,34 @@ fn lock<H: Coordinate>(host: &mut H, gives_up: fn(&H) -> bool) -> bool {
     has_lock
 }
 
+/// Ties the `shares` of `cores` together, if there are several and the transaction has written.
+fn seal_shares(
+    host: &mut impl Coordinate,
+    cores: &[u16],
+    shares: impl Iterator<Item = Option<Share>> + Clone,
+) {
+    let ends: SmallVec<[(u16, u64); 8]> =
+        cores.iter().zip(shares.clone()).filter_map(|(core, share)| Some((*core, share?.end))).collect();
+    if ends.len() > 1 && shares.flatten().any(|share| share.has_writes) {
+        let (number, cores) =
+            (host.env().process().next_transaction(), distinct(ends.iter().map(|(core, _)| *core)));
+        host.on_cores(&cores, |host| host.seal_aof_share(number, &ends));
+    }
+}
+
+/// Lets the held cores go back to their own work.
+fn release(host: &mut impl Coordinate) {
+    let state = host.coordinator_mut();
+    state.is_open = false;
+    state.owners.clear();
+    for core in mem::take(&mut state.held) {
+        host.env().process().coordinator_lock().release(core);
+    }
+}
+
 /// Releases the siblings and the lock.
 fn close(host: &mut impl Coordinate) {
-    host.suspend_cross_core();
+    release(host);
     if mem::take(&mut host.coordinator_mut().has_lock) {
         host.env().process().coordinator_lock().unlock(host.env().index());
     }

@@ -84,7 +84,7 @@ impl EventLoop {
         core.leave_transactions();
         self.acceptor.shut();
         core.nodes_writer().finish_nodes_conf();
-        core.aof.finish();
+        core.committer().close();
         let completions: Vec<Completion> = iter::from_fn(|| self.ring.next_completion()).collect();
         sockets::end_sends(core, &mut self.ring, &completions);
         core.sockets().end_tls_sessions();
@@ -122,7 +122,9 @@ impl EventLoop {
         replication::push_stream(core);
         core.node.commit_nodes_conf(&mut self.ring, &mut core.held_replies);
         let offset = core.replication.offset();
-        core.committer().commit(&mut self.ring, offset);
+        if core.committer().commit(&mut self.ring, offset) {
+            replication::answer_waits(core);
+        }
         // Before the replies: a client that knows of a change must find it on every core.
         core.publish_obstacles();
         self.flusher.flush(core, &mut self.ring, start, !has_events && !has_messages);
@@ -158,11 +160,7 @@ impl EventLoop {
                 match completion.token.op {
                     Op::Recv => sockets::received(core, ring, completion),
                     Op::Accept => self.acceptor.accepted(core.admitter(), ring, completion),
-                    Op::Sync => {
-                        if core.committer().finish_sync(completion.token.index, completion.result) {
-                            replication::answer_waits(core);
-                        }
-                    }
+                    Op::Sync => core.committer().finish_sync(completion.token.index, completion.result),
                     Op::SyncNodes => core.nodes_writer().synced_nodes_conf(completion.result),
                     Op::Send | Op::Wake | Op::WakeSent | Op::Cancel | Op::Operation => {}
                 }

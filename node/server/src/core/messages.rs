@@ -77,6 +77,7 @@ impl Core {
                     self.update_event_recording();
                 }
                 Message::RetryTransactions => self.resume_paused(),
+                Message::ShareStored => {}
                 Message::StartHotkeys(plan) => self.telemetry.start_hot_keys(*plan),
                 Message::SlotsGone(slots) => self.publisher().end_shard_channels(&slots, true),
             }

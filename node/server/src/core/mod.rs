@@ -44,7 +44,7 @@ use crate::mesh::Mesh;
 use crate::metrics::questions::Questions;
 use crate::migration::Migration;
 use crate::process::env::{Env, HasEnv};
-use crate::process::{Process, folders, random_u64};
+use crate::process::{Process, random_u64};
 use crate::propagation::Propagation;
 use crate::pubsub::PubSub;
 use crate::pubsub::interests::SiblingInterests;
@@ -109,11 +109,12 @@ impl Core {
         mut mesh: Mesh,
     ) -> Core {
         let (cores, access) = (mesh.cores(), AccessControl::new(process.users()));
-        let folder = folders::folder(&config, &process.cores()[usize::from(index)]);
+        let env = Env::new(index, process, config.clone());
         mesh.set_node_ids(core_ids);
         let mut core = Core {
             own: Weak::new(),
-            env: Env::new(index, process, config.clone()),
+            aof: Aof::new(&env),
+            env,
             scheduler: Scheduler::new(),
             random: Random::new(random_u64()),
             tls: tls::Settings::default(),
@@ -140,7 +141,6 @@ impl Core {
             eviction: Eviction::default(),
             saves: Saves::new(clock::unix_ms() / 1000),
             loading: LoadState::default(),
-            aof: Aof::new(&folder, &config),
             replication: Replication::new(clock::unix_ms()),
             migration: Migration::default(),
             ingress: Ingress::default(),

@@ -117,7 +117,7 @@ impl Admission<'_> {
             if self.saves.blocks_writes(self.env.config()) {
                 return Some(SAVING_FAILS);
             }
-            if let Some(error) = self.aof.error() {
+            if let Some(error) = self.aof.refusal() {
                 return Some(error);
             }
         }

@@ -2,7 +2,7 @@
 
 use base::Slot;
 use commands::table::{CommandRef, Group, Run};
-use commands::{Args, CommandResult, Ctx, DatabaseChange, table};
+use commands::{Args, CommandResult, Ctx, DatabaseChange, Origin, table};
 use resp::Reply;
 use runtime::clock::TscInstant;
 
@@ -230,6 +230,9 @@ impl Execute for Core {
         }
         if self.data.is_recording() {
             self.batch_writer().add_effects(command, args);
+            if context.origin == Origin::Ingress {
+                self.aof.order_after_siblings();
+            }
         }
         self.end_batch();
         self.data.select(selected);

@@ -118,6 +118,8 @@ pub enum Message {
     EndWait(SessionId, u64),
     /// What made the sender postpone a cross-core transaction of the receiver may be over.
     RetryTransactions,
+    /// The sender's AOF has more shares of cross-core transactions. It only wakes the receiver up, whose replies wait.
+    ShareStored,
     /// HOTKEYS START for the whole process. The sender has already reserved the receiver for it.
     StartHotkeys(Box<TrackingOptions>),
     /// These slots left the process. Ingress clients are unsubscribed from their shard channels.

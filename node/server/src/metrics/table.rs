@@ -116,6 +116,12 @@ pub(super) const METRICS: &[Metric] = &[
         Read::Info("maxmemory"),
     ),
     of_process(
+        "storage_stalled_files",
+        Kind::Gauge,
+        "Files with which a storage thread has made no progress for 5 seconds",
+        Read::Info("storage_stalled_files"),
+    ),
+    of_process(
         "tls_certificate_days_left",
         Kind::Gauge,
         "Days until each `certificate` (server, client, ca) expires; negative once it has expired",

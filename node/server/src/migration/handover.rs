@@ -33,7 +33,7 @@ use crate::migration::log::{Direction, MigrationJob, random_name};
 use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::propagation::Propagate;
-use crate::storage::{LoadState, Saves};
+use crate::storage::LoadState;
 
 const IN_TRANSACTION: Error = Error::new("ERR a slot cannot change hands inside a transaction or a script");
 
@@ -91,7 +91,6 @@ view! {
         mesh: &'a mut Mesh,
         cluster: &'a mut Cluster,
         data: &'a mut Data,
-        saves: &'a mut Saves,
         loading: &'a LoadState,
         migration: &'a mut Migration,
     }
@@ -131,7 +130,6 @@ fn copy_slots(host: &mut (impl GiveSlots + ExportHost), slots: SlotSet, target: 
         return Err(SHUTTING_DOWN);
     }
     check_not_replaced(host.cluster())?;
-    host.env().process().dumps().release_claim(slots.iter());
     begin_export(host, slots, target);
     Ok(())
 }
@@ -285,9 +283,6 @@ impl SlotTaker<'_> {
 
     /// Adds the tables to the keys of this core, and counts them as changes that must be saved.
     fn put_tables(&mut self, tables: Vec<(DbIndex, Slot, SlotTable)>) {
-        if !tables.is_empty() {
-            self.saves.schedule_for_new_slots(self.env.config());
-        }
         // That a slot is empty must be saved, too: the file of its old owner may have keys of it.
         self.data.add_dirty(1);
         for (db, slot, table) in tables {

@@ -1,7 +1,7 @@
 //! What the cores of the process share. Nothing here is on the path of a request that needs one core.
 //!
 //! [`Process`] holds the few values that all cores read: the configuration, the users, the listeners, and where each
-//! core runs. It also holds the shared parts of two higher subjects, the RDB files and the shutdown, but calls nothing
+//! core runs. It also holds the shared parts of two higher subjects, storage and the shutdown, but calls nothing
 //! above itself.
 //!
 //! - `env`: what every subject may read about its core.
@@ -33,6 +33,7 @@ pub mod users;
 use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 
 use acl::Users;
@@ -42,6 +43,7 @@ pub use location::CoreLocation;
 pub use logging::{configure_log, fatal};
 use runtime::clock::SteadyClock;
 use runtime::coordinator::{CoordinatorLock, CoreThreads};
+use runtime::storage::Storage;
 use runtime::{clock, executor};
 
 use crate::ingress::import::source::Import;
@@ -49,7 +51,9 @@ use crate::process::listeners::Listeners;
 use crate::process::reload::Reload;
 use crate::process::users::SharedUsers;
 use crate::shutdown::Shutdown;
-use crate::storage::rdb::dumps::Dumps;
+use crate::storage::aof::progress::AofProgress;
+use crate::storage::rdb::commit::Commits;
+use crate::storage::rdb::gather::Offers;
 use crate::telemetry::commandlog::LogReason;
 
 /// The signal with which a core wakes up the main thread.
@@ -81,14 +85,22 @@ pub struct Process {
     cores: Vec<CoreLocation>,
     /// The state of a requested shutdown.
     shutdown: Shutdown,
-    /// What the cores share about their RDB files.
-    dumps: Dumps,
+    /// The threads that write and read snapshots.
+    storage: Storage,
+    /// The save that all cores take part in.
+    commits: Commits,
+    /// What the cores tell one another while they load their files.
+    offers: Offers,
+    /// How far the append-only files of the cores have got.
+    aof_progress: Arc<AofProgress>,
     /// The state of a requested reload.
     reload: Reload,
     /// The standalone server that the process follows.
     import: Import,
     /// Which core may hold others, for a cross-core transaction.
     coordinator_lock: CoordinatorLock,
+    /// The number of the last cross-core transaction that was marked in append-only files.
+    transactions: AtomicU64,
     /// The number of cores that hold back writes or may do so soon.
     cores_holding_writes: AtomicUsize,
     /// The number of cores with slots whose state forbids some commands.
@@ -120,9 +132,13 @@ impl Process {
             cores.iter().all(|core| core.cpu.is_some()),
         );
         Process {
-            dumps: Dumps::default(),
+            storage: Storage::new(cores.iter().filter_map(CoreLocation::cpu).collect()),
+            commits: Commits::default(),
+            offers: Offers::default(),
+            aof_progress: Arc::new(AofProgress::new(cores.len())),
             import: Import::default(),
             coordinator_lock: CoordinatorLock::new(cores.len(), threads),
+            transactions: AtomicU64::new(0),
             cores_holding_writes: AtomicUsize::new(0),
             cores_refusing: AtomicUsize::new(0),
             held_bytes: AtomicI64::new(0),
@@ -217,10 +233,24 @@ impl Process {
         &self.shutdown
     }
 
-    /// What the cores share about their RDB files.
-    #[inline]
-    pub fn dumps(&self) -> &Dumps {
-        &self.dumps
+    /// The threads that write and read snapshots.
+    pub fn storage(&self) -> &Storage {
+        &self.storage
+    }
+
+    /// The save that all cores take part in.
+    pub fn commits(&self) -> &Commits {
+        &self.commits
+    }
+
+    /// What the cores tell one another while they load their files.
+    pub fn offers(&self) -> &Offers {
+        &self.offers
+    }
+
+    /// How far the append-only files of the cores have got.
+    pub fn aof_progress(&self) -> &Arc<AofProgress> {
+        &self.aof_progress
     }
 
     /// The state of a requested reload.
@@ -239,6 +269,11 @@ impl Process {
     #[inline]
     pub fn coordinator_lock(&self) -> &CoordinatorLock {
         &self.coordinator_lock
+    }
+
+    /// A number for the cross-core transaction of the caller, who has the lock. The first is 1.
+    pub fn next_transaction(&self) -> u64 {
+        self.transactions.fetch_add(1, Ordering::Relaxed) + 1
     }
 
     /// The number of cores.

@@ -283,7 +283,7 @@ impl StreamReader<'_> {
     /// Ends the process if it cannot write to disk, unless configured otherwise: a replica must not acknowledge data
     /// that it does not store.
     fn check_disk(&mut self) {
-        if self.aof.error().is_none() && !self.saves.blocks_writes(self.env.config()) {
+        if !self.aof.has_error() && !self.saves.blocks_writes(self.env.config()) {
             return;
         }
         if !self.env.config().replication.replica_ignore_disk_write_errors {

@@ -44,7 +44,6 @@ pub use feed::{HasReplicaFeed, push_stream, replica_output_limit};
 use replication::{Backlog, History, Id};
 pub use role::{follow, unfollow};
 use store::DbIndex;
-pub use upstream::READ_BYTES;
 pub use waits::{Wait, WaitHost, WaitKind, answer_wait, answer_waits, refuse_wait};
 
 use crate::process::random_u64;

@@ -7,8 +7,8 @@
 //! 2. Each master with a replica in another process lets it take over, and redirects its clients for a moment. Then
 //!    each core pauses its writes and reports that. No core goes further alone, because the elections need its vote.
 //! 3. When all cores have paused, each waits until its replicas have caught up, for at most `shutdown-timeout`.
-//! 4. Each core syncs its append-only file, saves its keys if save points or SAVE ask for it, and reports whether that
-//!    worked.
+//! 4. Each core syncs its append-only file. Then one saves the keys of all, if save points or SAVE ask for it. Each
+//!    reports whether that worked.
 //! 5. If it worked everywhere, the main thread stops the cores. If a core cannot save its data, all continue to serve,
 //!    unless FORCE was given. So they do after SAFE if a core is still a master with slots.
 //!
@@ -44,7 +44,7 @@ use crate::mesh::HasMesh;
 use crate::migration::{AbortHost, cancel_migration};
 use crate::process::env::HasEnv;
 use crate::scheduler::HasScheduler;
-use crate::storage::{AofState, HasAof, HasRewriter, SaveHost, save_despite_running};
+use crate::storage::{AofState, HasAof, HasRewriter, SaveHost, Scope, cancel_save, save_despite_running};
 
 /// The reply to clients that requested a shutdown that failed or was cancelled.
 const FAILED: Error = Error::new("ERR Errors trying to SHUTDOWN. Check logs.");
@@ -77,8 +77,24 @@ fn take_step(host: &mut (impl PauseHost + StoreHost + AbortHost + HasMesh)) {
         Some(Action::Cancel) => cancel(host),
         Some(Action::PauseWrites(plan)) => pause_writes(host, plan),
         Some(Action::Store(plan)) => {
-            let is_stored = host.steps().may_exit(plan) && store_data(host, plan);
-            host.steps().report_ready(plan, is_stored);
+            let is_stored = host.steps().may_exit(plan) && store_aof(host, plan);
+            let saves = is_stored && host.steps().saves_at_end(plan);
+            if saves {
+                host.saves_mut().schedule();
+            }
+            if is_stored || plan.has(flag::FORCE) {
+                host.steps().report_stored(plan);
+            }
+            if !saves {
+                host.steps().report_ready(plan, is_stored);
+            }
+        }
+        Some(Action::Save(plan)) => {
+            let is_due = host.saves().is_scheduled() || host.saves().is_running();
+            if !is_due || host.busy_script_error().is_none() {
+                let is_saved = !is_due || save_final_snapshot(host);
+                host.steps().report_ready(plan, is_saved);
+            }
         }
         Some(Action::SaveAgain(plan)) => {
             let has_snapshot = save_final_snapshot(host);
@@ -122,8 +138,8 @@ fn cancel(host: &mut impl PauseHost) {
     host.scheduler_mut().keep_awake();
 }
 
-/// Syncs the AOF, and saves if that is asked for. Returns whether no write would be lost.
-fn store_data(host: &mut impl StoreHost, plan: Plan) -> bool {
+/// Syncs the AOF. Returns whether no write would be lost.
+fn store_aof(host: &mut impl StoreHost, plan: Plan) -> bool {
     if host.aof().state() == AofState::WaitingForBase && !plan.has(flag::FORCE) {
         warning!("Writing initial AOF, can't exit.");
         return false;
@@ -134,19 +150,19 @@ fn store_data(host: &mut impl StoreHost, plan: Plan) -> bool {
     }
     host.rewriter().cancel();
     // A save that is running is not needed any more.
-    let _ = host.saver().cancel();
+    let _ = cancel_save(host, Scope::Core);
     host.aof_mut().finish();
-    if host.aof().error().is_some() && !plan.has(flag::FORCE) {
+    if host.aof().has_error() && !plan.has(flag::FORCE) {
         warning!("The AOF lacks writes that were acknowledged, can't exit.");
         return false;
     }
-    !host.steps().saves_at_end(plan) || save_final_snapshot(host)
+    true
 }
 
 fn save_final_snapshot(host: &mut impl SaveHost) -> bool {
     notice!("Saving the final RDB snapshot before exiting.");
-    let saved = save_despite_running(host);
-    if saved.is_err() {
+    let saved = save_despite_running(host, Scope::Changed);
+    if saved.is_err() && !host.env().process().is_stopping() {
         warning!("Error trying to save the DB, can't exit.");
     }
     saved.is_ok()

@@ -48,6 +48,7 @@ struct State {
     request: Option<ShutdownRequest>,
     cores: usize,
     paused: usize,
+    stored: usize,
     ready: usize,
     failed: bool,
 }
@@ -66,7 +67,7 @@ pub enum Outcome {
 impl Shutdown {
     /// The state of a process with `cores` cores, without a shutdown.
     pub fn new(cores: usize) -> Shutdown {
-        let state = State { attempt: 0, request: None, cores, paused: 0, ready: 0, failed: false };
+        let state = State { attempt: 0, request: None, cores, paused: 0, stored: 0, ready: 0, failed: false };
         Shutdown { is_requested: AtomicBool::new(false), state: Mutex::new(state) }
     }
 
@@ -85,7 +86,15 @@ impl Shutdown {
         let mut state = self.state();
         if state.request.is_none() {
             let (attempt, cores) = (state.attempt + 1, state.cores);
-            *state = State { attempt, request: Some(request), cores, paused: 0, ready: 0, failed: false };
+            *state = State {
+                attempt,
+                request: Some(request),
+                cores,
+                paused: 0,
+                stored: 0,
+                ready: 0,
+                failed: false,
+            };
             self.is_requested.store(true, Ordering::Relaxed);
         }
         state.attempt
@@ -116,6 +125,17 @@ impl Shutdown {
     pub(super) fn all_paused(&self, attempt: u64) -> bool {
         let state = self.state();
         state.attempt == attempt && state.paused == state.cores
+    }
+
+    /// Notes that a core has stored its AOF, and may take part in the final save.
+    pub(super) fn report_stored(&self, attempt: u64) {
+        let mut state = self.state();
+        state.stored += usize::from(state.attempt == attempt);
+    }
+
+    pub(super) fn all_stored(&self, attempt: u64) -> bool {
+        let state = self.state();
+        state.attempt == attempt && state.stored == state.cores
     }
 
     /// Notes that a core is ready to stop, or that it cannot save its data.
@@ -186,9 +206,14 @@ impl CoreShutdown {
         matches!(self.step, Step::Ready { .. })
     }
 
+    /// Whether this core has begun to store its data for the last time.
+    pub fn is_storing(&self) -> bool {
+        matches!(self.step, Step::Stored(_) | Step::Ready { .. })
+    }
+
     /// Whether this core has seen that all cores have paused their writes.
     pub(super) fn have_all_paused(&self) -> bool {
-        matches!(self.step, Step::AllPaused(_) | Step::Ready { .. })
+        matches!(self.step, Step::AllPaused(_)) || self.is_storing()
     }
 
     /// Notes that this core has taken `step`.
@@ -198,7 +223,7 @@ impl CoreShutdown {
 
     /// How long this core will still wait for its replicas at most, in milliseconds; `None` if it does not wait.
     pub fn remaining_ms(&self, now_ms: u64) -> Option<u64> {
-        self.step.plan().filter(|_| !self.is_ready()).map(|plan| plan.until_ms.saturating_sub(now_ms))
+        self.step.plan().filter(|_| !self.is_storing()).map(|plan| plan.until_ms.saturating_sub(now_ms))
     }
 
     /// The number of clients that wait.
@@ -252,6 +277,8 @@ pub enum Step {
     Paused(Plan),
     /// All cores have paused their writes. This one waits for its replicas.
     AllPaused(Plan),
+    /// This core has stored its AOF, and waits until the others have. Then one of them saves for all.
+    Stored(Plan),
     /// This core has saved its data and reported the result.
     Ready { plan: Plan, has_snapshot: bool },
 }
@@ -265,6 +292,7 @@ impl Step {
             | Step::Redirecting { plan, .. }
             | Step::Paused(plan)
             | Step::AllPaused(plan)
+            | Step::Stored(plan)
             | Step::Ready { plan, .. } => Some(plan),
         }
     }

@@ -40,8 +40,10 @@ pub enum Action {
     Cancel,
     /// Pause writes, then call [`Steps::report_paused`].
     PauseWrites(Plan),
-    /// Store the data, then call [`Steps::report_ready`].
+    /// Store the AOF, then call [`Steps::report_stored`].
     Store(Plan),
+    /// Save unless a sibling has done that, then call [`Steps::report_ready`].
+    Save(Plan),
     /// Keys have changed since the final snapshot.
     SaveAgain(Plan),
 }
@@ -85,6 +87,9 @@ impl Steps<'_> {
                 // A suspended script may have made only some of its changes, and these must not be saved.
                 let waits_for_script = self.scripting.is_busy() && self.saves_at_end(plan);
                 return (!self.waits_for_replicas(plan) && !waits_for_script).then_some(Action::Store(plan));
+            }
+            Step::Stored(plan) => {
+                return self.env.process().shutdown().all_stored(plan.attempt).then_some(Action::Save(plan));
             }
             // What no pause holds back, such as slots that come too late, must not be lost either.
             Step::Ready { plan, has_snapshot } => {
@@ -169,6 +174,13 @@ impl Steps<'_> {
             warning!("This master still has slots, so it is not SAFE to exit.");
         }
         !is_needed || plan.has(flag::FORCE)
+    }
+
+    /// Tells the other cores that the final save need not wait for this one.
+    pub fn report_stored(&mut self, plan: Plan) {
+        self.shutdown.enter(Step::Stored(plan));
+        self.env.process().shutdown().report_stored(plan.attempt);
+        self.env.process().wake_cores();
     }
 
     /// Tells the main thread whether this core can exit.

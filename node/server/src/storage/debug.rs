@@ -11,7 +11,7 @@ use crate::propagation::Propagate;
 use crate::storage::aof::load::{AofLoadHost, reload_aof};
 use crate::storage::load_options::ExistingKeys;
 use crate::storage::rdb::load::{HasRdbReader, reload_rdb_file};
-use crate::storage::{HasAof, InstallHost, SaveHost, save_despite_running};
+use crate::storage::{HasAof, InstallHost, SaveHost, Scope, save_despite_running};
 
 const NOT_LOADED: Error = Error::new("ERR Error trying to load the AOF files, check server logs");
 
@@ -39,8 +39,9 @@ pub fn reload(
         (false, false) => ExistingKeys::Kept,
     };
     fail_slot_migrations(host);
-    if save {
-        save_despite_running(host)?;
+    // The coordinator of a transaction runs its part first, and has saved the cores that it holds.
+    if save && !host.coordinator().is_held() {
+        save_despite_running(host, Scope::Core)?;
     }
     reload_rdb_file(host, present).map_err(|sentence| {
         warning!("{sentence}");

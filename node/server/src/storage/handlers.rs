@@ -1,17 +1,21 @@
 //! SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE.
 
-use commands::{CommandResult, error};
+use commands::{CommandResult, Origin, error};
 
 use crate::client::call::Call;
-use crate::propagation::Propagate;
 use crate::storage::aof::rewrite::request_aof_rewrite;
 use crate::storage::rdb::save_state::IN_PROGRESS;
-use crate::storage::rdb::saves::{begin_requested_save, save_now};
+use crate::storage::rdb::saves::{Scope, begin_requested_save, cancel_save, save_now};
 use crate::storage::{HasSaves, RewriteHost, SaveHost};
+
+/// On the ingress a save is for all cores, even for those that have not changed.
+fn scope_of(call: &Call<'_>) -> Scope {
+    if call.client.origin() == Origin::Ingress { Scope::Process } else { Scope::Core }
+}
 
 /// SAVE
 pub fn save(host: &mut impl SaveHost, call: &mut Call<'_>) -> CommandResult {
-    save_now(host)?;
+    save_now(host, scope_of(call))?;
     call.client.reply_mut().ok();
     Ok(())
 }
@@ -20,25 +24,25 @@ pub fn save(host: &mut impl SaveHost, call: &mut Call<'_>) -> CommandResult {
 /// difference.
 ///
 /// Inside a transaction or a script the keys are in an intermediate state, so the save starts after it.
-pub fn bgsave(host: &mut (impl SaveHost + HasSaves + Propagate), call: &mut Call<'_>) -> CommandResult {
-    let reply = call.client.reply_mut();
+pub fn bgsave(host: &mut impl SaveHost, call: &mut Call<'_>) -> CommandResult {
+    let (scope, reply) = (scope_of(call), call.client.reply_mut());
     match call.args.len() {
         1 => {}
         2 if call.args.is(1, "schedule") => {}
         2 if call.args.is(1, "cancel") => {
-            reply.simple(host.saver().cancel()?);
+            reply.simple(cancel_save(host, scope)?);
             return Ok(());
         }
         _ => return Err(error::SYNTAX),
     }
     if host.in_batch() {
-        if host.saves().is_running() {
+        if host.saves().is_requested() {
             return Err(IN_PROGRESS);
         }
         host.saves_mut().schedule();
         reply.simple("Background saving scheduled");
     } else {
-        begin_requested_save(host)?;
+        begin_requested_save(host, scope)?;
         reply.simple("Background saving started");
     }
     Ok(())

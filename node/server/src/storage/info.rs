@@ -29,6 +29,7 @@ impl StorageInfo<'_> {
         fields.max("async_loading", is_syncing && serves_old_data);
         self.add_rdb(fields);
         self.add_aof(fields);
+        fields.max("storage_stalled_files", self.env.process().storage().stalled_files());
         self.add_loading(fields);
     }
 

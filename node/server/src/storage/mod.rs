@@ -5,12 +5,14 @@
 //! - `staged_load`, `load_options`, `load_progress`: loads a snapshot into a separate keyspace, and reports the progress.
 //! - `rdb`: RDB files. [`Saves`] is their state on a core.
 //! - `aof`: the append-only file, [`Aof`].
+//! - `streams`: opens large files on the storage threads.
+//! - `recovery`: at a start, makes sure that the files of all cores are of one state.
 //! - `startup`: loads the data of a core at a start.
 //! - `handlers`, `debug`, `info`: the commands and the INFO fields.
 //!
 //! Storage borrows the keys, the function libraries and the cluster state. Its hosts ask higher subjects for the
 //! replication position, the slots that migrations are copying, and whether a shutdown has saved already:
-//! [`SaveHost`], [`AutoSaveHost`], [`GatherHost`] and [`StartupHost`].
+//! [`SaveHost`], [`GatherHost`] and [`StartupHost`].
 
 pub mod aof;
 pub mod debug;
@@ -20,24 +22,29 @@ pub mod info;
 mod load_options;
 mod load_progress;
 pub mod rdb;
+mod recovery;
 mod snapshots;
 mod staged_load;
 mod startup;
+mod streams;
 #[cfg(test)]
 mod tests;
 
 pub use load_options::{ExistingKeys, ExpiredPolicy, OPEN_SLOTS, Progress};
 pub use load_progress::{HasLoadState, LoadState, Loading, shows_old_data};
+pub use recovery::recover_files;
 pub use snapshots::{HasSnapshotter, Snapshotter, slots_where};
 pub use staged_load::{InstallHost, StagedLoad};
 pub use startup::{StartupHost, load_data};
+pub use streams::read_whole;
 
+pub use self::aof::barrier::secure_aofs;
 pub use self::aof::rewrite::{
     HasRewriter, RewriteHost, begin_due_aof_rewrite, restart_aof, retry_aof, set_aof_enabled,
 };
 pub use self::aof::{Aof, HasAof, State as AofState};
 pub use self::rdb::files::{pause_after_key, rdb_file, temporary_path, write_temporary};
 pub use self::rdb::gather::{GatherHost, reconcile_slots};
-pub use self::rdb::ownership::{HasSlotFiles, is_in_process, note_migrated};
+pub use self::rdb::ownership::{HasSlotFiles, is_in_process};
 pub use self::rdb::save_state::{HasSaves, Saves};
-pub use self::rdb::saves::{AutoSaveHost, SaveHost, save_despite_running, save_if_due};
+pub use self::rdb::saves::{SaveHost, Scope, cancel_save, save_despite_running, save_if_due};

@@ -4,6 +4,8 @@
 //! ([`Data::preserve_old_values`]). Without a snapshot in progress this costs one branch per command. Other code that
 //! changes keys must notify the snapshots as described in `keyspace::snapshots`.
 
+use std::io;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use base::Slot;
@@ -11,6 +13,7 @@ use base::probe;
 use config::MaxmemoryPolicy;
 use rdb::format::Family;
 use rdb::{File, Format, Snapshot, Usage};
+use runtime::storage::Writer;
 use store::{Keyspace, SlotSet};
 
 use crate::eviction::used_memory;
@@ -20,12 +23,13 @@ use crate::process::REDIS_VERSION;
 use crate::process::env::Env;
 use crate::scheduler::Scheduler;
 use crate::storage::load_options::{FAMILY, debug_delay};
+use crate::storage::streams;
 
 /// Maximum length of a time slice.
 const SLICE: Duration = Duration::from_micros(200);
 
 /// Maximum bytes per pull.
-const CHUNK: usize = 256 * 1024;
+pub(super) const CHUNK: usize = 256 * 1024;
 
 /// Bytes to write between two looks at the clock.
 const STEP: usize = 16 * 1024;
@@ -101,6 +105,11 @@ impl Snapshotter<'_> {
             self.scheduler.keep_awake();
         }
         if more { Pull::More } else { Pull::Done }
+    }
+
+    /// Creates the file for a snapshot.
+    pub(super) fn create_file(&self, path: &Path, syncs_in_steps: bool) -> io::Result<Writer> {
+        streams::create_snapshot(self.env, path, syncs_in_steps)
     }
 
     /// Sleeps after a key of the snapshot if a test asked for that.

@@ -110,6 +110,11 @@ impl StagedLoad {
         &self.open_slots
     }
 
+    /// The offset up to which the snapshot was processed.
+    pub fn position(&self) -> u64 {
+        self.loader.position()
+    }
+
     /// The error for a snapshot whose bytes end too early.
     pub fn truncation_error(&self) -> String {
         format!("Short read: it ends at offset {}, in the middle", self.loader.position())
@@ -248,14 +253,10 @@ impl StagedLoad {
         Ok(self.counts)
     }
 
-    /// The keys that were loaded so far.
-    pub(super) fn keys_mut(&mut self) -> &mut Databases {
-        &mut self.keys
-    }
-
-    /// Moves the keys that the core does not have into it. Returns the number of keys that were loaded.
-    pub(super) fn add_missing(mut self, data: &mut Data) -> u64 {
-        self.move_keys(data, false);
+    /// Moves the keys into the core. Those that it has already stay, unless this `replaces` them. Returns the number of
+    /// keys that were loaded.
+    pub(super) fn add_to(mut self, data: &mut Data, replaces: bool) -> u64 {
+        self.move_keys(data, replaces);
         self.counts.loaded
     }
 

@@ -14,7 +14,7 @@ use crate::keyspace::snapshots::{OnFlush, Pull, SnapshotId, SnapshotOptions};
 use crate::storage::aof::load::reload_aof;
 use crate::storage::rdb::dumps::Dump;
 use crate::storage::rdb::load::reload_rdb_file;
-use crate::storage::rdb::ownership::HasOwnership;
+use crate::storage::rdb::ownership::{HasOwnership, resolve_claims};
 use crate::storage::{
     ExistingKeys, ExpiredPolicy, HasRewriter, HasSnapshotter, Progress, StagedLoad, rdb_file,
 };
@@ -164,12 +164,16 @@ fn a_source_that_has_not_heard_of_the_end_of_a_move_does_not_save_the_slot_as_it
         let admin = core.connect();
         core.request(admin, &format!("CLUSTER SETSLOT {slot} {state}"));
     };
-    let holds = |core: &Core| core.ownership().holding(|_| false, |_| false).0.slots.contains(slot);
+    let holders = |cores: [&Core; 2]| {
+        let mut claims = cores.map(|core| core.ownership().claim(Default::default(), |_| false));
+        resolve_claims(&mut claims);
+        claims.map(|claim| (claim.slots.contains(slot), claim.parts.contains(slot)))
+    };
     set_slot(target, format!("IMPORTING {from}"));
     set_slot(source, format!("MIGRATING {to}"));
-    assert_eq!([holds(target), holds(source)], [false, true]);
+    assert_eq!(holders([target, source]), [(false, true), (true, false)]);
     set_slot(target, format!("NODE {to}"));
-    assert_eq!([holds(target), holds(source)], [true, false]);
+    assert_eq!(holders([target, source]), [(true, false), (false, false)]);
 }
 
 #[test]

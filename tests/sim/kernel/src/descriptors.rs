@@ -15,6 +15,8 @@ pub enum Object {
     Null,
     /// Standard output or standard error.
     Log,
+    /// What is left to read of a file in `/proc`.
+    Text(Vec<u8>),
     /// A file or a directory.
     Inode {
         host: usize,
@@ -102,7 +104,7 @@ impl Kernel {
                 let time = self.now + self.up_to(20 * MS);
                 self.at(time, move |k| k.free_ring(id));
             }
-            Object::Null | Object::Log | Object::Event { .. } => {}
+            Object::Null | Object::Text(_) | Object::Log | Object::Event { .. } => {}
         }
     }
 
@@ -111,7 +113,7 @@ impl Kernel {
         match &mut self.files[file].object {
             Object::Socket(id) => self.sockets[*id].waiters.add(waiter),
             Object::Event { waiters, .. } => waiters.add(waiter),
-            Object::Null | Object::Log | Object::Inode { .. } | Object::Ring(_) => {}
+            Object::Null | Object::Text(_) | Object::Log | Object::Inode { .. } | Object::Ring(_) => {}
         }
     }
 
@@ -121,7 +123,7 @@ impl Kernel {
             Object::Socket(id) if for_writing => self.can_send(id),
             Object::Socket(id) => self.sockets[id].can_receive(),
             Object::Event { count, .. } => for_writing || count > 0,
-            Object::Null | Object::Log | Object::Inode { .. } | Object::Ring(_) => true,
+            Object::Null | Object::Text(_) | Object::Log | Object::Inode { .. } | Object::Ring(_) => true,
         }
     }
 
@@ -133,6 +135,11 @@ impl Kernel {
             Object::Inode { host, inode, position } => {
                 let len = self.hosts[*host].disk.read(*inode, at.unwrap_or(*position), buffer)?;
                 *position += if at.is_none() { len as u64 } else { 0 };
+                Ok(len)
+            }
+            Object::Text(rest) => {
+                let len = rest.len().min(buffer.len());
+                buffer[..len].copy_from_slice(rest.drain(..len).as_slice());
                 Ok(len)
             }
             &mut Object::Socket(id) => self.receive(id, buffer),
@@ -168,7 +175,7 @@ impl Kernel {
                 self.wake_all(waiters);
             }
             Object::Log => self.print(bytes),
-            Object::Null | Object::Ring(_) => {}
+            Object::Null | Object::Text(_) | Object::Ring(_) => {}
         }
         Ok(bytes.len())
     }

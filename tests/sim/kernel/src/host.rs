@@ -35,6 +35,7 @@ pub struct Machine {
     pub disk_watchers: Waiters,
     pub disk_events: u64,
     pub has_power: bool,
+    pub power_cuts: u16,
     /// The links to other machines that are not up.
     pub links: BTreeMap<usize, Link>,
     /// The wall clock at the virtual time 0.
@@ -71,6 +72,7 @@ impl Host {
                 disk_watchers: Waiters::default(),
                 disk_events: 0,
                 has_power: true,
+                power_cuts: 0,
                 links: BTreeMap::new(),
                 epoch: START,
             });
@@ -100,6 +102,7 @@ impl Host {
     pub fn power_cut(self) {
         with(|k| {
             k.hosts[self.0].has_power = false;
+            k.hosts[self.0].power_cuts += 1;
             k.forget_sockets(self.0);
             for id in 0..k.processes.len() {
                 if k.processes[id].host == self.0 {

@@ -106,6 +106,7 @@ pub struct Write {
     pub padding: usize,
     /// It runs for each key separately.
     pub is_split: bool,
+    pub is_to_ingress: bool,
     pub sent: Sent,
     pub outcome: Outcome,
     /// From here on it cannot take effect any more: it has done so, or its process has ended.
@@ -223,7 +224,7 @@ impl Books {
             let is_queue = number < 3;
             let first = if is_queue && dice.chance(70) { tags[0] } else { dice.pick(&tags) };
             let second =
-                if setup.shape == Shape::Single && dice.chance(35) { dice.pick(&tags) } else { first };
+                if setup.shape == Shape::Single && dice.chance(50) { dice.pick(&tags) } else { first };
             match is_queue {
                 true => add(Kind::Queue, 0, [first, second]),
                 false => add(dice.pick(&kinds), dice.below(setup.databases), [first, second]),
@@ -257,6 +258,7 @@ impl Books {
             sides,
             padding: 0,
             is_split: false,
+            is_to_ingress: false,
             sent,
             outcome: Outcome::Unknown,
             over: None,

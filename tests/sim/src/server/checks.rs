@@ -14,7 +14,7 @@ use resp::{NotResp, ParsedReply};
 
 use super::books::{Books, Effect, Outcome, Reading, Sent, Source, Stamp, Write};
 use super::connection::{Command, Node, Value};
-use super::history::{Ending, Files, History};
+use super::history::{Aof, Ending, Files, History};
 use super::setup::Setup;
 use super::topology::View;
 
@@ -55,7 +55,6 @@ pub const EVICTED: Exception = Exception("exception: eviction by an allkeys poli
 pub const SPLIT: Exception = Exception("exception: a command that runs for each key or core separately");
 
 // These are promises that the server does not keep yet. The change that keeps one removes its line.
-pub const TORN_ACROSS_CORES: Exception = Exception("exception: a crash tears a cross-core transaction");
 pub const NOT_REPLICATED: Exception = Exception("exception: a failover loses what the replica lacks");
 pub const SEVERAL_FAULTS: Exception = Exception("exception: several faults lose what is not on disk");
 pub const STALE_READ: Exception = Exception("exception: a former owner still answers reads");
@@ -310,6 +309,15 @@ pub fn aof_may_be_damaged(history: &History, machine: usize) -> ! {
     require(STARTS_AND_EXITS, loses_pages, || format!("the AOF of machine {machine} is damaged"));
     count(AOF_HOLE.0);
     kernel::stop()
+}
+
+/// Checks a start that is refused because the files of the cores do not belong together.
+pub fn files_may_mismatch(history: &History, machine: usize) {
+    let is_switching = history.ends.iter().any(|end| matches!(end.files.aof, Aof::Switching | Aof::Starting));
+    require(STARTS_AND_EXITS, is_switching, || {
+        format!("the files of machine {machine} do not belong together")
+    });
+    count("a start is refused because only some cores have their first AOF");
 }
 
 /// Checks the end of a process. It has an exit `code` unless it was killed.

@@ -8,9 +8,10 @@ use std::time::Duration;
 use super::books::{Outcome, Reading, Record, Source, Write};
 use super::checks::{
     AOF_SWITCH, DISK_ERROR, EVICTED, Exception, Judge, KEY_BY_KEY, MOVE_AND_FAILOVER, NOT_REPLICATED,
-    NOT_SAVED, NOT_SYNCED, SEVERAL_FAULTS, SPLIT, STALE_READ, TORN_ACROSS_CORES,
+    NOT_SAVED, NOT_SYNCED, SEVERAL_FAULTS, SPLIT, STALE_READ,
 };
 use super::history::{Aof, End, Ending, Files, History, Move};
+use super::setup::Shape;
 use super::topology::contains;
 
 /// `appendfsync everysec` begins an fsync once a second, and that takes a moment.
@@ -41,6 +42,7 @@ impl Judge<'_> {
         match (aof, end.how) {
             (Aof::Switching, _) | (Aof::Starting, Ending::Crash | Ending::PowerCut) => Some(AOF_SWITCH),
             (Aof::Off, Ending::Shutdown) if self.setup.has_save_points => None,
+            _ if self.has_kept_later_write(end, write) => None,
             (Aof::Off, _) => (write.acknowledged() >= saved_at).then_some(NOT_SAVED),
             (_, Ending::Shutdown | Ending::ShutdownNosave) => None,
             _ if self.setup.syncs_always || write.is_synced => None,
@@ -48,6 +50,18 @@ impl Judge<'_> {
             (_, Ending::Crash) => None,
             (_, Ending::PowerCut) => is_near(unsynced_since.min(end.down.from)).then_some(NOT_SYNCED),
         }
+    }
+
+    /// Whether a write has survived `end` that was sent after `write` had been acknowledged. One server cannot keep the
+    /// second without the first. An AOF promises that for writes to the ingress, unless its disk has failed.
+    fn has_kept_later_write(&self, end: &End, write: &Write) -> bool {
+        let (Files { aof, failing_since, .. }, crash) = (end.files, end.down.from);
+        let is_promised = |later: &Write| aof == Aof::Off || later.is_to_ingress && failing_since.is_none();
+        let is_later = |later: &&Write| write.over.is_some_and(|over| over.tick < later.sent.at.tick);
+        let mut later = self.books.writes.iter().filter(is_later);
+        kernel::count("a write that is lost has no later one that is kept");
+        self.setup.shape == Shape::Single
+            && later.any(|later| later.sent.at.time < crash && later.confirmed > crash && is_promised(later))
     }
 
     fn loss_with_replicas(&self, end: &End, write: &Write) -> Option<Exception> {
@@ -141,12 +155,13 @@ impl Judge<'_> {
 
     /// Why a write may have reached only one of its keys.
     pub fn tear(&self, record: &Record, write: &Write) -> Option<Exception> {
-        let has_crashed = self.history.ends.iter().any(|end| !self.is_harmless(end));
-        let is_unfinished = write.outcome == Outcome::Unknown || self.loss(write).is_some();
+        let is_switching = |end: &End| {
+            self.not_on_disk(end, write).is_some() && end.files.aof != Aof::On && end.files.aof != Aof::Off
+        };
         match write.outcome {
             Outcome::Refused => None,
             _ if write.is_split => Some(SPLIT),
-            _ => (record.crosses_slots() && has_crashed && is_unfinished).then_some(TORN_ACROSS_CORES),
+            _ => (record.crosses_slots() && self.history.ends.iter().any(is_switching)).then_some(AOF_SWITCH),
         }
     }
 

@@ -47,6 +47,8 @@ pub struct Machine {
     /// A step is changing `min-replicas-to-write`, and since when the process has been bound by that.
     pub demands_replicas: Cell<bool>,
     pub refuses_since: Cell<Option<Stamp>>,
+    /// The next start takes the files as they are.
+    loads_as_is: Cell<bool>,
     restart: Cell<Option<Restart>>,
 }
 
@@ -69,6 +71,7 @@ impl Machine {
             disk_errors: Cell::new(0),
             demands_replicas: Cell::new(false),
             refuses_since: Cell::new(None),
+            loads_as_is: Cell::new(false),
             restart: Cell::new(None),
         }
     }
@@ -102,7 +105,11 @@ impl Machine {
             files.aof = if appendonly { Aof::On } else { Aof::Off };
             files.failing_since = (self.disk_errors.get() > 0).then(kernel::now);
         });
-        let process = self.host.start(setup.arguments(self.index, cores, appendonly));
+        let mut arguments = setup.arguments(self.index, cores, appendonly);
+        if self.loads_as_is.take() {
+            arguments.extend(["--load-mismatched-files", "as-is"].map(str::to_owned));
+        }
+        let process = self.host.start(arguments);
         self.process.set(Some(process));
         self.refuses_since.set(None);
         self.life.set(self.life.get() + 1);
@@ -126,6 +133,12 @@ impl Machine {
             }
             if code == Some(1) && process.log().iter().any(|line| line.contains("Bad file format")) {
                 checks::aof_may_be_damaged(&world.history.borrow(), self.index);
+            }
+            if code == Some(1) && process.log().iter().any(|line| line.contains("set load-mismatched-files"))
+            {
+                checks::files_may_mismatch(&world.history.borrow(), self.index);
+                self.loads_as_is.set(true);
+                continue;
             }
             checks::exit_has_a_reason(self.index, code, asked.is_some(), self.files.get());
             let mut restart = asked.unwrap_or(Restart::after(Ending::Crash, USUAL_DOWNTIME));

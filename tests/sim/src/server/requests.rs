@@ -238,7 +238,8 @@ impl Request {
         let write = self.operation.effect().map(|(effect, sides)| {
             let write = books.enter(self.record, effect, sides, sent);
             write.padding = self.padding;
-            let may_split = world.setup.splits_commands && connection.node.is_ingress();
+            write.is_to_ingress = connection.node.is_ingress();
+            let may_split = world.setup.splits_commands && write.is_to_ingress;
             write.is_split = may_split && matches!(effect, Effect::Replace | Effect::Clear);
             write.number
         });

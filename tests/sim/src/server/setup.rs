@@ -153,7 +153,7 @@ impl Setup {
     pub fn arguments(&self, machine: usize, cores: usize, appendonly: bool) -> Vec<String> {
         let mut line = format!(
             "--port {FIRST_PORT} --ingress-port {INGRESS_PORT} --bind {} --dir /data --cores {cores} --appendonly {} \
-             --protected-mode no --enable-debug-command yes --cluster-allow-replica-migration no",
+             --protected-mode no --enable-debug-command yes --cluster-allow-replica-migration no --storage-io buffered",
             address(machine),
             yes_or_no(appendonly),
         );

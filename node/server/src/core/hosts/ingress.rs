@@ -6,7 +6,7 @@ use resp::Reply;
 
 use crate::admin::report::{CoreReport, ReportRequest};
 use crate::client::permissions::update_users;
-use crate::coordinator::Coordinate;
+use crate::coordinator::{Coordinate, Share};
 use crate::core::Core;
 use crate::ingress::import::{ApplyImport, FollowSource, ImportFiles, ShareFunctions};
 use crate::ingress::{CollectReports, FanOut, LocateKeys, RunAcrossCores, RunForwarded, RunRequests};
@@ -29,6 +29,14 @@ impl Coordinate for Core {
         // A replica gets no writes from a transaction, and goes on with those of its master while a script is suspended.
         // Nor does a core with a suspended script of its own, whose writes must not wait for the transaction's.
         !self.replication.is_replica() && !self.scripting.is_suspended()
+    }
+
+    fn aof_share(&self) -> Option<Share> {
+        self.aof.share()
+    }
+
+    fn seal_aof_share(&mut self, number: u64, ends: &[(u16, u64)]) {
+        self.aof.seal_share(number, ends);
     }
 
     fn serve_local_waiters(&mut self) -> bool {

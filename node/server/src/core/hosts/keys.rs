@@ -44,7 +44,7 @@ impl Propagate for Core {
             let now_s =
                 self.env.config().persistence.aof_timestamp_enabled.then_some(self.env.now_ms() / 1000);
             if !parts.is_empty() {
-                self.aof.append(&parts, batch.span(), now_s);
+                self.aof.append(&parts, batch.span(), now_s, self.coordinator.in_transaction());
             }
         }
     }

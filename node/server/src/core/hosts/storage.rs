@@ -1,31 +1,30 @@
 //! What the core does for `storage`.
 
 use base::Slot;
+use cluster::SlotSet;
 use replication::Id;
 use store::DbIndex;
 
 use crate::core::Core;
 use crate::migration;
 use crate::propagation::Propagate;
-use crate::storage::{AutoSaveHost, GatherHost, SaveHost, StartupHost};
+use crate::storage::{GatherHost, SaveHost, StartupHost};
 
 impl SaveHost for Core {
     fn saved_replication_fields(&self) -> Vec<(&'static str, Vec<u8>)> {
         self.replication.aux_fields(&self.cluster)
     }
 
-    fn is_slot_copied_in(&self, slot: Slot) -> bool {
-        self.migration.is_importing(slot)
+    fn slots_copied_in(&self) -> SlotSet {
+        self.migration.importing_slots().collect()
     }
 
     fn is_slot_copied_out(&self, slot: Slot) -> bool {
         self.migration.is_exporting(slot)
     }
-}
 
-impl AutoSaveHost for Core {
-    fn has_saved_for_shutdown(&self) -> bool {
-        self.shutdown.is_ready()
+    fn stores_for_shutdown(&self) -> bool {
+        self.shutdown.is_storing()
     }
 
     fn settle_slots_for_save(&mut self, cores: &[u16]) {

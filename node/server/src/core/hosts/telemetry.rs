@@ -27,6 +27,9 @@ impl Reports for Core {
 
 impl Reconfigure for Core {
     fn switch_aof(&mut self, on: bool) -> Result<(), &'static str> {
+        if on {
+            self.env.process().aof_progress().begin_run();
+        }
         storage::set_aof_enabled(self, on)
     }
 

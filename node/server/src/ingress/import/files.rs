@@ -1,8 +1,6 @@
 //! Shares the files of a standalone server out to the cores, at their first start. The files are only read.
 
 use std::cell::RefCell;
-use std::fs;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use config::{Config, durable, reason};
@@ -10,10 +8,9 @@ use runtime::log::{notice, warning};
 
 use crate::ingress::import::feed::Feed;
 use crate::ingress::import::{ApplyImport, apply, snapshot_loader};
-use crate::replication::READ_BYTES;
 use crate::storage::aof::files::Folder;
 use crate::storage::folders::{DataFiles, unfinished_import_mark};
-use crate::storage::{HasAof, HasLoadState, SaveHost, save_despite_running};
+use crate::storage::{HasAof, HasLoadState, SaveHost, Scope, read_whole, save_despite_running};
 
 /// Imports files, and has the cores store the data.
 pub trait ImportFiles: ApplyImport + HasAof + HasLoadState + SaveHost {}
@@ -72,18 +69,17 @@ fn warn_of_others(config: &Config, imported: &[PathBuf]) {
 }
 
 async fn read_file(core: &RefCell<impl ImportFiles>, path: &Path, feed: &mut Feed) -> Result<(), String> {
-    let (mut file, mut buffer) = (fs::File::open(path).map_err(|e| reason(&e))?, vec![0; READ_BYTES]);
-    let mut len = file.read(&mut buffer).map_err(|e| reason(&e))?;
-    if rdb::load::begins_file(&buffer[..len])
-        || path.ends_with(&core.borrow().env().config().persistence.dbfilename)
-    {
+    let (mut file, _) = read_whole(core.borrow().env(), path).map_err(|e| reason(&e))?;
+    let mut part = Vec::new();
+    file.read(&mut part).await.map_err(|e| reason(&e))?;
+    if rdb::load::begins_file(&part) || path.ends_with(&core.borrow().env().config().persistence.dbfilename) {
         feed.expect_snapshot(snapshot_loader(&*core.borrow()));
     }
     loop {
-        feed.push(&buffer[..len]);
+        feed.push(&part);
         apply(core, feed, |_| true).await?;
-        len = file.read(&mut buffer).map_err(|e| reason(&e))?;
-        if len == 0 {
+        file.read(&mut part).await.map_err(|e| reason(&e))?;
+        if part.is_empty() {
             return Ok(());
         }
     }
@@ -91,16 +87,13 @@ async fn read_file(core: &RefCell<impl ImportFiles>, path: &Path, feed: &mut Fee
 
 fn finish_import(host: &mut impl ImportFiles) -> Result<(), String> {
     host.begin_cross_core(true).map_err(|error| error.to_string())?;
-    let stored = host.on_cores(&host.all_cores(), |core| {
+    let has_errors = host.on_cores(&host.all_cores(), |core| {
         core.loading_mut().end();
         core.aof_mut().finish();
-        if core.env().config().persistence.appendonly {
-            core.aof().error().is_none()
-        } else {
-            save_despite_running(core).is_ok()
-        }
+        core.aof().has_error()
     });
-    if stored.contains(&false) {
+    let is_logged = host.env().config().persistence.appendonly;
+    if has_errors.contains(&true) || !is_logged && save_despite_running(host, Scope::Process).is_err() {
         return Err("The imported data cannot be stored: see above. Exiting.".to_owned());
     }
     // If the mark came back after a power failure, the next start would drop all that was written since.

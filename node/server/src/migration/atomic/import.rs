@@ -21,7 +21,7 @@ use crate::migration::Migration;
 use crate::migration::atomic::abort::{
     AbortHost, COMMAND_FAILED, fail_hopeless_imports, fail_import, owns_all,
 };
-use crate::migration::atomic::import_file::{ImportFileHost, begin_saving_import};
+use crate::migration::atomic::import_file::{ImportFileHost, begin_saving_import, begin_securing_import};
 use crate::migration::atomic::imports::{Import, Progress, send_word};
 use crate::migration::atomic::{MANUAL_MIGRATION, NOT_A_MASTER, role_forbids_migration};
 use crate::migration::log::{Direction, MigrationJob};
@@ -153,7 +153,12 @@ pub fn advance_import(host: &mut impl SyncSlotsHost, client: &mut Client, word: 
         Some(Step::Fail(why)) => fail_import(host, client, why),
         Some(Step::Claim) => claim_import(host, client),
         Some(Step::Respond(response)) => {
-            if word != "snapshot-eof" || !begin_saving_import(host, client.session(), response) {
+            let is_deferred = match word {
+                "snapshot-eof" => begin_saving_import(host, client.session(), response),
+                "paused" => begin_securing_import(host, client.session(), response),
+                _ => false,
+            };
+            if !is_deferred {
                 send_word(client, response);
             }
         }
@@ -170,7 +175,8 @@ fn claim_import(host: &mut impl SyncSlotsHost, client: &mut Client) {
     let Some(import) = migration.imports.take_of(client.session()) else { return client.shut() };
     client.end_import();
     migration.imports.hide_keys(data);
-    host.slot_files().store_imported_slots(&import.slots);
+    let from_sibling = host.mesh().core_of(import.source).is_some();
+    host.slot_files().store_imported_slots(from_sibling);
     let Importer { env, cluster, .. } = host.importer();
     cluster.take_granted_slots(&import.slots.iter().collect::<Vec<_>>(), import.source, env.bus_now());
     host.cluster_changed();

@@ -1,7 +1,10 @@
-//! Saves the keys that another process has sent, before their source is asked to pause.
+//! Makes imported keys durable before their slots are claimed.
 //!
-//! The source drops the slots from its files at its next save, and this core may be killed before its own. So the copy
-//! goes into a file of its own, which a start reads like any other that was kept for its slots (`storage`).
+//! With an append-only file, that waits for the files of all cores, because a start could otherwise cut the keys off.
+//!
+//! Without one, the keys that another process has sent are saved before their source is asked to pause. The source drops
+//! the slots from its files at its next save, and this core may be killed before its own. So the copy goes into a file of
+//! its own, which a start reads like any other that was kept for its slots (`storage`).
 
 use std::cell::RefCell;
 use std::path::Path;
@@ -46,7 +49,7 @@ pub fn begin_saving_import(
     let import =
         host.migration().imports.of(sender).filter(|import| host.mesh().core_of(import.source).is_none());
     let Some(import) = import.filter(|_| has_only_snapshots) else { return false };
-    let holding = Holding::whole(host.env().process().dumps().next_stamp(), import.slots.clone());
+    let holding = Holding::whole(host.env().process().commits().next_stamp(), import.slots.clone());
     let id = host.snapshotter().begin(SnapshotOptions {
         slots: Some(storage::slots_where(|slot| holding.slots.contains(slot))),
         aux: vec![(Holding::FIELD, holding.to_text().into_bytes())],
@@ -66,6 +69,24 @@ pub fn begin_saving_import(
         remove_unless_claimed(&host, sender, &holding.slots, &path).await;
     });
     true
+}
+
+/// Has `response` sent to `sender` when no crash can take the keys that it has sent out of the append-only file. False if
+/// the fsync before the claim is enough for that: there are no siblings, or there is no such file.
+pub fn begin_securing_import(
+    host: &mut impl ImportFileHost,
+    sender: SessionId,
+    response: &'static str,
+) -> bool {
+    let is_needed = host.aof().is_recording() && host.env().process().core_count() > 1;
+    if is_needed {
+        host.spawn(move |host| async move {
+            // The source gives up if this takes too long.
+            storage::secure_aofs(&host, |host| host.migration().imports.of(sender).is_some()).await;
+            tell_source(&mut *host.borrow_mut(), sender, response);
+        });
+    }
+    is_needed
 }
 
 fn fail_unsaved_import(host: &mut impl AbortHost, sender: SessionId) {

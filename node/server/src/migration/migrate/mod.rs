@@ -36,7 +36,7 @@ use crate::migration::migrate::reshard_tools::ListedKeys;
 use crate::migration::migrate::transfer::{Outcome, transfer};
 use crate::scheduler::tasks::Spawn;
 use crate::scripts::{HasScripts, spawn_between_scripts};
-use crate::storage;
+use crate::storage::HasAof;
 use crate::telemetry::HasTelemetry;
 
 /// The state of MIGRATE on a core.
@@ -51,7 +51,16 @@ pub struct Migrate {
 
 /// What it takes to send keys in a task, to delete them afterwards, and to resume whoever has waited for that.
 pub trait MigrateHost:
-    TransferHost + HasCluster + HasTelemetry + HasScripts + Spawn + ChangeKeys + Unblock + Resume + Execute
+    TransferHost
+    + HasAof
+    + HasCluster
+    + HasTelemetry
+    + HasScripts
+    + Spawn
+    + ChangeKeys
+    + Unblock
+    + Resume
+    + Execute
 {
 }
 
@@ -87,7 +96,8 @@ pub fn begin_migrate(
 fn end_migrate(host: &mut impl MigrateHost, job: &Job, outcome: Outcome) {
     let MigrateArgs { slot, keys, copy, .. } = &job.args;
     if !copy && !outcome.arrived.is_empty() {
-        storage::note_migrated(host.env(), host.cluster(), *slot);
+        // If the target is a sibling, a power failure must not keep the deletion without the copy.
+        host.aof_mut().order_after_siblings();
     }
     host.migration_mut().migrate.migrating_keys.remove(*slot, keys);
     // If this node has become a replica, its master must delete the keys.

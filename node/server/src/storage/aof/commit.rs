@@ -8,6 +8,9 @@
 //!
 //! The mark of the AOF in [`HeldReplies`] counts fsyncs. Unlike a position in the file, it keeps growing when the AOF is
 //! turned off and on, and all replies that wait for one fsync make one batch.
+//!
+//! Under any policy, replies also wait until the siblings have stored their shares of the cross-core transactions that this
+//! core has written (`links`). That mark is the number of a transaction.
 
 use std::io;
 
@@ -15,16 +18,20 @@ use config::{AppendFsync, reason};
 use runtime::ring::{ClientRing, Op, Token};
 
 use crate::client::held_replies::{HeldReplies, Source};
+use crate::mesh::Mesh;
+use crate::mesh::message::Message;
 use crate::process::env::Env;
 use crate::process::fatal;
 use crate::storage::Saves;
 use crate::storage::aof::Aof;
-use crate::storage::aof::writer::{WriteOutcome, Writer};
+use crate::storage::aof::links::Positions;
+use crate::storage::aof::writer::Writer;
 
 view! {
     /// Writes and fsyncs the append-only file.
     pub struct Committer<'a> {
         env: &'a Env,
+        mesh: &'a mut Mesh,
         held_replies: &'a mut HeldReplies,
         saves: &'a Saves,
         aof: &'a mut Aof,
@@ -34,10 +41,19 @@ view! {
 
 impl Committer<'_> {
     /// Writes what this iteration's commands appended, starts an fsync if one is due, and tells the replies what they must
-    /// wait for. `offset` is the present replication offset.
+    /// wait for. `offset` is the present replication offset. Returns whether more has become durable, so that WAITAOF may
+    /// have its answer.
     #[inline]
-    pub fn commit(&mut self, ring: &mut ClientRing, offset: u64) {
-        let fsyncs = if self.aof.is_recording() { self.commit_file(ring, offset) } else { 0 };
+    pub fn commit(&mut self, ring: &mut ClientRing, offset: u64) -> bool {
+        let is_recording = self.aof.is_recording();
+        if let Some(links) = &mut self.aof.links {
+            links.read_news(self.aof.writer.as_mut());
+        }
+        let fsyncs = if is_recording { self.commit_file(ring, offset) } else { 0 };
+        // An AOF that was turned off must not keep the siblings waiting.
+        if !is_recording && self.aof.links.as_ref().is_some_and(|links| links.is_behind(self.aof.position)) {
+            self.publish();
+        }
         let mark = if fsyncs == 0 { 0 } else { self.held_replies.passed(Source::Aof) + fsyncs };
         self.held_replies.require(Source::Aof, mark);
         // Without an fsync in progress, everything is on disk or the awaited fsync will not come. And whoever leaves
@@ -47,6 +63,60 @@ impl Committer<'_> {
         if !is_syncing || self.env.config().persistence.appendfsync != AppendFsync::Always {
             self.held_replies.pass_all(Source::Aof);
         }
+        is_recording && self.update_durable()
+    }
+
+    /// Tells the siblings how far this AOF has got, and the replies which transactions they must wait for.
+    fn publish(&mut self) {
+        let (is_always, ended) = (self.fsync_policy() == AppendFsync::Always, self.aof.position);
+        let Aof { links: Some(links), writer, .. } = self.aof else { return };
+        let (appended, written, synced, error) =
+            writer.as_ref().map_or((ended, ended, ended, None), |writer| {
+                (writer.appended(), writer.written(), writer.synced(), writer.error())
+            });
+        let audience = links.publish(Positions {
+            appended,
+            written,
+            synced,
+            stored: if is_always { synced } else { written },
+            error,
+        });
+        if audience.all {
+            self.env.process().wake_cores();
+        }
+        if audience.waiting {
+            links.take_waiting().for_each(|core| self.mesh.send(core, || Message::ShareStored));
+        }
+        let awaited = links.awaited();
+        self.held_replies.require(Source::SiblingAofs, awaited.map_or(0, |(_, last)| last));
+        match awaited {
+            Some((first, _)) => self.held_replies.pass(Source::SiblingAofs, first - 1),
+            None => self.held_replies.pass_all(Source::SiblingAofs),
+        }
+    }
+
+    /// Finds out what no crash can take away. Returns whether that has grown.
+    fn update_durable(&mut self) -> bool {
+        let config = &self.env.config().persistence;
+        let synced = self.aof.writer().map_or(0, Writer::synced);
+        let durable = match &self.aof.links {
+            None => synced,
+            Some(links) if config.appendfsync == AppendFsync::Always && !config.no_appendfsync_on_rewrite => {
+                links.settled().min(synced)
+            }
+            Some(links) => links.safe(),
+        };
+        self.aof.set_durable(durable)
+    }
+
+    /// When the process ends: notes how far all AOFs have got, so that a start can tell if one was cut short, and syncs.
+    pub fn close(&mut self) {
+        self.publish();
+        if self.aof.links.is_some() && self.aof.is_recording() {
+            self.env.process().aof_progress().begin_round(0, false);
+            self.aof.note_evidence();
+        }
+        self.aof.finish();
     }
 
     /// Returns the number of fsyncs that must complete before the replies of this iteration leave.
@@ -54,26 +124,35 @@ impl Committer<'_> {
         self.check_sync();
         let policy = self.fsync_policy();
         self.aof.debug_delay();
-        let Some(writer) = self.aof.writer_mut() else { return 0 };
         // During an fsync nothing is written: the bytes would belong to the next fsync anyway.
-        let grouped = policy == AppendFsync::Always && writer.is_syncing();
-        if !grouped
-            && let WriteOutcome::Failed = writer.write()
-            && policy == AppendFsync::Always
-        {
+        let grouped = policy == AppendFsync::Always && self.aof.writer().is_some_and(Writer::is_syncing);
+        if !grouped && !self.aof.write() && policy == AppendFsync::Always {
             fatal("Can't recover from AOF write error when the AOF fsync policy is 'always'. Exiting...");
         }
+        self.publish();
+        let wanted = self.wanted_by_round(policy);
+        let Some(writer) = self.aof.writer_mut() else { return 0 };
         let mut asked = None;
-        if writer.is_sync_due(policy) {
+        if writer.is_sync_due(policy, wanted) {
             let (serial, file) = writer.begin_sync();
             ring.sync(Token::of(Op::Sync, serial), file);
-            asked = (writer.buffered() == 0).then(|| writer.appended());
+            asked = (!writer.has_buffered_commands()).then(|| writer.appended());
         }
         let fsyncs = if policy == AppendFsync::Always { fsyncs_needed(writer) } else { 0 };
         if let Some(appended) = asked {
             self.aof.add_sync_point(appended, offset);
         }
         fsyncs
+    }
+
+    /// Begins a round if one is due. Returns the position that a round wants synced here.
+    fn wanted_by_round(&self, policy: AppendFsync) -> u64 {
+        let (process, syncs) = (self.env.process(), policy != AppendFsync::No);
+        let Some(links) = &self.aof.links else { return 0 };
+        if syncs && links.begin_due_round(|| process.clock().uptime_ms()) {
+            process.wake_cores();
+        }
+        links.wanted(syncs)
     }
 
     /// The fsync policy at this moment. With `no-appendfsync-on-rewrite` there is none during a save or a rewrite.
@@ -85,15 +164,13 @@ impl Committer<'_> {
         if is_off { AppendFsync::No } else { config.appendfsync }
     }
 
-    /// Handles the end of an fsync. Returns whether it was one of the current file, so that WAITAOF may have its answer.
-    pub fn finish_sync(&mut self, serial: u32, result: i32) -> bool {
+    /// Handles the end of an fsync.
+    pub fn finish_sync(&mut self, serial: u32, result: i32) {
         // The last fsync of an AOF that was turned off does not count: it has nothing of a newer file.
-        if self.aof.finish_closing_sync(serial, result) || !self.aof.finish_sync(serial, result) {
-            return false;
+        if !self.aof.finish_closing_sync(serial, result) && self.aof.finish_sync(serial, result) {
+            self.check_sync();
+            self.held_replies.pass(Source::Aof, self.held_replies.passed(Source::Aof) + 1);
         }
-        self.check_sync();
-        self.held_replies.pass(Source::Aof, self.held_replies.passed(Source::Aof) + 1);
-        true
     }
 
     /// Ends the process if an fsync has just failed under `always`, before any reply leaves that waited for it.

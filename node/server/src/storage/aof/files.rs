@@ -61,6 +61,11 @@ impl Folder {
         format!("{}.manifest", self.prefix)
     }
 
+    /// Whether there is a manifest.
+    pub fn has_manifest(&self) -> bool {
+        self.path(&self.manifest_name()).exists()
+    }
+
     /// Creates the folder if it is missing.
     pub fn create(&self) -> io::Result<()> {
         durable::create_folder(&self.home.join(&self.name))
@@ -121,7 +126,7 @@ impl Folder {
     /// Notes that the files of the manifest, if there is one, no longer get the writes.
     pub fn mark_outdated(&self) {
         let mark = self.outdated_mark();
-        if self.path(&self.manifest_name()).exists()
+        if self.has_manifest()
             && !mark.exists()
             && let Err(e) = File::create(&mark).and_then(|_| durable::sync_folder_of(&mark))
         {

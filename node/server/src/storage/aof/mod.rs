@@ -6,36 +6,47 @@
 //! - `files`: the folder and its manifest.
 //! - `writer`: the file that commands are appended to.
 //! - `commit`: writes what was appended at the end of an event loop iteration, and starts fsyncs.
+//! - `links`, `progress`, `barrier`: tie the AOFs of several cores together while the process runs.
+//! - `recovery`: at a start, takes these AOFs back to the last state that they have in common.
+//! - `tail`: cuts off the end of a file.
 //! - `rewrite`: replaces the files with a new base file, and turns the AOF on and off.
 //! - `rewrite_state`: the state of rewrites, and how a new base file takes its place.
 //! - `base`: a base file written as commands.
 //! - `load`, `replay`: run the commands in the files again.
 
+pub(super) mod barrier;
 mod base;
 pub mod commit;
 pub mod files;
+mod links;
 pub(super) mod load;
+pub mod progress;
+pub(super) mod recovery;
 mod replay;
 pub(super) mod rewrite;
 mod rewrite_state;
+mod tail;
 pub(super) mod writer;
 
 use std::collections::VecDeque;
-use std::path::Path;
 use std::time::Duration;
 use std::{fs, io};
 
 use ::aof::{Manifest, write_timestamp};
+use ::base::NodeId;
 use commands::Error;
-use config::{Config, durable, reason};
+use config::{durable, reason};
 use resp::Segment;
 use runtime::log::{notice, warning};
 use store::DbIndex;
 
+use crate::coordinator::Share;
+use crate::process::env::Env;
 use crate::propagation::batch::{DatabaseSpan, select};
 use crate::storage::aof::files::Folder;
+use crate::storage::aof::links::Links;
 use crate::storage::aof::rewrite_state::Rewrites;
-use crate::storage::aof::writer::Writer;
+use crate::storage::aof::writer::{WriteOutcome, Writer};
 
 /// Whether the AOF is on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,15 +71,23 @@ pub struct Aof {
     writer: Option<Writer>,
     /// The writer of an AOF that was turned off, kept until its last fsync completes.
     closing_writer: Option<Writer>,
+    /// The position at which the last writer has ended.
+    position: u64,
+    /// The ties to the AOFs of the siblings, if there are any.
+    links: Option<Links>,
+    /// The process acts as one server, so no core takes writes while the AOF of another fails.
+    shares_errors: bool,
     /// AOF rewrites.
     rewrites: Rewrites,
     /// Bytes of the files in the manifest other than the one being written.
     other_bytes: u64,
     /// Size of the base file in bytes. The growth of the AOF is measured against it.
     base_bytes: u64,
-    /// For each fsync requested: the bytes appended by then, and the replication offset at that moment.
+    /// For each fsync requested: the position by then, and the replication offset at that moment.
     sync_points: VecDeque<(u64, u64)>,
-    /// Everything up to this replication offset is fsynced.
+    /// No crash can take away what is before this position.
+    durable: u64,
+    /// The same as a replication offset.
     synced_offset: u64,
     /// The database that the current file has selected.
     selected: Option<DbIndex>,
@@ -81,12 +100,16 @@ pub struct Aof {
 part!(pub trait HasAof { fn aof / aof_mut -> Aof });
 
 impl Aof {
-    /// The AOF in the folder `home`, not opened yet.
-    pub fn new(home: &Path, config: &Config) -> Aof {
-        let names = &config.persistence;
+    /// The AOF of the core of `env`, not opened yet.
+    pub fn new(env: &Env) -> Aof {
+        let names = &env.config().persistence;
         Aof {
             state: State::Off,
-            folder: Folder::new(home, &names.appenddirname, &names.appendfilename),
+            folder: Folder::new(&env.folder(), &names.appenddirname, &names.appendfilename),
+            position: 0,
+            links: Links::new(env.process().aof_progress(), env.index()),
+            shares_errors: env.process().has_ingress(),
+            durable: 0,
             manifest: Manifest::default(),
             is_outdated: false,
             writer: None,
@@ -112,10 +135,16 @@ impl Aof {
         &self.rewrites
     }
 
-    /// The error for write commands while the AOF cannot be written.
+    /// Whether this AOF cannot be written, or has lost writes in a failed fsync.
+    pub fn has_error(&self) -> bool {
+        self.writer().and_then(Writer::error).is_some()
+    }
+
+    /// The error for write commands while an AOF cannot be written.
     #[inline]
-    pub fn error(&self) -> Option<Error> {
-        let errno = self.writer()?.error()?;
+    pub fn refusal(&self) -> Option<Error> {
+        let of_siblings = || self.links.as_ref().filter(|_| self.shares_errors)?.error();
+        let errno = self.writer()?.error().or_else(of_siblings)?;
         let reason = reason(&io::Error::from_raw_os_error(errno));
         Some(Error::text(format!("MISCONF Errors writing to the AOF file: {reason}")))
     }
@@ -123,6 +152,7 @@ impl Aof {
     /// Notes that the AOF is turned on and needs a base file.
     pub(super) fn wait_for_base(&mut self) {
         self.state = State::WaitingForBase;
+        self.links.iter_mut().for_each(Links::join_run);
     }
 
     /// Notes that the AOF stays off, because its first base file could not be begun.
@@ -183,7 +213,12 @@ impl Aof {
         let mut files = VecDeque::new();
         for (i, entry) in self.manifest.files().enumerate() {
             let size = fs::metadata(self.folder.path(&entry.name)).map_err(|e| {
-                format!("Unable to obtain the AOF file {} length. stat: {}", entry.name, reason(&e))
+                let way_out = tail::without_aof(&self.folder.path(""));
+                format!(
+                    "Unable to obtain the AOF file {} length. stat: {}. {way_out}",
+                    entry.name,
+                    reason(&e)
+                )
             })?;
             let what = if i == 0 && self.manifest.base().is_some() { "base" } else { "incr" };
             files.push_back((entry.name.clone(), size.len(), what));
@@ -216,25 +251,54 @@ impl Aof {
         }
     }
 
-    /// Appends a batch. `now_s` is given if timestamps are enabled (`aof-timestamp-enabled`).
-    pub fn append(&mut self, parts: &[Segment<'_>], span: DatabaseSpan, now_s: Option<u64>) {
+    /// Appends a batch. `now_s` is given if timestamps are enabled (`aof-timestamp-enabled`). The batch `is_shared` if it
+    /// belongs to a cross-core transaction.
+    pub fn append(&mut self, parts: &[Segment<'_>], span: DatabaseSpan, now_s: Option<u64>, is_shared: bool) {
         let Some(writer) = &mut self.writer else { return };
-        let mut head = Vec::new();
+        if let Some(links) = self.links.as_mut().filter(|_| is_shared) {
+            links.open_share(writer);
+        }
         if let Some(now_s) = now_s.filter(|now_s| self.last_timestamp_s < *now_s) {
             self.last_timestamp_s = now_s;
-            write_timestamp(&mut head, now_s);
+            let mut line = Vec::new();
+            write_timestamp(&mut line, now_s);
+            writer.insert_mark(writer.end_of_buffer(), &line);
         }
         if self.selected.replace(span.last) != Some(span.first) {
-            head.extend(select(span.first));
-        }
-        if !head.is_empty() {
-            writer.append(&[Segment::Bytes(&head)]);
+            writer.append(&[Segment::Bytes(&select(span.first))]);
         }
         writer.append(parts);
     }
 
-    /// Opens the file to append to: the last incremental file that was loaded, or a new one.
-    pub(super) fn open(&mut self, mut manifest: Manifest) -> io::Result<()> {
+    /// Keeps a start from loading the commands of this iteration without those that the siblings have replied to.
+    #[inline]
+    pub fn order_after_siblings(&mut self) {
+        self.links.iter_mut().for_each(Links::order_after_siblings);
+    }
+
+    /// What the open cross-core transaction depends on here; `None` if that is settled.
+    pub fn share(&self) -> Option<Share> {
+        self.links.as_ref()?.share(self.writer()?)
+    }
+
+    /// Ends this core's share of the transaction with this `number`, which needs the AOFs of its cores up to `ends`.
+    pub fn seal_share(&mut self, number: u64, ends: &[(u16, u64)]) {
+        if let (Some(links), Some(writer)) = (&mut self.links, &mut self.writer) {
+            links.seal(writer, number, ends);
+        }
+    }
+
+    /// Notes in the file what is safe by now. At a start that also tells that all cores have begun the run.
+    pub(super) fn note_evidence(&mut self) {
+        if let (Some(links), Some(writer)) = (&self.links, &mut self.writer) {
+            let mut lines = Vec::new();
+            links.write_evidence(&mut lines);
+            writer.insert_mark(writer.end_of_buffer(), &lines);
+        }
+    }
+
+    /// Opens the file to append to: the last incremental file that was loaded, or a new one. `node` is the core's ID.
+    pub(super) fn open(&mut self, mut manifest: Manifest, node: NodeId) -> io::Result<()> {
         let opened = manifest.incremental().last().map(|file| file.name.clone());
         let name = match &opened {
             Some(name) => name.clone(),
@@ -259,8 +323,20 @@ impl Aof {
             );
             writer.inherit_sync_failure();
         }
+        if let Some(links) = &self.links {
+            writer.insert_mark((0, 0), &links.anchor(0, node, false));
+        }
         // A process that was killed may have left commands that are not on disk, and clients are about to see them.
-        if size > 0 { self.flush() } else { Ok(()) }
+        if size > 0 || self.links.is_some() { self.flush() } else { Ok(()) }
+    }
+
+    /// Writes the buffer to the file. Returns whether that worked.
+    pub(super) fn write(&mut self) -> bool {
+        let Some(writer) = &mut self.writer else { return true };
+        self.links.iter_mut().for_each(|links| links.before_write(writer));
+        let has_succeeded = !matches!(writer.write(), WriteOutcome::Failed);
+        self.links.iter_mut().for_each(|links| links.note_write(has_succeeded));
+        has_succeeded
     }
 
     /// Writes and fsyncs everything, blocking. After a failed fsync, the AOF needs a rewrite instead.
@@ -268,6 +344,7 @@ impl Aof {
     /// # Errors
     /// The write has failed, and no rewrite will make up for that.
     fn flush(&mut self) -> io::Result<()> {
+        self.write();
         let flushed = self.writer.as_mut().map_or(Ok(()), Writer::flush);
         self.mark_failed_sync();
         if self.needs_rewrite() { Ok(()) } else { flushed }
@@ -296,6 +373,7 @@ impl Aof {
         self.sync_points.clear();
         if let Some(ended) = self.writer.take() {
             self.other_bytes += ended.size();
+            self.position = ended.appended();
             self.closing_writer = ended.is_syncing().then_some(ended);
         }
         if self.state == State::WaitingForBase {
@@ -315,7 +393,7 @@ impl Aof {
 
     /// Sleeps before a write if DEBUG AOF-FLUSH-SLEEP asked for it.
     pub(super) fn debug_delay(&self) {
-        if !self.write_delay.is_zero() && self.writer.as_ref().is_some_and(|writer| writer.buffered() > 0) {
+        if !self.write_delay.is_zero() && self.writer.as_ref().is_some_and(Writer::has_buffered_commands) {
             std::thread::sleep(self.write_delay);
         }
     }
@@ -329,7 +407,7 @@ impl Aof {
     /// current one.
     pub fn synced_offset(&self, offset: u64) -> Option<u64> {
         let writer = self.writer().filter(|_| self.state == State::On)?;
-        let all = writer.synced() == writer.appended();
+        let all = self.durable >= writer.appended();
         Some(if all { offset } else { self.synced_offset })
     }
 
@@ -342,10 +420,16 @@ impl Aof {
     pub(super) fn finish_sync(&mut self, serial: u32, result: i32) -> bool {
         let known = self.writer.as_mut().is_some_and(|writer| writer.finish_sync(serial, result));
         self.mark_failed_sync();
-        let synced = self.writer.as_ref().map_or(0, Writer::synced);
-        while self.sync_points.front().is_some_and(|(appended, _)| *appended <= synced) {
+        known
+    }
+
+    /// Notes that no crash can take away what is before `position`. Returns whether that is more than before.
+    pub(super) fn set_durable(&mut self, position: u64) -> bool {
+        while self.sync_points.front().is_some_and(|(appended, _)| *appended <= position) {
             self.synced_offset = self.sync_points.pop_front().map_or(0, |(_, offset)| offset);
         }
-        known
+        let has_grown = position > self.durable;
+        self.durable = self.durable.max(position);
+        has_grown
     }
 }

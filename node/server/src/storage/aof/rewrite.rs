@@ -24,8 +24,11 @@ use crate::scheduler::Scheduler;
 use crate::scheduler::tasks::Spawn;
 use crate::scripts::Scripting;
 use crate::storage::aof::State;
+use crate::storage::aof::barrier::secure_aofs;
 use crate::storage::aof::base::CommandFormat;
-use crate::storage::rdb::files::{WriteError, write_blocking, write_temporary};
+use crate::storage::aof::links::Links;
+use crate::storage::aof::writer::Writer;
+use crate::storage::rdb::files::{WriteError, write_and_rename, write_temporary};
 use crate::storage::{Aof, HasAof, HasLoadState, HasSnapshotter, Saves, Snapshotter, temporary_path};
 
 /// Answer to BGREWRITEAOF during a rewrite.
@@ -106,6 +109,11 @@ async fn rewrite_in_background(
     incremental_sync: bool,
 ) {
     let outcome = write_temporary(&host, id, &temporary, incremental_sync).await;
+    if outcome.is_ok() {
+        // After a failed fsync nothing becomes safe before the new base file is in its place.
+        let may_wait = |aof: &Aof| aof.is_recording() && aof.rewrites.runs(id) && !aof.needs_rewrite();
+        secure_aofs(&host, |host| may_wait(host.aof())).await;
+    }
     let Some(history) = host.borrow_mut().rewriter().end(id, outcome, &temporary) else { return };
     host.borrow_mut().update_recording();
     for path in history {
@@ -127,6 +135,8 @@ pub fn set_aof_enabled(host: &mut impl RewriteHost, on: bool) -> Result<(), &'st
         (true, State::Off) => start_aof(host)?,
         // After CONFIG SET dir. The next start reads the new folder.
         (true, _) if !host.aof().folder.is_in(&host.env().folder()) => restart_aof(host),
+        // This core has missed that the others were turned off in between.
+        (true, _) if host.aof().links.as_ref().is_some_and(Links::is_of_old_run) => restart_aof(host),
         (false, State::On | State::WaitingForBase) => stop_aof(host),
         _ => {}
     }
@@ -205,13 +215,14 @@ impl Rewriter<'_> {
             self.write_first_base(format, &self.aof.folder.path(&base))?;
             notice!("Creating AOF base file {base} on server start");
         }
-        self.aof.open(manifest)
+        self.aof.open(manifest, self.cluster.my_id())
     }
 
     /// Writes the base file of an AOF that is created at startup, blocking.
     fn write_first_base(&mut self, format: Format, path: &Path) -> io::Result<()> {
-        let (id, assumed) = (self.begin_base(format), &self.saves.slots_at_start);
-        write_blocking(&mut self.snapshotter(), id, &path.with_extension("temp"), path, assumed)?;
+        let id = self.begin_base(format);
+        let temporary = temporary_path(self.env, self.cluster, "temp-rewriteaof-bg", id, "aof");
+        write_and_rename(&mut self.snapshotter(), id, &temporary, path)?;
         self.aof.set_base_bytes(fs::metadata(path)?.len());
         Ok(())
     }
@@ -229,7 +240,9 @@ impl Rewriter<'_> {
             return true;
         }
         let growth = due_growth(self.env.config(), aof.base_bytes(), aof.current_bytes());
-        let Some(growth) = growth.filter(|_| aof.state() == State::On) else { return false };
+        // Annotations alone are no reason: a rewrite would only add more.
+        let is_used = aof.state() == State::On && !aof.writer().is_some_and(Writer::is_unused);
+        let Some(growth) = growth.filter(|_| is_used) else { return false };
         notice!("Starting automatic rewriting of AOF on {growth}% growth");
         true
     }
@@ -237,7 +250,7 @@ impl Rewriter<'_> {
     /// Switches to the next incremental file and begins the snapshot. Returns it, and the file to write it to.
     fn begin(&mut self) -> Result<(SnapshotId, PathBuf), Error> {
         self.aof.rewrites.unschedule();
-        if let Err(e) = self.aof.begin_next_file(&self.env.folder()) {
+        if let Err(e) = self.aof.begin_next_file(&self.env.folder(), self.cluster.my_id()) {
             warning!("Can't start the AOF rewrite: {}", reason(&e));
             self.aof.note_failed_rewrite();
             return Err(NOT_BEGUN);

@@ -14,14 +14,17 @@
 //! becomes the first incremental file when the base file is complete. If the process dies before that, there is no AOF,
 //! or an older one. That one is marked as outdated, so that a master which starts from it asks its replicas first.
 
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use ::aof::Format;
+use base::NodeId;
 use runtime::log::{notice, warning};
 
 use crate::keyspace::snapshots::SnapshotId;
+use crate::storage::aof::links::Links;
 use crate::storage::aof::writer::Writer;
 use crate::storage::aof::{Aof, State};
 
@@ -89,6 +92,11 @@ impl Rewrites {
     /// Whether a rewrite is in progress.
     pub fn is_running(&self) -> bool {
         self.running.is_some()
+    }
+
+    /// Whether the rewrite of snapshot `id` is in progress.
+    pub fn runs(&self, id: SnapshotId) -> bool {
+        self.running.as_ref().is_some_and(|running| running.id == id)
     }
 
     /// Seconds since the rewrite in progress began.
@@ -189,8 +197,8 @@ impl Aof {
         self.rewrites.note_failure(self.is_rewrite_urgent());
     }
 
-    /// Closes the current file and begins the next one, in the core's folder `home`.
-    pub(super) fn begin_next_file(&mut self, home: &Path) -> io::Result<()> {
+    /// Closes the current file and begins the next one, in the folder `home` of the core with the ID `node`.
+    pub(super) fn begin_next_file(&mut self, home: &Path, node: NodeId) -> io::Result<()> {
         if self.folder.set_home(home) {
             // The files written so far stay in the old folder: the AOF needs a new base file.
             self.manifest = ::aof::Manifest::default();
@@ -219,21 +227,28 @@ impl Aof {
             self.folder.mark_outdated();
             self.folder.temporary_incremental()
         };
-        let file = self.folder.open_path(&path, true)?;
+        let mut file = self.folder.open_path(&path, true)?;
+        let position = self.writer().map_or(self.position, Writer::appended);
+        let anchor = self.links.as_ref().map(|links| links.anchor(position, node, true)).unwrap_or_default();
+        if !anchor.is_empty() {
+            // Once the older files are gone, a start needs it to find the positions.
+            file.write_all(&anchor).and_then(|()| file.sync_data())?;
+        }
         if manifest != self.manifest {
             self.folder.save_manifest(&manifest)?;
             notice!("Creating AOF incr file {} on background rewrite", path.display());
         }
         self.manifest = manifest;
         self.selected = None;
+        self.links.iter_mut().for_each(Links::begin_file);
         match &mut self.writer {
             Some(writer) => {
                 self.other_bytes += writer.size();
-                writer.switch_to(file);
+                writer.switch_to(file, anchor.len() as u64);
             }
             None => {
                 let syncs = self.closing_writer.as_ref().map_or(0, Writer::syncs);
-                self.writer = Some(Writer::new(file, 0, syncs));
+                self.writer = Some(Writer::new(file, anchor.len() as u64, syncs).at(position));
             }
         }
         Ok(())

@@ -85,11 +85,13 @@ pub struct Writer {
     /// Bytes in the file. It ends with a complete command, unless a partial write could not be undone.
     size: u64,
     buffer: Reply,
-    /// Bytes ever appended. `written` and `synced` count the same bytes, across all files, as far as they were written
-    /// to a file and fsynced.
+    /// Bytes of commands ever appended, without annotations: the position. `written` and `synced` count the same bytes,
+    /// across all files, as far as they were written to a file and fsynced.
     appended: u64,
     written: u64,
     synced: u64,
+    /// The position at which a rewrite has begun the current file.
+    switched_at: Option<u64>,
     sync: Option<Sync>,
     syncs: u32,
     last_sync: Instant,
@@ -113,6 +115,7 @@ impl Writer {
             appended: 0,
             written: 0,
             synced: 0,
+            switched_at: None,
             sync: None,
             syncs,
             last_sync: Instant::now(),
@@ -123,13 +126,24 @@ impl Writer {
         }
     }
 
-    /// Continues in the empty `file`. The caller has [flushed](Writer::flush) everything appended so far, or the old
+    /// This writer, for a new file of a rewrite that goes on at `position`.
+    pub fn at(self, position: u64) -> Writer {
+        Writer {
+            appended: position,
+            written: position,
+            synced: position,
+            switched_at: Some(position),
+            ..self
+        }
+    }
+
+    /// Continues in `file`, which has `size` bytes of annotations. The caller has [flushed](Writer::flush) everything appended so far, or the old
     /// file [needs a rewrite](Writer::needs_rewrite).
-    pub fn switch_to(&mut self, file: File) {
+    pub fn switch_to(&mut self, file: File, size: u64) {
         let before = std::mem::replace(&mut self.file, file);
         // An fsync in the ring still refers to the file by its descriptor.
         self.previous_file = self.sync.is_some().then_some(before);
-        self.size = 0;
+        (self.size, self.switched_at) = (size, Some(self.appended));
         if let Some(failure) = &mut self.sync_failure {
             failure.is_of_current_file = false;
             // The new base file has what the old file did not take. In the new file it would run twice.
@@ -148,11 +162,14 @@ impl Writer {
         self.sync_failure.is_some()
     }
 
-    /// Whether the current file was begun after a failed fsync, and nothing has been appended since.
+    /// Whether a rewrite has begun the current file, and no command has been appended since.
+    pub fn is_unused(&self) -> bool {
+        self.switched_at == Some(self.appended)
+    }
+
+    /// Whether the current file was begun after a failed fsync, and no command has been appended since.
     pub fn is_unused_replacement(&self) -> bool {
-        self.size == 0
-            && self.buffer.is_empty()
-            && self.sync_failure.as_ref().is_some_and(|failure| !failure.is_of_current_file)
+        self.is_unused() && self.sync_failure.as_ref().is_some_and(|failure| !failure.is_of_current_file)
     }
 
     /// Notes that a new base file has replaced all files before the current one.
@@ -184,6 +201,26 @@ impl Writer {
             }
             self.appended += part.bytes().len() as u64;
         }
+    }
+
+    /// The present end of the buffer.
+    pub fn end_of_buffer(&self) -> resp::Mark {
+        self.buffer.mark()
+    }
+
+    /// Puts annotations into the buffer, at a `place` between two commands. They ask for no fsync.
+    pub fn insert_mark(&mut self, place: resp::Mark, lines: &[u8]) {
+        self.buffer.insert(place, lines);
+    }
+
+    /// Whether the buffer has more than annotations.
+    pub fn has_buffered_commands(&self) -> bool {
+        self.written < self.appended
+    }
+
+    /// Bytes ever appended and written to a file.
+    pub fn written(&self) -> u64 {
+        self.written
     }
 
     /// Bytes ever appended.
@@ -242,8 +279,8 @@ impl Writer {
             None => taken,
         };
         self.size += whole as u64;
-        self.written += whole as u64;
         if whole == self.buffer.len() {
+            self.written = self.appended;
             self.buffer.clear_and_shrink(KEEP_BYTES);
         } else if whole > 0 {
             let mut all = Vec::new();
@@ -293,14 +330,16 @@ impl Writer {
         }
     }
 
-    /// Whether an fsync is due. If so, the caller calls [`Writer::begin_sync`].
-    pub fn is_sync_due(&self, policy: AppendFsync) -> bool {
+    /// Whether an fsync is due, by the policy or for a `wanted` position. If so, the caller calls [`Writer::begin_sync`].
+    pub fn is_sync_due(&self, policy: AppendFsync, wanted: u64) -> bool {
         let due = || match policy {
             AppendFsync::Always => true,
             AppendFsync::EverySec => self.last_sync.elapsed() >= SYNC_INTERVAL,
             AppendFsync::No => false,
         };
-        self.sync.is_none() && self.synced < self.written && due()
+        self.sync.is_none()
+            && self.synced < self.written
+            && (self.synced < wanted && !self.needs_rewrite() || due())
     }
 
     /// Records an fsync of everything written so far. Returns its serial number and the descriptor to fsync.
@@ -402,7 +441,7 @@ mod tests {
         assert_eq!((writer.synced(), writer.error()), (1, Some(libc::EIO)));
         writer.note_rewrite();
         assert!(writer.needs_rewrite(), "a rewrite that began before the failure keeps the file");
-        writer.switch_to(file());
+        writer.switch_to(file(), 0);
         append_and_sync(&mut writer, 0);
         assert_eq!(writer.synced(), 1, "the base file is not complete");
         writer.note_rewrite();

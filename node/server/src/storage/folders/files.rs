@@ -11,6 +11,7 @@ use runtime::log::notice;
 use crate::process::folders::OWN_FOLDER_CONFIG;
 use crate::storage::folders::{is_locked, lock, unread};
 use crate::storage::rdb::dumps::carry_over;
+use crate::storage::rdb::manifest;
 
 /// Where a core or a single server has its data.
 pub struct DataFiles {
@@ -85,6 +86,12 @@ pub fn move_to_root(config: &Config, root: &Path, folder: &Path) -> Result<(), S
         // All of them, or the core would load those for which it has none of its own.
         to.present().try_for_each(|path| unread::set_aside(path))?;
         carry_over(&from.dump, root)?;
+        // A single core writes none, so it would be out of date if cores are added again.
+        let manifest = manifest::path_beside(&from.dump);
+        if manifest.exists() {
+            durable::remove(&manifest)
+                .map_err(|e| format!("{} cannot be removed: {e}", manifest.display()))?;
+        }
         rename(&old_state, &state)?;
         notice!("Moved the files of the first core to {}", root.display());
     }

@@ -15,6 +15,7 @@ use runtime::log::{notice, warning};
 use crate::process::folders::OWN_FOLDER_CONFIG;
 use crate::storage::folders::{self, DataFiles, rename};
 use crate::storage::rdb::dumps::carry_over;
+use crate::storage::rdb::recovery::complete_save;
 
 /// What stands between the port and the time in the name of a removed core's folder.
 const REMOVED: &str = ".removed-";
@@ -41,6 +42,9 @@ pub fn fit_folders(config: &Config, count: usize) -> Result<Vec<NodeId>, String>
         ));
     }
     let held = stored_cores(config);
+    complete_save(&Vec::from_iter(
+        (first..first + held).map(|port| DataFiles::of(config, &folder(root, port)).dump),
+    ))?;
     if held > count { remove_cores(config, first, count, held) } else { Ok(Vec::new()) }
 }
 

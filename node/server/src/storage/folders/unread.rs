@@ -151,7 +151,7 @@ fn keep(path: &Path) -> Result<PathBuf, String> {
 }
 
 /// A name beside `path` that nothing has.
-fn kept_name(path: &Path) -> PathBuf {
+pub fn kept_name(path: &Path) -> PathBuf {
     let names = (clock::unix_ms()..).map(|time| PathBuf::from(format!("{}.kept-{time}", path.display())));
     names.into_iter().find(|name| !name.exists()).expect("the numbers do not end")
 }

@@ -1,35 +1,29 @@
-//! Writes a snapshot to a file. The file replaces the old one only when it is complete and fsynced.
-//!
-//! Only the core's own thread renames, and only for a snapshot that is still wanted. Whoever saves something newer ends
-//! the older snapshot, so an older file never replaces a newer one.
+//! Writes a snapshot to a temporary file. The core produces the bytes, and a storage thread writes them meanwhile.
 
 use std::cell::RefCell;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use base::probe;
-use cluster::{Cluster, SlotSet};
+use cluster::Cluster;
 use config::durable;
-use futures_lite::future;
 use runtime::executor;
-use runtime::executor::File;
 use runtime::log::warning;
+use runtime::storage::{Writer, block_on};
 
 use crate::keyspace::snapshots::{Pull, SnapshotId};
 use crate::process::env::Env;
-use crate::storage::rdb::dumps;
-use crate::storage::snapshots::{HasSnapshotter, Snapshotter};
+use crate::storage::snapshots::{CHUNK, HasSnapshotter, Snapshotter};
 
 /// Bytes per write, large enough that the time spent waiting for writes does not matter.
 const WRITE_BYTES: usize = 1024 * 1024;
 
-/// Bytes between fsyncs of a growing file, which keeps the last fsync short (`rdb-save-incremental-fsync`).
-const SYNC_BYTES: u64 = 4 * 1024 * 1024;
-
 /// During a longer pause, how often to check that the snapshot is still wanted.
 const PAUSE_STEP: Duration = Duration::from_millis(10);
+
+/// How the names of all temporary files begin.
+pub const TEMPORARY: &str = "temp-";
 
 /// Why a snapshot was not written.
 #[derive(Debug)]
@@ -60,12 +54,15 @@ pub fn temporary_path(
     id: SnapshotId,
     extension: &str,
 ) -> PathBuf {
-    let (process, node) = (std::process::id(), cluster.my_id());
-    env.folder().join(format!("{prefix}-{process}-{}-{node}.{extension}", id.number()))
+    env.folder().join(temporary_name(cluster, prefix, id.number(), extension))
 }
 
-/// Writes the snapshot `id` to `temporary`. The next part is produced while one is being written. The caller renames
-/// the file and ends the snapshot afterwards.
+/// The name of a temporary file, of which `number` tells several apart.
+pub(super) fn temporary_name(cluster: &Cluster, prefix: &str, number: u64, extension: &str) -> String {
+    format!("{prefix}-{}-{number}-{}.{extension}", std::process::id(), cluster.my_id())
+}
+
+/// Writes the snapshot `id` to `temporary` and syncs it. The caller renames the file and ends the snapshot afterwards.
 pub async fn write_temporary(
     host: &RefCell<impl HasSnapshotter>,
     id: SnapshotId,
@@ -89,44 +86,35 @@ async fn pull_to_file(
     path: &Path,
     incremental_sync: bool,
 ) -> Result<(), WriteError> {
-    let mut file = File::create(path)?;
-    let mut synced = 0;
-    let (mut bytes, mut state) = pull_portion(host, id).await;
+    let (mut file, mut bytes) =
+        (host.borrow_mut().snapshotter().create_file(path, incremental_sync)?, Vec::new());
     loop {
-        if state == Pull::Cancelled {
-            return Err(WriteError::Cancelled);
-        }
-        let last = state == Pull::Done;
-        let write = async {
-            file.write(std::mem::take(&mut bytes)).await?;
-            if incremental_sync && file.position() - synced >= probe::limit(SYNC_BYTES, 16 * 1024) {
-                file.sync().await?;
-                synced = file.position();
-            }
-            io::Result::Ok(())
-        };
-        if last {
-            write.await?;
-            file.sync().await?;
-            return Ok(());
-        }
-        let (written, next) = future::zip(write, pull_portion(host, id)).await;
-        written?;
-        (bytes, state) = next;
-    }
-}
-
-/// Produces the next part of a snapshot in time slices; clients are served between them.
-async fn pull_portion(host: &RefCell<impl HasSnapshotter>, id: SnapshotId) -> (Vec<u8>, Pull) {
-    let portion = probe::limit(WRITE_BYTES, 512);
-    let mut bytes = Vec::with_capacity(portion);
-    loop {
-        let state = host.borrow_mut().snapshotter().pull(id, &mut bytes);
-        if state != Pull::More || bytes.len() >= portion {
-            return (bytes, state);
+        let state = host.borrow_mut().snapshotter().pull(id, reserved(&mut bytes));
+        match state {
+            Pull::Cancelled => return Err(WriteError::Cancelled),
+            Pull::Done => return Ok(finish(file, bytes).await?),
+            Pull::More if is_full(&bytes) => file.write(&mut bytes).await?,
+            Pull::More => {}
         }
         pause_after_key(host, id).await;
     }
+}
+
+fn is_full(bytes: &[u8]) -> bool {
+    bytes.len() >= probe::limit(WRITE_BYTES, 1024)
+}
+
+/// Gives a new buffer room for a write, and for the pull that overshoots it.
+fn reserved(bytes: &mut Vec<u8>) -> &mut Vec<u8> {
+    if bytes.capacity() == 0 {
+        bytes.reserve_exact(probe::limit(WRITE_BYTES + CHUNK, 0));
+    }
+    bytes
+}
+
+async fn finish(mut file: Writer, mut last: Vec<u8>) -> io::Result<()> {
+    file.write(&mut last).await?;
+    file.finish().await
 }
 
 /// Lets other tasks run before the snapshot continues. Sleeps longer if a test asked for that (`rdb-key-save-delay`).
@@ -139,43 +127,47 @@ pub async fn pause_after_key(host: &RefCell<impl HasSnapshotter>, id: SnapshotId
     }
 }
 
-/// Writes the snapshot `id` to `temporary`, renames that to `to` and ends the snapshot, all while the core is blocked.
-/// An old file that does not say which slots it holds counts as holding `assumed`.
+/// Writes the snapshot `id` to `temporary`, syncs it and ends the snapshot, all while the core is blocked.
 ///
 /// # Errors
 /// The system's error.
-pub fn write_blocking(
+pub fn write_blocking(snapshots: &mut Snapshotter<'_>, id: SnapshotId, temporary: &Path) -> io::Result<()> {
+    let written = block_on(pull_all(snapshots, id, temporary));
+    snapshots.end(id);
+    written.inspect_err(|e| discard(temporary, e))
+}
+
+/// Like [`write_blocking`], and then renames the file to `to`.
+///
+/// # Errors
+/// The system's error.
+pub fn write_and_rename(
     snapshots: &mut Snapshotter<'_>,
     id: SnapshotId,
     temporary: &Path,
     to: &Path,
-    assumed: &SlotSet,
 ) -> io::Result<()> {
-    let written = pull_all(snapshots, id, temporary).and_then(|()| {
-        dumps::replace(temporary, to, assumed)?;
-        durable::sync_folder_of(to)
-    });
-    if let Err(e) = &written {
-        warning!("Write error saving DB on disk: {e}");
-        // The file may not exist.
-        let _ = fs::remove_file(temporary);
-    }
-    snapshots.end(id);
-    written
+    write_blocking(snapshots, id, temporary)?;
+    durable::rename(temporary, to).inspect_err(|e| discard(temporary, e))
 }
 
-fn pull_all(snapshots: &mut Snapshotter<'_>, id: SnapshotId, path: &Path) -> io::Result<()> {
-    let mut file = fs::File::create(path)?;
-    let mut bytes = Vec::with_capacity(WRITE_BYTES);
+fn discard(temporary: &Path, error: &io::Error) {
+    warning!("Write error saving DB on disk: {error}");
+    // The file may not exist.
+    let _ = fs::remove_file(temporary);
+}
+
+async fn pull_all(snapshots: &mut Snapshotter<'_>, id: SnapshotId, path: &Path) -> io::Result<()> {
+    // Buffered writes that are not synced in steps would fill the page cache until the end.
+    let (mut file, mut bytes) = (snapshots.create_file(path, true)?, Vec::new());
     loop {
-        let state = snapshots.pull(id, &mut bytes);
+        let state = snapshots.pull(id, reserved(&mut bytes));
         snapshots.debug_delay(id);
-        if state != Pull::More || bytes.len() >= WRITE_BYTES {
-            file.write_all(&bytes)?;
-            bytes.clear();
-        }
         if state != Pull::More {
-            return file.sync_all();
+            return finish(file, bytes).await;
+        }
+        if is_full(&bytes) {
+            file.write(&mut bytes).await?;
         }
     }
 }

@@ -4,17 +4,15 @@
 //! ends the process with a log line that says where the damage is: the loader never guesses.
 
 use std::cell::RefCell;
-use std::fs::File;
 use std::io;
-use std::io::Read;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use base::probe;
 use cluster::{Cluster, SlotSet};
 use config::reason;
 use runtime::executor;
 use runtime::log::notice;
+use runtime::storage::{Reader, block_on};
 
 use crate::keyspace::Data;
 use crate::process::env::Env;
@@ -22,19 +20,18 @@ use crate::process::fatal;
 use crate::scheduler::HasScheduler;
 use crate::storage::load_options::{ExistingKeys, ExpiredPolicy, KeyCounts, Progress};
 use crate::storage::staged_load::StagedLoad;
-use crate::storage::{InstallHost, LoadState, rdb_file};
+use crate::storage::{InstallHost, LoadState, rdb_file, read_whole};
 
 /// Maximum length of a time slice.
 const SLICE: Duration = Duration::from_millis(1);
 
-/// Bytes per read.
-const READ_BYTES: usize = 256 * 1024;
-
 /// An RDB file being loaded.
 pub struct FileLoad {
-    file: File,
+    file: Reader,
     /// The beginning of its error messages.
     name: String,
+    /// It is loaded by a process with several cores.
+    has_siblings: bool,
     staged: StagedLoad,
     buffer: Vec<u8>,
     started: Instant,
@@ -75,11 +72,15 @@ pub async fn read_file(
         reading.staged.restrict_to(slots);
     }
     loop {
-        let more = reading.step(host.borrow_mut().rdb_reader(), SLICE);
-        if !more.unwrap_or_else(|why| fatal(&why)) {
-            return Some(reading);
+        let progress = reading.step(host.borrow_mut().rdb_reader(), SLICE);
+        match progress.unwrap_or_else(|why| fatal(&why)) {
+            Progress::Complete => return Some(reading),
+            Progress::NeedsInput => {
+                let bytes = reading.read().await.unwrap_or_else(|why| fatal(&why));
+                host.borrow_mut().rdb_reader().loading.advance(bytes);
+            }
+            Progress::More => host.borrow_mut().scheduler_mut().keep_awake(),
         }
-        host.borrow_mut().scheduler_mut().keep_awake();
         executor::yield_now().await;
     }
 }
@@ -88,8 +89,7 @@ impl FileLoad {
     /// Opens the file at `path`; `None` if there is none.
     fn open(reader: RdbReader<'_>, path: &Path) -> Result<Option<FileLoad>, String> {
         let name = format!("Fatal error loading the DB {}", path.display());
-        let opened = File::open(path).and_then(|file| Ok((file.metadata()?.len(), file)));
-        let (size, file) = match opened {
+        let (file, size) = match read_whole(reader.env, path) {
             Ok(opened) => opened,
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(e) => return Err(format!("{name}: {}. Exiting.", reason(&e))),
@@ -102,30 +102,23 @@ impl FileLoad {
             reader.data,
             if is_replica { ExpiredPolicy::Keep } else { ExpiredPolicy::Drop },
         );
-        let (buffer, started) = (vec![0; probe::limit(READ_BYTES, 100)], Instant::now());
-        Ok(Some(FileLoad { file, name, staged, buffer, started }))
+        let has_siblings = reader.env.process().core_count() > 1;
+        Ok(Some(FileLoad { file, name, has_siblings, staged, buffer: Vec::new(), started: Instant::now() }))
     }
 
-    /// Works for about `limit`. Returns whether there is more to do.
-    fn step(&mut self, reader: RdbReader<'_>, limit: Duration) -> Result<bool, String> {
-        let start = Instant::now();
-        while start.elapsed() < limit {
-            let progress =
-                self.staged.load_slice(reader.env, reader.data, limit).map_err(|why| self.failure(&why))?;
-            match progress {
-                Progress::More => {}
-                Progress::Complete => return Ok(false),
-                Progress::NeedsInput => {
-                    let got = self.file.read(&mut self.buffer).map_err(|e| self.failure(&reason(&e)))?;
-                    if got == 0 {
-                        return Err(self.failure(&self.staged.truncation_error()));
-                    }
-                    self.staged.feed(&self.buffer[..got]);
-                    reader.loading.advance(got as u64);
-                }
-            }
+    /// Works for about `limit`, or until [`FileLoad::read`] is needed.
+    fn step(&mut self, reader: RdbReader<'_>, limit: Duration) -> Result<Progress, String> {
+        self.staged.load_slice(reader.env, reader.data, limit).map_err(|why| self.failure(&why))
+    }
+
+    /// Reads the next part of the file. Returns its length.
+    async fn read(&mut self) -> Result<u64, String> {
+        self.file.read(&mut self.buffer).await.map_err(|e| self.failure(&reason(&e)))?;
+        if self.buffer.is_empty() {
+            return Err(self.failure(&self.staged.truncation_error()));
         }
-        Ok(true)
+        self.staged.feed(&self.buffer);
+        Ok(self.buffer.len() as u64)
     }
 
     /// What was read.
@@ -134,7 +127,12 @@ impl FileLoad {
     }
 
     fn failure(&self, why: &str) -> String {
-        format!("{}: {why}. Exiting.", self.name)
+        let (name, offset) = (&self.name, self.staged.position());
+        let also = if self.has_siblings { " and set load-mismatched-files to as-is" } else { "" };
+        format!(
+            "{name}: {why}. Stopped at offset {offset}. Restore the file from a backup. To start without its keys, move it \
+             away{also}. Exiting."
+        )
     }
 
     /// Moves the keys of the complete file into the core.
@@ -170,7 +168,9 @@ fn load_blocking(host: &mut (impl InstallHost + HasRdbReader), present: Existing
     let path = rdb_file(host.env());
     let mut reading =
         FileLoad::open(host.rdb_reader(), &path)?.ok_or(format!("There is no file {}", path.display()))?;
-    while reading.step(host.rdb_reader(), Duration::MAX)? {}
+    while reading.step(host.rdb_reader(), Duration::MAX)? == Progress::NeedsInput {
+        block_on(reading.read())?;
+    }
     host.data_mut().before_reload();
     reading.install(host, present)?;
     host.data_mut().clear_dirty();

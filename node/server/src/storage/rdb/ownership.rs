@@ -1,27 +1,61 @@
 //! Which slots the files of a core hold, while slots change cores.
 //!
-//! `dumps` describes how RDB files keep the keys of such slots. Append-only files need less: the new owner logs a copy of
-//! the keys before it claims their slots, and the old one deletes them afterwards. So an AOF is right about the slots of
-//! its core.
+//! The RDB files of a save are of one moment, at which each core states its [`Claim`]. A slot whose keys are being copied
+//! belongs to its source, until its target serves it. MIGRATE splits a slot: the source holds it, and the target has a part.
 //!
-//! SETSLOT and MIGRATE split a slot between two cores, whose RDB files may be of different moments. If the source has
-//! saved after a MIGRATE and the target has not, a start takes the keys from older files (`gather`). If only the target
-//! has saved, both have the keys, and the source leaves its own out. Otherwise a key on both cores comes from COPY or
-//! from a MIGRATE that failed, and the source's is the right one.
+//! Append-only files need less: the new owner logs a copy of the keys before it claims their slots, and the old one deletes
+//! them afterwards. So an AOF is right about the slots of its core.
 
 use base::Slot;
+use base::probe::{self, Mark};
 use cluster::{Cluster, Owner, SlotSet};
 
 use crate::keyspace::Data;
 use crate::process::env::Env;
 use crate::storage::aof::State;
-use crate::storage::rdb::dumps::{Holding, Migrated};
-use crate::storage::{Aof, Saves, slots_where};
+use crate::storage::{Aof, Saves};
+
+/// What a core has of each slot, as far as it knows.
+#[derive(Debug, Clone, Default)]
+pub struct Claim {
+    pub is_master: bool,
+    epoch: u64,
+    /// The slots that it serves, or its master does.
+    pub slots: SlotSet,
+    /// Those of its own that it is giving away.
+    leaving: SlotSet,
+    /// The slots of which MIGRATE is bringing keys.
+    pub parts: SlotSet,
+    /// The slots of which it has an incomplete copy.
+    pub arriving: SlotSet,
+    /// The slots that a sibling serves by now, and may have changed.
+    pub taken: SlotSet,
+}
+
+/// Leaves each slot to one of the masters that serve it. The source of a move hears of its end later than the target.
+pub fn resolve_claims(claims: &mut [Claim]) {
+    let (mut seen, mut contested) = (SlotSet::default(), SlotSet::default());
+    for slot in claims.iter().filter(|claim| claim.is_master).flat_map(|claim| claim.slots.iter()) {
+        if seen.contains(slot) {
+            contested.insert(slot);
+        }
+        seen.insert(slot);
+    }
+    for slot in contested.iter() {
+        probe::mark(Mark::SaveFindsSlotTwice);
+        let mut rivals: Vec<&mut Claim> =
+            claims.iter_mut().filter(|claim| claim.is_master && claim.slots.contains(slot)).collect();
+        rivals.sort_by_key(|claim| (!claim.leaving.contains(slot), claim.epoch));
+        for loser in rivals.into_iter().rev().skip(1) {
+            loser.slots.remove(slot);
+            loser.taken.insert(slot);
+        }
+    }
+}
 
 view! {
     /// Compares the slots of a core with its keys.
     pub struct Ownership<'a> {
-        env: &'a Env,
         cluster: &'a Cluster,
         data: &'a Data,
     }
@@ -29,36 +63,28 @@ view! {
 }
 
 impl Ownership<'_> {
-    /// What a snapshot that begins now holds, and the slots whose keys it writes. The arguments tell which slots an
-    /// atomic migration is copying to this core, and which it has copied away.
-    pub fn holding(
-        &self,
-        is_copied_in: impl Fn(Slot) -> bool,
-        is_copied_out: impl Fn(Slot) -> bool,
-    ) -> (Holding, store::SlotSet) {
-        let (cluster, claimed) = (self.cluster, self.env.process().dumps().claimed());
-        // An incomplete copy, or one that the new owner may have changed already.
-        let is_copy = |slot| is_copied_in(slot) || claimed.contains(slot) && is_copied_out(slot);
-        // A replica that lags must not count as newer than its master in the same process.
-        let counts = |slot| cluster.serves(slot) || !self.is_in_process(slot);
-        let (stamp, taken) = self.stamp_and_taken_slots();
-        let is_held = |slot: &Slot| counts(*slot) && !is_copy(*slot) && !taken.contains(*slot);
-        let slots = cluster.shard_slots().iter().filter(is_held).collect();
-        let mut migrated = self.last_migrates();
-        migrated.retain(|slot, _| !taken.contains(*slot));
-        (Holding { stamp, slots, migrated }, slots_where(|slot| !is_copy(slot)))
-    }
-
-    /// The stamp of a snapshot that begins now, and the slots that a sibling has saved as its own after SETSLOT NODE.
-    /// This core may not have heard of that yet. Its later file would then pass for the newer copy.
-    fn stamp_and_taken_slots(&self) -> (u64, SlotSet) {
-        let (dumps, myself) = (self.env.process().dumps(), self.cluster.myself());
-        let mut owned = dumps.owned();
-        owned.insert(self.env.index(), (myself.config_epoch, myself.slots.clone()));
-        let newer = owned.values().filter(|(epoch, _)| *epoch > myself.config_epoch);
-        let taken =
-            newer.flat_map(|(_, slots)| slots.iter()).filter(|slot| gives_to_sibling(self.cluster, *slot));
-        (dumps.next_stamp(), if self.cluster.has_open_slots() { taken.collect() } else { SlotSet::default() })
+    /// What this core has now. An atomic migration is copying the slots `arriving` to it, and `exported` away.
+    pub fn claim(&self, arriving: SlotSet, exported: impl Fn(Slot) -> bool) -> Claim {
+        let (cluster, myself) = (self.cluster, self.cluster.myself());
+        // A replica that lags must not count beside its master in the same process.
+        let counts =
+            |slot: &Slot| (myself.is_master() || !self.is_in_process(*slot)) && !arriving.contains(*slot);
+        let is_leaving = |slot: &Slot| exported(*slot) || cluster.migrating_to(*slot).is_some();
+        let mut parts = SlotSet::default();
+        if cluster.has_open_slots() && myself.is_master() {
+            parts = Slot::all()
+                .filter(|slot| cluster.importing_from(*slot).is_some() && !myself.slots.contains(*slot))
+                .collect();
+        }
+        Claim {
+            is_master: myself.is_master(),
+            epoch: myself.config_epoch,
+            slots: cluster.shard_slots().iter().filter(counts).collect(),
+            leaving: myself.slots.iter().filter(is_leaving).collect(),
+            parts,
+            arriving,
+            taken: SlotSet::default(),
+        }
     }
 
     /// Whether this core or a sibling owns `slot`.
@@ -79,41 +105,6 @@ impl Ownership<'_> {
         let slots = Slot::all().filter(|slot| is_foreign(*slot) && self.has_keys_in(*slot));
         if cluster.myself().is_master() { slots.collect() } else { SlotSet::default() }
     }
-
-    /// The last MIGRATE of each slot that is split between this core and a sibling.
-    fn last_migrates(&self) -> Migrated {
-        let mut migrated = self.env.process().dumps().migrated().clone();
-        migrated.retain(|slot, _| gives_to_sibling(self.cluster, *slot) || self.takes_from_sibling(*slot));
-        migrated
-    }
-
-    fn takes_from_sibling(&self, slot: Slot) -> bool {
-        let cluster = self.cluster;
-        let source = cluster.importing_from(slot).and_then(|node| cluster.node(node));
-        source.is_some_and(|node| node.sibling) && cluster.myself().is_master()
-    }
-
-    /// At a start: tells the siblings which keys of their slots this core has loaded.
-    pub fn show_imported_keys(&self) {
-        for slot in Slot::all().filter(|slot| self.takes_from_sibling(*slot)) {
-            let mut names = Vec::new();
-            for (db, keys) in self.data.keys().each() {
-                names.extend(keys.slot(slot).iter().map(|entry| (db, entry.key().to_vec())));
-            }
-            self.env.process().dumps().imported().insert(slot, names);
-        }
-    }
-
-    /// Frees these names, on the core whose memory they count for.
-    pub fn withdraw_imported_keys(&self) {
-        self.env.process().dumps().imported().retain(|slot, _| !self.takes_from_sibling(*slot));
-    }
-
-    /// The slots of which a sibling has saved keys that left this core after `stamp`.
-    pub fn slots_left_since(&self, stamp: u64, arrived: &Migrated) -> SlotSet {
-        let later = arrived.iter().filter(|(_, last)| **last > stamp).map(|(slot, _)| *slot);
-        later.filter(|slot| gives_to_sibling(self.cluster, *slot)).collect()
-    }
 }
 
 /// Whether this core or a sibling owns `slot`.
@@ -122,20 +113,6 @@ pub fn is_in_process(cluster: &Cluster, slot: Slot) -> bool {
         Owner::Me => true,
         Owner::Node(owner) => cluster.node(owner).is_some_and(|owner| owner.sibling),
         Owner::None => false,
-    }
-}
-
-fn gives_to_sibling(cluster: &Cluster, slot: Slot) -> bool {
-    let target = cluster.migrating_to(slot).and_then(|node| cluster.node(node));
-    target.is_some_and(|node| node.sibling) && cluster.myself().slots.contains(slot)
-}
-
-/// Notes that MIGRATE deletes keys of `slot` here.
-pub fn note_migrated(env: &Env, cluster: &Cluster, slot: Slot) {
-    if gives_to_sibling(cluster, slot) {
-        let dumps = env.process().dumps();
-        let stamp = dumps.next_stamp();
-        dumps.migrated().insert(slot, stamp);
     }
 }
 
@@ -154,17 +131,38 @@ impl SlotFiles<'_> {
     /// Syncs the AOF, because the source of an import deletes its keys after the claim. Returns whether it has them all.
     pub fn sync_imported_keys(&mut self) -> bool {
         self.aof.finish();
-        self.aof.error().is_none()
+        !self.aof.has_error()
     }
 
-    /// Call this before claiming `slots`, whose keys were copied here.
-    pub fn store_imported_slots(&mut self, slots: &SlotSet) {
-        let mut claimed = self.env.process().dumps().claimed();
-        *claimed = claimed.iter().chain(slots.iter()).collect();
-        drop(claimed);
+    /// Call this before claiming slots whose keys were copied here. Those `from_sibling` are in the last save of the process.
+    pub fn store_imported_slots(&mut self, from_sibling: bool) {
         self.data.add_dirty(1);
-        if self.aof.state() != State::On {
-            self.saves.schedule_for_new_slots(self.env.config());
+        if !from_sibling && self.aof.state() != State::On && !self.env.config().persistence.save.is_empty() {
+            self.saves.schedule();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slot_that_two_cores_serve_goes_to_the_one_that_has_taken_it() {
+        let slots: SlotSet = Slot::all().take(1).collect();
+        let claim = |epoch, is_leaving| Claim {
+            is_master: true,
+            epoch,
+            slots: slots.clone(),
+            leaving: if is_leaving { slots.clone() } else { SlotSet::default() },
+            ..Claim::default()
+        };
+        for (mut claims, winner) in
+            [([claim(9, true), claim(2, false)], 1), ([claim(9, true), claim(2, true)], 0)]
+        {
+            resolve_claims(&mut claims);
+            assert_eq!((&claims[winner].slots, &claims[1 - winner].taken), (&slots, &slots));
+            assert!(claims[1 - winner].slots.is_empty());
         }
     }
 }

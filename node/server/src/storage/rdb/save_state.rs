@@ -2,7 +2,6 @@
 
 use std::time::Instant;
 
-use cluster::SlotSet;
 use commands::Error;
 use config::{Config, SavePoint};
 use runtime::log::notice;
@@ -43,18 +42,21 @@ pub struct Saves {
     running: Option<Running>,
     /// The start has read the RDB file, if there was one, and not an append-only file.
     pub(in crate::storage) is_loaded: bool,
-    /// The core's slots at that time. A file that does not say which slots it holds counts as holding these.
-    pub(in crate::storage) slots_at_start: SlotSet,
+    /// The stamp of the file that the last successful save has written.
+    pub(super) saved_stamp: u64,
 }
 
-/// A background save in progress.
-struct Running {
-    id: SnapshotId,
-    started: Instant,
+/// This core's part of a background save in progress.
+pub(super) struct Running {
+    pub snapshot: SnapshotId,
+    /// The ID of the save, and the stamp of this core's file.
+    pub commit: u64,
+    pub stamp: u64,
+    pub started: Instant,
     /// Number of changes that the save includes, to be subtracted from the counter when it succeeds.
-    dirty: u64,
-    /// The save was scheduled by FLUSHALL or within a transaction. An explicit SAVE or BGSAVE replaces it.
-    replaceable: bool,
+    pub dirty: u64,
+    /// A client or a save point of this core has asked for it. Otherwise SAVE and BGSAVE replace it.
+    pub is_requested: bool,
 }
 
 part!(pub trait HasSaves { fn saves / saves_mut -> Saves });
@@ -69,7 +71,7 @@ impl Saves {
             last_saved: Instant::now(),
             running: None,
             is_loaded: false,
-            slots_at_start: SlotSet::default(),
+            saved_stamp: 0,
         }
     }
 
@@ -81,7 +83,7 @@ impl Saves {
 
     /// The background save in progress, and its duration so far in seconds.
     pub fn running(&self) -> Option<(SnapshotId, u64)> {
-        self.running.as_ref().map(|running| (running.id, running.started.elapsed().as_secs()))
+        self.running.as_ref().map(|running| (running.snapshot, running.started.elapsed().as_secs()))
     }
 
     /// Schedules a background save, which begins as soon as possible.
@@ -89,11 +91,14 @@ impl Saves {
         self.scheduled = true;
     }
 
-    /// With save points, slots that have arrived are saved soon, so that the file of their old owner can go.
-    pub fn schedule_for_new_slots(&mut self, config: &Config) {
-        if !config.persistence.save.is_empty() {
-            self.schedule();
-        }
+    /// Whether a background save is scheduled.
+    pub fn is_scheduled(&self) -> bool {
+        self.scheduled
+    }
+
+    /// Whether a background save is in progress that a client or a save point of this core has asked for.
+    pub(in crate::storage) fn is_requested(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| running.is_requested)
     }
 
     /// Whether a background save is in progress.
@@ -130,24 +135,22 @@ impl Saves {
         reached.is_some() || self.scheduled
     }
 
-    /// Notes that the background save of snapshot `id` begins. It includes `dirty` changes.
-    pub(in crate::storage) fn begin(&mut self, id: SnapshotId, dirty: u64) {
-        let replaceable = self.unschedule();
-        self.last_begun = Instant::now();
-        self.running = Some(Running { id, started: Instant::now(), dirty, replaceable });
+    /// Notes that a background save begins.
+    pub(super) fn begin(&mut self, running: Running) {
+        self.last_begun = running.started;
+        self.running = Some(running);
     }
 
-    /// Removes the background save in progress if an explicit save replaces it. Returns its snapshot.
-    pub(super) fn take_replaceable(&mut self) -> Option<SnapshotId> {
-        self.running.take_if(|running| running.replaceable).map(|running| running.id)
+    /// The ID of the background save in progress.
+    pub(super) fn commit(&self) -> Option<u64> {
+        self.running.as_ref().map(|running| running.commit)
     }
 
-    /// Ends the background save of snapshot `id`. Returns the number of changes it includes; `None` if another save has
-    /// replaced it.
-    pub(super) fn finish(&mut self, id: SnapshotId) -> Option<u64> {
-        let running = self.running.take_if(|running| running.id == id)?;
-        self.results.last_took_s = Some(running.started.elapsed().as_secs());
-        Some(running.dirty)
+    /// Ends the background save in progress.
+    pub(super) fn finish(&mut self) -> Option<Running> {
+        self.running
+            .take()
+            .inspect(|running| self.results.last_took_s = Some(running.started.elapsed().as_secs()))
     }
 
     /// Notes a successful save.
@@ -161,13 +164,6 @@ impl Saves {
     /// Notes a failed background save.
     pub(in crate::storage) fn note_failure(&mut self) {
         self.results.last_ok = false;
-    }
-
-    /// Notes that everything is saved now, so that no scheduled or running save is needed. Returns the snapshot of the
-    /// running one.
-    pub(super) fn note_all_saved(&mut self) -> Option<SnapshotId> {
-        self.scheduled = false;
-        self.running.take().map(|running| running.id)
     }
 }
 

@@ -1,280 +1,360 @@
-//! SAVE, BGSAVE and automatic saves of this core's keys to its RDB file.
+//! SAVE, BGSAVE and automatic saves. Whichever core begins one, it is a save of the whole process.
 //!
-//! A background save is a snapshot that a task writes to a temporary file. There is no fork. The cost is the time
-//! slices in which keys are written, and the copies of old values when commands change keys that are not written yet.
+//! It begins as a cross-core transaction, so the snapshots of all cores are of one moment. A core that has not changed
+//! keeps its file, unless the save is for that core. Each of the others writes a temporary file, and the last one
+//! commits them all (`commit`).
+//!
+//! A background save is a snapshot that a task writes. There is no fork. The cost is the time slices in which keys are
+//! written, and the copies of old values when commands change keys that are not written yet.
 
 use std::cell::RefCell;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::time::{Duration, Instant};
 
 use base::Slot;
 use base::probe::{self, Mark};
-use cluster::Cluster;
+use cluster::{Cluster, SlotSet};
 use commands::Error;
-use config::durable;
+use futures_lite::future;
 use runtime::executor;
-use runtime::log::{notice, warning};
+use runtime::log::notice;
 
 use crate::coordinator::Coordinate;
-use crate::keyspace::Data;
 use crate::keyspace::snapshots::{OnFlush, SnapshotId, SnapshotOptions};
-use crate::process::env::{Env, HasEnv};
+use crate::mesh::sized_message::Parcel;
+use crate::process::env::Env;
 use crate::process::folders;
-use crate::scheduler::Scheduler;
 use crate::scheduler::tasks::Spawn;
-use crate::scripts::Scripting;
-use crate::storage::aof::State;
-use crate::storage::folders::unread;
-use crate::storage::rdb::dumps::{self, Holding};
-use crate::storage::rdb::files;
-use crate::storage::rdb::files::{WriteError, rdb_file, temporary_path};
-use crate::storage::rdb::ownership::HasOwnership;
-use crate::storage::rdb::save_state::{IN_PROGRESS, NOTHING_TO_CANCEL};
-use crate::storage::{Aof, HasLoadState, HasSnapshotter, Saves, Snapshotter};
+use crate::storage::rdb::commit::{Outcome, Part, Plan};
+use crate::storage::rdb::dumps::Holding;
+use crate::storage::rdb::files::{self, WriteError, temporary_name};
+use crate::storage::rdb::ownership::{Claim, HasOwnership, resolve_claims};
+use crate::storage::rdb::save_state::{IN_PROGRESS, NOTHING_TO_CANCEL, Running};
+use crate::storage::rdb::saver::HasSaver;
+use crate::storage::{HasSaves, HasSnapshotter, slots_where};
 
-view! {
-    /// Begins and ends the snapshots that become the RDB file.
-    pub struct Saver<'a> {
-        env: &'a Env,
-        scheduler: &'a mut Scheduler,
-        cluster: &'a Cluster,
-        data: &'a mut Data,
-        scripting: &'a Scripting,
-        saves: &'a mut Saves,
-        aof: &'a Aof,
-    }
-    pub trait HasSaver { fn saver(&mut self); }
-}
+/// The time between two looks at how the other cores are getting on.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// As in Redis, it does not name the cause. The log does.
+const FAILED: Error = Error::new("ERR");
+
+const IN_TRANSACTION: Error = Error::new("ERR The data cannot be saved inside this transaction");
 
 /// What it takes to save. The file also says what replication and migration know about its keys.
-pub trait SaveHost: HasEnv + HasOwnership + HasSaver + HasSnapshotter + Spawn {
+pub trait SaveHost: Coordinate + HasOwnership + HasSaver + HasSaves + HasSnapshotter + Spawn {
     /// The auxiliary fields with the position in the replication stream.
     fn saved_replication_fields(&self) -> Vec<(&'static str, Vec<u8>)>;
 
-    /// Whether an atomic migration is copying the keys of `slot` to this core.
-    fn is_slot_copied_in(&self, slot: Slot) -> bool;
+    /// The slots whose keys an atomic migration is copying to this core.
+    fn slots_copied_in(&self) -> SlotSet;
 
-    /// Whether an atomic migration has sent the keys of `slot` away, and holds back writes to it.
+    /// Whether an atomic migration is sending the keys of `slot` away.
     fn is_slot_copied_out(&self, slot: Slot) -> bool;
-}
 
-/// What it takes to begin the automatic saves of all cores at the same moment.
-pub trait AutoSaveHost: SaveHost + HasLoadState + Coordinate {
-    /// Whether a shutdown has stored the data of this core for the last time.
-    fn has_saved_for_shutdown(&self) -> bool;
+    /// Whether a shutdown has begun to store the data of this core for the last time.
+    fn stores_for_shutdown(&self) -> bool;
 
     /// Has `cores` take the slots that are on their way to them, so that each slot is on one core.
     fn settle_slots_for_save(&mut self, cores: &[u16]);
 }
 
-/// SAVE: saves the keys, blocking the core. Cancels a running background save if that was only scheduled.
+/// The cores that write a new file even if they have not changed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    /// None.
+    Changed,
+    /// The one that begins the save.
+    Core,
+    /// All.
+    Process,
+}
+
+/// What a core says when a save begins.
+#[derive(Clone)]
+struct Report {
+    claim: Claim,
+    /// What its file holds, and its path, if that is up to date.
+    current: Option<(Holding, PathBuf)>,
+    /// It had asked for a save that this one replaces.
+    is_requested: bool,
+}
+
+/// SAVE: saves the keys, blocking all cores.
 ///
 /// # Errors
-/// As in Redis, the error reply does not name the cause. The log does.
-pub fn save_now(host: &mut impl SaveHost) -> Result<(), Error> {
-    host.saver().cancel_replaceable_save()?;
-    save_despite_running(host)
+/// A background save is in progress for a core in `scope`, a script is, or a file cannot be written.
+pub fn save_now(host: &mut impl SaveHost, scope: Scope) -> Result<(), Error> {
+    with_all_cores(host, |host| check_may_begin(host, scope).and_then(|()| save_blocking(host, scope)))
 }
 
-/// Saves the keys, blocking the core, even during a background save, which ends: for shutdown and DEBUG RELOAD.
+/// The same, but it takes the place of any background save: for shutdown, imports and DEBUG RELOAD.
 ///
 /// # Errors
-/// The same as for SAVE.
-pub fn save_despite_running(host: &mut impl SaveHost) -> Result<(), Error> {
-    let id = begin_snapshot(host);
-    host.saver().write_blocking(id)?;
-    removal_of_superseded(host)();
-    notice!("DB saved on disk");
-    Ok(())
-}
-
-/// BGSAVE: begins a background save. It replaces a running one that was only scheduled, for example by FLUSHALL.
-///
-/// # Errors
-/// Another background save is in progress.
-pub fn begin_requested_save(host: &mut impl SaveHost) -> Result<(), Error> {
-    host.saver().cancel_replaceable_save()?;
-    begin_background_save(host);
-    Ok(())
-}
-
-/// Begins a background save if a save point is reached or a save is scheduled. With an ingress the cores begin
-/// together, so that their files have all of a transaction or nothing.
-pub fn save_if_due(host: &mut impl AutoSaveHost) {
-    let together = host.env().process().has_ingress();
-    if host.has_saved_for_shutdown() || !host.saver().is_due() || host.begin_cross_core(together).is_err() {
-        return;
-    }
-    let cores = if together { host.all_cores() } else { host.cores_of_transaction() };
-    host.settle_slots_for_save(&cores);
-    host.on_cores(&cores, |host| {
-        if !host.loading().is_loading() && !host.has_saved_for_shutdown() && host.saver().joins_save() {
-            begin_background_save(host);
-        }
-    });
-    host.end_cross_core(false);
-}
-
-fn begin_snapshot(host: &mut impl SaveHost) -> SnapshotId {
-    let mut aux = host.saved_replication_fields();
-    let (holding, slots) =
-        host.ownership().holding(|slot| host.is_slot_copied_in(slot), |slot| host.is_slot_copied_out(slot));
-    aux.extend([("aof-base", b"0".to_vec()), (Holding::FIELD, holding.to_text().into_bytes())]);
-    let functions = host.saver().scripting.library_codes().cloned().collect();
-    host.snapshotter().begin(SnapshotOptions {
-        slots: Some(slots),
-        aux,
-        functions,
-        on_flush: OnFlush::Cancel,
+/// A script is in progress, or a file cannot be written.
+pub fn save_despite_running(host: &mut impl SaveHost, scope: Scope) -> Result<(), Error> {
+    with_all_cores(host, |host| {
+        check_may_begin(host, Scope::Changed).and_then(|()| save_blocking(host, scope))
     })
 }
 
-/// The job that follows a save: it deletes the files that were kept for slots which are now saved elsewhere.
-fn removal_of_superseded<H: SaveHost>(host: &H) -> impl FnOnce() + use<H> {
-    let (env, ownership) = (host.env(), host.ownership());
-    let name = &env.config().persistence.dbfilename;
-    let folders = env.process().cores().iter().map(|core| folders::folder(env.config(), core));
-    let all: Vec<PathBuf> = folders.map(|folder| folder.join(name)).collect();
-    let is_needed = |slot: &Slot| ownership.is_in_process(*slot) || host.is_slot_copied_in(*slot);
-    let (own, in_process) = (rdb_file(env), Slot::all().filter(is_needed).collect());
-    move || dumps::remove_superseded(&all, &own, &in_process)
+/// BGSAVE: begins a background save. It replaces one that no core in `scope` has asked for.
+///
+/// # Errors
+/// A background save is in progress for a core in `scope`, or a script is.
+pub fn begin_requested_save(host: &mut impl SaveHost, scope: Scope) -> Result<(), Error> {
+    with_all_cores(host, |host| {
+        check_may_begin(host, scope).map(|()| begin_background_save(host, scope, true))
+    })
 }
 
-/// Begins a background save. The caller makes sure that none is in progress.
-fn begin_background_save(host: &mut impl SaveHost) {
-    let id = begin_snapshot(host);
-    let Saver { saves, data, .. } = host.saver();
-    saves.begin(id, data.dirty());
-    notice!("Background saving started by pid {}", std::process::id());
-    host.spawn(move |host| save_in_background(host, id));
-}
-
-async fn save_in_background(host: Rc<RefCell<impl SaveHost>>, id: SnapshotId) {
-    let outcome = write_in_background(&host, id).await;
-    if outcome.is_ok() {
-        let removal = removal_of_superseded(&*host.borrow());
-        executor::run_on_helper(removal).await;
+/// Begins a background save if this core has reached a save point, or has scheduled one.
+pub fn save_if_due(host: &mut impl SaveHost) {
+    let is_running = |env: &Env| env.process().commits().is_running();
+    if host.stores_for_shutdown() || is_running(host.env()) || !host.saver().is_due() {
+        return;
     }
-    host.borrow_mut().saver().end_background_save(id, outcome);
-}
-
-/// Writes the snapshot `id` to a temporary file, which then becomes the RDB file.
-async fn write_in_background(host: &RefCell<impl SaveHost>, id: SnapshotId) -> Result<(), WriteError> {
-    let (temporary, to) = host.borrow_mut().saver().paths(id);
-    let incremental = host.borrow().env().config().persistence.rdb_save_incremental_fsync;
-    files::write_temporary(host, id, &temporary, incremental).await?;
-    let renamed = host.borrow_mut().saver().replace_if_wanted(id, &temporary, &to);
-    if renamed.is_err() {
-        // A file with this name is of no use.
-        let _ = executor::remove(&temporary).await;
-    }
-    let old = renamed?;
-    let finish = move || {
-        drop(old);
-        durable::sync_folder_of(&to)
-    };
-    Ok(executor::run_on_helper(finish).await?)
-}
-
-impl Saver<'_> {
-    fn is_due(&self) -> bool {
-        self.saves.is_due(self.data.dirty(), &self.env.config().persistence.save)
-    }
-
-    /// Whether this core saves, now that the save of any core is due.
-    fn joins_save(&self) -> bool {
-        !self.saves.is_running() && !self.scripting.is_busy() && (self.data.dirty() > 0 || self.is_due())
-    }
-
-    /// The path of the file of snapshot `id` while it is written, and when it is complete.
-    fn paths(&self, id: SnapshotId) -> (PathBuf, PathBuf) {
-        (temporary_path(self.env, self.cluster, "temp", id, "rdb"), rdb_file(self.env))
-    }
-
-    /// Writes the snapshot `id` to the RDB file. No other save is needed then.
-    fn write_blocking(&mut self, id: SnapshotId) -> Result<(), Error> {
-        let (temporary, to) = self.paths(id);
-        let mut snapshots = Snapshotter::new(self.env, self.data, self.scheduler);
-        files::write_blocking(&mut snapshots, id, &temporary, &to, &self.saves.slots_at_start)
-            .map_err(|_| Error::new("ERR"))?;
-        self.note_save(self.data.dirty());
-        if let Some(older) = self.saves.note_all_saved() {
-            self.data.end_snapshot(older);
+    // If that is not possible now, the save is still due the next time.
+    let _ = with_all_cores(host, |host| {
+        check_may_begin(host, Scope::Changed)?;
+        let is_ending = host.on_cores(&host.all_cores(), |host| host.stores_for_shutdown()).contains(&true);
+        if !is_ending && !is_running(host.env()) {
+            let is_requested = !host.saves().is_scheduled();
+            begin_background_save(host, Scope::Core, is_requested);
         }
         Ok(())
-    }
+    });
+}
 
-    /// Gives the complete file of snapshot `id` its name, and returns the file that had it.
-    fn replace_if_wanted(
-        &self,
-        id: SnapshotId,
-        from: &Path,
-        to: &Path,
-    ) -> Result<Option<fs::File>, WriteError> {
-        if !self.data.snapshots().is_wanted(id) {
-            probe::mark(Mark::CompleteSaveIsUnwanted);
-            return Err(WriteError::Cancelled);
-        }
-        Ok(dumps::replace(from, to, &self.saves.slots_at_start).inspect_err(|e| {
-            warning!(
-                "Error moving temp DB file {} on the final destination {}: {e}",
-                from.display(),
-                to.display()
-            );
-        })?)
+/// BGSAVE CANCEL: cancels the background save in progress, and those that are scheduled in `scope`.
+///
+/// # Errors
+/// There is neither.
+pub fn cancel_save(host: &mut impl SaveHost, scope: Scope) -> Result<&'static str, Error> {
+    let was_scheduled = match scope {
+        Scope::Process => with_all_cores(host, |host| {
+            Ok(host.on_cores(&host.all_cores(), |host| host.saves_mut().unschedule()).contains(&true))
+        })?,
+        _ => host.saves_mut().unschedule(),
+    };
+    match host.env().process().commits().cancel() {
+        true => Ok("Background saving cancelled"),
+        false if was_scheduled => Ok("Scheduled background saving cancelled"),
+        false => Err(NOTHING_TO_CANCEL),
     }
+}
 
-    fn cancel_replaceable_save(&mut self) -> Result<(), Error> {
-        if let Some(id) = self.saves.take_replaceable() {
-            self.data.end_snapshot(id);
-        }
-        if self.saves.is_running() { Err(IN_PROGRESS) } else { Ok(()) }
+/// Runs `work` in a cross-core transaction: the one that is open, or one of its own.
+fn with_all_cores<H: SaveHost, T>(
+    host: &mut H,
+    work: impl FnOnce(&mut H) -> Result<T, Error>,
+) -> Result<T, Error> {
+    let coordinator = host.coordinator();
+    if coordinator.is_open() && (coordinator.has_lock() || host.env().process().core_count() == 1) {
+        return work(host);
     }
+    if coordinator.in_transaction() {
+        return Err(IN_TRANSACTION);
+    }
+    host.begin_cross_core(true)?;
+    let result = work(host);
+    host.end_cross_core(false);
+    result
+}
 
-    fn end_background_save(&mut self, id: SnapshotId, outcome: Result<(), WriteError>) {
-        self.data.end_snapshot(id);
-        // Another save may have replaced this one.
-        let Some(dirty) = self.saves.finish(id) else { return };
-        match outcome {
-            Ok(()) => {
-                self.note_save(dirty);
-                notice!("DB saved on disk");
-                notice!("Background saving terminated with success");
+fn is_in_scope(scope: Scope, coordinator: u16, core: u16) -> bool {
+    scope == Scope::Process || scope == Scope::Core && core == coordinator
+}
+
+fn check_may_begin(host: &mut impl SaveHost, scope: Scope) -> Result<(), Error> {
+    let coordinator = host.env().index();
+    let errors = host.on_cores(&host.all_cores(), |host| {
+        host.saver().end_if_over();
+        let is_saving = host.saves().is_requested() && is_in_scope(scope, coordinator, host.env().index());
+        // A suspended script is half a transaction. One that began after a shutdown has paused writes only reads.
+        let busy = || host.busy_script_error().filter(|_| !host.stores_for_shutdown());
+        Parcel::new(|| busy().or(is_saving.then_some(IN_PROGRESS)))
+    });
+    let errors: Vec<_> = errors.into_iter().map(Parcel::open).collect();
+    errors.into_iter().flatten().next().map_or(Ok(()), Err)
+}
+
+/// Ends the save in progress, and decides what the next one writes. Returns it with the report of each core.
+fn plan(host: &mut impl SaveHost, scope: Scope) -> (Plan, Vec<Report>) {
+    let (cores, coordinator, process) = (host.all_cores(), host.env().index(), host.env().process().clone());
+    process.commits().cancel_and_wait();
+    host.settle_slots_for_save(&cores);
+    let reports = host.on_cores(&cores, |host| {
+        let is_requested = host.saver().end_if_over();
+        let is_forced = is_requested || is_in_scope(scope, coordinator, host.env().index());
+        let current = if is_forced { None } else { host.saver().current_file() };
+        let claim = host.ownership().claim(host.slots_copied_in(), |slot| host.is_slot_copied_out(slot));
+        Parcel::new(|| Report { claim: claim.clone(), current: current.clone(), is_requested })
+    });
+    let mut reports: Vec<Report> = reports.into_iter().map(Parcel::open).collect();
+    let mut claims: Vec<Claim> = reports.iter().map(|report| report.claim.clone()).collect();
+    resolve_claims(&mut claims);
+    reports.iter_mut().zip(claims).for_each(|(report, claim)| report.claim = claim);
+    let saver = host.saver();
+    (plan_files(saver.env(), saver.cluster(), &reports), reports)
+}
+
+/// The paths come from one configuration, although the siblings may not have heard of its last change.
+fn plan_files(env: &Env, cluster: &Cluster, reports: &[Report]) -> Plan {
+    let (config, commits) = (env.config(), env.process().commits());
+    let id = commits.next_stamp();
+    let part = |(Report { claim, current, .. }, location): (&Report, _)| {
+        let folder = folders::folder(config, location);
+        let path = folder.join(&config.persistence.dbfilename);
+        let is_same = |file: &&(Holding, PathBuf)| {
+            file.1 == path && file.0.slots == claim.slots && file.0.parts == claim.parts
+        };
+        let (holding, temporary) = match current.as_ref().filter(is_same) {
+            Some((holding, _)) => (holding.clone(), None),
+            None => {
+                let stamp = commits.next_stamp();
+                let holding = Holding {
+                    stamp,
+                    slots: claim.slots.clone(),
+                    parts: claim.parts.clone(),
+                    commit: Vec::new(),
+                };
+                (holding, Some(folder.join(temporary_name(cluster, "temp", stamp, "rdb"))))
             }
-            Err(WriteError::Io(_)) => {
-                probe::mark(Mark::BackgroundSaveFails);
-                self.saves.note_failure();
-                warning!("Background saving error");
-            }
-            // This is no error: the keys were deleted, or the save is no longer wanted.
-            Err(WriteError::Cancelled) => notice!("Background saving cancelled"),
-        }
+        };
+        Part { holding, is_master: claim.is_master, path, temporary }
+    };
+    let mut parts: Vec<Part> = reports.iter().zip(env.process().cores()).map(part).collect();
+    if parts.len() > 1 {
+        let is_needed =
+            |part: &Part| part.is_master && !(part.holding.slots.is_empty() && part.holding.parts.is_empty());
+        let stamps: Vec<u64> =
+            parts.iter().map(|part| if is_needed(part) { part.holding.stamp } else { 0 }).collect();
+        parts.iter_mut().for_each(|part| part.holding.commit = stamps.clone());
     }
+    let arriving = reports.iter().flat_map(|report| report.claim.arriving.iter()).collect();
+    Plan { id, dir: config.general.dir.clone().into(), parts, arriving }
+}
 
-    /// Records a successful save that includes the first `dirty` changes.
-    fn note_save(&mut self, dirty: u64) {
-        self.data.note_saved(dirty);
-        self.saves.note_success(runtime::clock::unix_ms() / 1000);
-        if self.aof.state() == State::On {
-            unread::note_replaceable(&rdb_file(self.env));
-        }
-    }
+/// Begins the snapshot of this core, and returns it with the file to write. `None` if the old file stays.
+fn begin_snapshot<'a>(
+    host: &mut impl SaveHost,
+    plan: &'a Plan,
+    reports: &[Report],
+) -> Option<(SnapshotId, &'a Path)> {
+    let index = usize::from(host.env().index());
+    let (Part { holding, temporary, .. }, claim) = (&plan.parts[index], &reports[index].claim);
+    let Some(temporary) = temporary else {
+        probe::mark(Mark::SaveSkipsCore);
+        return None;
+    };
+    host.saves_mut().unschedule();
+    let mut aux = host.saved_replication_fields();
+    aux.extend([("aof-base", b"0".to_vec()), (Holding::FIELD, holding.to_text().into_bytes())]);
+    let slots = Some(slots_where(|slot| !claim.arriving.contains(slot) && !claim.taken.contains(slot)));
+    let functions = host.saver().functions();
+    Some((
+        host.snapshotter().begin(SnapshotOptions { slots, aux, functions, on_flush: OnFlush::Cancel }),
+        temporary,
+    ))
+}
 
-    /// Cancels the background save in progress and a scheduled one.
-    ///
-    /// # Errors
-    /// There is neither.
-    pub fn cancel(&mut self) -> Result<&'static str, Error> {
-        let scheduled = self.saves.unschedule();
-        match self.saves.running() {
-            Some((id, _)) => {
-                // The task that writes the snapshot notices that it ended, and stops.
-                self.data.end_snapshot(id);
-                Ok("Background saving cancelled")
-            }
-            None if scheduled => Ok("Scheduled background saving cancelled"),
-            None => Err(NOTHING_TO_CANCEL),
-        }
+fn save_blocking(host: &mut impl SaveHost, scope: Scope) -> Result<(), Error> {
+    let ((plan, reports), cores, process) =
+        (plan(host, scope), host.all_cores(), host.env().process().clone());
+    if plan.parts.iter().all(|part| part.temporary.is_none()) {
+        return Ok(());
     }
+    let commits = process.commits();
+    commits.begin(&plan);
+    let were_scheduled = host.on_cores(&cores, |host| {
+        let was_scheduled = host.saves().is_scheduled();
+        if let Some((id, temporary)) = begin_snapshot(host, &plan, &reports) {
+            match files::write_blocking(&mut host.snapshotter(), id, temporary) {
+                Ok(()) => _ = commits.note_written(plan.id),
+                Err(_) => commits.abandon(plan.id, Outcome::Failed),
+            }
+        }
+        was_scheduled
+    });
+    commits.commit(plan.id);
+    let is_saved = commits.outcome(plan.id) == Some(Outcome::Saved);
+    host.on_cores(&cores, |host| {
+        let index = usize::from(host.env().index());
+        let Part { holding, temporary: Some(temporary), .. } = &plan.parts[index] else { return };
+        if is_saved {
+            let dirty = host.data().dirty();
+            return host.saver().note_save(dirty, holding.stamp);
+        }
+        if commits.leaves_files(plan.id) {
+            // It may not exist.
+            let _ = fs::remove_file(temporary);
+        }
+        if were_scheduled[index] || reports[index].is_requested {
+            host.saves_mut().schedule();
+        }
+    });
+    if is_saved { Ok(()) } else { Err(FAILED) }
+}
+
+/// Begins a background save. If it `is_requested`, the cores in `scope` refuse another until it has ended.
+fn begin_background_save(host: &mut impl SaveHost, scope: Scope, is_requested: bool) {
+    let ((plan, reports), coordinator) = (plan(host, scope), host.env().index());
+    host.env().process().commits().begin(&plan);
+    host.on_cores(&host.all_cores(), |host| {
+        let Some((snapshot, temporary)) = begin_snapshot(host, &plan, &reports) else { return };
+        let (index, commit, temporary) = (host.env().index(), plan.id, temporary.to_owned());
+        let (dirty, stamp) = (host.data().dirty(), plan.parts[usize::from(index)].holding.stamp);
+        let is_requested = is_requested && is_in_scope(scope, coordinator, index)
+            || reports[usize::from(index)].is_requested;
+        host.saves_mut().begin(Running {
+            snapshot,
+            commit,
+            stamp,
+            started: Instant::now(),
+            dirty,
+            is_requested,
+        });
+        notice!("Background saving started by pid {}", std::process::id());
+        host.spawn(move |host| save_in_background(host, commit, snapshot, temporary));
+    });
+}
+
+async fn save_in_background(
+    host: Rc<RefCell<impl SaveHost>>,
+    commit: u64,
+    snapshot: SnapshotId,
+    temporary: PathBuf,
+) {
+    let process = host.borrow().env().process().clone();
+    let (commits, incremental) =
+        (process.commits(), host.borrow().env().config().persistence.rdb_save_incremental_fsync);
+    let end = async || {
+        while commits.outcome(commit).is_none() {
+            if !host.borrow_mut().snapshotter().is_wanted(snapshot) {
+                commits.abandon(commit, Outcome::Flushed);
+            }
+            executor::sleep(POLL_INTERVAL).await;
+        }
+        Err(WriteError::Cancelled)
+    };
+    match future::or(end(), files::write_temporary(&host, snapshot, &temporary, incremental)).await {
+        Ok(()) if commits.note_written(commit) => {
+            if !host.borrow_mut().snapshotter().is_wanted(snapshot) {
+                commits.abandon(commit, Outcome::Flushed);
+            }
+            let process = process.clone();
+            executor::run_on_helper(move || process.commits().commit(commit)).await;
+        }
+        Err(WriteError::Io(_)) => commits.abandon(commit, Outcome::Failed),
+        Ok(()) | Err(WriteError::Cancelled) => {}
+    }
+    let _: Result<(), WriteError> = end().await;
+    if commits.leaves_files(commit) {
+        // It may not exist.
+        let _ = executor::remove(&temporary).await;
+    }
+    host.borrow_mut().saver().end_if_over();
 }

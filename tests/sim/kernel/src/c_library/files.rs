@@ -59,6 +59,10 @@ fn open_path(path: &str, flags: c_int) -> Result<c_int> {
     if path == "/dev/null" {
         return Ok(with(|k| k.open(Object::Null, flags)));
     }
+    if path == "/proc/sys/kernel/random/boot_id" {
+        let id = with(|k| format!("{:08x}-{:04x}-0000\n", k.process().host + 1, k.machine().power_cuts));
+        return Ok(with(|k| k.open(Object::Text(id.into_bytes()), flags)));
+    }
     let inode = match with(|k| k.machine().disk.find(path)) {
         Ok(_) if flags & libc::O_EXCL != 0 => return Err(libc::EEXIST),
         Err(ENOENT) if flags & libc::O_CREAT != 0 => {
@@ -206,6 +210,9 @@ simulate! {
     fn fsync(fd: c_int) -> c_int { sync(fd) }
 
     fn fdatasync(fd: c_int) -> c_int { sync(fd) }
+
+    // The disk has no cache that could be dropped.
+    fn posix_fadvise(_fd: c_int, _at: off_t, _len: off_t, _advice: c_int) -> c_int { Ok(0) }
 
     fn flock(fd: c_int, operation: c_int) -> c_int {
         let file = with(|k| k.file(fd))?;

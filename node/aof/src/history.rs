@@ -1,0 +1,116 @@
+//! What the marks in one log say about its last run. Earlier runs were settled by the start that followed them.
+//!
+//! A start puts the anchor of its run into all logs before it writes anything else. So a run that has nothing but its
+//! anchor may be missing from other logs, and the run before it still counts.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::marks::{Anchor, Mark, Relation};
+
+/// A place in the incremental files of a log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Place {
+    /// The index of the file.
+    pub file: usize,
+    /// The offset in that file.
+    pub offset: u64,
+}
+
+/// From `place` on, which is at `position`, a log counts only if that of `core` reaches `needed`.
+#[derive(Debug)]
+pub(crate) struct Need {
+    pub place: Place,
+    pub position: u64,
+    pub core: u16,
+    pub needed: u64,
+}
+
+/// What a log has of one run.
+#[derive(Debug, Default)]
+pub(crate) struct Run {
+    /// `None` for what was written without marks: by a single core, by an earlier version, or by Redis.
+    pub anchor: Option<Anchor>,
+    /// The position after the last command.
+    pub end: u64,
+    /// The anchor of a file that does not go on where the one before it ends.
+    pub gap: Option<Place>,
+    pub needs: VecDeque<Need>,
+    /// For each [`Relation`], the greatest position of each core.
+    greatest: [BTreeMap<u16, u64>; 4],
+}
+
+impl Run {
+    pub fn greatest(&self, relation: Relation) -> impl Iterator<Item = (u16, u64)> + '_ {
+        self.greatest[relation as usize].iter().map(|(core, position)| (*core, *position))
+    }
+}
+
+/// The marks of a log. The default is the history of a log that does not exist.
+#[derive(Debug)]
+pub struct History {
+    /// The last run that has more than its anchor, and those after it.
+    pub(crate) runs: Vec<Run>,
+    /// Needs are kept even where no crash can break them.
+    keeps_all: bool,
+}
+
+impl Default for History {
+    fn default() -> History {
+        History::new(false)
+    }
+}
+
+impl History {
+    /// An empty history. Unless it `keeps_all`, it can be cut only where a crash can make that necessary.
+    pub fn new(keeps_all: bool) -> History {
+        History { runs: vec![Run::default()], keeps_all }
+    }
+
+    /// The last run, to which something is added.
+    fn used_run(&mut self) -> &mut Run {
+        self.runs.drain(..self.runs.len() - 1);
+        &mut self.runs[0]
+    }
+
+    /// Adds complete commands or transactions of `len` bytes.
+    pub fn add_commands(&mut self, len: u64) {
+        let run = self.used_run();
+        run.end += if run.gap.is_none() { len } else { 0 };
+    }
+
+    /// Adds the annotation at `place`.
+    pub fn add_mark(&mut self, place: Place, mark: Mark) {
+        match mark {
+            Mark::Other => {}
+            Mark::Run(anchor) => self.add_anchor(place, anchor),
+            Mark::Positions(relation, positions) => self.add_positions(place, relation, positions),
+        }
+    }
+
+    fn add_anchor(&mut self, place: Place, anchor: Anchor) {
+        match self.runs.last_mut().filter(|run| run.anchor.as_ref().is_some_and(|own| own.run == anchor.run))
+        {
+            Some(run) => run.gap = run.gap.or((run.end < anchor.position).then_some(place)),
+            None => self.runs.push(Run { end: anchor.position, anchor: Some(anchor), ..Run::default() }),
+        }
+    }
+
+    fn add_positions(&mut self, place: Place, relation: Relation, positions: Vec<(u16, u64)>) {
+        let keeps_all = self.keeps_all;
+        let run = self.used_run();
+        let own = run.anchor.as_ref().map(|anchor| anchor.core);
+        for (core, needed) in positions {
+            let greatest = run.greatest[relation as usize].entry(core).or_default();
+            *greatest = needed.max(*greatest);
+            match relation {
+                Relation::After | Relation::With if run.gap.is_none() => {
+                    run.needs.push_back(Need { place, position: run.end, core, needed });
+                }
+                Relation::Safe if Some(core) == own && !keeps_all => {
+                    run.needs.drain(..run.needs.partition_point(|need| need.position < needed));
+                }
+                _ => {}
+            }
+        }
+    }
+}

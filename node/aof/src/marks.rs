@@ -1,0 +1,160 @@
+//! The annotations by which the logs of the cores of one process refer to one another. Redis and Valkey skip them.
+//!
+//! A *position* in a log is the number of bytes of commands that its core has appended in the present *run*. Annotations
+//! do not count, and a rewrite does not change positions. A run ends with the process, or when `appendonly` is turned off.
+//!
+//! ```text
+//! #RUN:1798277433000000 0 2 0 7f3a 07c3...   run, core, number of cores, position, boot, node ID
+//! #AFTER:1:4096                               what follows may have been caused by the log of core 1, up to 4096
+//! #WITH:0:180 1:4150                          what follows is this core's share of a transaction that ends there
+//! #SAFE:0:180 1:4150                          no crash can take these positions away any more
+//! #FIXED:0:180 1:4150                         a base file or a slot move relies on these positions
+//! ```
+
+use std::io::Write;
+
+use resp::IntegerText;
+
+/// The most positions in one line. Redis and Valkey read annotations of up to 1024 bytes.
+const LINE_POSITIONS: usize = 32;
+
+const RUN: &str = "#RUN:";
+
+/// Says whose log this is, and at which position it goes on. It stands at the start of each file and of each run.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Anchor {
+    /// When the run began, Unix time in microseconds.
+    pub run: u64,
+    /// The number of the core.
+    pub core: u16,
+    /// The number of cores of the process.
+    pub cores: u16,
+    /// The position of the next command.
+    pub position: u64,
+    /// A part of the kernel's boot ID; 0 if that is unknown.
+    pub boot: u64,
+    /// The node ID of the core.
+    pub node: String,
+}
+
+impl Anchor {
+    /// Appends its annotation.
+    pub fn write(&self, out: &mut Vec<u8>) {
+        let Anchor { run, core, cores, position, boot, node } = self;
+        write!(out, "{RUN}{run} {core} {cores} {position} {boot:x} {node}\r\n")
+            .expect("a vector takes everything");
+    }
+
+    fn parse(text: &str) -> Option<Anchor> {
+        let mut words = text.split(' ');
+        Some(Anchor {
+            run: words.next()?.parse().ok()?,
+            core: words.next()?.parse().ok()?,
+            cores: words.next()?.parse().ok()?,
+            position: words.next()?.parse().ok()?,
+            boot: u64::from_str_radix(words.next()?, 16).ok()?,
+            node: words.next()?.to_owned(),
+        })
+    }
+}
+
+/// What a mark says about the positions that it lists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Relation {
+    /// The rest of this log counts only if the logs reach them. They were written, so only a power failure can lose them.
+    After,
+    /// The same, but they may not have been written yet.
+    With,
+    /// They are on disk, with everything that they depend on.
+    Safe,
+    /// The logs cannot be taken back to before them.
+    Fixed,
+}
+
+impl Relation {
+    pub(crate) const ALL: [Relation; 4] = [Relation::After, Relation::With, Relation::Safe, Relation::Fixed];
+
+    fn prefix(self) -> &'static str {
+        ["#AFTER:", "#WITH:", "#SAFE:", "#FIXED:"][self as usize]
+    }
+
+    /// Appends the annotations for `positions`, each with its core. There are none for no positions.
+    pub fn write(self, out: &mut Vec<u8>, positions: impl IntoIterator<Item = (u16, u64)>) {
+        let mut count = 0;
+        for (core, position) in positions {
+            if count % LINE_POSITIONS == 0 {
+                out.extend_from_slice(if count == 0 { b"" } else { b"\r\n" });
+                out.extend_from_slice(self.prefix().as_bytes());
+            } else {
+                out.push(b' ');
+            }
+            out.extend_from_slice(IntegerText::new(core.into()).as_bytes());
+            out.push(b':');
+            out.extend_from_slice(IntegerText::new(position as i64).as_bytes());
+            count += 1;
+        }
+        out.extend_from_slice(if count == 0 { b"" } else { b"\r\n" });
+    }
+}
+
+/// An annotation that was read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Mark {
+    /// See [`Anchor`].
+    Run(Anchor),
+    /// Positions, each with its core.
+    Positions(Relation, Vec<(u16, u64)>),
+    /// Any other annotation, such as a timestamp.
+    Other,
+}
+
+impl Mark {
+    /// Parses an annotation with its line end. `None` if it is one of ours and damaged.
+    pub fn parse(line: &[u8]) -> Option<Mark> {
+        let after = |prefix: &str| {
+            Some(String::from_utf8_lossy(line.strip_prefix(prefix.as_bytes())?.trim_ascii_end()))
+        };
+        if let Some(text) = after(RUN) {
+            return Anchor::parse(&text).map(Mark::Run);
+        }
+        let Some((relation, text)) =
+            Relation::ALL.into_iter().find_map(|one| Some((one, after(one.prefix())?)))
+        else {
+            return Some(Mark::Other);
+        };
+        let position = |word: &str| {
+            let (core, position) = word.split_once(':')?;
+            Some((core.parse().ok()?, position.parse().ok()?))
+        };
+        Some(Mark::Positions(relation, text.split(' ').map(position).collect::<Option<_>>()?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn marks_are_read_as_they_were_written_in_lines_that_redis_accepts() {
+        let anchor = Anchor { run: 17, core: 1, cores: 2, position: 9, boot: 0xab, node: "f".repeat(40) };
+        let (mut out, positions) =
+            (Vec::new(), Vec::from_iter((1000..1070).map(|core| (core, i64::MAX as u64))));
+        anchor.write(&mut out);
+        Relation::After.write(&mut out, []);
+        Relation::With.write(&mut out, positions.clone());
+        let lines = Vec::from_iter(out.split_inclusive(|byte| *byte == b'\n'));
+        assert!(lines.iter().all(|line| line.len() < 1024 && line.starts_with(b"#")));
+        let parts =
+            positions.chunks(LINE_POSITIONS).map(|part| Mark::Positions(Relation::With, part.to_vec()));
+        let expected = Vec::from_iter([Mark::Run(anchor)].into_iter().chain(parts).map(Some));
+        assert_eq!(Vec::from_iter(lines.into_iter().map(Mark::parse)), expected);
+    }
+
+    #[test]
+    fn a_damaged_mark_is_not_taken_for_a_comment() {
+        assert_eq!(Mark::parse(b"#TS:5\r\n"), Some(Mark::Other));
+        for line in ["#WITH:0:1\0\0\r\n", "#SAFE:\r\n", "#RUN:1 2\r\n", "#AFTER:70000:1\r\n"] {
+            assert_eq!(Mark::parse(line.as_bytes()), None, "{line:?}");
+        }
+    }
+}

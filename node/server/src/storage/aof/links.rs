@@ -1,0 +1,302 @@
+//! Ties the AOF of a core to those of its siblings, so that a start finds a state that one server could have had.
+//!
+//! The core writes marks (`aof::marks`) that tell a start what its commands depend on:
+//!
+//! - Its share of a cross-core transaction needs all other shares, and whatever the transaction has read.
+//! - A write of an ingress client needs all that any client may have been told before. So a power failure cannot keep it
+//!   and lose an earlier write to another core. Clients of the core's own port see a cluster, and pay nothing for this.
+//!
+//! A start drops a share whose transaction is incomplete, with everything after it. So replies wait until the
+//! transactions before them are stored on all their cores (`progress`).
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::SeqCst;
+
+use ::aof::{Anchor, Relation};
+use base::NodeId;
+use base::probe::{self, Mark};
+
+use crate::coordinator::Share;
+use crate::storage::aof::progress::{AofProgress, Board};
+use crate::storage::aof::writer::Writer;
+
+/// The time between two rounds, in milliseconds. It is that between two fsyncs under `everysec`.
+const ROUND_INTERVAL_MS: u64 = 1000;
+
+/// The first digits of the kernel's boot ID; 0 if it is unknown.
+pub(super) fn boot_id() -> u64 {
+    let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().replace('-', "");
+    id.get(..16).and_then(|digits| u64::from_str_radix(digits, 16).ok()).unwrap_or(0)
+}
+
+/// The positions of a core's AOF at the end of an iteration.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Positions {
+    pub appended: u64,
+    pub written: u64,
+    pub synced: u64,
+    /// One of the last two, by the fsync policy.
+    pub stored: u64,
+    pub error: Option<i32>,
+}
+
+/// Who must hear of what a core has published.
+#[derive(Default)]
+pub(super) struct Audience {
+    /// The siblings that wait for a share to be stored.
+    pub waiting: bool,
+    pub all: bool,
+}
+
+/// The part of a core in a process with several.
+pub(super) struct Links {
+    progress: Arc<AofProgress>,
+    core: u16,
+    /// The run of the current files.
+    run: u64,
+    /// For each [`Relation`] and core, the greatest position that the current file has in a mark.
+    noted: [Vec<u64>; 4],
+    /// The commands in the buffer need a mark of what they come after.
+    is_ordered: bool,
+    /// The buffer begins with a mark of that kind already, or in the middle of a command, because a write has failed.
+    is_led: bool,
+    /// Where the share of the open transaction begins: in the buffer, and as a position.
+    share: Option<(resp::Mark, u64)>,
+    /// The transactions that wait for this core, each with the position that must be stored.
+    unstored: VecDeque<(u64, u64)>,
+    /// The transactions that this core waits for, each with the position at which its share begins.
+    unsettled: VecDeque<(u64, u64)>,
+    settled: u64,
+    /// The [`AofProgress::news`] that this core has handled.
+    news: u64,
+    /// The `errno` of any core whose AOF fails, as of then.
+    error: Option<i32>,
+    line: Vec<u8>,
+}
+
+impl Links {
+    /// The links of `core`; `None` if it has no siblings.
+    pub fn new(progress: &Arc<AofProgress>, core: u16) -> Option<Links> {
+        let cores = progress.boards().len();
+        (cores > 1).then(|| Links {
+            progress: progress.clone(),
+            core,
+            run: progress.run(),
+            noted: std::array::from_fn(|_| vec![0; cores]),
+            is_ordered: false,
+            is_led: false,
+            share: None,
+            unstored: VecDeque::new(),
+            unsettled: VecDeque::new(),
+            settled: 0,
+            news: 0,
+            error: None,
+            line: Vec::new(),
+        })
+    }
+
+    fn board(&self) -> &Board {
+        &self.progress.boards()[usize::from(self.core)]
+    }
+
+    /// Whether `appendonly` was turned on again since the current files were begun.
+    pub fn is_of_old_run(&self) -> bool {
+        self.run != self.progress.run()
+    }
+
+    /// Notes that the files from now on belong to the present run.
+    pub fn join_run(&mut self) {
+        self.run = self.progress.run();
+    }
+
+    /// The anchor for a file that goes on at `position`. One that `is_confirmed` tells that all cores have the run.
+    pub fn anchor(&self, position: u64, node: NodeId, is_confirmed: bool) -> Vec<u8> {
+        let (mut out, cores) = (Vec::new(), self.progress.boards().len() as u16);
+        Anchor { run: self.run, core: self.core, cores, position, boot: boot_id(), node: node.to_string() }
+            .write(&mut out);
+        if is_confirmed {
+            self.write_evidence(&mut out);
+        }
+        out
+    }
+
+    /// Appends all that is known to be safe or fixed. A run counts as used from then on.
+    pub fn write_evidence(&self, out: &mut Vec<u8>) {
+        Relation::Safe.write(out, self.progress.positions(Relation::Safe));
+        Relation::Fixed
+            .write(out, self.progress.positions(Relation::Fixed).filter(|(_, position)| *position > 0));
+    }
+
+    /// Notes that commands go to a new file, with an empty buffer.
+    pub fn begin_file(&mut self) {
+        self.noted.iter_mut().for_each(|noted| noted.fill(0));
+        self.note_write(true);
+    }
+
+    /// Has the commands in the buffer come after all that the siblings have settled.
+    #[inline]
+    pub fn order_after_siblings(&mut self) {
+        self.is_ordered = true;
+    }
+
+    /// Call this before appending for a cross-core transaction.
+    pub fn open_share(&mut self, writer: &Writer) {
+        self.share.get_or_insert((writer.end_of_buffer(), writer.appended()));
+        self.is_ordered = true;
+    }
+
+    /// What this core has contributed to the open transaction.
+    pub fn share(&self, writer: &Writer) -> Option<Share> {
+        let end = writer.appended();
+        (end > self.settled).then_some(Share { end, has_writes: self.share.is_some() })
+    }
+
+    /// Ends the share of the transaction with this `number`, which needs the AOFs of all its cores up to `ends`.
+    pub fn seal(&mut self, writer: &mut Writer, number: u64, ends: &[(u16, u64)]) {
+        self.unstored.push_back((number, writer.appended()));
+        // At once: when the transaction ends, a sibling may look before this core has ended its iteration.
+        self.board().unstored.store(self.unstored[0].0, SeqCst);
+        if let Some((place, position)) = self.share.take() {
+            self.line.clear();
+            Relation::With.write(&mut self.line, ends.iter().copied());
+            writer.insert_mark(place, &self.line);
+            self.unsettled.push_back((number, position));
+        }
+    }
+
+    /// Puts the positions of the siblings that the current file lacks into `line`, as a mark.
+    fn write_new(&mut self, relation: Relation) {
+        let (noted, own) =
+            (&mut self.noted[relation as usize], (relation == Relation::After).then_some(self.core));
+        let is_new = |(core, position): &(u16, u64)| {
+            Some(*core) != own && std::mem::replace(&mut noted[usize::from(*core)], *position) < *position
+        };
+        self.line.clear();
+        relation.write(&mut self.line, self.progress.positions(relation).filter(is_new));
+    }
+
+    /// Call this before writing the buffer. Its commands have all been received by now, so the positions that are read
+    /// here include whatever may have caused them.
+    pub fn before_write(&mut self, writer: &mut Writer) {
+        if std::mem::take(&mut self.is_ordered) && !self.is_led && writer.has_buffered_commands() {
+            self.write_new(Relation::After);
+            writer.insert_mark((0, 0), &self.line);
+        }
+    }
+
+    /// Call this after writing the buffer.
+    pub fn note_write(&mut self, has_succeeded: bool) {
+        (self.is_led, self.share) = (!has_succeeded, None);
+    }
+
+    /// Takes in what the siblings have announced, and notes it in the file.
+    #[inline]
+    pub fn read_news(&mut self, writer: Option<&mut Writer>) {
+        // A transaction that needed no mark leaves its share open.
+        self.share = None;
+        let news = self.progress.news();
+        if std::mem::replace(&mut self.news, news) == news {
+            return;
+        }
+        self.error = self.progress.error();
+        if let Some(writer) = writer.filter(|_| self.error.is_none()) {
+            for relation in [Relation::Safe, Relation::Fixed] {
+                self.write_new(relation);
+                writer.insert_mark(writer.end_of_buffer(), &self.line);
+            }
+        }
+    }
+
+    /// Begins a round if this core has waited long enough for one. Returns whether the cores must be woken up.
+    pub fn begin_due_round(&self, now_ms: impl FnOnce() -> u64) -> bool {
+        let Some(last_ms) = self.progress.last_round_ms().filter(|_| self.safe() < self.settled) else {
+            return false;
+        };
+        let now_ms = now_ms();
+        (last_ms == 0 || now_ms >= last_ms + ROUND_INTERVAL_MS)
+            && self.progress.begin_round(now_ms.max(1), false)
+    }
+
+    /// The position that a round wants synced.
+    pub fn wanted(&self, follows_policy: bool) -> u64 {
+        if follows_policy || self.progress.is_urgent() { self.board().wanted.load(SeqCst) } else { 0 }
+    }
+
+    /// Tells the siblings how far this core has got, and finds out how far it is settled.
+    pub fn publish(&mut self, positions: Positions) -> Audience {
+        let Positions { appended, written, synced, stored, error } = positions;
+        let (mut audience, board) = (Audience::default(), &self.progress.boards()[usize::from(self.core)]);
+        let update =
+            |atomic: &AtomicU64, value| (atomic.load(SeqCst) != value).then(|| atomic.store(value, SeqCst));
+        if board.error.load(SeqCst) != error.unwrap_or(0) {
+            board.error.store(error.unwrap_or(0), SeqCst);
+            self.progress.announce();
+            audience.all = true;
+        }
+        update(&board.appended, appended);
+        if error.is_some() {
+            return audience;
+        }
+        update(&board.written, written);
+        audience.all |= update(&board.synced, synced).is_some() && self.progress.end_round();
+        self.unstored.drain(..self.unstored.partition_point(|(_, position)| *position <= stored));
+        audience.waiting =
+            update(&board.unstored, self.unstored.front().map_or(0, |(number, _)| *number)).is_some();
+        if !self.unsettled.is_empty() {
+            // Before the look, so that a sibling which stores its share afterwards sees it.
+            board.is_waiting.store(true, SeqCst);
+            let first = self.progress.first_unstored();
+            self.unsettled.drain(..self.unsettled.partition_point(|(number, _)| *number < first));
+            if self.unsettled.is_empty() {
+                board.is_waiting.store(false, SeqCst);
+            } else {
+                probe::mark(Mark::RepliesWaitForSiblingAof);
+            }
+        }
+        self.settled =
+            self.settled.max(self.unsettled.front().map_or(stored, |(_, position)| stored.min(*position)));
+        update(&board.settled, self.settled);
+        audience
+    }
+
+    /// The siblings that wait for a share to be stored. They are not listed again until they ask again.
+    pub fn take_waiting(&self) -> impl Iterator<Item = u16> + '_ {
+        let is_waiting =
+            |board: &Board| board.is_waiting.load(SeqCst) && board.is_waiting.swap(false, SeqCst);
+        (0..)
+            .zip(self.progress.boards())
+            .filter(move |(core, board)| *core != self.core && is_waiting(board))
+            .map(|(core, _)| core)
+    }
+
+    /// The numbers of the first and the last transaction that replies wait for. While an AOF fails they wait for none,
+    /// because reads must go on.
+    pub fn awaited(&self) -> Option<(u64, u64)> {
+        Some((self.unsettled.front()?.0, self.unsettled.back()?.0)).filter(|_| self.error.is_none())
+    }
+
+    /// Whether there is something left to publish about an AOF that was turned off at `position`.
+    #[inline]
+    pub fn is_behind(&self, position: u64) -> bool {
+        let board = self.board();
+        self.settled.min(board.synced.load(SeqCst)) < position || board.error.load(SeqCst) != 0
+    }
+
+    /// The position up to which this core is settled.
+    pub fn settled(&self) -> u64 {
+        self.settled
+    }
+
+    /// The position up to which this core is safe.
+    pub fn safe(&self) -> u64 {
+        self.progress.safe(self.core)
+    }
+
+    /// The `errno` of any core whose AOF fails.
+    #[inline]
+    pub fn error(&self) -> Option<i32> {
+        self.error
+    }
+}

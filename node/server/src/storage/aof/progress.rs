@@ -1,0 +1,195 @@
+//! How far the AOFs of all cores have got. Each core publishes its own positions (see `aof::marks` for the term).
+//!
+//! A start cuts off whatever depends on something that another AOF lacks. So for a position to survive, it is not enough
+//! that its own file has it. A position is
+//!
+//! - *stored* when the file has it as far as replies need that: written, or under `appendfsync always` synced;
+//! - *settled* when all shares of the cross-core transactions before it are stored too. Replies wait for this;
+//! - *safe* when it is synced, with everything that it depends on.
+//!
+//! All that a settled position depends on was written before it became settled. So a *round* notes the settled and then
+//! the written positions of all cores, and has each core sync up to the second. After that the first are safe.
+
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use ::aof::Relation;
+use runtime::clock;
+
+/// What one core publishes, in cache lines of its own.
+#[derive(Default)]
+#[repr(align(128))]
+pub(super) struct Board {
+    pub appended: AtomicU64,
+    pub written: AtomicU64,
+    pub synced: AtomicU64,
+    pub settled: AtomicU64,
+    /// The number of the first transaction whose share is not stored here; 0 if there is none.
+    pub unstored: AtomicU64,
+    /// The `errno` of a write or an fsync that has failed and is not made up for; otherwise 0.
+    pub error: AtomicI32,
+    /// The core holds replies until a sibling has stored a share, and wants to be told.
+    pub is_waiting: AtomicBool,
+    /// A round waits until the core has synced this position.
+    pub wanted: AtomicU64,
+    safe: AtomicU64,
+    fixed: AtomicU64,
+}
+
+/// What is changed seldom and read in every iteration.
+#[derive(Default)]
+#[repr(align(128))]
+struct Notices {
+    /// Counts the changes of the safe and fixed positions and of the errors.
+    news: AtomicU64,
+    has_round: AtomicBool,
+    /// The round must end even where the policy asks for no fsync.
+    is_urgent: AtomicBool,
+    /// When the last round began, in milliseconds since the start.
+    round_ms: AtomicU64,
+}
+
+/// The progress of the AOFs of a process.
+pub struct AofProgress {
+    boards: Box<[Board]>,
+    notices: Notices,
+    run: AtomicU64,
+    /// The settled positions that the round in progress makes safe.
+    round: Mutex<Box<[u64]>>,
+}
+
+impl AofProgress {
+    /// For a process that starts now.
+    pub fn new(cores: usize) -> AofProgress {
+        AofProgress {
+            boards: (0..cores).map(|_| Board::default()).collect(),
+            notices: Notices::default(),
+            run: AtomicU64::new(clock::unix_us()),
+            round: Mutex::new(vec![0; cores].into()),
+        }
+    }
+
+    pub(super) fn boards(&self) -> &[Board] {
+        &self.boards
+    }
+
+    /// The present run.
+    pub(super) fn run(&self) -> u64 {
+        self.run.load(SeqCst)
+    }
+
+    /// Begins another run, because `appendonly` is turned on. A start can then tell the new files from the old ones.
+    pub fn begin_run(&self) {
+        self.run.store(clock::unix_us().max(self.run() + 1), SeqCst);
+    }
+
+    /// The positions for a mark, each with its core.
+    pub(super) fn positions(&self, relation: Relation) -> impl Iterator<Item = (u16, u64)> + '_ {
+        let position = move |board: &Board| match relation {
+            Relation::After => board.settled.load(SeqCst),
+            Relation::With => board.appended.load(SeqCst),
+            Relation::Safe => board.safe.load(SeqCst),
+            Relation::Fixed => board.fixed.load(SeqCst),
+        };
+        (0..).zip(self.boards.iter().map(position))
+    }
+
+    /// The position up to which the AOF of `core` is safe.
+    pub(super) fn safe(&self, core: u16) -> u64 {
+        self.boards[usize::from(core)].safe.load(SeqCst)
+    }
+
+    /// Notes that something relies on `positions` which no start can take back.
+    pub(super) fn fix(&self, positions: &[(u16, u64)]) {
+        for (core, position) in positions {
+            self.boards[usize::from(*core)].fixed.fetch_max(*position, SeqCst);
+        }
+        self.announce();
+    }
+
+    /// The number of the first transaction that is not stored on all its cores.
+    pub(super) fn first_unstored(&self) -> u64 {
+        let numbers = self.boards.iter().map(|board| board.unstored.load(SeqCst));
+        numbers.filter(|number| *number != 0).min().unwrap_or(u64::MAX)
+    }
+
+    /// The `errno` of any core whose AOF fails.
+    pub(super) fn error(&self) -> Option<i32> {
+        self.boards.iter().map(|board| board.error.load(SeqCst)).find(|errno| *errno != 0)
+    }
+
+    /// A number that changes with the safe and fixed positions and with the errors.
+    pub(super) fn news(&self) -> u64 {
+        self.notices.news.load(SeqCst)
+    }
+
+    pub(super) fn announce(&self) {
+        self.notices.news.fetch_add(1, SeqCst);
+    }
+
+    /// When the last round began, in milliseconds since the start; `None` while it is in progress.
+    pub(super) fn last_round_ms(&self) -> Option<u64> {
+        (!self.notices.has_round.load(SeqCst)).then(|| self.notices.round_ms.load(SeqCst))
+    }
+
+    /// Whether a rewrite or a slot move waits for the round.
+    pub(super) fn is_urgent(&self) -> bool {
+        self.notices.is_urgent.load(SeqCst)
+    }
+
+    fn round(&self) -> MutexGuard<'_, Box<[u64]>> {
+        self.round.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Begins a round, unless one is in progress. Returns whether the cores must be woken up.
+    pub(super) fn begin_round(&self, now_ms: u64, is_urgent: bool) -> bool {
+        let mut settled = self.round();
+        let has_become_urgent = is_urgent && !self.notices.is_urgent.swap(true, SeqCst);
+        if self.notices.has_round.swap(true, SeqCst) {
+            return has_become_urgent;
+        }
+        self.notices.round_ms.store(now_ms, SeqCst);
+        settled.iter_mut().zip(&self.boards).for_each(|(noted, board)| *noted = board.settled.load(SeqCst));
+        self.boards.iter().for_each(|board| board.wanted.store(board.written.load(SeqCst), SeqCst));
+        drop(settled);
+        self.end_round();
+        true
+    }
+
+    /// Ends the round in progress if all cores have synced. Returns whether it did, so that they must be woken up.
+    pub(super) fn end_round(&self) -> bool {
+        let has_round = || self.notices.has_round.load(SeqCst);
+        let Some(settled) = has_round().then(|| self.round()) else { return false };
+        if !has_round()
+            || self.boards.iter().any(|board| board.synced.load(SeqCst) < board.wanted.load(SeqCst))
+        {
+            return false;
+        }
+        settled.iter().zip(&self.boards).for_each(|(noted, board)| board.safe.store(*noted, SeqCst));
+        self.notices.is_urgent.store(false, SeqCst);
+        self.notices.has_round.store(false, SeqCst);
+        self.announce();
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_position_is_safe_when_all_cores_have_synced_what_they_had_written() {
+        let progress = AofProgress::new(2);
+        let [first, second] = progress.boards() else { unreachable!("there are two") };
+        first.settled.store(5, SeqCst);
+        first.written.store(7, SeqCst);
+        second.written.store(3, SeqCst);
+        progress.begin_round(0, false);
+        first.synced.store(9, SeqCst);
+        first.settled.store(9, SeqCst);
+        assert_eq!((progress.end_round(), progress.safe(0)), (false, 0));
+        second.synced.store(3, SeqCst);
+        assert_eq!((progress.end_round(), progress.safe(0)), (true, 5));
+    }
+}

@@ -1,0 +1,83 @@
+//! The manifest of the RDB files of a process with several cores: which file each core has, and its slots.
+//!
+//! It is `dump.rdb.manifest` in the folder of the first core. A save has happened when it has replaced the manifest.
+//!
+//! ```text
+//! core 0 stamp 1798277433000001 slots 0-8191
+//! core 1 stamp 1798277433000002 slots 8192-16383
+//! end
+//! ```
+
+use std::path::{Path, PathBuf};
+
+use cluster::SlotSet;
+
+use crate::storage::rdb::dumps::{add_range, ranges_text};
+
+const END: &str = "end";
+
+/// The file of one core.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Entry {
+    /// See [`Holding::stamp`](super::dumps::Holding::stamp).
+    pub stamp: u64,
+    /// The slots of which it has keys as a master. A file without any need not be there at a start.
+    pub slots: SlotSet,
+}
+
+/// The path of the manifest, given that of the first core's RDB file.
+pub fn path_beside(dump: &Path) -> PathBuf {
+    let mut path = dump.as_os_str().to_owned();
+    path.push(".manifest");
+    path.into()
+}
+
+/// The text of a manifest.
+pub fn to_text(entries: &[Entry]) -> String {
+    let line = |(core, Entry { stamp, slots }): (usize, &Entry)| {
+        format!("core {core} stamp {stamp} slots{}\n", ranges_text(slots, ""))
+    };
+    entries.iter().enumerate().map(line).chain([format!("{END}\n")]).collect()
+}
+
+/// Parses a manifest.
+///
+/// # Errors
+/// The offset of the line at which it is damaged or truncated.
+pub fn parse(text: &str) -> Result<Vec<Entry>, usize> {
+    let (mut entries, mut offset) = (Vec::new(), 0);
+    for line in text.split_inclusive('\n') {
+        match &Vec::from_iter(line.trim_start_matches('\u{feff}').split_whitespace())[..] {
+            [] => {}
+            [END] if !entries.is_empty() => return Ok(entries),
+            ["core", core, "stamp", stamp, "slots", ranges @ ..] if core.parse() == Ok(entries.len()) => {
+                let mut entry =
+                    Entry { stamp: stamp.parse().map_err(|_| offset)?, slots: SlotSet::default() };
+                ranges.iter().try_for_each(|range| add_range(&mut entry.slots, range)).ok_or(offset)?;
+                entries.push(entry);
+            }
+            _ => break,
+        }
+        offset += line.len();
+    }
+    Err(offset)
+}
+
+#[cfg(test)]
+mod tests {
+    use base::Slot;
+
+    use super::*;
+
+    #[test]
+    fn a_manifest_is_read_whole_or_not_at_all() {
+        let entries = [
+            Entry { stamp: 7, slots: Slot::all().step_by(5000).collect() },
+            Entry { stamp: 8, slots: SlotSet::default() },
+        ];
+        let text = to_text(&entries);
+        assert_eq!(parse(&text), Ok(entries.to_vec()));
+        assert_eq!(parse(&format!("\u{feff}{}", text.replace('\n', "\r\n"))), Ok(entries.to_vec()));
+        (0..text.trim_end().len()).for_each(|len| assert!(parse(&text[..len]).is_err(), "{len}"));
+    }
+}
