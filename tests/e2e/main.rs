@@ -27,6 +27,7 @@ mod migrate;
 mod monitor;
 mod moving;
 mod nodes;
+mod one_commit;
 mod one_server;
 mod package;
 mod pubsub;

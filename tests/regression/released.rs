@@ -200,6 +200,24 @@ fn a_slot_in_a_replaced_file() {
     }
 }
 
+/// A kill during an LMOVE from `a` to `b` of which only the first core had written its share. The RDB files are of a save
+/// after which the slot of `c` has moved.
+#[test]
+fn files_that_refer_to_each_other() {
+    for appendonly in ["yes", "no"] {
+        let server = open(
+            ringmaster(2, &["--bootstrap", "yes"]),
+            "unreleased/one-commit",
+            &["--appendonly", appendonly],
+        );
+        for (core, line, reply) in [(1, "LLEN a", ":1"), (0, "LLEN b", ":0"), (1, "GET c", r#""saved""#)] {
+            let mut client = Client::connect_when_ok(server.port + core);
+            wait_until("the core has loaded", || client.line("PING").text() == "PONG");
+            assert_eq!(client.line(line).to_string(), reply, "{line} with appendonly {appendonly}");
+        }
+    }
+}
+
 /// Sample with a wrong type: a small hash without remaining field expiries, saved as one with field expiries.
 #[test]
 fn a_hash_whose_fields_had_an_expiry() {

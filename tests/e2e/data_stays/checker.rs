@@ -1,5 +1,5 @@
 //! A black-box checker: clients of the ingress keep books of what was acknowledged, while slots move and files are
-//! written. The process gets SIGTERM in the middle of that, and after its restart the data must match the books.
+//! written. The process is ended in the middle of that, and after its restart the data must match the books.
 //!
 //! Each client has keys of its own and one step under way, so its books are exact: only the step that got no reply may
 //! have happened or not, and then as a whole. The seed fixes the steps and the disturbances, not how they interleave.
@@ -221,7 +221,7 @@ impl Checker {
     }
 
     /// Lets the clients work, and ends the process under them. Returns the step of each that got no reply.
-    fn work_until_the_end(&mut self) -> Vec<Step> {
+    fn work_until_the_end(&mut self, kills: bool) -> Vec<Step> {
         let (steps, orders) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
         let mut workers = Vec::new();
         for (owner, mut books) in std::mem::take(&mut self.books).into_iter().enumerate() {
@@ -241,7 +241,10 @@ impl Checker {
                 steps.load(Ordering::Relaxed) >= wanted.0 && orders.load(Ordering::Relaxed) >= wanted.1;
             is_enough || workers.iter().any(thread::JoinHandle::is_finished)
         });
-        assert!(self.server.end(), "the graceful shutdown has failed");
+        match kills {
+            true => self.server.kill(),
+            false => assert!(self.server.end(), "the graceful shutdown has failed"),
+        }
         disturber.join().expect("the orders were answered");
         let unanswered;
         (unanswered, self.books) =
@@ -283,7 +286,7 @@ fn check(store: &[&str]) {
     let mut checker = Checker::start(store, seed);
     for round in 0..setting("CHECKER_ROUNDS", 6) {
         println!("seed {seed}, round {round}");
-        let unanswered = checker.work_until_the_end();
+        let unanswered = checker.work_until_the_end(store.contains(&"--appendfsync") && round % 3 > 0);
         checker.server.restart(&[]).expect("it starts again");
         checker.wait_until_it_serves();
         checker.compare(&unanswered);

@@ -114,7 +114,7 @@ impl Cores {
     }
 
     /// Begins a shutdown that lasts until it is aborted, because the last core waits for a replica that never answers.
-    /// Returns that replica when the first core has saved.
+    /// Returns that replica.
     fn begin_endless_shutdown(&self) -> Client {
         let mut replica = self.client(2);
         replica.send(b"PSYNC ? -1\r\n");
@@ -122,19 +122,21 @@ impl Cores {
         self.run(2, &["CONFIG SET shutdown-timeout 1000", "SET a unconfirmed"]);
         wait_until("all have the timeout", || self.run(0, &["CONFIG GET shutdown-timeout"]).contains("1000"));
         self.client(1).send(b"SHUTDOWN SAVE\r\n");
-        wait_until("the first core has saved", || self.folder(0).join("dump.rdb").exists());
+        wait_until("the last core waits", || {
+            self.0.log().contains("Waiting for replicas before shutting down")
+        });
         replica
     }
 }
 
 #[test]
-fn saved_keys_survive_when_only_their_old_owner_has_saved_again() {
+fn saved_keys_survive_a_move_whether_or_not_their_old_owner_saves_again() {
     let mut cores = Cores::start(&[]);
     cores.run(0, &["SET b zero", "SELECT 3", "SET b three", "SAVE"]);
     cores.move_slot(B, 0, 1);
-    // Each round begins with what the one before has left, in which the new owner has not saved either.
-    for _ in 0..2 {
-        cores.run(0, &["SAVE", "SAVE"]);
+    // In the first round the keys are only in the file of their old owner.
+    for orders in [&["PING"][..], &["SAVE", "SAVE"]] {
+        cores.run(0, orders);
         cores.crash();
         assert_eq!(
             [cores.run(1, &["GET b"]), cores.run(1, &["SELECT 3", "GET b"])],
@@ -142,8 +144,6 @@ fn saved_keys_survive_when_only_their_old_owner_has_saved_again() {
         );
         assert_eq!(cores.run(0, &["DBSIZE"]), ":0");
     }
-    cores.run(1, &["SAVE"]);
-    assert_eq!(cores.files(".rdb."), Vec::<PathBuf>::new(), "no file is kept longer than it is needed");
 }
 
 #[test]
@@ -205,16 +205,14 @@ fn saved_keys_survive_a_move_by_copying() {
 }
 
 #[test]
-fn migrated_keys_survive_when_only_their_source_has_saved() {
+fn migrated_keys_survive_a_save_of_their_source() {
     let mut cores = Cores::start(&[]);
     cores.run(0, &["MSET {b}1 old {b}2 old {b}3 old", "SAVE"]);
     cores.open_slot();
     cores.send_key(0, "{b}1", "");
     cores.run(0, &["SET {b}3 new", "SAVE", "SAVE", "SAVE"]);
-    let kept = cores.files(".moved-").len();
     cores.crash();
     assert_eq!(cores.half_moved_values(), ["old", "old", "new"]);
-    assert_eq!(kept, 1);
     // The key that has come back is not among those that the target saves now.
     cores.send_key(0, "{b}2", "");
     cores.run(1, &["SAVE"]);
@@ -223,7 +221,7 @@ fn migrated_keys_survive_when_only_their_source_has_saved() {
 }
 
 #[test]
-fn migrated_keys_are_on_one_core_when_only_their_target_has_saved() {
+fn migrated_keys_are_on_one_core_after_a_save_of_their_target() {
     let mut cores = Cores::start(&[]);
     cores.run(0, &["MSET {b}1 old {b}2 old {b}3 old", "SELECT 3", "MSET {b}2 old {b}3 old", "SAVE"]);
     cores.open_slot();
@@ -232,7 +230,8 @@ fn migrated_keys_are_on_one_core_when_only_their_target_has_saved() {
     cores.run(1, &["ASKING", "SET {b}1 new", "SAVE"]);
     cores.crash();
     assert_eq!(cores.half_moved_values(), ["new", "old", "old"]);
-    assert_eq!([0, 1].map(|core| cores.run(core, &["SELECT 3", "DBSIZE"])), [":1", ":1"]);
+    assert_eq!([0, 1].map(|core| cores.run(core, &["SELECT 3", "DBSIZE"])), [":2", ":0"]);
+    cores.send_key(0, "{b}1", "");
     cores.run(1, &["ASKING", "DEL {b}1", "SAVE"]);
     cores.crash();
     assert_eq!(cores.half_moved_values(), ["null", "old", "old"]);
@@ -249,16 +248,12 @@ fn a_slot_that_was_saved_in_parts_is_whole_at_its_new_owner() {
         cores.run(0, &["SAVE"]);
         cores.send_key(0, key, "");
     }
-    cores.run(0, &["SAVE"]);
     let assign = format!("CLUSTER SETSLOT {B} NODE {}", cores.ask(1, "CLUSTER MYID"));
     for core in [1, 0, 2] {
         cores.run(core, &[&assign]);
     }
-    cores.run(0, &["SAVE"]);
     cores.crash();
     assert_eq!(cores.run(1, &["EXISTS {b}1 {b}2 {b}3"]), ":3");
-    cores.run(1, &["SAVE"]);
-    assert_eq!(cores.files(".rdb."), Vec::<PathBuf>::new());
 }
 
 #[test]
@@ -273,7 +268,6 @@ fn a_half_moved_slot_that_both_cores_have_saved_stays_as_it_was() {
         cores.run(1, &["ASKING", "DEL {b}1"]);
         for core in order {
             cores.run(core, &["SAVE"]);
-            assert!(core == order[0] || cores.files(".rdb.").is_empty());
         }
         // A save of one core after a restart changes nothing either.
         for core in [order[0], order[1], 2] {
@@ -297,13 +291,15 @@ fn a_file_of_valkey_is_kept_for_a_slot_that_has_left() {
 #[test]
 fn a_start_gives_keys_to_the_sibling_that_has_nothing_newer() {
     let mut cores = Cores::start(&[]);
-    cores.run(2, &["SET a newer", "SAVE"]);
     cores.start_from_valkey("MSET b 1 c 2 a 3");
     let kept = cores.files(".kept-");
     assert!(kept.len() == 1 && cores.0.log().contains(&kept[0].display().to_string()));
     cores.run(0, &["SAVE"]);
     cores.crash();
-    assert_eq!([cores.ask(0, "GET b"), cores.ask(1, "GET c"), cores.ask(2, "GET a")], ["1", "2", "newer"]);
+    assert_eq!([cores.ask(0, "GET b"), cores.ask(1, "GET c"), cores.ask(2, "GET a")], ["1", "2", "3"]);
+    cores.run(2, &["SET a newer", "SAVE"]);
+    cores.start_from_valkey("MSET b 4 a 5");
+    assert_eq!([cores.ask(0, "GET b"), cores.ask(2, "GET a")], ["4", "newer"]);
 }
 
 #[test]
@@ -314,8 +310,10 @@ fn keys_in_the_log_of_a_sibling_go_to_a_core_without_one_and_are_kept_aside() {
     let log = |core| cores.folder(core).join("appendonlydir");
     fs::remove_dir_all(log(0)).unwrap();
     fs::rename(log(1), log(0)).unwrap();
-    for _ in 0..2 {
-        cores.restart();
+    assert!(cores.0.restart(&[]).is_err());
+    for options in [&["--load-mismatched-files", "as-is"][..], &[]] {
+        cores.0.restart(options).unwrap();
+        cores.wait_until_up();
         assert_eq!([cores.run(1, &["GET c"]), cores.run(0, &["DBSIZE"])], ["\"1\"", ":0"]);
         assert_eq!(cores.files(".kept-").len(), 1);
         cores.0.kill();
@@ -378,7 +376,7 @@ fn keys_from_another_process_are_saved_before_their_slot_is_taken() {
     cores.crash();
     assert_eq!(cores.ask(0, "GET b"), "1");
     cores.run(0, &["SAVE"]);
-    assert_eq!(cores.files(".rdb."), Vec::<PathBuf>::new());
+    assert_eq!(cores.files(".moved-"), Vec::<PathBuf>::new());
 }
 
 #[test]

@@ -32,7 +32,7 @@ fn saved_keys_outlast_a_crash_after_their_slot_has_moved() {
     let mut server = Server::start(2, &[]);
     expect(&mut server.client(), "SET b 1;SAVE", "+OK");
     server.move_slot("b", 0, 1);
-    wait_until("it is saved", || server.client().info("rdb_changes_since_last_save") == "0");
+    expect(&mut server.client(), "SAVE", "+OK");
     server.crash_and_restart(&["--save", ""]);
     expect(&mut server.client(), "GET b", "1");
     // Without save points the only copy is in the file of the old core.

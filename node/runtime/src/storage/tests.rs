@@ -48,6 +48,34 @@ fn files_of_any_length_are_read_as_they_were_written() {
     fs::remove_file(path).unwrap();
 }
 
+/// The number of pages of a file that are in the page cache.
+fn cached_pages(path: &Path) -> usize {
+    let file = File::open(path).unwrap();
+    let len = file.metadata().unwrap().len() as usize;
+    // No page is smaller.
+    let mut pages = vec![0; len.div_ceil(4096)];
+    // SAFETY: the mapping is new and is not read, and `pages` has a byte for each of its pages.
+    unsafe {
+        let map =
+            libc::mmap(std::ptr::null_mut(), len, libc::PROT_READ, libc::MAP_SHARED, file.as_raw_fd(), 0);
+        assert_eq!([libc::mincore(map, len, pages.as_mut_ptr()), libc::munmap(map, len)], [0, 0]);
+    }
+    pages.iter().filter(|page| **page & 1 == 1).count()
+}
+
+#[test]
+fn a_file_does_not_stay_in_the_page_cache() {
+    let (storage, path, content) = (Storage::new(Vec::new()), path("cache"), vec![7; 10 * CHUNK + 1]);
+    for access in BOTH {
+        write(&storage, &path, access, &content).unwrap();
+        assert!(cached_pages(&path) < 100, "written with {access:?}");
+        assert!(fs::read(&path).unwrap() == content && cached_pages(&path) > 100);
+        read(&storage, &path, access, content.len());
+        assert!(cached_pages(&path) < 100, "read with {access:?}");
+    }
+    fs::remove_file(path).unwrap();
+}
+
 /// Glommio's executor can miss a wake-up.
 #[test]
 fn many_short_transfers_of_several_threads_all_end() {

@@ -119,7 +119,7 @@ pub(super) const METRICS: &[Metric] = &[
         "storage_stalled_files",
         Kind::Gauge,
         "Files with which a storage thread has made no progress for 5 seconds",
-        Read::Info("storage_stalled_files"),
+        Read::One(|core| core.storage.stalled_files() as f64),
     ),
     of_process(
         "tls_certificate_days_left",

@@ -29,7 +29,7 @@ impl StorageInfo<'_> {
         fields.max("async_loading", is_syncing && serves_old_data);
         self.add_rdb(fields);
         self.add_aof(fields);
-        fields.max("storage_stalled_files", self.env.process().storage().stalled_files());
+        fields.max("storage_stalled_files", self.stalled_files());
         self.add_loading(fields);
     }
 
@@ -95,6 +95,11 @@ impl StorageInfo<'_> {
     /// The memory of the commands that are not yet written to the append-only file, in bytes.
     pub fn aof_memory(&self) -> u64 {
         self.aof.buffered()
+    }
+
+    /// The number of files of the process with which a storage thread has made no progress for several seconds.
+    pub fn stalled_files(&self) -> usize {
+        self.env.process().storage().stalled_files()
     }
 
     /// Whether the last save succeeded.

@@ -21,7 +21,9 @@ use crate::migration::Migration;
 use crate::migration::atomic::abort::{
     AbortHost, COMMAND_FAILED, fail_hopeless_imports, fail_import, owns_all,
 };
-use crate::migration::atomic::import_file::{ImportFileHost, begin_saving_import, begin_securing_import};
+use crate::migration::atomic::import_file::{
+    ImportFileHost, NOT_LOGGED, begin_saving_import, begin_securing_import,
+};
 use crate::migration::atomic::imports::{Import, Progress, send_word};
 use crate::migration::atomic::{MANUAL_MIGRATION, NOT_A_MASTER, role_forbids_migration};
 use crate::migration::log::{Direction, MigrationJob};
@@ -169,7 +171,7 @@ pub fn advance_import(host: &mut impl SyncSlotsHost, client: &mut Client, word: 
 fn claim_import(host: &mut impl SyncSlotsHost, client: &mut Client) {
     fail_hopeless_imports(host);
     if !host.slot_files().sync_imported_keys() {
-        return fail_import(host, client, "The imported keys cannot be written to the AOF");
+        return fail_import(host, client, NOT_LOGGED);
     }
     let Importer { data, migration, .. } = host.importer();
     let Some(import) = migration.imports.take_of(client.session()) else { return client.shut() };

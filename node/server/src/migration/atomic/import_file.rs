@@ -31,6 +31,8 @@ use crate::storage::{self, AofState, HasAof, HasSnapshotter};
 /// Time between two keepalives to the source, and between two checks of whether the import has ended.
 const INTERVAL: Duration = Duration::from_millis(100);
 
+pub(super) const NOT_LOGGED: &str = "The imported keys cannot be written to the AOF";
+
 /// What it takes to save an import in a task, and to tell its source how that went.
 pub trait ImportFileHost:
     AbortHost + HasEnv + HasMesh + HasClients + HasCluster + HasAof + HasSnapshotter + Spawn
@@ -64,7 +66,7 @@ pub fn begin_saving_import(
             probe::mark(Mark::ImportIsSaved);
             tell_source(&mut *host.borrow_mut(), sender, response);
         } else {
-            fail_unsaved_import(&mut *host.borrow_mut(), sender);
+            fail_unsaved_import(&mut *host.borrow_mut(), sender, "The imported keys cannot be saved");
         }
         remove_unless_claimed(&host, sender, &holding.slots, &path).await;
     });
@@ -73,25 +75,38 @@ pub fn begin_saving_import(
 
 /// Has `response` sent to `sender` when no crash can take the keys that it has sent out of the append-only file. False if
 /// the fsync before the claim is enough for that: there are no siblings, or there is no such file.
-pub fn begin_securing_import(
-    host: &mut impl ImportFileHost,
+pub fn begin_securing_import<H: ImportFileHost>(
+    host: &mut H,
     sender: SessionId,
     response: &'static str,
 ) -> bool {
     let is_needed = host.aof().is_recording() && host.env().process().core_count() > 1;
     if is_needed {
         host.spawn(move |host| async move {
+            let progress = host.borrow().env().process().aof_progress().clone();
             // The source gives up if this takes too long.
-            storage::secure_aofs(&host, |host| host.migration().imports.of(sender).is_some()).await;
-            tell_source(&mut *host.borrow_mut(), sender, response);
+            let is_awaited =
+                |host: &H| host.migration().imports.of(sender).is_some() && progress.error().is_none();
+            if storage::secure_aofs(&host, is_awaited).await {
+                let host = &mut *host.borrow_mut();
+                let now_ms = host.env().now_ms();
+                host.migration_mut()
+                    .imports
+                    .of_mut(sender)
+                    .into_iter()
+                    .for_each(|import| import.progress.begin_wait(now_ms));
+                tell_source(host, sender, response);
+            } else {
+                fail_unsaved_import(&mut *host.borrow_mut(), sender, NOT_LOGGED);
+            }
         });
     }
     is_needed
 }
 
-fn fail_unsaved_import(host: &mut impl AbortHost, sender: SessionId) {
+fn fail_unsaved_import(host: &mut impl AbortHost, sender: SessionId, why: &'static str) {
     if let Some(import) = host.migration_mut().imports.take_of(sender) {
-        drop_import(host, &import, "The imported keys cannot be saved");
+        drop_import(host, &import, why);
     }
 }
 

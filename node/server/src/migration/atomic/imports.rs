@@ -62,6 +62,11 @@ impl Progress {
         Some((Some(state), response))
     }
 
+    /// Notes that the response which begins this stage is sent only now.
+    pub fn begin_wait(&mut self, now_ms: u64) {
+        self.since_ms = now_ms;
+    }
+
     /// Notes that a second has passed. The source was last heard at `heard_ms`.
     pub fn count_silence(&mut self, heard_ms: u64) {
         self.silent_s = if heard_ms == self.heard_ms { self.silent_s + 1 } else { 0 };

@@ -14,24 +14,27 @@ use crate::process::env::HasEnv;
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Waits until everything that the cores have appended is safe, but only as long as that `is_awaited`.
-pub async fn secure_aofs<H: HasEnv>(host: &RefCell<H>, is_awaited: impl Fn(&H) -> bool) {
+/// Returns whether it is.
+pub async fn secure_aofs<H: HasEnv>(host: &RefCell<H>, is_awaited: impl Fn(&H) -> bool) -> bool {
     let process = host.borrow().env().process().clone();
     let progress = process.aof_progress();
     if process.core_count() == 1 {
-        return;
+        return true;
     }
     // This core publishes its position at the end of the iteration.
     executor::yield_now().await;
     let target: Vec<(u16, u64)> = progress.positions(Relation::With).collect();
     let is_safe = || target.iter().all(|(core, position)| progress.safe(*core) >= *position);
-    while !is_safe() && is_awaited(&host.borrow()) {
+    while !is_safe() {
+        if !is_awaited(&host.borrow()) {
+            return false;
+        }
         if progress.begin_round(process.clock().uptime_ms(), true) {
             process.wake_cores();
         }
         executor::sleep(POLL_INTERVAL).await;
     }
-    if is_safe() {
-        progress.fix(&target);
-        process.wake_cores();
-    }
+    progress.fix(&target);
+    process.wake_cores();
+    true
 }

@@ -132,15 +132,14 @@ impl Committer<'_> {
         self.publish();
         let wanted = self.wanted_by_round(policy);
         let Some(writer) = self.aof.writer_mut() else { return 0 };
-        let mut asked = None;
-        if writer.is_sync_due(policy, wanted) {
+        let is_due = writer.is_sync_due(policy, wanted);
+        if is_due {
             let (serial, file) = writer.begin_sync();
             ring.sync(Token::of(Op::Sync, serial), file);
-            asked = (!writer.has_buffered_commands()).then(|| writer.appended());
         }
         let fsyncs = if policy == AppendFsync::Always { fsyncs_needed(writer) } else { 0 };
-        if let Some(appended) = asked {
-            self.aof.add_sync_point(appended, offset);
+        if is_due || policy == AppendFsync::EverySec {
+            self.aof.add_sync_point(offset, self.env.now_ms(), is_due);
         }
         fsyncs
     }

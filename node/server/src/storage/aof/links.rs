@@ -46,8 +46,8 @@ pub(super) struct Positions {
 #[derive(Default)]
 pub(super) struct Audience {
     /// The siblings that wait for a share to be stored.
-    pub waiting: bool,
-    pub all: bool,
+    pub(super) waiting: bool,
+    pub(super) all: bool,
 }
 
 /// The part of a core in a process with several.

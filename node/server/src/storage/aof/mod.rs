@@ -48,6 +48,9 @@ use crate::storage::aof::links::Links;
 use crate::storage::aof::rewrite_state::Rewrites;
 use crate::storage::aof::writer::{WriteOutcome, Writer};
 
+/// The time between two sync points, in milliseconds.
+const SYNC_POINT_MS: u64 = 10;
+
 /// Whether the AOF is on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum State {
@@ -83,8 +86,9 @@ pub struct Aof {
     other_bytes: u64,
     /// Size of the base file in bytes. The growth of the AOF is measured against it.
     base_bytes: u64,
-    /// For each fsync requested: the position by then, and the replication offset at that moment.
+    /// Positions that are not durable yet, each with its replication offset, and when the last was noted.
     sync_points: VecDeque<(u64, u64)>,
+    sync_point_ms: u64,
     /// No crash can take away what is before this position.
     durable: u64,
     /// The same as a replication offset.
@@ -118,6 +122,7 @@ impl Aof {
             other_bytes: 0,
             base_bytes: 0,
             sync_points: VecDeque::new(),
+            sync_point_ms: 0,
             synced_offset: 0,
             selected: None,
             last_timestamp_s: 0,
@@ -398,9 +403,19 @@ impl Aof {
         }
     }
 
-    /// Notes that an fsync of the first `appended` bytes was requested, which hold the stream up to `offset`.
-    pub(super) fn add_sync_point(&mut self, appended: u64, offset: u64) {
-        self.sync_points.push_back((appended, offset));
+    /// Notes that the commands so far are the stream up to `offset`: when an fsync begins, and now and then in between,
+    /// because a round may make any position safe.
+    pub(super) fn add_sync_point(&mut self, offset: u64, now_ms: u64, begins_sync: bool) {
+        let Some(position) = self.writer().map(Writer::appended).filter(|position| *position > self.durable)
+        else {
+            return;
+        };
+        let is_due =
+            |(last, _): &(u64, u64)| *last < position && now_ms.abs_diff(self.sync_point_ms) >= SYNC_POINT_MS;
+        if begins_sync || self.links.is_some() && self.sync_points.back().is_none_or(is_due) {
+            self.sync_points.push_back((position, offset));
+            self.sync_point_ms = now_ms;
+        }
     }
 
     /// The replication offset up to which everything is fsynced; `None` while the AOF is not on. `offset` is the

@@ -21,18 +21,18 @@ use runtime::clock;
 #[derive(Default)]
 #[repr(align(128))]
 pub(super) struct Board {
-    pub appended: AtomicU64,
-    pub written: AtomicU64,
-    pub synced: AtomicU64,
-    pub settled: AtomicU64,
+    pub(super) appended: AtomicU64,
+    pub(super) written: AtomicU64,
+    pub(super) synced: AtomicU64,
+    pub(super) settled: AtomicU64,
     /// The number of the first transaction whose share is not stored here; 0 if there is none.
-    pub unstored: AtomicU64,
+    pub(super) unstored: AtomicU64,
     /// The `errno` of a write or an fsync that has failed and is not made up for; otherwise 0.
-    pub error: AtomicI32,
+    pub(super) error: AtomicI32,
     /// The core holds replies until a sibling has stored a share, and wants to be told.
-    pub is_waiting: AtomicBool,
+    pub(super) is_waiting: AtomicBool,
     /// A round waits until the core has synced this position.
-    pub wanted: AtomicU64,
+    pub(super) wanted: AtomicU64,
     safe: AtomicU64,
     fixed: AtomicU64,
 }
@@ -115,7 +115,7 @@ impl AofProgress {
     }
 
     /// The `errno` of any core whose AOF fails.
-    pub(super) fn error(&self) -> Option<i32> {
+    pub fn error(&self) -> Option<i32> {
         self.boards.iter().map(|board| board.error.load(SeqCst)).find(|errno| *errno != 0)
     }
 

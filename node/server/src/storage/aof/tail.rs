@@ -18,13 +18,13 @@ use crate::storage::folders::unread::kept_name;
 /// What is left of a file after its last complete command.
 #[derive(Debug, Clone)]
 pub(super) struct Tail {
-    pub path: PathBuf,
+    pub(super) path: PathBuf,
     /// Where it begins.
-    pub offset: u64,
+    pub(super) offset: u64,
     /// The size of the file.
-    pub size: u64,
+    pub(super) size: u64,
     /// It is not merely incomplete.
-    pub is_corrupt: bool,
+    pub(super) is_corrupt: bool,
 }
 
 impl Tail {

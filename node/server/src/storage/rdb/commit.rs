@@ -26,28 +26,28 @@ use crate::storage::rdb::manifest::{self, Entry};
 /// The file of one core in a save.
 #[derive(Debug, Clone)]
 pub struct Part {
-    pub holding: Holding,
+    pub(super) holding: Holding,
     /// The core is a master.
-    pub is_master: bool,
-    pub path: PathBuf,
+    pub(super) is_master: bool,
+    pub(super) path: PathBuf,
     /// Where the new file is written; `None` if the one at `path` stays, because nothing has changed.
-    pub temporary: Option<PathBuf>,
+    pub(super) temporary: Option<PathBuf>,
 }
 
 /// A save of all cores.
 #[derive(Debug, Clone)]
 pub struct Plan {
     /// A stamp from the moment of the snapshots.
-    pub id: u64,
-    pub dir: PathBuf,
-    pub parts: Vec<Part>,
+    pub(super) id: u64,
+    pub(super) dir: PathBuf,
+    pub(super) parts: Vec<Part>,
     /// The slots that were being copied to a core.
-    pub arriving: SlotSet,
+    pub(super) arriving: SlotSet,
 }
 
 /// How a save has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Outcome {
+pub enum SaveOutcome {
     Saved,
     /// A file could not be written. The log says why.
     Failed,
@@ -62,7 +62,7 @@ enum Stage {
     /// This many cores are writing their files.
     Writing(usize),
     Renaming,
-    Ended(Outcome),
+    Ended(SaveOutcome),
 }
 
 /// The saves of a process. One runs at a time.
@@ -112,7 +112,7 @@ impl Commits {
     }
 
     /// Ends the save `id` without its files, unless it is too late for that.
-    pub(super) fn abandon(&self, id: u64, outcome: Outcome) {
+    pub(super) fn abandon(&self, id: u64, outcome: SaveOutcome) {
         self.advance(id, |stage| matches!(stage, Stage::Writing(_)).then_some(Stage::Ended(outcome)));
     }
 
@@ -120,7 +120,7 @@ impl Commits {
     pub(super) fn cancel(&self) -> bool {
         let (is_running, id) =
             (self.is_running(), lock(&self.latest).as_ref().map_or(0, |(plan, _)| plan.id));
-        self.abandon(id, Outcome::Cancelled);
+        self.abandon(id, SaveOutcome::Cancelled);
         is_running
     }
 
@@ -131,11 +131,11 @@ impl Commits {
     }
 
     /// How the save `id` has ended; `None` while it runs.
-    pub(super) fn outcome(&self, id: u64) -> Option<Outcome> {
+    pub(super) fn outcome(&self, id: u64) -> Option<SaveOutcome> {
         match &*lock(&self.latest) {
             Some((plan, Stage::Ended(outcome))) if plan.id == id => Some(*outcome),
             Some((plan, _)) if plan.id == id => None,
-            _ => Some(Outcome::Cancelled),
+            _ => Some(SaveOutcome::Cancelled),
         }
     }
 
@@ -174,10 +174,10 @@ impl Commits {
         }
         self.renamed.store(id, Ordering::SeqCst);
         let outcome = match plan.commit(&mut unrenamed) {
-            Ok(()) => Outcome::Saved,
+            Ok(()) => SaveOutcome::Saved,
             Err(sentence) => {
                 warning!("{sentence}");
-                Outcome::Failed
+                SaveOutcome::Failed
             }
         };
         self.advance(id, |_| Some(Stage::Ended(outcome)));

@@ -12,7 +12,7 @@ use crate::process::env::Env;
 use crate::scripts::Scripting;
 use crate::storage::aof::State;
 use crate::storage::folders::unread;
-use crate::storage::rdb::commit::Outcome;
+use crate::storage::rdb::commit::SaveOutcome;
 use crate::storage::rdb::dumps::Holding;
 use crate::storage::{Aof, Saves, rdb_file};
 
@@ -66,23 +66,23 @@ impl Saver<'_> {
         let has_keys = self.data.snapshots().is_wanted(running.snapshot);
         self.data.end_snapshot(running.snapshot);
         match outcome {
-            Outcome::Saved => {
+            SaveOutcome::Saved => {
                 self.note_save(running.dirty, running.stamp);
                 notice!("Background saving terminated with success");
             }
-            Outcome::Failed => {
+            SaveOutcome::Failed => {
                 probe::mark(Mark::BackgroundSaveFails);
                 self.saves.note_failure();
                 warning!("Background saving error");
             }
             // This is no error: the keys were deleted, or the save is no longer wanted.
-            Outcome::Cancelled | Outcome::Flushed => notice!("Background saving cancelled"),
+            SaveOutcome::Cancelled | SaveOutcome::Flushed => notice!("Background saving cancelled"),
         }
         // The flush of a sibling is no reason to leave this core unsaved.
-        if outcome == Outcome::Flushed && has_keys {
+        if outcome == SaveOutcome::Flushed && has_keys {
             self.saves.schedule();
         }
-        outcome == Outcome::Cancelled && running.is_requested
+        outcome == SaveOutcome::Cancelled && running.is_requested
     }
 
     /// Records a successful save that includes the first `dirty` changes, and has written the file with `stamp`.

@@ -27,7 +27,7 @@ use crate::mesh::sized_message::Parcel;
 use crate::process::env::Env;
 use crate::process::folders;
 use crate::scheduler::tasks::Spawn;
-use crate::storage::rdb::commit::{Outcome, Part, Plan};
+use crate::storage::rdb::commit::{Part, Plan, SaveOutcome};
 use crate::storage::rdb::dumps::Holding;
 use crate::storage::rdb::files::{self, WriteError, temporary_name};
 use crate::storage::rdb::ownership::{Claim, HasOwnership, resolve_claims};
@@ -274,13 +274,13 @@ fn save_blocking(host: &mut impl SaveHost, scope: Scope) -> Result<(), Error> {
         if let Some((id, temporary)) = begin_snapshot(host, &plan, &reports) {
             match files::write_blocking(&mut host.snapshotter(), id, temporary) {
                 Ok(()) => _ = commits.note_written(plan.id),
-                Err(_) => commits.abandon(plan.id, Outcome::Failed),
+                Err(_) => commits.abandon(plan.id, SaveOutcome::Failed),
             }
         }
         was_scheduled
     });
     commits.commit(plan.id);
-    let is_saved = commits.outcome(plan.id) == Some(Outcome::Saved);
+    let is_saved = commits.outcome(plan.id) == Some(SaveOutcome::Saved);
     host.on_cores(&cores, |host| {
         let index = usize::from(host.env().index());
         let Part { holding, temporary: Some(temporary), .. } = &plan.parts[index] else { return };
@@ -334,7 +334,7 @@ async fn save_in_background(
     let end = async || {
         while commits.outcome(commit).is_none() {
             if !host.borrow_mut().snapshotter().is_wanted(snapshot) {
-                commits.abandon(commit, Outcome::Flushed);
+                commits.abandon(commit, SaveOutcome::Flushed);
             }
             executor::sleep(POLL_INTERVAL).await;
         }
@@ -343,12 +343,12 @@ async fn save_in_background(
     match future::or(end(), files::write_temporary(&host, snapshot, &temporary, incremental)).await {
         Ok(()) if commits.note_written(commit) => {
             if !host.borrow_mut().snapshotter().is_wanted(snapshot) {
-                commits.abandon(commit, Outcome::Flushed);
+                commits.abandon(commit, SaveOutcome::Flushed);
             }
             let process = process.clone();
             executor::run_on_helper(move || process.commits().commit(commit)).await;
         }
-        Err(WriteError::Io(_)) => commits.abandon(commit, Outcome::Failed),
+        Err(WriteError::Io(_)) => commits.abandon(commit, SaveOutcome::Failed),
         Ok(()) | Err(WriteError::Cancelled) => {}
     }
     let _: Result<(), WriteError> = end().await;

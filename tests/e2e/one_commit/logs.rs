@@ -1,0 +1,210 @@
+//! The append-only files of several cores. A test stands in for a crash by cutting a file where it could have ended.
+
+use std::fs;
+use std::path::PathBuf;
+
+use kit::{Client, copy_folder, run, standalone_peer, wait_until};
+
+use super::{Pair, assert_names};
+
+const AS_IS: [&str; 2] = ["--load-mismatched-files", "as-is"];
+
+impl Pair {
+    fn with_aof(policy: &str) -> Pair {
+        Pair::start(&["--appendonly", "yes", "--appendfsync", policy])
+    }
+
+    fn log_path(&self, core: u16) -> PathBuf {
+        let files =
+            fs::read_dir(self.path(core, "appendonlydir")).unwrap().flatten().map(|entry| entry.path());
+        files.filter(|path| path.to_string_lossy().ends_with(".incr.aof")).max().expect("an incremental file")
+    }
+
+    fn log(&self, core: u16) -> String {
+        fs::read_to_string(self.log_path(core)).unwrap()
+    }
+
+    /// Cuts the last file of `core` at the last place where `text` stands.
+    fn cut_at(&self, core: u16, text: &str) {
+        let log = self.log(core);
+        fs::write(self.log_path(core), &log[..log.rfind(text).unwrap_or_else(|| panic!("{text} in {log}"))])
+            .unwrap();
+    }
+
+    /// Makes the files look as if the machine had been restarted since.
+    fn reboot(&self) {
+        let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap().replace('-', "");
+        let boot = format!(" {} ", boot[..16].trim_start_matches('0'));
+        (0..2).for_each(|core| fs::write(self.log_path(core), self.log(core).replace(&boot, " 1 ")).unwrap());
+    }
+
+    fn rewrite(&self) {
+        self.ask("BGREWRITEAOF");
+        wait_until("the rewrite has ended", || {
+            self.ask("INFO persistence").contains("aof_rewrite_in_progress:0")
+        });
+    }
+}
+
+#[test]
+fn a_move_of_which_one_core_has_not_written_its_share_is_dropped_and_kept_aside() {
+    for (unwritten, ends_at) in [(0, "#WITH"), (1, "#WITH"), (1, "\r\n")] {
+        let mut pair = Pair::with_aof("no");
+        pair.ask("RPUSH a job");
+        assert_eq!(pair.ask("LMOVE a b LEFT RIGHT"), "job");
+        pair.process.kill();
+        let whole = pair.log(1 - unwritten);
+        pair.cut_at(unwritten, ends_at);
+        assert_names(
+            &pair.refusal(&["--aof-load-truncated", "no"]),
+            &["offset", "set aof-load-truncated to yes"],
+        );
+        for _ in 0..2 {
+            pair.restart(&[]);
+            assert_eq!([pair.ask("LRANGE a 0 -1"), pair.ask("LLEN b")], ["*[job]", ":0"]);
+            let [kept] = &pair.files(1 - unwritten, ".kept-")[..] else { panic!("{}", pair.process.log()) };
+            assert_eq!(fs::read_to_string(kept).unwrap(), whole[whole.rfind("#WITH").unwrap()..]);
+            pair.process.kill();
+        }
+    }
+}
+
+#[test]
+fn a_power_failure_keeps_no_write_whose_cause_it_has_taken() {
+    let mut pair = Pair::with_aof("no");
+    for line in ["SET b old", "SET a order", "SET b paid"] {
+        pair.ask(line);
+    }
+    pair.process.kill();
+    pair.cut_at(1, "*3\r\n$3\r\nSET");
+    // A kill cannot take what was acknowledged, so somebody has cut the file.
+    assert_names(&pair.refusal(&[]), &["Core 1", "truncated or older", "rewind"]);
+    pair.reboot();
+    pair.restart(&[]);
+    assert_eq!(pair.ask("MGET a b"), "*[null, old]");
+}
+
+#[test]
+fn a_write_to_the_port_of_a_core_adds_no_mark() {
+    let pair = Pair::with_aof("no");
+    for (core, key) in [(0, "b"), (1, "a"), (0, "b")] {
+        pair.core(core).call(&["SET", key, "1"]);
+    }
+    let log = pair.log(0);
+    assert!(!log[log.find('*').unwrap()..].contains('#'), "{log}");
+}
+
+#[test]
+fn an_aof_that_does_not_belong_to_the_others_is_named_and_the_advice_works() {
+    let (mut pair, mut other) = (Pair::with_aof("always"), Pair::with_aof("always"));
+    let (folder, copies) = (pair.path(1, "appendonlydir"), pair.process.folder.join("copies"));
+    pair.ask("MSET a 1 b 1");
+    assert!(pair.process.end() && other.process.end());
+    copy_folder(&folder, &copies.join("earlier run"));
+    pair.restart(&[]);
+    pair.ask("MSET a 2 b 2");
+    copy_folder(&folder, &copies.join("same run"));
+    pair.ask("MSET a 3 b 3");
+    assert!(pair.process.end());
+    copy_folder(&other.path(1, "appendonlydir"), &copies.join("foreign"));
+    copy_folder(&folder, &copies.join("no manifest"));
+    fs::remove_file(copies.join("no manifest/appendonly.aof.manifest")).unwrap();
+    copy_folder(&folder, &copies.join("no base"));
+    fs::remove_file(copies.join("no base/appendonly.aof.1.base.rdb")).unwrap();
+    fs::remove_dir_all(&folder).unwrap();
+    assert_names(&pair.refusal(&[]), &["Core 1", &folder.display().to_string(), "is missing", "as-is"]);
+    for (copy, what) in [
+        ("earlier run", "older than"),
+        ("foreign", "not by this one"),
+        ("no manifest", "no manifest"),
+        ("no base", "appendonly.aof.1.base.rdb"),
+        ("same run", "truncated or older"),
+    ] {
+        let _ = fs::remove_dir_all(&folder);
+        copy_folder(&copies.join(copy), &folder);
+        assert_names(&pair.refusal(&[]), &["Core 1", what, "load-mismatched-files"]);
+    }
+    pair.restart(&["--load-mismatched-files", "rewind"]);
+    assert_eq!(pair.ask("MGET a b"), "*[2, 2]");
+    pair.process.kill();
+    fs::remove_dir_all(&folder).unwrap();
+    pair.restart(&AS_IS);
+    pair.process.kill();
+    pair.restart(&[]);
+    assert_eq!(pair.ask("MGET a b"), "*[null, 2]");
+}
+
+#[test]
+fn no_aof_is_taken_back_to_before_the_base_file_of_another() {
+    let mut pair = Pair::with_aof("everysec");
+    pair.ask("MSET a 1 b 1");
+    assert!(pair.core(0).line("BGREWRITEAOF").text().contains("started"));
+    wait_until("the rewrite has ended", || pair.process.info("aof_rewrites") == "1");
+    assert!(pair.process.end());
+    pair.cut_at(1, "#WITH");
+    assert_names(
+        &pair.refusal(&["--load-mismatched-files", "rewind"]),
+        &["Core 1", "cannot go back", "as-is"],
+    );
+}
+
+#[test]
+fn damage_is_named_with_its_offset_and_the_advice_gives_a_whole_state() {
+    let mut pair = Pair::with_aof("always");
+    pair.ask("HSETEX d EX 100000 FIELDS 1 f 1");
+    pair.rewrite();
+    pair.ask("MSET a 1 b 1");
+    pair.ask("MSET a damaged b 2");
+    assert!(pair.process.end());
+    let log = pair.log(1).replace("$7\r\ndamaged", "?7\r\ndamaged");
+    fs::write(pair.log_path(1), &log).unwrap();
+    let offset = log.rfind('*').unwrap();
+    let bytes = (log.len() - offset).to_string();
+    let advice = format!("set aof-load-corrupt-tail-max-size to {bytes}");
+    let refusal = pair.refusal(&["--aof-load-corrupt-tail-max-size", "10"]);
+    assert_names(
+        &refusal,
+        &["Core 1", "Bad file format", "appendonly.aof.2.incr.aof", &format!("offset {offset}"), &advice],
+    );
+    pair.restart(&["--aof-load-corrupt-tail-max-size", &bytes]);
+    assert_eq!([pair.ask("MGET a b"), pair.ask("HGET d f")], ["*[1, 1]", "1"]);
+    assert!(fs::read_to_string(&pair.files(1, ".kept-")[0]).unwrap().contains("damaged"));
+}
+
+#[test]
+fn redis_and_valkey_load_the_aof_of_a_core() {
+    let mut pair = Pair::with_aof("always");
+    pair.rewrite();
+    for line in ["SET a 1", "MSET a 2 b 2", "INCR a", "INCR b", "MSET b 4 d 3"] {
+        pair.ask(line);
+    }
+    assert!(pair.process.end());
+    let folder = pair.path(1, "appendonlydir");
+    assert!(
+        ["#RUN", "#WITH", "#AFTER", "#SAFE", "#FIXED"].iter().all(|mark| pair.log(1).contains(mark)),
+        "{}",
+        pair.log(1)
+    );
+    assert!(
+        run("redis-check-aof", &[folder.join("appendonly.aof.manifest").to_str().unwrap()]).status.success()
+    );
+    for variable in ["REDIS_SERVER", "REDIS8_SERVER", "VALKEY_SERVER"] {
+        let mut peer = standalone_peer(variable, &[]);
+        peer.kill();
+        copy_folder(&folder, &peer.aof_folder());
+        peer.restart(&["--appendonly", "yes"]).unwrap();
+        wait_until(variable, || Client::connect(peer.port).line("MGET a d").to_string() == r#"*["3", "3"]"#);
+    }
+}
+
+#[test]
+fn a_start_is_refused_if_only_some_cores_have_their_first_aof() {
+    let mut pair = Pair::start(&[]);
+    pair.ask("MSET {a}1 1 {a}2 2");
+    pair.ask("CONFIG SET rdb-key-save-delay 1000000000 appendonly yes");
+    wait_until("the first core has its AOF", || pair.process.info("aof_rewrites") == "1");
+    pair.process.kill();
+    assert_names(&pair.refusal(&["--appendonly", "yes"]), &["Core 1", "is missing"]);
+    pair.restart(&[]);
+    assert_eq!(pair.files(1, "temp-"), Vec::<PathBuf>::new());
+}
