@@ -108,8 +108,8 @@ def aof_round(binary):
         for name, (port, clients, is_cluster, command) in loads.items():
             cpu = server.cpu_seconds()
             run = generate(port, "--cluster", is_cluster, "-c", clients, "-r", 10000, "--command", command, "--duration", "1s")
-            figures[f"{policy}: {name}, per second"] = run["requests_per_second"]
-            figures[f"{policy}: {name}, CPU us"] = 1e6 * (server.cpu_seconds() - cpu) / run["requests"]
+            figures[f"{policy}: {name}, per second"] = run["throughput"]
+            figures[f"{policy}: {name}, CPU us"] = 1e6 * (server.cpu_seconds() - cpu) / (run["throughput"] * run["seconds"])
         server.stop()
     return figures
 

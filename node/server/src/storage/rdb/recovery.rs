@@ -109,15 +109,11 @@ pub fn check(paths: &[PathBuf]) -> Result<(), String> {
     for (core, (stamp, is_needed)) in expected.into_iter().enumerate() {
         let (path, dump) = (paths.get(core), dumps.get(core).and_then(Option::as_ref));
         let what = match (path, dump) {
-            (_, Some(dump))
-                if stamp > 0
-                    && dump.stamp < stamp
-                    && (!is_listed(dump.stamp) && (is_needed || !dump.slots.is_empty())) =>
-            {
-                "is older than the others, or from another process"
-            }
-            (_, Some(dump)) if stamp > 0 && dump.stamp > stamp && !is_listed(dump.stamp) => {
-                "is newer than the others, or from another process"
+            (_, Some(dump)) if stamp > 0 && dump.stamp != stamp && !is_listed(dump.stamp) => {
+                match dump.stamp < stamp {
+                    true => "is older than the others, or from another process",
+                    false => "is newer than the others, or from another process",
+                }
             }
             _ if !is_needed || present.contains(&stamp) => continue,
             (Some(path), None) if path.exists() => {
