@@ -1,5 +1,6 @@
 //! The files of all cores are of one state: after a crash, in a backup, and when some are damaged or exchanged.
 
+mod claims;
 mod logs;
 mod snapshots;
 
@@ -35,6 +36,13 @@ impl Pair {
 
     fn core(&self, core: u16) -> Client {
         Client::connect(self.process.port + core)
+    }
+
+    /// Begins to move the slot of the key `a` to the first core.
+    fn move_slot_of_a(&self) {
+        let target = self.core(0).line("CLUSTER MYID").text();
+        let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 15495 15495 NODE {target}");
+        assert_eq!(self.core(1).line(&line).text(), "OK");
     }
 
     fn restart(&mut self, more: &[&str]) {

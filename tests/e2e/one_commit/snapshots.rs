@@ -196,3 +196,18 @@ fn a_file_that_makes_no_progress_is_reported() {
     assert_eq!(server.info("storage_stalled_files"), "0");
     assert_names(&server.log(), &["has made no progress with", DUMP]);
 }
+
+#[test]
+fn a_restored_file_does_not_cover_up_missing_slots() {
+    let mut pair = Pair::start(&[]);
+    assert_eq!([pair.ask("MSET a 1 b 1 d 1"), pair.ask("SAVE")], ["+OK"; 2]);
+    pair.move_slot_of_a();
+    wait_until("the slot has moved", || pair.core(0).line("GET a").text() == "1");
+    let (copy, port) = (pair.process.folder.join("copy"), (pair.process.port + 1).to_string());
+    assert!(run("redis-cli", &["-p", &port, "--rdb", copy.to_str().unwrap()]).status.success());
+    pair.process.kill();
+    fs::copy(copy, pair.path(1, DUMP)).unwrap();
+    assert_names(&pair.refusal(&[]), &["Core 1", "has given to another"]);
+    fs::remove_file(pair.path(0, DUMP)).unwrap();
+    assert_names(&pair.refusal(&[]), &["Core 0", "is missing"]);
+}

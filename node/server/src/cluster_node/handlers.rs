@@ -81,7 +81,7 @@ pub fn change(host: &mut impl ChangeHost, call: &mut Call<'_>) -> CommandResult 
     }
     // What the master sends must be applied.
     let may_fail = !call.client.is_master();
-    if may_fail && host.cluster_admin().node.nodes_file.is_failing() {
+    if may_fail && host.cluster_admin().node.cannot_save() {
         return Err(REFUSED);
     }
     let mark = call.client.reply_mut().mark();
@@ -92,11 +92,7 @@ pub fn change(host: &mut impl ChangeHost, call: &mut Call<'_>) -> CommandResult 
     {
         host.restart_replication();
     }
-    if may_fail
-        && host.cluster_admin().node.nodes_file.is_failing()
-        && outcome.is_ok()
-        && !call.client.is_blocked()
-    {
+    if may_fail && host.cluster_admin().node.cannot_save() && outcome.is_ok() && !call.client.is_blocked() {
         call.client.reply_mut().truncate(mark);
         return Err(NOT_SAVED);
     }

@@ -71,6 +71,16 @@ impl ClusterNode {
     pub fn hold_replies_until_saved(&mut self) {
         self.nodes_file.replies_after = self.nodes_file.barrier.asked();
     }
+
+    /// Whether replies are held for a claim that is not on disk yet.
+    pub fn has_unsaved_claim(&self) -> bool {
+        self.nodes_file.saved < self.nodes_file.replies_after
+    }
+
+    /// Whether the last write of `nodes.conf` failed.
+    pub fn cannot_save(&self) -> bool {
+        self.nodes_file.failing
+    }
 }
 
 impl NodesFile {
@@ -158,11 +168,6 @@ impl NodesFile {
     /// Notes that a write failed. Returns whether it is the first failure since the last success.
     pub(super) fn write_failed(&mut self) -> bool {
         !std::mem::replace(&mut self.failing, true)
-    }
-
-    /// Whether the last write failed.
-    pub(super) fn is_failing(&self) -> bool {
-        self.failing
     }
 
     /// Notes that a save succeeded. Returns whether a write before it had failed.

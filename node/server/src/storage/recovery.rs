@@ -85,7 +85,7 @@ fn match_cores(
         aof::recovery::recover(config, &Vec::from_iter(expected))?;
     }
     if (needs_rdb || has_no_state && files.iter().any(loads_rdb)) && mode != MismatchedFiles::AsIs {
-        rdb::recovery::check(&Vec::from_iter(files.into_iter().map(|files| files.dump)))?;
+        rdb::recovery::check(&Vec::from_iter(files.into_iter().map(|files| files.dump)), clusters)?;
     }
     Ok(())
 }

@@ -17,11 +17,11 @@ use runtime::log::{notice, warning};
 use store::DbIndex;
 
 use crate::client::pause::Resume;
-use crate::cluster_node::{ClusterEvents, HasCluster};
+use crate::cluster_node::{ClusterEvents, HasCluster, HasClusterNode};
 use crate::command::Execute;
 use crate::eviction::{self, EvictionHost};
 use crate::keyspace::{Data, HasData};
-use crate::mesh::Mesh;
+use crate::mesh::{HasMesh, Mesh};
 use crate::migration::atomic::exports::{MigrationError, final_state};
 use crate::migration::atomic::link::{Link, connect_to};
 use crate::migration::atomic::role_forbids_migration;
@@ -70,6 +70,8 @@ pub trait ExportHost:
     HasExporter
     + HasMigration
     + HasCluster
+    + HasClusterNode
+    + HasMesh
     + HasTls
     + HasScheduler
     + Spawn
@@ -88,21 +90,30 @@ pub fn begin_export(host: &mut impl ExportHost, slots: SlotSet, target: NodeId) 
     host.update_event_recording();
     spawn_between_scripts(host, move |host| async move {
         let (slice, selected, duplicated_bytes) = (Cell::new(Instant::now()), Cell::new(0), Cell::new(0));
-        let task = Task { host, name, slots: numbers, target, slice, selected, duplicated_bytes };
+        let is_paused = Cell::new(false);
+        let task = Task { host, name, slots: numbers, target, slice, selected, duplicated_bytes, is_paused };
         let outcome = task.run().await;
-        end_export(&mut *task.host.borrow_mut(), name, &task.slots, outcome);
+        end_export(&mut *task.host.borrow_mut(), name, &task.slots, task.is_paused.get(), outcome);
         task.await_freeing().await;
     });
 }
 
 /// Removes the export `name`, and resumes the commands that have waited for it.
-fn end_export(host: &mut impl ExportHost, name: NodeId, slots: &[Slot], outcome: Result<(), MigrationError>) {
+fn end_export(
+    host: &mut impl ExportHost,
+    name: NodeId,
+    slots: &[Slot],
+    is_paused: bool,
+    outcome: Result<(), MigrationError>,
+) {
     let Exporter { env, cluster, migration, .. } = host.exporter();
     migration.exports.end(name);
     cluster.end_grant(slots, env.bus_now());
     host.cluster_changed();
     host.update_event_recording();
-    slots.iter().for_each(|slot| host.migration_mut().migrate.migrating_keys.allow_writes(*slot));
+    if is_paused {
+        slots.iter().for_each(|slot| host.migration_mut().migrate.migrating_keys.allow_writes(*slot));
+    }
     host.resume_paused();
     if outcome.is_err() {
         probe::mark(Mark::ExportFails);
@@ -185,6 +196,8 @@ struct Task<H> {
     selected: Cell<DbIndex>,
     /// This task's part of `Exports::duplicated_bytes`.
     duplicated_bytes: Cell<u64>,
+    /// Whether it has blocked writes to its slots.
+    is_paused: Cell<bool>,
 }
 
 impl<H: ExportHost> Task<H> {
@@ -214,23 +227,39 @@ impl<H: ExportHost> Task<H> {
             self.slots
                 .iter()
                 .for_each(|slot| host.migration_mut().migrate.migrating_keys.block_writes(*slot));
+            self.is_paused.set(true);
             Duration::from_millis(host.env().config().cluster.manual_failover_timeout)
         };
-        let give_up = async { Ok(self.grant_slots(&mut link, Instant::now() + limit / 2).await) };
-        executor::with_deadline(limit, give_up).await.unwrap_or_else(|_| {
+        let deadline = Instant::now() + limit;
+        let unpaused = || {
             probe::mark(Mark::ExportIsNotClaimed);
             warning!("Slot migration {} failed: the target did not claim the slots in time.", self.name);
-            Err(MigrationError::Failed("Unpaused before migration completed".into()))
-        })
+            MigrationError::Failed("Unpaused before migration completed".into())
+        };
+        let grant = self.grant_slots(&mut link, deadline - limit / 2);
+        let shard = executor::with_timeout(limit, grant).await.ok_or_else(unpaused)??;
+        let mut patience = deadline.saturating_duration_since(Instant::now());
+        // A write that fails may have arrived all the same, so writes stay paused.
+        let _ = executor::with_deadline(patience, link.send_word("FAILOVER-GRANTED")).await;
+        patience = deadline.saturating_duration_since(Instant::now());
+        while executor::with_timeout(patience, self.wait_for_claim(shard)).await.is_none() {
+            // A sibling announces its claim when that is on disk, however long it takes. If it gives up, it hangs up.
+            let is_sibling = self.host.borrow().mesh().core_of(self.target).is_some();
+            if !is_sibling || link.is_closed().await {
+                return Err(unpaused());
+            }
+            patience = limit;
+        }
+        Ok(())
     }
 
-    /// Sends the last changes and hands over the slots while writes are paused. The pause lasts at most as long as a
-    /// manual failover.
+    /// Sends the last changes and grants the slots while writes are paused. Returns the shard that they leave. For a
+    /// target in another process, the pause lasts at most as long as a manual failover.
     ///
     /// The slots are granted no later than `latest`. The target takes them soon after that or not at all (see
     /// `import`). Otherwise it could take them after the pause, when this node has acknowledged
     /// new writes.
-    async fn grant_slots(&self, link: &mut Link, latest: Instant) -> Result<(), MigrationError> {
+    async fn grant_slots(&self, link: &mut Link, latest: Instant) -> Result<NodeId, MigrationError> {
         self.send_keys(link, self.take_dirty()?).await?;
         link.send_word("PAUSED").await?;
         link.expect_word("REQUEST-FAILOVER").await?;
@@ -238,18 +267,15 @@ impl<H: ExportHost> Task<H> {
             return Err(MigrationError::Failed("Target asked for the slots too late".into()));
         }
         self.enter("failover-granted")?;
-        let shard = {
-            let host = &mut *self.host.borrow_mut();
-            let now = host.env().bus_now();
-            host.cluster_mut().grant_slots(&self.slots, self.target, now);
-            // The grant must be written before the target hears of it.
-            host.apply_cluster_effects();
-            host.cluster().my_shard_id()
-        };
-        // A write that fails may have arrived all the same, so writes stay paused.
-        let _ = link.send_word("FAILOVER-GRANTED").await;
-        self.wait_for_claim(shard).await;
-        Ok(())
+        let host = &mut *self.host.borrow_mut();
+        let now = host.env().bus_now();
+        host.cluster_mut().grant_slots(&self.slots, self.target, now);
+        // The grant must be written before the target hears of it.
+        host.apply_cluster_effects();
+        if host.node().cannot_save() {
+            return Err(MigrationError::Failed("Errors writing the cluster config file".into()));
+        }
+        Ok(host.cluster().my_shard_id())
     }
 
     /// Checks that the export may continue, and records its new state.

@@ -4,16 +4,21 @@
 //! slots, and hides them from whatever covers all keys: DBSIZE, SCAN, eviction, expiry. Anything else that would change
 //! them fails the import (`abort`).
 
+use std::time::Duration;
+
 use base::{NodeId, Slot};
 use cluster::{Cluster, SlotSet};
 use commands::table::{CommandRef, DENYOOM, Run, ServerCommand};
 use commands::{Args, CommandResult, Error, ExpiredKeys};
+use runtime::executor;
 use runtime::log::{notice, warning};
 
 use crate::client::HasClients;
 use crate::client::connection::Client;
+use crate::client::pause::Resume;
 use crate::cluster_node::route::KeySlots;
 use crate::cluster_node::{ClusterEvents, HasClusterNode};
+use crate::command::Execute;
 use crate::eviction::HasEviction;
 use crate::keyspace::{self, Data};
 use crate::mesh::HasMesh;
@@ -29,7 +34,9 @@ use crate::migration::atomic::{MANUAL_MIGRATION, NOT_A_MASTER, role_forbids_migr
 use crate::migration::log::{Direction, MigrationJob};
 use crate::process::env::Env;
 use crate::process::session::SessionId;
+use crate::scheduler::tasks::Spawn;
 use crate::scheduler::{BACKGROUND_SLICE, HasScheduler};
+use crate::scripts::{HasScripts, spawn_between_scripts};
 use crate::storage::HasSlotFiles;
 
 const UNKNOWN_SOURCE: Error = Error::new("ERR Target node does not know the source node");
@@ -37,6 +44,9 @@ const UNKNOWN_SOURCE: Error = Error::new("ERR Target node does not know the sour
 const WRONG_OWNER: Error = Error::new("ERR Target node does not agree about current slot ownership");
 
 const BUSY: Error = Error::new("ERR Slot is already being imported on the target by a different migration");
+
+/// How often to check whether a claim is on disk.
+const SAVED_POLL: Duration = Duration::from_micros(500);
 
 view! {
     /// Takes an import from its first step to the claim.
@@ -63,7 +73,15 @@ pub trait ImportHost: AbortHost + HasMesh + HasEviction + HasScheduler + HasClie
 
 /// What it takes to follow the steps of CLUSTER SYNCSLOTS: to store the imported keys, and to claim their slots.
 pub trait SyncSlotsHost:
-    HasImporter + ImportFileHost + HasSlotFiles + HasClusterNode + ClusterEvents
+    HasImporter
+    + ImportFileHost
+    + HasSlotFiles
+    + HasClusterNode
+    + ClusterEvents
+    + HasScripts
+    + Spawn
+    + Resume
+    + Execute
 {
 }
 
@@ -182,10 +200,26 @@ fn claim_import(host: &mut impl SyncSlotsHost, client: &mut Client) {
     let Importer { env, cluster, .. } = host.importer();
     cluster.take_granted_slots(&import.slots.iter().collect::<Vec<_>>(), import.source, env.bus_now());
     host.cluster_changed();
-    host.node_mut().hold_replies_until_saved();
+    hold_until_saved(host, import.slots);
     notice!("Slot migration {} completed: this node serves the slots now.", import.name);
     let Importer { env, migration, .. } = host.importer();
     migration.log.end(env, import.name, "success", "");
+}
+
+/// Holds all replies, and the writes to `slots`, until their claim is on disk. After a crash before that, the source has
+/// the slots again, and a transaction with another core would lack its share here.
+fn hold_until_saved(host: &mut impl SyncSlotsHost, slots: SlotSet) {
+    host.node_mut().hold_replies_until_saved();
+    slots.iter().for_each(|slot| host.importer().migration.migrate.migrating_keys.block_writes(slot));
+    spawn_between_scripts(host, move |host| async move {
+        while host.borrow().node().has_unsaved_claim() {
+            executor::sleep(SAVED_POLL).await;
+        }
+        let host = &mut *host.borrow_mut();
+        slots.iter().for_each(|slot| host.importer().migration.migrate.migrating_keys.allow_writes(slot));
+        host.resume_paused();
+        host.serve_blocked();
+    });
 }
 
 /// Runs a command of the source other than SYNCSLOTS.

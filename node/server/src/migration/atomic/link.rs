@@ -21,6 +21,9 @@ use crate::tls::channel::Channel;
 /// Minimum interval between keepalives.
 const KEEPALIVE: Duration = Duration::from_secs(1);
 
+/// How long to wait for input that has already arrived.
+const LOOK: Duration = Duration::from_millis(10);
+
 /// A connection to another node, with the commands that are queued for it.
 pub struct Link {
     stream: Channel,
@@ -86,6 +89,15 @@ impl Link {
                     self.flush().await?;
                 }
                 words => return words,
+            }
+        }
+    }
+
+    /// Whether the target has closed the connection. Anything that it has sent is dropped.
+    pub async fn is_closed(&mut self) -> bool {
+        loop {
+            if let Err(e) = self.input.read(&mut self.stream, LOOK, words_of).await {
+                return e.kind() != io::ErrorKind::TimedOut;
             }
         }
     }

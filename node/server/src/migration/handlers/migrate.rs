@@ -3,18 +3,22 @@
 use commands::{CommandResult, Error};
 
 use crate::client::call::Call;
+use crate::cluster_node::HasClusterNode;
 use crate::keyspace;
 use crate::migration::migrate::{HasStepDetector, MigrateArgs, MigrateHost, begin_migrate};
 use crate::propagation::Propagate;
 
 const MOVING: Error = Error::new("ERR The slot is being migrated as a whole");
 
+const NOT_SAVED: Error =
+    Error::new("MISCONF Errors writing the cluster config file. No key was moved. Check server logs.");
+
 const IN_TRANSACTION: Error =
     Error::new("ERR MIGRATE waits for another server, which a transaction or a script cannot do");
 
 /// MIGRATE host port key|"" db timeout [COPY] [REPLACE] [AUTH password | AUTH2 user password] [KEYS key ...]
 pub fn migrate(
-    host: &mut (impl MigrateHost + HasStepDetector + Propagate),
+    host: &mut (impl MigrateHost + HasClusterNode + HasStepDetector + Propagate),
     call: &mut Call<'_>,
 ) -> CommandResult {
     let mut args = MigrateArgs::read(call.args)?;
@@ -33,6 +37,10 @@ pub fn migrate(
     }
     if host.migration().is_exporting(slot) {
         return Err(MOVING);
+    }
+    // After a crash, this node would not know where the keys have gone.
+    if host.node().cannot_save() && host.cluster().migrating_to(slot).is_some() {
+        return Err(NOT_SAVED);
     }
     if !call.may_block || host.in_batch() {
         return Err(IN_TRANSACTION);

@@ -23,8 +23,8 @@ pub struct MigratingKeys {
     keys: HashSet<Bytes>,
     /// Number of these keys, by slot.
     slots: HashMap<Slot, usize>,
-    /// Slots in which no key may be written.
-    blocked_slots: HashSet<Slot>,
+    /// Slots in which no key may be written, and for how many reasons.
+    blocked_slots: HashMap<Slot, usize>,
 }
 
 impl MigratingKeys {
@@ -48,19 +48,21 @@ impl MigratingKeys {
 
     /// Blocks all writes to `slot`.
     pub fn block_writes(&mut self, slot: Slot) {
-        self.blocked_slots.insert(slot);
+        *self.blocked_slots.entry(slot).or_default() += 1;
     }
 
-    /// Allows writes to `slot` again.
+    /// Undoes one call of [`MigratingKeys::block_writes`].
     pub fn allow_writes(&mut self, slot: Slot) {
-        self.blocked_slots.remove(&slot);
+        if let Some(reasons @ 2..) = self.blocked_slots.remove(&slot) {
+            self.blocked_slots.insert(slot, reasons - 1);
+        }
     }
 
     /// Whether writes to `slot` are blocked, or it has keys that are being sent.
     #[inline]
     pub fn holds_slot(&self, slot: Slot) -> bool {
         !self.slots.is_empty() && self.slots.contains_key(&slot)
-            || !self.blocked_slots.is_empty() && self.blocked_slots.contains(&slot)
+            || !self.blocked_slots.is_empty() && self.blocked_slots.contains_key(&slot)
     }
 
     /// Whether that is true of any slot.
@@ -81,7 +83,7 @@ impl MigratingKeys {
             return false;
         }
         // A script may write keys that it does not declare.
-        let mut holds = command.has(table::NO_MANDATORY_KEYS) || self.blocked_slots.contains(&slot);
+        let mut holds = command.has(table::NO_MANDATORY_KEYS) || self.blocked_slots.contains_key(&slot);
         let _ = command.each_written_key(args, &mut |i| holds |= self.holds_key(args[i]));
         holds
     }
@@ -113,6 +115,8 @@ mod tests {
         migrating.remove(Slot::ZERO, &keys);
         assert!(!migrating.holds_slot(Slot::ZERO) && !migrating.holds_key(b"a"));
         migrating.block_writes(Slot::ZERO);
+        migrating.block_writes(Slot::ZERO);
+        migrating.allow_writes(Slot::ZERO);
         assert!(holds(&migrating, "set x 1") && !holds(&migrating, "get x"));
         migrating.allow_writes(Slot::ZERO);
         assert!(!migrating.holds_slot(Slot::ZERO));

@@ -89,7 +89,7 @@ fn describe(mismatch: &Mismatch, logs: &[Log], cores: &[Expected]) -> String {
                 Some(Anchor { run: own, .. }) if own < run => format!("is older than that of core {witness}"),
                 Some(_) => format!("does not belong to that of core {witness}"),
             };
-            (core, what, as_is.to_owned())
+            (core, what, format!("{as_is}. Or set appendonly to no, which loads the last snapshot"))
         }
         Mismatch::Short { core, witness, bytes } => {
             let last = logs[usize::from(*core)].paths.last().cloned().unwrap_or_default();

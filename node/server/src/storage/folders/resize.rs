@@ -38,7 +38,11 @@ pub fn fit_folders(config: &Config, count: usize) -> Result<Vec<NodeId>, String>
             root.display(),
             names.join(", "),
             names[0],
-            if is_new { ". A new node needs another dir" } else { "" },
+            if is_new {
+                ". If the first folder was lost, restore it; to start without its data, create it empty and set load-mismatched-files to as-is. A new node needs another dir"
+            } else {
+                ""
+            },
         ));
     }
     let held = stored_cores(config);

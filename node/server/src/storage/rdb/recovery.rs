@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use base::probe::{self, Mark};
+use cluster::Cluster;
 use config::{durable, reason};
 use runtime::log::{notice, warning};
 
@@ -75,11 +76,11 @@ pub fn complete_save(paths: &[PathBuf]) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that `paths`, the RDB files of all cores, have all data of one save.
+/// Checks that `paths`, the RDB files of all cores, have all data of one save. `clusters` are the states of the cores.
 ///
 /// # Errors
 /// A message that names the core and the file, and says what can be done.
-pub fn check(paths: &[PathBuf]) -> Result<(), String> {
+pub fn check(paths: &[PathBuf], clusters: &[Cluster]) -> Result<(), String> {
     let dumps: Vec<Option<Holding>> = paths.iter().map(|path| Holding::of_file(path)).collect();
     let kept = paths.iter().flat_map(|path| Dump::kept_beside(path)).map(|dump| dump.holding.stamp);
     let present: Vec<u64> = dumps.iter().flatten().map(|dump| dump.stamp).chain(kept).collect();
@@ -87,9 +88,18 @@ pub fn check(paths: &[PathBuf]) -> Result<(), String> {
         (read_manifest(&paths[0])?.unwrap_or_default(), manifest::path_beside(&paths[0]));
     let is_listed = |stamp: u64| entries.iter().any(|entry| entry.stamp == stamp);
     let newest = newest_list(&dumps);
+    let is_in_use = dumps.iter().flatten().any(|dump| is_listed(dump.stamp));
+    // Whether a sibling that loads its file of the last save needs that of `core`, too.
+    let has_given_slots = |core: usize| {
+        let mut siblings = clusters.iter().zip(&dumps).filter(|(_, dump)| dump.is_some());
+        let mut has_any = |entry: &Entry| {
+            siblings.any(|(sibling, _)| entry.slots.iter().any(|slot| sibling.myself().slots.contains(slot)))
+        };
+        is_in_use && entries.get(core).is_some_and(&mut has_any)
+    };
     // For each core: the stamp of its file, and whether that is needed.
     let (expected, witness): (Vec<(u64, bool)>, &Path) =
-        if dumps.iter().flatten().any(|dump| is_listed(dump.stamp)) {
+        if is_in_use || newest.is_none() && paths.iter().any(|path| path.exists()) {
             (entries.iter().map(|entry| (entry.stamp, !entry.slots.is_empty())).collect(), &manifest)
         } else if let Some((core, dump)) = newest {
             if entries.iter().map(|entry| entry.stamp).max().is_some_and(|last| last < dump.stamp) {
@@ -116,6 +126,9 @@ pub fn check(paths: &[PathBuf]) -> Result<(), String> {
                 }
             }
             _ if !is_needed || present.contains(&stamp) => continue,
+            (Some(path), None) if path.exists() && has_given_slots(core) => {
+                "has replaced the only file with the slots that this core has given to another since the last save"
+            }
             (Some(path), None) if path.exists() => {
                 warning!(
                     "{} does not say which save it belongs to. It is loaded in place of the one of the last save.",
