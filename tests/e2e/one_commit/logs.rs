@@ -174,6 +174,7 @@ fn damage_is_named_with_its_offset_and_the_advice_gives_a_whole_state() {
 #[test]
 fn redis_and_valkey_load_the_aof_of_a_core() {
     let mut pair = Pair::with_aof("always");
+    pair.ask("MSET a 0 b 0");
     pair.rewrite();
     for line in ["SET a 1", "MSET a 2 b 2", "INCR a", "INCR b", "MSET b 4 d 3"] {
         pair.ask(line);
@@ -207,4 +208,19 @@ fn a_start_is_refused_if_only_some_cores_have_their_first_aof() {
     assert_names(&pair.refusal(&["--appendonly", "yes"]), &["Core 1", "is missing"]);
     pair.restart(&[]);
     assert_eq!(pair.files(1, "temp-"), Vec::<PathBuf>::new());
+}
+
+#[test]
+fn slots_that_had_moved_are_found_without_the_cluster_configuration() {
+    let mut pair = Pair::with_aof("always");
+    assert_eq!(pair.ask("MSET a 1 b 1 d 1"), "+OK");
+    pair.move_slot_of_a();
+    wait_until("the slot has moved", || pair.core(1).line("GET a").text().starts_with("MOVED"));
+    assert!(pair.process.end());
+    (0..2).for_each(|core| fs::remove_file(pair.path(core, "nodes.conf")).unwrap());
+    for _ in 0..2 {
+        pair.restart(&[]);
+        assert_eq!([pair.ask("MGET a b d"), pair.ask("DBSIZE")], ["*[1, 1, 1]", ":3"]);
+        pair.process.kill();
+    }
 }

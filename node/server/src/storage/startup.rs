@@ -42,7 +42,8 @@ pub async fn load_data(host: &RefCell<impl StartupHost>) -> Loaded {
     } else {
         load_rdb_file(host).await;
     }
-    let gathered = gather_slots(host).await;
+    let author = host.borrow().aof().author.clone();
+    let gathered = gather_slots(host, author).await;
     // A new one begins with the keys of the RDB files.
     if appendonly && host.borrow_mut().rewriter().open_aof().is_err() {
         fatal("Can't open the append-only file. See the errors above.");
@@ -50,7 +51,7 @@ pub async fn load_data(host: &RefCell<impl StartupHost>) -> Loaded {
     let had_files = reads_aof || files.dump.exists();
     wait_for_siblings(host).await;
     host.borrow_mut().aof_mut().note_evidence();
-    if reads_aof && gathered.has_new_keys || host.borrow().aof().needs_rewrite() {
+    if reads_aof && (gathered.has_new_keys || gathered.is_adopted) || host.borrow().aof().needs_rewrite() {
         rewrite_aof(host).await;
     }
     wait_for_siblings(host).await;

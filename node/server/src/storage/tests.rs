@@ -11,6 +11,7 @@ use crate::core::Core;
 use crate::core::testing::TestFolder;
 use crate::keyspace::delete_migrated;
 use crate::keyspace::snapshots::{OnFlush, Pull, SnapshotId, SnapshotOptions};
+use crate::storage::aof::commit::HasCommitter;
 use crate::storage::aof::load::reload_aof;
 use crate::storage::rdb::dumps::Dump;
 use crate::storage::rdb::load::reload_rdb_file;
@@ -151,6 +152,20 @@ fn a_failed_fsync_is_not_forgotten_by_a_restart() {
     let (mut second, client) = start();
     assert!(second.aof.needs_rewrite());
     assert!(second.request(client, "SET k v").starts_with("-MISCONF"));
+}
+
+#[test]
+fn a_shutdown_during_the_start_does_not_confirm_a_run_that_a_sibling_lacks() {
+    let folder = TestFolder::new();
+    let mut cores = Core::siblings_for_test(2, |config| {
+        (config.general.dir, config.persistence.appendonly) = (folder.0.display().to_string(), true);
+    });
+    let home = rdb_file(&cores[0].env).with_file_name("appendonlydir");
+    fs::create_dir_all(&home).unwrap();
+    cores[0].rewriter().open_aof().unwrap();
+    cores[0].committer().close();
+    let log = fs::read_to_string(home.join("appendonly.aof.1.incr.aof")).unwrap();
+    assert!(log.starts_with("#RUN") && log.lines().count() == 1, "{log}");
 }
 
 #[test]

@@ -112,8 +112,10 @@ impl Committer<'_> {
     /// When the process ends: notes how far all AOFs have got, so that a start can tell if one was cut short, and syncs.
     pub fn close(&mut self) {
         self.publish();
-        if self.aof.links.is_some() && self.aof.is_recording() {
-            self.env.process().aof_progress().begin_round(0, false);
+        let progress = self.env.process().aof_progress();
+        // Until the first command, a sibling may still be starting, and lack the run that evidence would confirm.
+        if self.aof.links.is_some() && self.aof.is_recording() && progress.has_commands() {
+            progress.begin_round(0, false);
             self.aof.note_evidence();
         }
         self.aof.finish();

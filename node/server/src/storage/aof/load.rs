@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use ::aof::{Found, Reader};
+use ::aof::{Found, Mark, Reader};
 use commands::ExpiredKeys;
 use config::reason;
 use runtime::executor;
@@ -280,7 +280,15 @@ impl OpenFile {
                 Err(_) => return Ok(Stop::Ends { is_corrupt: true }),
                 Ok(Found::Incomplete) if self.ended => return Ok(Stop::Ends { is_corrupt: false }),
                 Ok(Found::Incomplete) => return Ok(Stop::NeedsInput),
-                Ok(Found::Annotation(len)) => self.advance(len),
+                Ok(Found::Annotation(len)) => {
+                    let author = &mut host.aof_mut().author;
+                    if let Some(Mark::Run(anchor)) =
+                        author.is_none().then(|| Mark::parse(&rest[..len])).flatten()
+                    {
+                        *author = Some(anchor.node);
+                    }
+                    self.advance(len);
+                }
                 Ok(Found::Command(len)) => {
                     let words: Vec<&[u8]> = self.reader.words(rest).collect();
                     let at = self.offset + self.start as u64;

@@ -70,6 +70,8 @@ pub struct Aof {
     manifest: Manifest,
     /// The files that were loaded lack later writes, and still have the mark that says so.
     is_outdated: bool,
+    /// The ID of the node that had begun the loaded files, if they say so.
+    pub(super) author: Option<String>,
     /// The file that commands are appended to; `None` while commands are not recorded.
     writer: Option<Writer>,
     /// The writer of an AOF that was turned off, kept until its last fsync completes.
@@ -116,6 +118,7 @@ impl Aof {
             durable: 0,
             manifest: Manifest::default(),
             is_outdated: false,
+            author: None,
             writer: None,
             closing_writer: None,
             rewrites: Rewrites::default(),

@@ -95,6 +95,11 @@ impl AofProgress {
         (0..).zip(self.boards.iter().map(position))
     }
 
+    /// Whether any core has appended a command.
+    pub(super) fn has_commands(&self) -> bool {
+        self.positions(Relation::With).any(|(_, position)| position > 0)
+    }
+
     /// The position up to which the AOF of `core` is safe.
     pub(super) fn safe(&self, core: u16) -> u64 {
         self.boards[usize::from(core)].safe.load(SeqCst)

@@ -85,13 +85,20 @@ pub trait GatherHost:
 pub(in crate::storage) struct Gathered {
     /// It has keys that are not in the files which it has loaded.
     pub has_new_keys: bool,
+    /// Its AOF is that of another node, as after a restore without `nodes.conf`. That node may have had other slots.
+    pub is_adopted: bool,
     /// The slots whose keys their owners find in files.
     offered: SlotSet,
 }
 
-/// After the core's own files are loaded: takes those of its slots that other files have newer.
-pub(in crate::storage) async fn gather_slots(host: &RefCell<impl GatherHost>) -> Gathered {
-    let (own, offered) = host.borrow_mut().gatherer().offer_files();
+/// After the core's own files are loaded: takes those of its slots that other files have newer. `author` is the
+/// node that has begun its AOF.
+pub(in crate::storage) async fn gather_slots(
+    host: &RefCell<impl GatherHost>,
+    author: Option<String>,
+) -> Gathered {
+    let is_adopted = author.is_some_and(|id| id != host.borrow_mut().gatherer().cluster.my_id().to_string());
+    let (own, offered) = host.borrow_mut().gatherer().offer_files(is_adopted);
     wait_for_siblings(host).await;
     let mut files = host.borrow_mut().gatherer().files_for(&own);
     files.sort_by_key(|file| Reverse(file.holding.stamp));
@@ -117,7 +124,7 @@ pub(in crate::storage) async fn gather_slots(host: &RefCell<impl GatherHost>) ->
             keys += add_keys(&mut *host.borrow_mut(), staged, file, &SlotSet::default(), false);
         }
     }
-    Gathered { has_new_keys: keys > 0, offered }
+    Gathered { has_new_keys: keys > 0, is_adopted, offered }
 }
 
 /// Adds the keys that were read from `file`, in place of those in the `outdated` slots. Returns how many.
@@ -169,7 +176,7 @@ impl Gatherer<'_> {
 
     /// Tells the siblings of this core's files. Returns what the loaded one holds, and the slots that are safe in files
     /// when their keys are left out here.
-    fn offer_files(&mut self) -> (Holding, SlotSet) {
+    fn offer_files(&mut self, is_adopted: bool) -> (Holding, SlotSet) {
         let (process, path) = (self.env.process().clone(), rdb_file(self.env));
         let stamped = Dump::at(&path);
         let (mut files, is_from_aof) = (Dump::kept_beside(&path), !self.saves.is_loaded);
@@ -182,7 +189,7 @@ impl Gatherer<'_> {
         let mut own =
             Holding::whole(0, Slot::all().filter(|slot| self.ownership().has_keys_in(*slot)).collect());
         // Even about empty slots: a sibling may have a part of a copy, with keys that were deleted since.
-        if is_from_aof && (!own.slots.is_empty() || self.data.dirty() > 0) {
+        if is_from_aof && !is_adopted && (!own.slots.is_empty() || self.data.dirty() > 0) {
             own = Holding::whole(FROM_AOF, Slot::all().collect());
         }
         let mut offered: SlotSet = self
