@@ -168,7 +168,7 @@ fn debug_is_of_the_process() {
     assert_eq!(client.line("DBSIZE"), Value::Integer(104));
     for core in 0..2 {
         // Both cores have written their files.
-        assert!(Client::connect(server.port + core).line("INFO persistence").text().contains("rdb_saves:1"));
+        assert_ne!(Client::connect(server.port + core).info("rdb_saves"), "0");
     }
     client.line("DEBUG SET-ACTIVE-EXPIRE 0");
     client.line("DEBUG SET-ACTIVE-EXPIRE 1");

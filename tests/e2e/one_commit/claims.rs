@@ -79,3 +79,18 @@ fn keys_stay_where_they_are_if_the_source_cannot_note_their_move() {
     wait_until("it fails", || pair.process.log().contains("Message: Errors writing the cluster config file"));
     assert_eq!(pair.core(1).line("GET a").text(), "0");
 }
+
+#[test]
+fn migrate_moves_no_key_while_the_source_cannot_save_its_configuration() {
+    let pair = Pair::start(&AOF);
+    assert_eq!(pair.ask("SET a 0"), "+OK");
+    let [target, source] = [0, 1].map(|core| pair.core(core).line("CLUSTER MYID").text());
+    assert_eq!(pair.core(0).line(&format!("CLUSTER SETSLOT 15495 IMPORTING {source}")).text(), "OK");
+    assert_eq!(pair.core(1).line(&format!("CLUSTER SETSLOT 15495 MIGRATING {target}")).text(), "OK");
+    assert_eq!(pair.core(1).line("CLUSTER SAVECONFIG").text(), "OK");
+    pair.obstruct(1, "nodes.conf");
+    let _saver = send(pair.process.port + 1, "CLUSTER SAVECONFIG");
+    wait_until("the save fails", || pair.process.log().contains("Could not write the cluster configuration"));
+    let reply = pair.core(1).line(&format!("MIGRATE 127.0.0.1 {} a 0 1000", pair.process.port)).text();
+    assert!(reply.starts_with("MISCONF"), "{reply}");
+}

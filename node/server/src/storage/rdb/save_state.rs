@@ -48,15 +48,15 @@ pub struct Saves {
 
 /// This core's part of a background save in progress.
 pub(super) struct Running {
-    pub snapshot: SnapshotId,
+    pub(super) snapshot: SnapshotId,
     /// The ID of the save, and the stamp of this core's file.
-    pub commit: u64,
-    pub stamp: u64,
-    pub started: Instant,
+    pub(super) commit: u64,
+    pub(super) stamp: u64,
+    pub(super) started: Instant,
     /// Number of changes that the save includes, to be subtracted from the counter when it succeeds.
-    pub dirty: u64,
+    pub(super) dirty: u64,
     /// A client or a save point of this core has asked for it. Otherwise SAVE and BGSAVE replace it.
-    pub is_requested: bool,
+    pub(super) is_requested: bool,
 }
 
 part!(pub trait HasSaves { fn saves / saves_mut -> Saves });
