@@ -182,12 +182,12 @@ fn a_file_that_makes_no_progress_is_reported() {
     fs::remove_file(&dump).unwrap();
     assert!(run("mkfifo", &[dump.to_str().unwrap()]).status.success());
     let mut pipe = File::options().read(true).write(true).open(&dump).unwrap();
-    let port = server.port;
+    let (port, log) = (server.port, server.folder.join("log"));
     thread::scope(|scope| {
         scope.spawn(move || {
-            wait_until("the server listens", || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok());
-            let info = || Client::connect(port).line("INFO persistence").text();
-            wait_until("the stall is noticed", || info().contains("storage_stalled_files:1"));
+            let is_logged = || fs::read_to_string(&log).is_ok_and(|log| log.contains("has made no progress"));
+            wait_until("the stall is noticed", is_logged);
+            assert_eq!(Client::connect(port).info("storage_stalled_files"), "1");
             pipe.write_all(&content).unwrap();
         });
         server.restart(&[]).unwrap();
