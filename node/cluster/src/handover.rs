@@ -145,7 +145,10 @@ pub fn resolve_handovers(siblings: &mut [Cluster], now: u64) {
         let claimers: Vec<usize> = (0..ids.len()).filter(|i| named[*i] == Some(*i)).collect();
         if let Some(keeper) = claimers.iter().copied().max_by_key(epoch) {
             let losers: Vec<usize> = claimers.into_iter().filter(|i| epoch(i) < epoch(&keeper)).collect();
-            losers.into_iter().for_each(|i| siblings[i].drop_claim(slot, ids[keeper]));
+            for i in losers {
+                siblings[i].drop_claim(slot, ids[keeper]);
+                siblings[i].slots.migrating.remove(&slot);
+            }
             continue;
         }
         let is_in_circle = |i: &usize| successors(named[*i], |j| named[*j]).take(ids.len()).any(|j| j == *i);

@@ -90,9 +90,12 @@ impl Core {
         let is_loading = self.loading.is_loading();
         tls::reload::reload_if_due(self, is_loading);
         // A suspended script is half a transaction, which nothing may save or move.
+        if !is_loading && !self.scripting.is_busy() {
+            storage::save_if_due(self);
+        }
+        // While the save waited for the other cores, a script of theirs may have been suspended.
         let is_whole = !self.scripting.is_busy();
         if !self.loading.is_loading() && is_whole {
-            storage::save_if_due(self);
             storage::begin_due_aof_rewrite(self);
         }
         self.invalidator().limit_tracking();
