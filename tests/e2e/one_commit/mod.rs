@@ -50,7 +50,7 @@ impl Pair {
         self.wait_until_up();
     }
 
-    /// The last line of a start that must be refused, and must change no data file.
+    /// The message of a start that must be refused, and must change no data file.
     fn refusal(&mut self, more: &[&str]) -> String {
         let before = data_files(&self.process.folder);
         // It may answer PING before a core has come to the damage.
@@ -58,7 +58,9 @@ impl Pair {
             assert!(!self.process.wait_for_end());
         }
         assert!(before == data_files(&self.process.folder), "{}", self.process.log());
-        self.process.log().lines().last().unwrap_or_default().to_owned()
+        // Another core may still log its progress, and the warnings of a start, while this one ends the process.
+        let is_other = |line: &&str| line.contains(" * ") || line.contains("This process holds");
+        self.process.log().lines().rfind(|line| !is_other(line)).unwrap_or_default().to_owned()
     }
 
     fn path(&self, core: u16, name: &str) -> PathBuf {
