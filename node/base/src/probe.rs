@@ -165,6 +165,12 @@ marks! {
     FullSyncWaitsForReplica,
     /// All receivers of a snapshot have disconnected.
     FullSyncIsAbandoned,
+    /// A replica of the ingress gets one snapshot of all cores.
+    FullSyncJoinsCores,
+    /// A process that follows a master looks for the owner of each key, because a slot has moved.
+    ReplicaFollowsMovingSlot,
+    /// A start loads the AOFs from before a full synchronization, because the new ones were not complete.
+    StartTakesBackFullSync,
     /// A replica that is empty or was not in step does not stand for election.
     ReplicaAwaitsMaster,
 

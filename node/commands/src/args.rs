@@ -54,7 +54,7 @@ impl<'a> Args<'a> {
 
     /// All arguments, with their buffers if they have their own.
     #[inline]
-    pub fn segments(&self) -> impl ExactSizeIterator<Item = Segment<'a>> {
+    pub fn segments(&self) -> impl ExactSizeIterator<Item = Segment<'a>> + Clone {
         (0..self.len())
             .map(|index| self.shared(index).map_or(Segment::Bytes(self.items[index]), Segment::Blob))
     }

@@ -145,6 +145,12 @@ impl Config {
         if ingress_port == 0 { ingress_tls_port } else { ingress_port }
     }
 
+    /// The host and the port of `replicaof`, if it is set.
+    pub fn master_address(&self) -> Option<(String, u16)> {
+        let [host, port] = &self.replication.replicaof[..] else { return None };
+        Some((host.clone(), port.parse().ok()?))
+    }
+
     /// Whether clients must use TLS on every port. This is the case if `port` is 0 and a certificate is configured.
     pub fn requires_tls(&self) -> bool {
         self.network.port == 0 && !self.tls.cert_file.is_empty()

@@ -301,8 +301,12 @@ impl Loader<'_> {
 
     fn finish(mut self, file: Option<PathBuf>) -> Result<Loaded, ConfigError> {
         if !self.config.replication.replicaof.is_empty() {
-            let reason = "replicaof directive not allowed in cluster mode".to_owned();
-            return Err(ConfigError { line: None, reason });
+            if self.config.ingress_port() == 0 {
+                let reason = "replicaof directive not allowed in cluster mode. To follow a standalone server, set ingress-port";
+                return Err(ConfigError { line: None, reason: reason.to_owned() });
+            }
+            // The keys of the master need all slots.
+            self.config.ringmaster.bootstrap = true;
         }
         if !self.used.contains(DIR) {
             let here = self.files.resolve_dir(".");

@@ -183,7 +183,7 @@ fn option_errors() {
     );
     check_error("", &["--replicaof", "--h", "--abc"], "replicaof \"--h\"", COUNT);
     let message = load_with(&[], &["--replicaof", "h", "1"]).unwrap_err();
-    assert!(message.ends_with(") ***\nreplicaof directive not allowed in cluster mode"), "{message}");
+    assert!(message.contains(") ***\nreplicaof directive not allowed in cluster mode"), "{message}");
 }
 
 #[test]

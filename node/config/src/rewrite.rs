@@ -89,8 +89,7 @@ fn row_lines(row: &Row, config: &Config) -> Vec<(Vec<u8>, bool)> {
             .collect(),
         // An unset value has no line.
         (Kind::Text { unset: true, .. }, Value::Text(text), _) if text.is_empty() => Vec::new(),
-        (Kind::ReplicaOf, _, _) => Vec::new(),
-        (Kind::Bind, _, _) if value == default => Vec::new(),
+        (Kind::ReplicaOf | Kind::Bind, _, _) if value == default => Vec::new(),
         // Always written, so that neither a different default nor another working directory changes the value.
         (Kind::Save, _, _) => vec![(line(&value_text(row, &value)), false)],
         _ if row.name == "dir" => vec![(line(&value_text(row, &value)), false)],

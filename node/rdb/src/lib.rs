@@ -12,6 +12,7 @@ pub mod crc64;
 pub mod dump;
 pub mod file;
 pub mod functions;
+pub mod joined;
 pub mod load;
 pub mod snapshot;
 

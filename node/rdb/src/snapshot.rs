@@ -22,7 +22,6 @@
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
-use std::mem;
 
 use base::Slot;
 use base::probe::{self, Mark};
@@ -71,6 +70,10 @@ pub trait SnapshotOps {
     /// Moves up to `max` waiting bytes to `out`.
     fn take(&mut self, max: usize, out: &mut Vec<u8>);
 
+    /// Tries to reach a point at which records of another snapshot may follow: completes the open record, and moves the
+    /// waiting bytes to `out`, but only about `max`. Returns whether it got there. The next record then names its database.
+    fn reach_boundary(&mut self, keys: &Databases, max: usize, out: &mut Vec<u8>) -> bool;
+
     /// Whether everything is written and taken.
     fn is_done(&self) -> bool;
 
@@ -109,8 +112,8 @@ pub struct Snapshot<F: Format> {
     parts: Vec<Part>,
     /// Its current slot.
     walk: Option<Walk<F::Progress>>,
-    /// The database of the last record.
-    selected: DbIndex,
+    /// The database of the last record, if the reader knows it.
+    selected: Option<DbIndex>,
     noted_limits: Limits,
     out: Writer,
     /// Records that are written after the open one is complete.
@@ -173,7 +176,7 @@ impl<F: Format> Snapshot<F> {
             format,
             parts,
             walk: None,
-            selected: 0,
+            selected: Some(0),
             noted_limits,
             out,
             deferred: Writer::new(compress),
@@ -208,6 +211,18 @@ impl<F: Format> SnapshotOps for Snapshot<F> {
             self.format.seal(self.checksum, out);
             self.stage = Stage::Sealed;
         }
+    }
+
+    fn reach_boundary(&mut self, keys: &Databases, max: usize, out: &mut Vec<u8>) -> bool {
+        while self.open_key().is_some() && self.out.len() < max {
+            self.write_next(keys, max);
+        }
+        self.take(max, out);
+        let is_reached = self.open_key().is_none() && self.out.is_empty();
+        if is_reached {
+            self.selected = None;
+        }
+        is_reached
     }
 
     fn is_done(&self) -> bool {
@@ -336,7 +351,7 @@ impl<F: Format> Snapshot<F> {
                 walk.todo.pop();
                 return;
             };
-            if walk.open.is_none() && mem::replace(&mut self.selected, part.db) != part.db {
+            if walk.open.is_none() && self.selected.replace(part.db) != Some(part.db) {
                 self.format.select(part.db, &mut self.out);
             }
             let mut progress = walk.open.take().unwrap_or_default();
@@ -377,7 +392,7 @@ impl<F: Format> Snapshot<F> {
     fn write_whole(&mut self, part: usize, entry: EntryRef<'_>) {
         let out = if self.open_key().is_some() { &mut self.deferred } else { &mut self.out };
         let db = self.parts[part].db;
-        if mem::replace(&mut self.selected, db) != db {
+        if self.selected.replace(db) != Some(db) {
             self.format.select(db, out);
         }
         self.format.record(entry, &mut F::Progress::default(), usize::MAX, out);

@@ -188,6 +188,14 @@ impl Backlog {
         let growing = grows.then(|| Chunk::Passing(&self.tail[skip(self.tail_start)..]));
         frozen.chain(growing)
     }
+
+    /// All data from `offset` on, for a reader that must not share memory with the backlog.
+    pub fn slices(&self, offset: u64) -> impl Iterator<Item = &[u8]> {
+        let first = self.blocks.partition_point(|block| block.start + block.bytes.len() as u64 <= offset);
+        let blocks = self.blocks.range(first..).map(|block| (block.start, &block.bytes[..]));
+        let all = blocks.chain([(self.tail_start, &self.tail[..])]);
+        all.map(move |(start, bytes)| &bytes[offset.saturating_sub(start) as usize..])
+    }
 }
 
 #[cfg(test)]
@@ -214,6 +222,7 @@ mod tests {
         assert_eq!((backlog.start(), backlog.end()), (100, 100 + stream.len() as u64));
         for from in (0..=stream.len()).step_by(997) {
             assert_eq!(all(&backlog, 100 + from as u64, usize::MAX), stream[from..]);
+            assert_eq!(Vec::from_iter(backlog.slices(100 + from as u64)).concat(), stream[from..]);
         }
         assert!(backlog.read(100, 1).count() == 1 && !backlog.holds(99));
         assert!(matches!(backlog.read(100, 1).next(), Some(Chunk::Shared(_))));

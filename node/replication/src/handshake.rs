@@ -32,6 +32,8 @@ pub struct ReplicaInfo {
     pub version: String,
     /// The replication ID and the offset of the data this replica has.
     pub resume: Option<(Id, u64)>,
+    /// This node was the master, and asks its replica to take over (FAILOVER).
+    pub fails_over: bool,
 }
 
 /// The result of the handshake.
@@ -211,10 +213,8 @@ impl Handshake {
                 let wanted = offset + 1;
                 self.note(format!("Trying a partial resynchronization (request {id}:{wanted})."));
                 let wanted = wanted.to_string();
-                self.send_request(
-                    PendingRequest::Psync,
-                    &[b"PSYNC", id.as_str().as_bytes(), wanted.as_bytes()],
-                );
+                let words = [b"PSYNC", id.as_str().as_bytes(), wanted.as_bytes(), b"FAILOVER"];
+                self.send_request(PendingRequest::Psync, &words[..3 + usize::from(self.greeting.fails_over)]);
             }
             None => {
                 self.note("Partial resynchronization not possible (no cached primary)");
@@ -241,6 +241,9 @@ impl Handshake {
             }
             self.pending.push_back(PendingRequest::SnapshotHeader);
             return Ok(None);
+        }
+        if self.greeting.fails_over {
+            return Err(Failure(format!("Failover target rejected psync request: {text}")));
         }
         if ["-NOMASTERLINK", "-LOADING", "-BUSY"].iter().any(|code| text.starts_with(code)) {
             return Err(Failure(format!(

@@ -81,6 +81,15 @@ pub fn uncounted<T>(work: impl FnOnce() -> T) -> T {
     result
 }
 
+/// Runs `work`, and counts what it allocates and frees as shared by all cores.
+pub fn shared<T>(work: impl FnOnce() -> T) -> T {
+    let (result, bytes) = measure_allocation(work);
+    if bytes != 0 {
+        move_to_shared(bytes);
+    }
+    result
+}
+
 /// Whether [`Allocator`] is the global allocator. It is in the server and its simulator, but not in unit tests or the fuzzer.
 static IS_GLOBAL: LazyLock<bool> = LazyLock::new(|| {
     // The compiler may otherwise drop the allocation, or assume that it leaves the count alone.

@@ -21,6 +21,7 @@ use runtime::{allocator, executor, log, ring};
 use crate::cluster_node::bus;
 use crate::core::event_loop::EventLoop;
 use crate::core::{Core, cron};
+use crate::ingress::follow;
 use crate::ingress::import::{awaits_functions, import_files, share_functions};
 use crate::keyspace::HasKeyReader;
 use crate::mesh::Mesh;
@@ -300,6 +301,7 @@ async fn load_and_serve(core: Rc<RefCell<Core>>) {
         share_functions(&core).await;
     }
     if is_last {
+        follow::connect_at_start(&*core.borrow());
         log::process_notice("Ready to accept connections tcp");
         supervisor::notify("READY=1\nSTATUS=Ready to accept connections\n");
     }

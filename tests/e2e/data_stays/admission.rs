@@ -176,20 +176,3 @@ fn a_transaction_that_fills_the_memory_runs_to_its_end() {
         expect(&mut client, request, "*[:8000001, +OK]");
     }
 }
-
-#[test]
-fn the_ingress_gives_no_snapshot_of_one_core_for_all() {
-    for (cores, is_whole) in [(2, false), (1, true)] {
-        let server = Server::start(cores, &[]);
-        let (port, file) = (server.ingress.to_string(), server.process.folder.join("backup.rdb"));
-        let fetch =
-            |option| run("redis-cli", &["-p", &port, option, file.to_str().unwrap()]).status.success();
-        assert_eq!(fetch("--rdb"), is_whole);
-        assert!(fetch("--functions-rdb"), "each core has all functions");
-        expect(
-            &mut server.client(),
-            "PSYNC ? -1",
-            if is_whole { "+FULLRESYNC" } else { "-ERR SYNC and PSYNC" },
-        );
-    }
-}

@@ -11,7 +11,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Server,
         since: "6.2.0",
         summary: "Refused: in a cluster CLUSTER FAILOVER does this.",
-        cross_core: CrossCore::Local,
+        cross_core: CrossCore::Exclusive,
         run: Run::Server(ServerCommand::Failover),
         ..ROW
     },
@@ -23,7 +23,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Server,
         since: "2.8.0",
         summary: "A replica asks its master to go on with the stream.",
-        cross_core: CrossCore::OwnPort,
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Psync),
         ..ROW
     },
@@ -82,7 +82,7 @@ pub(super) const ROWS: &[Command] = &[
         group: Group::Server,
         since: "1.0.0",
         summary: "A replica of old asks its master for everything.",
-        cross_core: CrossCore::OwnPort,
+        cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Sync),
         ..ROW
     },

@@ -9,7 +9,8 @@ group! {
     /// Settings of masters and replicas.
     Replication in config.replication;
 
-    /// Not allowed, because every core is a cluster node. Use CLUSTER REPLICATE instead.
+    /// The master that the whole process [replicates](ingress.md#replication). It needs an ingress, and implies `bootstrap yes`.
+    /// REPLICAOF changes it.
     replicaof: Vec<String> = special("replicaof", Kind::ReplicaOf, "").alias("slaveof").fixed();
     /// User that a replica authenticates as on its master. If empty, it is the default user.
     masteruser: String = optional("masteruser").alias("primaryuser").secret();

@@ -203,6 +203,11 @@ impl BlockedClients {
         self.get(session).is_some_and(|blocked| blocked.payload().is_none() && !blocked.is_copy())
     }
 
+    /// The clients of which [`BlockedClients::can_unblock`] is true.
+    pub fn waiting_for_keys(&self) -> Vec<SessionId> {
+        self.sessions.keys().copied().filter(|session| self.can_unblock(*session)).collect()
+    }
+
     /// Adds a cross-core wait or its copy. If it was here already, it keeps its timeout, and at the same keys its place.
     pub fn add_cross_core(&mut self, session: SessionId, mut blocked: Blocked) {
         let is_same = |old: &&mut Blocked| !blocked.is_copy() || old.scope == blocked.scope;

@@ -31,7 +31,7 @@ pub use moving::{adopt_wait, confirm_wait, end_hopeless_waits, end_unwanted_wait
 use resp::Reply;
 pub use restore_offload::{is_restore, offload_restore};
 pub use serve::{block_client, rerun_blocked, serve_local_waiters, time_out_blocked};
-pub use unblock::{WaitResult, abandon_wait, finish_blocked, unblock};
+pub use unblock::{WaitResult, abandon_wait, end_all_waits, finish_blocked, unblock};
 
 use crate::client::Clients;
 use crate::client::exec_context::ExecContext;

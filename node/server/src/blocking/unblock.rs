@@ -30,6 +30,13 @@ pub fn unblock(host: &mut impl Unblock, session: SessionId, with_error: bool) {
     }
 }
 
+/// Ends the waits of all clients for keys with `error`.
+pub fn end_all_waits(host: &mut impl Unblock, error: &Error) {
+    for session in host.blocked().waiting_for_keys() {
+        cancel_blocked(host, session, Some(error));
+    }
+}
+
 /// Ends the wait of a client that was killed, so that it takes nothing before it is removed.
 pub fn abandon_wait(host: &mut impl Unblock, index: u32) {
     let session = host.waiters().clients.session_at(index);

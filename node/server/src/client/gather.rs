@@ -26,7 +26,7 @@ pub enum ReplyMerge {
     CountUnion,
     /// Arrays of names and integers, with the same names in the same order. The integers are added.
     SumPairs,
-    /// The minimum of integers, or of each element of integer arrays.
+    /// The minimum of integers, or of each element of integer arrays. A null is no part of it.
     Min,
     /// The same for the maximum.
     Max,
@@ -88,7 +88,9 @@ impl PartialReply {
             ReplyMerge::Sum => self.sum += parsed().map(integer).sum::<i64>(),
             ReplyMerge::Ok => {}
             ReplyMerge::Join(most) => self.join(part, most),
-            ReplyMerge::Min | ReplyMerge::Max => parsed().for_each(|part| self.add_extreme(part)),
+            ReplyMerge::Min | ReplyMerge::Max => {
+                parsed().filter(|part| !part.is_null()).for_each(|part| self.add_extreme(part))
+            }
             ReplyMerge::RandomNonNull(_) if parsed().any(ParsedReply::is_null) => {}
             ReplyMerge::RandomNonNull(_) | ReplyMerge::FirstSuccess => self.candidates.push(part.to_vec()),
             ReplyMerge::Union | ReplyMerge::CountUnion => {
@@ -151,6 +153,9 @@ impl PartialReply {
             ReplyMerge::Join(_) => {
                 reply.array(self.elements);
                 reply.raw(&self.joined);
+            }
+            ReplyMerge::Min | ReplyMerge::Max if self.extreme.is_empty() && !self.is_array => {
+                reply.integer(0)
             }
             ReplyMerge::Min | ReplyMerge::Max => {
                 if self.is_array {

@@ -29,6 +29,8 @@ pub enum PauseReason {
     Failover,
     /// The shutdown of the process.
     Shutdown,
+    /// FAILOVER on the ingress.
+    ProcessFailover,
 }
 
 /// One pause.
@@ -43,7 +45,7 @@ struct Period {
 #[derive(Debug, Default)]
 pub struct Pause {
     /// By [`PauseReason`].
-    periods: [Period; 3],
+    periods: [Period; 4],
     /// When the last of them ends, unix ms; 0 if there is none.
     until_ms: u64,
 }

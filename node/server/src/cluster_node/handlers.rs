@@ -200,6 +200,7 @@ impl ClusterAdmin<'_> {
             session: call.client.session(),
             reply_seq: None,
             offset: self.replication.offset(),
+            process_offset: None,
             replicas,
             deadline_ms: Some(self.env.now_ms().saturating_add(timeout_ms)),
             kind: WaitKind::SetSlot(words.iter().map(|word| (*word).to_owned()).collect()),

@@ -243,6 +243,18 @@ pub fn core_of_node(cluster: &Cluster, node: NodeIndex) -> Option<u16> {
     cluster.node(node)?.core
 }
 
+/// Whether a command that runs here brings or removes a copy of a key that a sibling has: as a step of an atomic
+/// migration of `slot`, or for MIGRATE.
+#[inline]
+pub fn moves_key_of_sibling(cluster: &Cluster, is_restore_asking: bool, slot: Slot) -> bool {
+    let is_sibling = |node| core_of_node(cluster, node).is_some();
+    !cluster.serves(slot)
+        && match cluster.importing_from(slot) {
+            Some(node) => is_restore_asking && is_sibling(node),
+            None => matches!(cluster.owner(slot), Owner::Node(node) if is_sibling(node)),
+        }
+}
+
 /// The error that ends the wait of a client that is blocked on keys of `slot`, if this node can no longer serve it.
 /// `only_reads`: the client sent READONLY, and its command does not write.
 pub fn blocked_client_error(

@@ -61,6 +61,7 @@ pub trait Coordinate: HasEnv + HasCoordinator + HasMesh + HasData + Propagate + 
     fn begin_cross_core(&mut self, needs_siblings: bool) -> Result<(), Error> {
         self.busy_script_error().map_or(Ok(()), Err)?;
         if needs_siblings && has_siblings(self) {
+            self.publish_journal();
             self.mesh_mut().send_early();
             if !lock(self, |host| host.busy_script_error().is_some()) {
                 return Err(self.busy_script_error().expect("only a script ends the wait"));
@@ -71,7 +72,7 @@ pub trait Coordinate: HasEnv + HasCoordinator + HasMesh + HasData + Propagate + 
             }
             self.env().update_clock();
         }
-        self.coordinator_mut().is_open = true;
+        self.resume_cross_core();
         Ok(())
     }
 
@@ -85,12 +86,18 @@ pub trait Coordinate: HasEnv + HasCoordinator + HasMesh + HasData + Propagate + 
             return;
         }
         loop {
+            self.publish_transaction();
             let cores = self.cores_of_transaction();
             let due = self.on_cores(&cores, |host| {
                 if mem::take(&mut host.coordinator_mut().has_batch) {
                     host.end_batch();
                 }
-                (serves_blocked && host.serve_local_waiters(), host.aof_share())
+                // To the replicas of the process, what these clients do is no part of the transaction.
+                let was_in_transaction = host.propagation_mut().set_in_transaction(false);
+                let is_due = serves_blocked && host.serve_local_waiters();
+                host.propagation_mut().set_in_transaction(was_in_transaction);
+                host.publish_journal();
+                (is_due, host.aof_share())
             });
             let Some(place) = due.iter().position(|(is_due, _)| *is_due) else {
                 seal_shares(self, &cores, due.iter().map(|(_, share)| *share));
@@ -155,6 +162,8 @@ pub trait Coordinate: HasEnv + HasCoordinator + HasMesh + HasData + Propagate + 
     /// Continues the transaction of a suspended script.
     fn resume_cross_core(&mut self) {
         self.coordinator_mut().is_open = true;
+        let has_lock = self.coordinator().has_lock;
+        self.propagation_mut().set_in_transaction(has_lock);
     }
 
     /// Ends a transaction whose script had been suspended.
@@ -221,6 +230,7 @@ fn seal_shares(
 
 /// Lets the held cores go back to their own work.
 fn release(host: &mut impl Coordinate) {
+    host.propagation_mut().set_in_transaction(false);
     let state = host.coordinator_mut();
     state.is_open = false;
     state.owners.clear();
@@ -255,6 +265,8 @@ fn send_job<H: Coordinate>(host: &mut H, cores: &[u16], job: &(dyn Fn(&mut H) + 
         if joins_batch && !mem::replace(&mut host.coordinator_mut().has_batch, true) {
             host.begin_batch();
         }
+        host.publish_journal();
+        host.propagation_mut().set_in_transaction(true);
         let own_targets = host.set_propagation_targets(targets);
         if replays {
             with_expired_keys(host, ExpiredKeys::Keep, job)
@@ -262,5 +274,6 @@ fn send_job<H: Coordinate>(host: &mut H, cores: &[u16], job: &(dyn Fn(&mut H) + 
             job(host)
         }
         host.set_propagation_targets(own_targets);
+        host.propagation_mut().set_in_transaction(false);
     });
 }

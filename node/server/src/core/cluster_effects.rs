@@ -83,7 +83,10 @@ impl Core {
             Effect::DeleteKeys(slots) => {
                 keyspace::delete_slots(self, &slots.into_iter().collect());
             }
-            Effect::FlushData => keyspace::flush_all(self),
+            Effect::FlushData => {
+                keyspace::flush_all(self);
+                self.replication.break_process_history();
+            }
             Effect::PauseClients { until } => self.pause_for_failover(until),
             Effect::ResumeClients => {
                 self.scripting.postpone_pause(None);

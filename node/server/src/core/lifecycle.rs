@@ -76,6 +76,7 @@ impl Core {
             || self.env.process().coordinator_lock().is_wanted(self.env.index())
             || self.tracking.has_pending_broadcasts()
             || self.replication.must_serve_replicas()
+            || self.propagation.journal().has_news()
     }
 
     /// Lets the process know whether this core refuses commands, and whether it holds back writes or is about to. A

@@ -12,7 +12,7 @@ use crate::mesh::message::Message;
 use crate::pubsub::HasPublisher;
 use crate::pubsub::monitor::HasMonitorFeed;
 use crate::tracking::HasInvalidator;
-use crate::{blocking, ingress, metrics, migration, pubsub, tracking};
+use crate::{blocking, ingress, metrics, migration, pubsub, replication, tracking};
 
 impl Core {
     /// Handles all received messages. Returns whether there were any.
@@ -78,6 +78,10 @@ impl Core {
                 }
                 Message::RetryTransactions => self.resume_paused(),
                 Message::ShareStored => {}
+                Message::ProcessStreamChanged => {
+                    self.replication.note_process_change();
+                    replication::answer_waits(self);
+                }
                 Message::StartHotkeys(plan) => self.telemetry.start_hot_keys(*plan),
                 Message::SlotsGone(slots) => self.publisher().end_shard_channels(&slots, true),
             }

@@ -114,6 +114,7 @@ impl Core {
         let mut core = Core {
             own: Weak::new(),
             aof: Aof::new(&env),
+            replication: Replication::new(&env),
             env,
             scheduler: Scheduler::new(),
             random: Random::new(random_u64()),
@@ -141,7 +142,6 @@ impl Core {
             eviction: Eviction::default(),
             saves: Saves::new(clock::unix_ms() / 1000),
             loading: LoadState::default(),
-            replication: Replication::new(clock::unix_ms()),
             migration: Migration::default(),
             ingress: Ingress::default(),
             shutdown: CoreShutdown::default(),

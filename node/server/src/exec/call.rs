@@ -10,6 +10,7 @@ use crate::blocking::Blocked;
 use crate::client::call::Call;
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
+use crate::cluster_node::route;
 use crate::command::Execute;
 use crate::coordinator::Coordinate;
 use crate::core::Core;
@@ -229,7 +230,11 @@ impl Execute for Core {
             self.invalidator().remember_read(command, args, context.session);
         }
         if self.data.is_recording() {
-            self.batch_writer().add_effects(command, args);
+            let is_move = self.propagation.journal().is_on()
+                && slot.is_some_and(|slot| {
+                    route::moves_key_of_sibling(&self.cluster, command.has(table::ASKING), slot)
+                });
+            self.batch_writer().add_effects(command, args, is_move);
             if context.origin == Origin::Ingress {
                 self.aof.order_after_siblings();
             }

@@ -124,7 +124,7 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         | ServerCommand::Fcall
         | ServerCommand::FcallRo => scripts::handlers::eval(core, call),
         ServerCommand::Exec => multi::handlers::exec(core, call),
-        ServerCommand::Failover => replication::handlers::failover(call),
+        ServerCommand::Failover => replication::handlers::failover(core, call),
         ServerCommand::FunctionDelete
         | ServerCommand::FunctionDump
         | ServerCommand::FunctionFlush
@@ -164,7 +164,7 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         ServerCommand::Monitor => monitor::handlers::monitor(core, call),
         ServerCommand::Multi => multi::handlers::multi(call),
         ServerCommand::Ping => connection::ping(call),
-        ServerCommand::Psync => replication::handlers::psync(core, call),
+        ServerCommand::Psync => replication::handlers::sync(core, call),
         ServerCommand::Psubscribe => pubsub::handlers::subscribe(core, call, Kind::Pattern),
         ServerCommand::Publish => pubsub::handlers::publish(core, call, Kind::Channel),
         ServerCommand::PubsubChannels => pubsub::handlers::channels(core, call, Kind::Channel),

@@ -9,7 +9,7 @@
 //! - `fan_out`: runs a command about the server on all cores, and merges the replies.
 //! - `split`: runs MGET, MSET and the like once for each key, if `ingress-split-commands` is set.
 //! - `cross_core`: runs everything else that uses keys atomically, as a cross-core transaction.
-//! - `import`: takes over the data of a standalone server.
+//! - `import`: takes over the files of a standalone server. `follow` makes the process a replica of one.
 //!
 //! Each of these jobs has a host of its own, which lists what it borrows. Commands run through `command::Execute`; what
 //! else `exec` must do is returned as [`Next`].
@@ -19,6 +19,7 @@
 mod answers;
 mod cross_core;
 mod fan_out;
+pub mod follow;
 mod forward;
 mod forwarded;
 pub mod import;

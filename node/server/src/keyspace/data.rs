@@ -94,6 +94,7 @@ impl Data {
     /// Derives the settings from a new configuration. What DEBUG has set stays. The caller must set the treatment of
     /// expired keys again.
     pub fn apply_config(&mut self, config: &Config) {
+        self.is_imported = !config.replication.replicaof.is_empty();
         let family = rdb_family(config, self.settings.family);
         let old = mem::replace(&mut self.settings, Settings { family, ..data_settings(config) });
         self.settings.limits.quicklist_packed_threshold = old.limits.quicklist_packed_threshold;
@@ -144,10 +145,6 @@ impl Data {
     #[inline]
     pub fn is_imported(&self) -> bool {
         self.is_imported
-    }
-
-    pub fn set_imported(&mut self, is_imported: bool) {
-        self.is_imported = is_imported;
     }
 
     /// The number of changes since the last save.
@@ -315,6 +312,11 @@ impl Data {
     /// Call this before replacing or removing all keys of `slot` at once.
     pub fn before_slot_change(&mut self, slot: Slot) {
         self.snapshots.before_slot_change(&self.keys, slot);
+    }
+
+    /// Has the snapshots that would keep `slot` if it left write its keys now.
+    pub fn write_slot_to_snapshots(&mut self, slot: Slot) {
+        self.snapshots.write_slot(&self.keys, slot);
     }
 
     /// Call this before replacing the keys in a way that the readers of the snapshots do not learn of.

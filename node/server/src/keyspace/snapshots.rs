@@ -129,6 +129,13 @@ impl Snapshots {
         self.replies.before_slot_change(keys, Some(slot));
     }
 
+    /// Writes the keys of `slot` to the snapshots that would keep them if it left.
+    pub fn write_slot(&mut self, keys: &Databases, slot: Slot) {
+        for active in self.active.iter_mut().filter(|active| active.on_flush == OnFlush::Cancel) {
+            active.snapshot.write_slot(keys, slot);
+        }
+    }
+
     /// Call this before replacing keys in a way that the readers of the snapshots do not learn of.
     pub fn write_all(&mut self, keys: &Databases) {
         for active in self.active.iter_mut().filter(|active| active.on_flush == OnFlush::Truncate) {

@@ -120,6 +120,8 @@ pub enum Message {
     RetryTransactions,
     /// The sender's AOF has more shares of cross-core transactions. It only wakes the receiver up, whose replies wait.
     ShareStored,
+    /// The replication stream of the process has grown, or one of its replicas has acknowledged it or must be closed.
+    ProcessStreamChanged,
     /// HOTKEYS START for the whole process. The sender has already reserved the receiver for it.
     StartHotkeys(Box<TrackingOptions>),
     /// These slots left the process. Ingress clients are unsubscribed from their shard channels.

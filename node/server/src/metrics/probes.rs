@@ -39,7 +39,13 @@ impl Observer<'_> {
             is_stopping: self.env.process().is_shutdown_requested(),
             is_cluster_down: !self.cluster.is_ok(),
             // A replica that has lost its master stays ready: it is about to take over.
-            awaits_sync: self.cluster.myself().is_replica() && !self.replication.has_been_in_sync(),
+            awaits_sync: self.cluster.myself().is_replica() && !self.replication.has_been_in_sync()
+                || self
+                    .env
+                    .process()
+                    .replication()
+                    .with(|shared| shared.master())
+                    .is_some_and(|master| !master.has_been_up()),
         }
     }
 }

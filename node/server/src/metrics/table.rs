@@ -257,7 +257,7 @@ pub(super) const METRICS: &[Metric] = &[
     gauge(
         "replication_is_replica",
         "1 if the node is a replica",
-        Read::One(|core| f64::from(core.replication.is_link_up().is_some())),
+        Read::One(|core| f64::from(core.replication.is_replica())),
     ),
     gauge("replication_offset_bytes", "Current replication offset", Read::Info("master_repl_offset")),
     gauge("replication_replicas", "Connected replicas", Read::Info("connected_slaves")),

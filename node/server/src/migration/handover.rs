@@ -32,7 +32,7 @@ use crate::migration::atomic::{
 use crate::migration::log::{Direction, MigrationJob, random_name};
 use crate::process::env::Env;
 use crate::process::session::SessionId;
-use crate::propagation::Propagate;
+use crate::propagation::{Propagate, Propagation};
 use crate::storage::LoadState;
 
 const IN_TRANSACTION: Error = Error::new("ERR a slot cannot change hands inside a transaction or a script");
@@ -42,9 +42,6 @@ const RECORDED: Error = Error::new(
 );
 
 const SHUTTING_DOWN: Error = Error::new("ERR The server is shutting down");
-
-/// How many keys are measured to find the memory of the moved slots. With more keys, it is an estimate.
-const MEASURED_KEYS: usize = 16 * 1024;
 
 /// Slots with everything that belongs to them, sent from one core to another.
 pub struct Handover {
@@ -79,6 +76,7 @@ view! {
         mesh: &'a mut Mesh,
         cluster: &'a mut Cluster,
         data: &'a mut Data,
+        propagation: &'a Propagation,
         migration: &'a mut Migration,
     }
     pub trait HasSlotGiver { fn slot_giver(&mut self); }
@@ -91,6 +89,7 @@ view! {
         mesh: &'a mut Mesh,
         cluster: &'a mut Cluster,
         data: &'a mut Data,
+        propagation: &'a Propagation,
         loading: &'a LoadState,
         migration: &'a mut Migration,
     }
@@ -118,7 +117,7 @@ pub trait HandoverHost:
 /// The slots cannot be moved now. Nothing has changed.
 pub fn move_slots(host: &mut impl HandoverHost, slots: SlotSet, target: NodeId) -> Result<(), Error> {
     // A cross-core transaction counts on its slots staying until it ends, which they do while a copy is made.
-    let must_copy = host.data().is_recording() || host.coordinator().in_transaction();
+    let must_copy = host.propagation().has_own_targets() || host.coordinator().in_transaction();
     match host.mesh().core_of(target).filter(|_| !must_copy) {
         Some(core) => hand_over(host, &slots.iter().collect::<Vec<Slot>>(), core),
         None => copy_slots(host, slots, target),
@@ -147,6 +146,8 @@ pub fn hand_over(host: &mut impl GiveSlots, slots: &[Slot], to: u16) -> Result<(
     }
     let leaving: SlotSet = slots.iter().copied().collect();
     host.slot_giver().check(slots, to)?;
+    // What the sibling writes to these keys must come later in the stream of the process.
+    host.publish_journal();
     let name = host.slot_giver().begin(&leaving, to);
     let blocked = host.blocked().in_slots(|slot| leaving.contains(slot)).into_iter();
     let waits: Vec<_> = blocked
@@ -173,7 +174,7 @@ impl SlotGiver<'_> {
         {
             return Err(MANUAL_MIGRATION);
         }
-        if self.data.is_recording() {
+        if self.propagation.has_own_targets() {
             return Err(RECORDED);
         }
         check_not_replaced(self.cluster)?;
@@ -198,10 +199,7 @@ impl SlotGiver<'_> {
         waits: &[(SessionId, Blocked)],
         to: u16,
     ) {
-        let count: usize = tables.iter().map(|(_, _, table)| table.len()).sum();
-        let samples = |table: &SlotTable| (table.len() * MEASURED_KEYS).div_ceil(count);
-        let keys: usize = tables.iter().map(|(_, _, table)| table.memory_usage(samples(table))).sum();
-        let moved = allocator::bytes_of(&tables) + keys as isize;
+        let moved = keyspace::memory_of_tables(&tables);
         let epoch = self.cluster.current_epoch();
         let (mut handover, allocated) = allocator::measure_allocation(|| {
             let blocked = waits.iter().map(|(session, wait)| (*session, wait.copied())).collect();
@@ -273,7 +271,7 @@ impl SlotTaker<'_> {
             self.data.close_handover();
             return Some(handover);
         }
-        if is_master && !self.data.is_recording() && !self.loading.is_loading() {
+        if is_master && !self.propagation.has_own_targets() && !self.loading.is_loading() {
             return Some(handover);
         }
         handover.returned = true;

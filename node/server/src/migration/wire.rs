@@ -44,10 +44,11 @@ pub fn dump_slice(
     slot: Slot,
     key: &[u8],
     family: Family,
+    keeps_expired: bool,
     begun: &mut Option<Dumper>,
 ) -> Dumped {
     let Some(entry) = data.keys().get_in(db, slot, key) else { return Dumped::Gone };
-    if entry.expire_at().is_some_and(|at_ms| at_ms < clock::unix_ms()) {
+    if !keeps_expired && entry.expire_at().is_some_and(|at_ms| at_ms < clock::unix_ms()) {
         return Dumped::Gone;
     }
     let new = || Dumper::new(entry, data.settings().compress_dumps, family);

@@ -1,7 +1,7 @@
 //! What the cores of the process share. Nothing here is on the path of a request that needs one core.
 //!
 //! [`Process`] holds the few values that all cores read: the configuration, the users, the listeners, and where each
-//! core runs. It also holds the shared parts of two higher subjects, storage and the shutdown, but calls nothing
+//! core runs. It also holds the shared parts of higher subjects, such as storage and the shutdown, but calls nothing
 //! above itself.
 //!
 //! - `env`: what every subject may read about its core.
@@ -11,7 +11,6 @@
 //! - `descriptors`, `host_warnings`: the limit of open files, and warnings about host settings.
 //! - `logging`: the settings of the log.
 //! - `supervisor`, `reload`: messages to systemd, and its request to read files again.
-//! - `import`: the standalone server whose data the process takes over.
 //! - `session`: how cores refer to one another's clients.
 
 pub mod descriptors;
@@ -46,10 +45,11 @@ use runtime::coordinator::{CoordinatorLock, CoreThreads};
 use runtime::storage::Storage;
 use runtime::{clock, executor};
 
-use crate::ingress::import::source::Import;
 use crate::process::listeners::Listeners;
 use crate::process::reload::Reload;
 use crate::process::users::SharedUsers;
+use crate::propagation::journal::TransactionCommands;
+use crate::replication::process::ProcessReplication;
 use crate::shutdown::Shutdown;
 use crate::storage::aof::progress::AofProgress;
 use crate::storage::rdb::commit::Commits;
@@ -95,8 +95,10 @@ pub struct Process {
     aof_progress: Arc<AofProgress>,
     /// The state of a requested reload.
     reload: Reload,
-    /// The standalone server that the process follows.
-    import: Import,
+    /// The master and the replicas of the whole process.
+    replication: Arc<ProcessReplication>,
+    /// What the open cross-core transaction has written for these replicas.
+    transaction_commands: TransactionCommands,
     /// Which core may hold others, for a cross-core transaction.
     coordinator_lock: CoordinatorLock,
     /// The number of the last cross-core transaction that was marked in append-only files.
@@ -136,7 +138,8 @@ impl Process {
             commits: Commits::default(),
             offers: Offers::default(),
             aof_progress: Arc::new(AofProgress::new(cores.len())),
-            import: Import::default(),
+            replication: Arc::new(ProcessReplication::new(&config, cores.len())),
+            transaction_commands: TransactionCommands::default(),
             coordinator_lock: CoordinatorLock::new(cores.len(), threads),
             transactions: AtomicU64::new(0),
             cores_holding_writes: AtomicUsize::new(0),
@@ -259,10 +262,15 @@ impl Process {
         &self.reload
     }
 
-    /// The standalone server that the process follows.
+    /// The master and the replicas of the whole process.
     #[inline]
-    pub fn import(&self) -> &Import {
-        &self.import
+    pub fn replication(&self) -> &Arc<ProcessReplication> {
+        &self.replication
+    }
+
+    /// What the open cross-core transaction has written for these replicas.
+    pub fn transaction_commands(&self) -> &TransactionCommands {
+        &self.transaction_commands
     }
 
     /// The lock that a core holds while it coordinates a cross-core transaction.

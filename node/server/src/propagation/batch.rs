@@ -14,12 +14,12 @@ use smallvec::SmallVec;
 use store::DbIndex;
 
 /// Buffer capacity kept for the next batch, in bytes. A larger buffer is shrunk.
-const KEEP_BYTES: usize = 64 * 1024;
+pub(super) const KEEP_BYTES: usize = 64 * 1024;
 
 /// The first part of a batch that is a transaction.
 pub const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
 
-const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
+pub(super) const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
 
 /// Whether `words` are an HDEL without a field, which does nothing. Earlier versions propagated such commands when one
 /// field of a hash had expired and another had not, so append-only files and masters may still contain them.

@@ -22,9 +22,11 @@
 //! new target must be added to [`Propagate::update_recording`] and to [`Propagate::feed_targets`]. Each target writes SELECT at the start
 //! of its own stream, and where the database changes.
 //!
-//! `batch` encodes the commands. The targets are higher subjects, so the core feeds them.
+//! `batch` encodes the commands. The targets are higher subjects, so the core feeds them. The replicas of the whole
+//! process are a target with rules of its own: see `journal`.
 
 pub mod batch;
+pub mod journal;
 
 use std::mem;
 
@@ -37,6 +39,7 @@ use scripting::PropagateTo;
 use crate::keyspace::{Data, delete_command};
 use crate::process::env::Env;
 use crate::propagation::batch::PropagationBatch;
+use crate::propagation::journal::{Journal, Kind};
 
 /// Everything a core needs to propagate its writes.
 #[derive(Default)]
@@ -46,6 +49,10 @@ pub struct Propagation {
     /// Which targets get the running command. It differs from the default only while a script excludes one
     /// (`redis.set_repl`).
     propagate_to: PropagateTo,
+    /// This core has replicas of its own, or an append-only file. Only they get `batch`.
+    has_own_targets: bool,
+    /// The commands for the replicas of the process.
+    journal: Journal,
 }
 
 impl Propagation {
@@ -53,6 +60,52 @@ impl Propagation {
     #[inline]
     pub fn batch(&self) -> &PropagationBatch {
         &self.batch
+    }
+
+    /// Whether this core has replicas of its own, or an append-only file.
+    pub fn has_own_targets(&self) -> bool {
+        self.has_own_targets
+    }
+
+    pub fn set_own_targets(&mut self, has_any: bool) {
+        self.has_own_targets = has_any;
+    }
+
+    /// The commands for the replicas of the process.
+    #[inline]
+    pub fn journal(&self) -> &Journal {
+        &self.journal
+    }
+
+    pub fn journal_mut(&mut self) -> &mut Journal {
+        &mut self.journal
+    }
+
+    /// Sets whether the commands to come belong to a cross-core transaction, and returns whether they did before.
+    pub fn set_in_transaction(&mut self, is_in: bool) -> bool {
+        mem::replace(&mut self.journal.in_transaction, is_in)
+    }
+
+    /// Sets whether the commands to come are kept from the replicas of the process, and returns whether they were before.
+    #[inline]
+    pub fn mute_journal(&mut self, is_muted: bool) -> bool {
+        mem::replace(&mut self.journal.is_muted, is_muted)
+    }
+
+    #[inline]
+    fn add<'a>(
+        &mut self,
+        env: &Env,
+        kind: Kind,
+        words: impl ExactSizeIterator<Item = Segment<'a>> + Clone,
+        targets: PropagateTo,
+    ) {
+        if self.journal.is_on() && targets.replicas {
+            self.journal.add(env, kind, words.clone().map(|word| word.bytes()));
+        }
+        if let (true, Kind::Write(db) | Kind::Unrelated(db)) = (self.has_own_targets, kind) {
+            self.batch.add(db, words, targets);
+        }
     }
 }
 
@@ -70,30 +123,42 @@ view! {
 
 impl BatchWriter<'_> {
     fn add(&mut self, words: &[&[u8]]) {
-        let Propagation { batch, propagate_to } = self.propagation;
-        batch.add(self.data.keys().selected(), words.iter().copied().map(Segment::Bytes), *propagate_to);
+        let (kind, targets) = (Kind::Write(self.data.keys().selected()), self.propagation.propagate_to);
+        self.propagation.add(self.env, kind, words.iter().copied().map(Segment::Bytes), targets);
     }
 
-    /// Adds the data command `args` to the open batch, according to its effects.
-    pub fn add_effects(&mut self, command: CommandRef, args: &Args<'_>) {
-        let delete = delete_command(self.env.config().keyspace.lazyfree_lazy_expire);
-        let db = self.data.keys().selected();
-        let (effects, batch, targets) =
-            (self.data.effects_mut(), &mut self.propagation.batch, self.propagation.propagate_to);
+    /// Adds the data command `args` to the open batch, according to its effects. If it `is_move`, it brings a key from a
+    /// sibling.
+    pub fn add_effects(&mut self, command: CommandRef, args: &Args<'_>, is_move: bool) {
+        let (env, db) = (self.env, self.data.keys().selected());
+        let delete = delete_command(env.config().keyspace.lazyfree_lazy_expire);
+        let (effects, propagation) = (self.data.effects_mut(), &mut *self.propagation);
+        let (kind, targets, journal) = (Kind::Write(db), propagation.propagate_to, &mut propagation.journal);
+        let is_flush = effects.databases.is_some() && env.process().core_count() > 1;
+        if is_flush && !journal.in_transaction && journal.is_on() && targets.replicas {
+            journal.break_history();
+        }
+        let was_muted = journal.is_muted;
+        journal.is_muted |= is_move || is_flush && env.index() != 0;
         // The expired keys that SCAN or RANDOMKEY found are unrelated, so they need no transaction.
-        batch.note_unrelated(!effects.expired.is_empty() && command.keys.is_empty());
+        let is_unrelated = !effects.expired.is_empty() && command.keys.is_empty();
+        propagation.batch.note_unrelated(is_unrelated);
         for key in &effects.expired {
-            batch.add(db, [delete, &key[..]].into_iter().map(Segment::Bytes), PropagateTo::default());
+            let (kind, words) = (if is_unrelated { Kind::Unrelated(db) } else { kind }, [delete, &key[..]]);
+            propagation.add(env, kind, words.into_iter().map(Segment::Bytes), PropagateTo::default());
         }
         match effects.propagate.take() {
             Some(commands) => {
-                commands.iter().for_each(|words| batch.add(db, words.iter().map(Segment::Blob), targets));
+                commands
+                    .iter()
+                    .for_each(|words| propagation.add(env, kind, words.iter().map(Segment::Blob), targets));
             }
             None if effects.dirty > 0 || effects.databases.is_some() => {
-                batch.add(db, args.segments(), targets)
+                propagation.add(env, kind, args.segments(), targets)
             }
             None => {}
         }
+        propagation.journal.is_muted = was_muted;
     }
 }
 
@@ -101,6 +166,12 @@ impl BatchWriter<'_> {
 pub trait Propagate: HasPropagation + HasBatchWriter {
     /// Hands the commands of the batch to each target. Only this trait calls it.
     fn feed_targets(&mut self);
+
+    /// Adds what this core has collected to the stream of the process.
+    fn publish_journal(&mut self);
+
+    /// Adds the commands of the cross-core transaction to the stream of the process. Only its coordinator may call this.
+    fn publish_transaction(&mut self);
 
     /// Turns the recording of commands on if any target takes them, and off otherwise.
     fn update_recording(&mut self);
@@ -114,8 +185,14 @@ pub trait Propagate: HasPropagation + HasBatchWriter {
     /// Ends a batch; the outermost one is sent.
     #[inline(always)]
     fn end_batch(&mut self) {
-        if self.propagation_mut().batch.end() {
-            deliver(self);
+        let Propagation { batch, journal, .. } = self.propagation_mut();
+        let is_due = batch.end();
+        if !batch.is_open() {
+            journal.end_batch();
+        }
+        if is_due {
+            self.feed_targets();
+            self.propagation_mut().batch.clear();
         }
     }
 
@@ -127,24 +204,39 @@ pub trait Propagate: HasPropagation + HasBatchWriter {
 
     /// Adds a command to the open batch, or sends it at once if there is none.
     fn propagate(&mut self, words: &[&[u8]]) {
-        let mut writer = self.batch_writer();
-        if !writer.data.is_recording() {
-            return;
+        if self.batch_writer().data.is_recording() {
+            self.begin_batch();
+            self.batch_writer().add(words);
+            self.end_batch();
         }
-        writer.add(words);
-        if !self.in_batch() {
-            deliver(self);
+    }
+
+    /// The same, but not for the replicas of the process if the command `is_internal` to it.
+    fn propagate_unless_internal(&mut self, words: &[&[u8]], is_internal: bool) {
+        let was_muted = self.propagation().journal.is_muted;
+        self.propagation_mut().mute_journal(was_muted || is_internal);
+        self.propagate(words);
+        self.propagation_mut().mute_journal(was_muted);
+    }
+
+    /// The same, but only for the replicas of the process.
+    fn propagate_to_process(&mut self, kind: Kind, words: &[&[u8]]) {
+        if self.propagation().journal.is_on() && self.propagation_targets().replicas {
+            self.begin_batch();
+            let BatchWriter { env, propagation, .. } = self.batch_writer();
+            propagation.journal.add_always(env, kind, words.iter().copied());
+            self.end_batch();
         }
     }
 
     /// Adds commands to the open batch that give `key` of the selected database its present value, or delete it.
     fn propagate_value(&mut self, key: &[u8]) {
         debug_assert!(self.in_batch(), "only the end of a batch sends these commands");
-        let BatchWriter { data, propagation, .. } = self.batch_writer();
+        let BatchWriter { env, data, propagation } = self.batch_writer();
         let Some(entry) = data.keys().get(key_slot(key), key) else { return self.propagate(&[b"DEL", key]) };
         let (db, targets) = (data.keys().selected(), propagation.propagate_to);
         commands::propagate_value(entry, |words| {
-            propagation.batch.add(db, words.iter().copied().map(Segment::Bytes), targets);
+            propagation.add(env, Kind::Write(db), words.iter().copied().map(Segment::Bytes), targets);
         });
     }
 
@@ -157,10 +249,4 @@ pub trait Propagate: HasPropagation + HasBatchWriter {
     fn set_propagation_targets(&mut self, targets: PropagateTo) -> PropagateTo {
         mem::replace(&mut self.propagation_mut().propagate_to, targets)
     }
-}
-
-/// Sends the batch to all targets.
-fn deliver(host: &mut (impl Propagate + ?Sized)) {
-    host.feed_targets();
-    host.propagation_mut().batch.clear();
 }

@@ -47,10 +47,11 @@ pub(super) fn publish_part(host: &mut impl Publish, kind: Kind, channel: &[u8], 
     receivers
 }
 
-/// Sends a message to the nodes outside this process that must get it.
+/// Sends a message to the nodes outside this process that must get it, and to the replicas of the ingress.
 pub fn publish_to_peers(host: &mut impl Publish, kind: Kind, channel: &[u8], message: &[u8]) {
     host.publisher().cluster.publish(channel, message, kind == Kind::Shard);
     host.apply_cluster_effects();
+    host.publish_to_replicas(&[if kind == Kind::Shard { b"SPUBLISH" } else { b"PUBLISH" }, channel, message]);
 }
 
 impl Publisher<'_> {

@@ -58,6 +58,7 @@ impl Publisher<'_> {
 }
 
 /// What it takes to publish on the cluster bus too.
-pub trait Publish: HasPublisher + ClusterEvents {}
-
-impl<H: HasPublisher + ClusterEvents> Publish for H {}
+pub trait Publish: HasPublisher + ClusterEvents {
+    /// Adds a command that publishes a message to the replication stream of the process.
+    fn publish_to_replicas(&mut self, words: &[&[u8]]);
+}

@@ -65,7 +65,7 @@ impl Inbound {
 }
 
 /// Whether a command failed for an option, a type or a database that this server lacks, and not for the state of a key.
-fn is_not_understood(command: CommandRef, error: &commands::Error) -> bool {
+pub fn is_not_understood(command: CommandRef, error: &commands::Error) -> bool {
     const SIGNS: [&str; 9] = [
         "ERR syntax error",
         "ERR wrong number",
@@ -227,12 +227,12 @@ fn apply_one(host: &mut impl ApplyHost, client: &mut Client, command: CommandRef
     client.set_last_command(Some(command));
     client.count_commands(1);
     let mark = client.reply_mut().mark();
-    client.select(host.stream_reader().replication.master_db);
+    client.select(host.stream_reader().replication.stream.db);
     let context = ExecContext { may_block: false, ..host.exec_context(client) };
     host.data_mut().set_expired_keys(ExpiredKeys::Keep);
     let outcome = host.call_once(client, command, args, slot, context);
     host.data_mut().set_expired_keys(ExpiredKeys::Hide);
-    host.stream_reader().replication.master_db = client.db();
+    host.stream_reader().replication.stream.db = client.db();
     client.reply_mut().truncate(mark);
     if let Err(error) = outcome {
         host.stream_reader().fail_command(args, &error, is_not_understood(command, &error));
@@ -296,11 +296,6 @@ impl StreamReader<'_> {
 }
 
 impl Replication {
-    /// The offset including bytes received from the master and not applied yet.
-    pub(super) fn offset_read(&self) -> u64 {
-        self.offset() + self.inbound.len() as u64
-    }
-
     /// Whether to log now that the disk is failing, which is done once in a while.
     pub(super) fn is_disk_warning_due(&mut self, now_ms: u64) -> bool {
         let due = now_ms.saturating_sub(self.disk_warned_ms) > DISK_WARNING_MS;

@@ -84,7 +84,8 @@ impl Replication {
             port: if announced != 0 { announced } else { own },
             ip: config.replica_announce_ip.clone(),
             version: SPEAKS_VERSION.to_owned(),
-            resume: resume.then(|| (self.history.id, self.offset())),
+            resume: resume.then(|| (self.stream.history.id, self.offset())),
+            fails_over: false,
         }
     }
 }
@@ -185,7 +186,7 @@ async fn try_link(host: &RefCell<impl LinkHost>, attempt: u64) -> Result<(), Lin
             let host = &mut *host.borrow_mut();
             host.replication_mut().upstream_of(attempt)?;
             let (id, offset) = place.unwrap_or_else(|| (random_id(), 0));
-            host.replication_mut().restart_stream(History::new(id), offset);
+            host.replication_mut().stream.restart(History::new(id), offset);
             attach_master(host, attempt, stream, rest)?;
             notice!("PRIMARY <-> REPLICA sync: Finished with success");
             Ok(())

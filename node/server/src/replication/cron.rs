@@ -1,18 +1,18 @@
 //! The replication work that is done once a second.
 
 use cluster::Cluster;
-use runtime::log::{notice, warning};
+use runtime::log::warning;
 
 use crate::client::Clients;
 use crate::client::pause::Pause;
 use crate::process::env::Env;
-use crate::replication::Replication;
 use crate::replication::connect::{LinkHost, reconnect};
 use crate::replication::feed::write_to_replica;
 use crate::replication::full_sync::{FullSyncHost, begin_due_full_sync};
 use crate::replication::replicas::{Replica, ReplicaState};
 use crate::replication::stream::PING;
 use crate::replication::upstream::{Link, Upstream};
+use crate::replication::{Replication, Scope};
 use crate::storage::Aof;
 
 view! {
@@ -35,12 +35,16 @@ pub fn cron(host: &mut (impl HasHeartbeat + LinkHost + FullSyncHost)) {
         reconnect(host);
     }
     let mut heartbeat = host.heartbeat();
-    heartbeat.ping_replicas();
-    heartbeat.drop_dead_replicas();
-    heartbeat.replication.trim_backlog(heartbeat.env);
-    if heartbeat.free_idle_backlog() {
-        host.update_recording();
+    let period_s = u64::from(heartbeat.env.config().replication.repl_ping_replica_period);
+    let is_ping_due = heartbeat.replication.count_second(period_s);
+    for &scope in heartbeat.replication.scopes() {
+        heartbeat.ping_replicas(scope, is_ping_due);
+        heartbeat.drop_dead_replicas(scope);
+        heartbeat.replication.trim_backlog(scope, heartbeat.env);
+        heartbeat.free_idle_backlog(scope);
     }
+    // Any core may have freed the backlog of the process.
+    host.update_recording();
     begin_due_full_sync(host, false);
     let Heartbeat { env, replication, .. } = host.heartbeat();
     replication.count_good_replicas(env);
@@ -98,48 +102,53 @@ impl Heartbeat<'_> {
 
     /// Keeps idle connections alive, so that replicas can tell an idle master from a dead one. Replicas that receive
     /// the stream get a PING in it; those that wait for a snapshot get an empty line.
-    fn ping_replicas(&mut self) {
-        let period = u64::from(self.env.config().replication.repl_ping_replica_period);
+    fn ping_replicas(&mut self, scope: Scope, is_due: bool) {
+        let (replication, core) = (&mut *self.replication, self.env.index());
         // A manual failover compares offsets, so the stream must not grow while clients are paused for it.
         let is_frozen = self.pause.until_ms(self.env.now_ms()).is_some() && self.cluster.is_failing_over();
-        if self.replication.count_second(period) && self.replication.replicas.len() > 0 && !is_frozen {
-            self.replication.feed_control(PING);
+        let is_mine = if scope == Scope::Core { replication.replicas().len() > 0 } else { core == 0 };
+        if is_due && is_mine && !is_frozen {
+            replication.feed_control(scope, PING);
         }
-        let full_sync = &self.replication.full_sync;
         let waits = |replica: &&Replica| match replica.stage {
             ReplicaState::Waiting(_) => true,
-            ReplicaState::Receiving(number) => full_sync.needs_keepalive(number),
+            ReplicaState::Receiving(number) => replication.full_sync.needs_keepalive(number),
             _ => false,
         };
-        for replica in self.replication.replicas.iter().filter(waits) {
-            write_to_replica(self.clients, replica.index, b"\n");
-        }
-    }
-
-    fn drop_dead_replicas(&mut self) {
-        let (now_ms, timeout_ms) = (self.env.now_ms(), self.timeout_ms());
-        for replica in self.replication.replicas.iter().filter(|replica| replica.is_dead(now_ms, timeout_ms))
-        {
-            let (index, name) = (replica.index, replica.name());
-            let phase = if replica.stage == ReplicaState::Online { "streaming sync" } else { "full sync" };
-            warning!("Disconnecting timedout replica ({phase}): {name}");
-            if let Some(client) = self.clients.get_mut(index).filter(|client| client.is_open()) {
-                client.shut();
+        replication.read(scope, |stream| {
+            for replica in stream.replicas.of_core(core).filter(waits) {
+                write_to_replica(self.clients, replica.index, b"\n");
             }
-            self.clients.queue_flush(index);
+        });
+    }
+
+    fn drop_dead_replicas(&mut self, scope: Scope) {
+        let (now_ms, timeout_ms) = (self.env.now_ms(), self.timeout_ms());
+        let dead: Vec<Replica> = self.replication.read(scope, |stream| {
+            stream
+                .replicas
+                .of_core(self.env.index())
+                .filter(|replica| replica.is_dead(now_ms, timeout_ms))
+                .cloned()
+                .collect()
+        });
+        for replica in dead {
+            let phase = if replica.stage == ReplicaState::Online { "streaming sync" } else { "full sync" };
+            warning!("Disconnecting timedout replica ({phase}): {}", replica.name());
+            self.clients.close(replica.index);
         }
     }
 
-    /// Frees the backlog after `repl-backlog-ttl` without replicas. A replica keeps its backlog because it may be
-    /// promoted. Returns whether it was freed now.
-    fn free_idle_backlog(&mut self) -> bool {
-        let ttl_s = self.env.config().replication.repl_backlog_ttl;
-        let is_idle = ttl_s > 0 && self.replication.is_backlog_idle(self.env.now_ms(), ttl_s);
-        if is_idle {
-            self.replication.drop_backlog();
-            notice!("Replication backlog freed after {ttl_s} seconds without connected replicas.");
-        }
-        is_idle
+    /// Frees a backlog after `repl-backlog-ttl` without replicas. A replica keeps its backlog because it may be promoted.
+    fn free_idle_backlog(&mut self, scope: Scope) {
+        let (now_ms, ttl_s) = (self.env.now_ms(), self.env.config().replication.repl_backlog_ttl);
+        let replication = &mut *self.replication;
+        match scope {
+            Scope::Core => !replication.is_replica() && replication.stream.free_idle_backlog(now_ms, ttl_s),
+            Scope::Process => replication
+                .process
+                .with(|shared| shared.source.is_none() && shared.stream.free_idle_backlog(now_ms, ttl_s)),
+        };
     }
 }
 

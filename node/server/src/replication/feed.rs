@@ -7,20 +7,28 @@ use runtime::log::{notice, warning};
 use crate::client::Clients;
 use crate::client::connection::Client;
 use crate::client::pause::Pause;
+use crate::mesh::Mesh;
+use crate::mesh::message::Message;
 use crate::process::env::Env;
-use crate::replication::Replication;
+use crate::propagation::Propagate;
 use crate::replication::full_sync::{FullSyncHost, begin_requested_full_sync};
 use crate::replication::replicas::ReplicaState;
+use crate::replication::stream::GET_ACK;
+use crate::replication::{Replication, Scope};
 use crate::scheduler::Scheduler;
 
 /// Maximum bytes of the stream handed to the ring at once for one replica.
 const SEND_BYTES: usize = 1024 * 1024;
+
+/// The same for the stream of the process, which is copied while no other core can write to it.
+const COPY_BYTES: usize = 256 * 1024;
 
 view! {
     /// Writes the stream to the connections of replicas.
     pub struct ReplicaFeed<'a> {
         env: &'a Env,
         scheduler: &'a mut Scheduler,
+        mesh: &'a mut Mesh,
         clients: &'a mut Clients,
         pause: &'a Pause,
         replication: &'a mut Replication,
@@ -39,7 +47,8 @@ pub fn replica_output_limit(config: &Config) -> BufferLimit {
 
 /// Queues the replicas if there is something to send, and trims the backlog. Called once per event loop iteration.
 #[inline]
-pub fn push_stream(host: &mut (impl FullSyncHost + HasReplicaFeed)) {
+pub fn push_stream(host: &mut (impl FullSyncHost + HasReplicaFeed + Propagate)) {
+    host.publish_journal();
     if host.replica_feed().replication.must_serve_replicas() {
         begin_requested_full_sync(host);
         host.replica_feed().queue_replicas();
@@ -56,113 +65,179 @@ pub(super) fn write_to_replica(clients: &mut Clients, index: u32, bytes: &[u8]) 
 }
 
 impl Replication {
-    /// The number of replicas that have not acknowledged the whole stream.
+    /// The number of replicas that have not acknowledged their whole stream.
     pub fn lagging_replicas(&self) -> usize {
-        self.replicas.len() - self.replicas.acked(self.offset())
+        let lagging = |scope: &Scope| {
+            self.read(*scope, |stream| stream.replicas.len() - stream.replicas.acked(stream.offset()))
+        };
+        self.scopes().iter().map(lagging).sum()
     }
 
-    /// Logs how far each replica is behind, before a shutdown.
+    /// Logs how far each replica of this core is behind, before a shutdown.
     pub fn log_lagging_replicas(&self, now_ms: u64) {
-        let (all, offset) = (self.replicas.len(), self.offset());
-        for replica in self.replicas.iter().filter(|replica| !replica.has_acked(offset)) {
-            let (name, behind) = (replica.name(), offset.saturating_sub(replica.acked()));
-            let (lag, state) = (replica.lag_s(now_ms), replica.state());
-            warning!(
-                "Lagging replica {name} reported offset {behind} behind master, lag={lag}, state={state}."
-            );
+        let (mut all, mut in_sync) = (0, 0);
+        for scope in self.scopes() {
+            let (replicas, offset) = self.read(*scope, |stream| {
+                (Vec::from_iter(stream.replicas.of_core(self.core).cloned()), stream.offset())
+            });
+            all += replicas.len();
+            in_sync += replicas.iter().filter(|replica| replica.has_acked(offset)).count();
+            for replica in replicas.iter().filter(|replica| !replica.has_acked(offset)) {
+                let (name, behind) = (replica.name(), offset.saturating_sub(replica.acked()));
+                let (lag, state) = (replica.lag_s(now_ms), replica.state());
+                warning!(
+                    "Lagging replica {name} reported offset {behind} behind master, lag={lag}, state={state}."
+                );
+            }
         }
         if all > 0 {
-            notice!("{} of {all} replicas are in sync when shutting down.", all - self.lagging_replicas());
+            notice!("{in_sync} of {all} replicas are in sync when shutting down.");
         }
     }
 
-    /// Frees the part of the backlog that is no longer needed.
-    pub(super) fn trim_backlog(&mut self, env: &Env) {
-        let needed = self.replicas.min_cursor();
-        if let Some(backlog) = &mut self.backlog {
-            backlog.trim(env.config().replication.repl_backlog_size as usize, needed);
-        }
+    /// Frees the part of a backlog that is no longer needed.
+    pub(super) fn trim_backlog(&mut self, scope: Scope, env: &Env) {
+        self.change(scope, |stream| stream.trim(env.config().replication.repl_backlog_size));
     }
 
     /// Removes what this node knows about `client` as a replica, after it has disconnected.
     pub(super) fn forget_replica(&mut self, env: &Env, client: &Client) {
-        self.replicas.forget(client.index());
-        if client.is_replica() {
-            warning!("Connection with replica {} lost.", client.peer());
-            // The task that sends a snapshot stops when no receiver is left.
-            self.full_sync.wake();
-            self.count_idle_from(env.now_ms());
-            self.count_good_replicas(env);
-            self.trim_backlog(env);
+        let (core, index) = (self.core, client.index());
+        if !client.is_replica() {
+            return drop(self.stream.replicas.take(core, index));
         }
-    }
-
-    /// Disconnects all replicas. They reconnect and learn the stream's new replication ID.
-    pub(super) fn disconnect_replicas(&self, clients: &mut Clients) {
-        self.replicas.iter().for_each(|replica| clients.close(replica.index));
-    }
-
-    /// Bytes of the stream that the replica at `index` has not been sent. They count toward its output buffer limit.
-    pub fn unsent_to_replica(&self, index: u32) -> u64 {
-        let replica = self.replicas.iter().find(|replica| replica.index == index);
-        let reads = replica.filter(|replica| {
-            !matches!(replica.stage, ReplicaState::Waiting(_) | ReplicaState::SnapshotSent)
+        warning!("Connection with replica {} lost.", client.peer());
+        let scope = self.scope_of(index);
+        self.change(scope, |stream| {
+            stream.replicas.take(core, index);
+            stream.count_idle_from(env.now_ms());
         });
-        reads.map_or(0, |replica| self.offset().saturating_sub(replica.cursor))
+        // The task that sends a snapshot stops when no receiver is left.
+        self.full_sync.wake();
+        self.count_good_replicas(env);
+        self.trim_backlog(scope, env);
     }
 
-    /// Notes that a send to the replica at `index` completed.
+    /// Disconnects the replicas of this core's stream. They reconnect and learn its new replication ID.
+    pub(super) fn disconnect_replicas(&self, clients: &mut Clients) {
+        self.replicas().iter().for_each(|replica| clients.close(replica.index));
+    }
+
+    /// Has the replicas of this core's stream synchronize again, because its keys were replaced.
+    pub fn restart_history(&mut self, clients: &mut Clients) {
+        self.change_id();
+        self.disconnect_replicas(clients);
+    }
+
+    /// Bytes of its stream that the replica at `index` has not been sent. They count toward its output buffer limit.
+    pub fn unsent_to_replica(&self, index: u32) -> u64 {
+        self.read(self.scope_of(index), |stream| {
+            let replica = stream.replicas.find(self.core, index).filter(|replica| replica.reads_backlog());
+            replica.map_or(0, |replica| stream.offset().saturating_sub(replica.cursor))
+        })
+    }
+
+    /// Notes that a send to the replica at `index` completed. While it receives a snapshot, that shows that it is alive.
+    /// Later its acknowledgements do.
     pub fn replica_send_done(&mut self, index: u32, now_ms: u64) {
-        if let Some(replica) = self.replicas.get(index) {
-            // While it receives a snapshot, completed sends show that the replica is alive. Later its acknowledgements
-            // do.
-            if let ReplicaState::Receiving(_) = replica.stage {
-                replica.note_seen(now_ms);
-                self.full_sync.wake();
-            }
+        if self.full_sync.is_busy() {
+            let core = self.core;
+            self.change(self.scope_of(index), |stream| {
+                let replica = stream.replicas.get(core, index);
+                let receiver = replica.filter(|replica| matches!(replica.stage, ReplicaState::Receiving(_)));
+                receiver.into_iter().for_each(|replica| replica.note_seen(now_ms));
+            });
+            self.full_sync.wake();
         }
     }
 
     /// Counts the replicas for `min-replicas-to-write`.
     pub fn count_good_replicas(&mut self, env: &Env) {
         let lag_s = u64::from(env.config().replication.min_replicas_max_lag);
-        self.replicas.count_good(lag_s, env.now_ms());
+        for scope in self.scopes() {
+            self.change(*scope, |stream| stream.replicas.count_good(lag_s, env.now_ms()));
+        }
+    }
+
+    /// The replicas that have this core's writes, as they were last counted.
+    #[inline]
+    pub(super) fn good_replicas(&self) -> u32 {
+        self.replicas().good() + self.process.good_replicas()
     }
 }
 
 impl ReplicaFeed<'_> {
     /// Queues all replicas, so that the event loop sends them what is new.
     fn queue_replicas(&mut self) {
+        let replication = &mut *self.replication;
         // A failover compares offsets, so the stream must not grow during a pause.
-        self.replication.begin_serving(self.pause.until_ms(self.env.now_ms()).is_some());
-        self.replication.trim_backlog(self.env);
-        self.replication.replicas.iter().for_each(|replica| self.clients.queue_flush(replica.index));
+        if replication.ack_requested && self.pause.until_ms(self.env.now_ms()).is_none() {
+            replication.ack_requested = false;
+            replication.scopes().iter().for_each(|scope| replication.feed_control(*scope, GET_ACK));
+        }
+        if std::mem::take(&mut replication.has_new_data) {
+            replication.trim_backlog(Scope::Core, self.env);
+            replication.replicas().iter().for_each(|replica| self.clients.queue_flush(replica.index));
+        }
+        let has_news = std::mem::take(&mut replication.has_process_news);
+        if std::mem::take(&mut replication.serves_process) || has_news {
+            self.queue_process_replicas(has_news);
+        }
+    }
+
+    /// The same for the stream of the process. If this core `has_news`, it tells the other cores that have replicas.
+    fn queue_process_replicas(&mut self, has_news: bool) {
+        self.replication.change(Scope::Process, |stream| {
+            stream.trim(self.env.config().replication.repl_backlog_size);
+            for replica in stream.replicas.connections() {
+                match (replica.core == self.env.index(), replica.stage) {
+                    (true, ReplicaState::Dropped) => self.clients.close(replica.index),
+                    (true, _) => self.clients.queue_flush(replica.index),
+                    (false, _) if has_news => self.mesh.send(replica.core, || Message::ProcessStreamChanged),
+                    (false, _) => {}
+                }
+            }
+        });
     }
 
     /// Copies a slice of the large values that the backlog only refers to.
     #[inline]
     fn copy_borrowed(&mut self) {
-        if let Some(backlog) = self.replication.backlog.as_mut().filter(|backlog| backlog.has_borrowed()) {
+        if let Some(backlog) =
+            self.replication.stream.backlog.as_mut().filter(|backlog| backlog.has_borrowed())
+        {
             backlog.copy_borrowed();
-            self.replication.trim_backlog(self.env);
+            self.replication.trim_backlog(Scope::Core, self.env);
             self.scheduler.keep_awake();
         }
     }
 
-    /// Puts the next part of the stream into the output of the replica at `index`, once everything before was sent.
+    /// Puts the next part of its stream into the output of the replica at `index`, once everything before was sent.
     pub fn fill_replica(&mut self, index: u32) {
-        let Some(client) = self.clients.get_mut(index) else { return };
-        let Some(replica) = self.replication.replicas.get(index) else { return };
-        let Some(backlog) = &self.replication.backlog else { return };
-        if replica.stage != ReplicaState::Online || client.is_sending() || !client.reply().is_empty() {
+        let is_ready = |client: &&mut Client| !client.is_sending() && client.reply().is_empty();
+        let Some(output) = self.clients.get_mut(index).filter(is_ready).map(Client::reply_mut) else {
             return;
-        }
-        for piece in backlog.read(replica.cursor, SEND_BYTES) {
-            replica.cursor += piece.bytes().len() as u64;
-            match piece {
-                Chunk::Shared(bytes) => client.reply_mut().shared(bytes),
-                Chunk::Passing(bytes) => client.reply_mut().raw(bytes),
+        };
+        let scope = self.replication.scope_of(index);
+        self.replication.change(scope, |stream| {
+            let replica = stream
+                .replicas
+                .get(self.env.index(), index)
+                .filter(|replica| replica.stage == ReplicaState::Online);
+            let (Some(replica), Some(backlog)) = (replica, &stream.backlog) else { return };
+            match scope {
+                Scope::Core => backlog.read(replica.cursor, SEND_BYTES).for_each(|piece| match piece {
+                    Chunk::Shared(bytes) => output.shared(bytes),
+                    Chunk::Passing(bytes) => output.raw(bytes),
+                }),
+                Scope::Process => {
+                    let mut slices = backlog.slices(replica.cursor);
+                    while let Some(bytes) = slices.next().filter(|_| output.len() < COPY_BYTES) {
+                        output.raw(bytes);
+                    }
+                }
             }
-        }
+            replica.cursor += output.len() as u64;
+        });
     }
 }

@@ -25,16 +25,17 @@ use runtime::log::{notice, warning};
 use store::SlotSet;
 
 use crate::client::Clients;
+use crate::client::connection::Client;
 use crate::keyspace::Data;
 use crate::keyspace::snapshots::{OnFlush, Pull, SnapshotId, SnapshotOptions};
 use crate::process::env::Env;
 use crate::replication::feed::write_to_replica;
+use crate::replication::process::snapshot::{JoinHost, JoinedSnapshot};
 use crate::replication::replicas::{Filter, Replica, ReplicaState, Replicas};
-use crate::replication::{Replication, random_id};
+use crate::replication::{Replication, Scope, random_id};
 use crate::scheduler::Scheduler;
-use crate::scheduler::tasks::Spawn;
 use crate::scripts::Scripting;
-use crate::storage::{HasSnapshotter, OPEN_SLOTS, Snapshotter, pause_after_key, temporary_path};
+use crate::storage::{OPEN_SLOTS, Snapshotter, pause_after_key, temporary_path};
 
 /// Maximum unsent bytes of a snapshot per replica before production pauses.
 const WINDOW_BYTES: usize = 1024 * 1024;
@@ -125,12 +126,39 @@ impl FullSyncs {
     }
 }
 
-/// How a snapshot gets to the replicas.
-enum Source {
-    /// Directly from the keys, ending with this marker.
-    Keys(SnapshotId, [u8; MARK_LEN]),
-    /// Through this file.
-    File(SnapshotId, PathBuf),
+/// What writes the bytes of a snapshot.
+enum Producer {
+    Core(SnapshotId),
+    Process(JoinedSnapshot),
+}
+
+impl Producer {
+    /// The next bytes, and whether they are the last ones.
+    async fn pull(&mut self, host: &RefCell<impl FullSyncHost>) -> Result<(Vec<u8>, bool), SendError> {
+        let mut bytes = Vec::new();
+        let state = match self {
+            Producer::Core(id) => host.borrow_mut().snapshotter().pull(*id, &mut bytes),
+            Producer::Process(snapshot) => snapshot.pull(&mut bytes).await,
+        };
+        if state == Pull::Cancelled { Err(SendError::Cancelled) } else { Ok((bytes, state == Pull::Done)) }
+    }
+
+    /// Lets other work run between two pulls.
+    async fn pause(&self, host: &RefCell<impl FullSyncHost>) {
+        match self {
+            Producer::Core(id) => pause_after_key(host, *id).await,
+            Producer::Process(_) => executor::yield_now().await,
+        }
+    }
+}
+
+/// A snapshot on its way to replicas.
+#[derive(Clone, Copy)]
+struct Transfer {
+    scope: Scope,
+    number: u64,
+    /// It goes directly to the sockets, and not through a file.
+    to_sockets: bool,
 }
 
 /// Why a snapshot was not sent completely.
@@ -164,9 +192,9 @@ view! {
 }
 
 /// What a full synchronization needs: it runs as a task.
-pub trait FullSyncHost: Spawn + HasFullSyncSender + HasSnapshotter {}
+pub trait FullSyncHost: JoinHost + HasFullSyncSender {}
 
-impl<H: Spawn + HasFullSyncSender + HasSnapshotter> FullSyncHost for H {}
+impl<H: JoinHost + HasFullSyncSender> FullSyncHost for H {}
 
 /// Begins a snapshot at once if that was asked for.
 pub(super) fn begin_requested_full_sync(host: &mut impl FullSyncHost) {
@@ -177,23 +205,51 @@ pub(super) fn begin_requested_full_sync(host: &mut impl FullSyncHost) {
 
 /// Begins a snapshot if replicas wait for one and the delay is over, or without delay if `at_once`.
 pub(super) fn begin_due_full_sync(host: &mut impl FullSyncHost, at_once: bool) {
-    let mut sender = host.full_sync_sender();
+    let FullSyncSender { env, data, scripting, replication, .. } = host.full_sync_sender();
     // The writes of a suspended script would be in the snapshot, and again in the stream behind it.
-    if sender.replication.full_sync.is_busy()
-        || sender.scripting.is_busy()
-        || sender.data.may_get_slots_back()
-    {
+    if replication.full_sync.is_busy() || scripting.is_busy() || data.may_get_slots_back() {
         return;
     }
-    let file_family = sender.data.settings().family;
-    if let Some(group) = due_group(sender.env, &sender.replication.replicas, file_family, at_once) {
-        let (number, source) = sender.start_full_sync(group);
-        host.spawn(move |host| send_snapshot(host, number, source));
+    let due = |scope: &Scope| {
+        replication
+            .read(*scope, |stream| due_group(env, *scope, &stream.replicas, data.settings().family, at_once))
+    };
+    let Some(group) = replication.scopes().iter().find_map(due) else { return };
+    if group.scope == Scope::Core {
+        let snapshot = host.full_sync_sender().begin_replica_snapshot(group.filter, group.family);
+        return start_transfer(host, group, Producer::Core(snapshot));
     }
+    // Otherwise the cron tries again.
+    if host.begin_cross_core(true).is_ok() {
+        if host.settle_all_keys() {
+            begin_joined_snapshot(host, group);
+        }
+        host.end_cross_core(false);
+    }
+}
+
+/// While all cores are held: has them write to the stream of the process from now on, and begins a snapshot of this moment.
+fn begin_joined_snapshot(host: &mut impl FullSyncHost, group: Group) {
+    // With a single core no transaction has done that.
+    host.publish_journal();
+    let mut aux = host.full_sync_sender().replication.change_process(|shared| {
+        shared.ensure_backlog();
+        shared.stream.aux_fields()
+    });
+    aux.push(("aof-base", b"0".to_vec()));
+    host.on_cores(&host.all_cores(), |core| core.update_recording());
+    let snapshot = JoinedSnapshot::begin(host, group.family, group.filter, aux);
+    start_transfer(host, group, Producer::Process(snapshot));
+}
+
+fn start_transfer(host: &mut impl FullSyncHost, group: Group, producer: Producer) {
+    let transfer = host.full_sync_sender().start_full_sync(group);
+    host.spawn(move |host| send_snapshot(host, transfer, producer));
 }
 
 /// Replicas that share a snapshot.
 struct Group {
+    scope: Scope,
     /// The indexes of their clients.
     receivers: Vec<u32>,
     filter: Filter,
@@ -203,15 +259,21 @@ struct Group {
 }
 
 /// The replicas that get the next snapshot, if it is due: the one that arrived first, and all that need the same.
-fn due_group(env: &Env, replicas: &Replicas, file_family: Family, at_once: bool) -> Option<Group> {
+fn due_group(
+    env: &Env,
+    scope: Scope,
+    replicas: &Replicas,
+    file_family: Family,
+    at_once: bool,
+) -> Option<Group> {
     let config = &env.config().replication;
     let (diskless, delay_s) = (config.repl_diskless_sync, config.repl_diskless_sync_delay);
     let enough = config.repl_diskless_sync_max_replicas as usize;
     let waiting = |replica: &&Replica| matches!(replica.stage, ReplicaState::Waiting(_));
     let needs = |replica: &Replica| (replica.filter, family_of(replica, file_family));
-    let (filter, family) = replicas.iter().find(waiting).map(needs)?;
+    let (filter, family) = replicas.of_core(env.index()).find(waiting).map(needs)?;
     let group: Vec<&Replica> =
-        replicas.iter().filter(waiting).filter(|r| needs(r) == (filter, family)).collect();
+        replicas.of_core(env.index()).filter(waiting).filter(|r| needs(r) == (filter, family)).collect();
     let waited = |replica: &&Replica| match replica.stage {
         ReplicaState::Waiting(since_ms) => env.now_ms().saturating_sub(since_ms) / 1000,
         _ => 0,
@@ -223,7 +285,13 @@ fn due_group(env: &Env, replicas: &Replicas, file_family: Family, at_once: bool)
     }
     let marks = group.iter().all(|replica| replica.supports_eof_marker);
     let receivers = group.iter().map(|replica| replica.index).collect();
-    Some(Group { receivers, filter, family, to_sockets: marks && (diskless || filter != Filter::default()) })
+    Some(Group {
+        scope,
+        receivers,
+        filter,
+        family,
+        to_sockets: marks && (diskless || filter != Filter::default()),
+    })
 }
 
 /// Whose snapshots a replica reads. Only Valkey and Ringmaster announce a version; a tool that fetches a snapshot gets
@@ -241,33 +309,36 @@ impl FullSyncSender<'_> {
         Snapshotter::new(self.env, self.data, self.scheduler)
     }
 
-    /// Begins the snapshot for `group`. Returns its number, and how to send it.
-    fn start_full_sync(&mut self, group: Group) -> (u64, Source) {
-        let Group { receivers, filter, family, to_sockets } = group;
+    /// Tells the replicas of `group` the position of the snapshot that has just begun.
+    fn start_full_sync(&mut self, group: Group) -> Transfer {
+        let Group { scope, receivers, to_sockets, .. } = group;
         let target = if to_sockets { "replicas sockets" } else { "disk" };
         notice!("Starting BGSAVE for SYNC with target: {target} using: normal sync");
-        let snapshot = self.begin_replica_snapshot(filter, family);
-        let offset = self.replication.offset();
         let number = self.replication.full_sync.begin();
-        // A replica that loads the snapshot has not selected a database yet.
-        self.replication.select_again();
-        self.replication.repeat_waiting_set_slots();
-        for index in receivers {
-            let Some(replica) = self.replication.replicas.get(index) else { continue };
-            replica.stage = ReplicaState::Receiving(number);
-            replica.cursor = offset;
-            replica.note_seen(self.env.now_ms());
-            if replica.acknowledges {
-                let answer = format!("+FULLRESYNC {} {offset}\r\n", self.replication.history.id);
-                write_to_replica(self.clients, index, answer.as_bytes());
+        self.replication.change(scope, |stream| {
+            let (id, offset) = (stream.history.id, stream.offset());
+            // A replica that loads the snapshot has not selected a database yet.
+            stream.select_again();
+            for index in receivers {
+                let replica = stream.replicas.get(self.env.index(), index);
+                let Some(replica) = replica.filter(|replica| replica.stage != ReplicaState::Dropped) else {
+                    continue;
+                };
+                (replica.stage, replica.cursor) = (ReplicaState::Receiving(number), offset);
+                replica.note_seen(self.env.now_ms());
+                if replica.acknowledges {
+                    write_to_replica(
+                        self.clients,
+                        index,
+                        format!("+FULLRESYNC {id} {offset}\r\n").as_bytes(),
+                    );
+                }
             }
+        });
+        if scope == Scope::Core {
+            self.replication.repeat_waiting_set_slots();
         }
-        let source = if to_sockets {
-            Source::Keys(snapshot, random_mark())
-        } else {
-            Source::File(snapshot, temporary_path(self.env, self.cluster, "temp-repl", snapshot, "rdb"))
-        };
-        (number, source)
+        Transfer { scope, number, to_sockets }
     }
 
     fn begin_replica_snapshot(&mut self, filter: Filter, family: Family) -> SnapshotId {
@@ -288,15 +359,21 @@ impl FullSyncSender<'_> {
         )
     }
 
-    fn receivers(&self, number: u64) -> Vec<u32> {
-        let of_this = |replica: &&Replica| replica.stage == ReplicaState::Receiving(number);
-        self.replication.replicas.iter().filter(of_this).map(|replica| replica.index).collect()
+    fn temporary_path(&self, transfer: Transfer) -> PathBuf {
+        temporary_path(self.env, self.cluster, "temp-repl", transfer.number, "rdb")
+    }
+
+    fn receivers(&self, transfer: Transfer) -> Vec<u32> {
+        let of_this = |replica: &&Replica| replica.stage == ReplicaState::Receiving(transfer.number);
+        self.replication.read(transfer.scope, |stream| {
+            stream.replicas.of_core(self.env.index()).filter(of_this).map(|replica| replica.index).collect()
+        })
     }
 
     /// Appends the next bytes of the snapshot to the output of all receivers.
-    fn send_snapshot_bytes(&mut self, number: u64, bytes: &Bytes) {
+    fn send_snapshot_bytes(&mut self, transfer: Transfer, bytes: &Bytes) {
         self.replication.full_sync.note_started();
-        for index in self.receivers(number) {
+        for index in self.receivers(transfer) {
             if let Some(client) = self.clients.get_mut(index) {
                 client.reply_mut().shared(bytes.clone());
             }
@@ -305,27 +382,40 @@ impl FullSyncSender<'_> {
     }
 
     /// Whether all receivers have room for more bytes; `None` if there are no receivers left.
-    fn has_room(&self, number: u64) -> Option<bool> {
-        let receivers = self.receivers(number);
+    fn has_room(&self, transfer: Transfer) -> Option<bool> {
+        let receivers = self.receivers(transfer);
         let window = probe::limit(WINDOW_BYTES, 256);
         let full = |index: &u32| self.clients.get(*index).is_some_and(|c| c.unsent() >= window);
         if receivers.is_empty() { None } else { Some(!receivers.iter().any(full)) }
     }
 
-    /// Takes the replica at `index` out of its snapshot. The sending task stops when no receiver is left.
-    fn end_full_sync_for(&mut self, index: u32) {
-        if let Some(replica) = self.replication.replicas.get(index) {
-            replica.stage = ReplicaState::Handshake;
-        }
-        self.replication.full_sync.wake();
+    /// Moves the receiver at `index` on to the stage that `next` returns, and returns it like that.
+    fn advance(
+        &mut self,
+        transfer: Transfer,
+        index: u32,
+        next: impl FnOnce(&Replica) -> ReplicaState,
+    ) -> Option<Replica> {
+        self.replication.change(transfer.scope, |stream| {
+            let replica = stream.replicas.get(self.env.index(), index);
+            // Another core may have dropped it just now.
+            let replica =
+                replica.filter(|replica| replica.stage == ReplicaState::Receiving(transfer.number))?;
+            replica.stage = next(replica);
+            replica.note_seen(self.env.now_ms());
+            Some(replica.clone())
+        })
     }
 
-    fn end_full_sync(&mut self, number: u64, source: &Source, outcome: Result<(), SendError>) {
-        let (Source::Keys(snapshot, _) | Source::File(snapshot, _)) = source;
-        self.snapshotter().end(*snapshot);
+    fn end_full_sync(&mut self, transfer: Transfer, producer: Producer, outcome: Result<(), SendError>) {
+        if let Producer::Core(snapshot) = producer {
+            self.snapshotter().end(snapshot);
+        }
         self.replication.full_sync.end();
         match outcome {
-            Ok(()) => self.receivers(number).into_iter().for_each(|index| self.snapshot_sent(index, source)),
+            Ok(()) => {
+                self.receivers(transfer).into_iter().for_each(|index| self.snapshot_sent(transfer, index))
+            }
             Err(SendError::Unwanted) => {
                 probe::mark(Mark::FullSyncIsAbandoned);
                 notice!("Diskless rdb transfer, last replica dropped, killing fork child.")
@@ -334,8 +424,8 @@ impl FullSyncSender<'_> {
                 if let SendError::Io(error) = broken {
                     warning!("SYNC failed. The snapshot could not be written or read: {error}");
                 }
-                for index in self.receivers(number) {
-                    self.end_full_sync_for(index);
+                for index in self.receivers(transfer) {
+                    self.advance(transfer, index, |_| ReplicaState::Dropped);
                     self.clients.close(index);
                 }
             }
@@ -343,30 +433,26 @@ impl FullSyncSender<'_> {
     }
 
     /// All bytes of the snapshot were queued for the replica at `index`: the next state begins.
-    fn snapshot_sent(&mut self, index: u32, source: &Source) {
-        let now_ms = self.env.now_ms();
-        let Some(replica) = self.replication.replicas.get(index) else { return };
-        replica.note_seen(now_ms);
-        let name = replica.name();
-        if replica.snapshot_only {
-            replica.stage = ReplicaState::SnapshotSent;
-            notice!("RDB transfer completed, rdb only replica ({name}) should be disconnected asap");
-            if let Some(client) = self.clients.get_mut(index) {
-                client.close_after_reply();
-            }
-            return self.clients.queue_flush(index);
-        }
-        if let Source::Keys(..) = source {
+    fn snapshot_sent(&mut self, transfer: Transfer, index: u32) {
+        let next = |replica: &Replica| match (replica.snapshot_only, transfer.to_sockets) {
+            (true, _) => ReplicaState::SnapshotSent,
             // The replica looks for the marker at the end of what it reads, so nothing may follow until its first
             // acknowledgement.
-            replica.stage = ReplicaState::Loading;
-            notice!(
-                "Streamed replica synchronization with replica {name} succeeded (socket). Waiting for REPLCONF \
-                     ACK from replica to enable streaming"
-            );
-        } else {
-            replica.stage = ReplicaState::Online;
-            notice!("Synchronization with replica {name} succeeded");
+            (false, true) => ReplicaState::Loading,
+            (false, false) => ReplicaState::Online,
+        };
+        let Some(replica) = self.advance(transfer, index, next) else { return };
+        let name = replica.name();
+        match replica.stage {
+            ReplicaState::SnapshotSent => {
+                notice!("RDB transfer completed, rdb only replica ({name}) should be disconnected asap");
+                self.clients.get_mut(index).into_iter().for_each(Client::close_after_reply);
+            }
+            ReplicaState::Loading => notice!(
+                "Streamed replica synchronization with replica {name} succeeded (socket). Waiting for REPLCONF ACK from \
+                 replica to enable streaming"
+            ),
+            _ => notice!("Synchronization with replica {name} succeeded"),
         }
         self.clients.queue_flush(index);
     }
@@ -378,11 +464,11 @@ fn random_mark() -> [u8; MARK_LEN] {
 }
 
 /// Waits until all receivers have room; an error if none is left.
-async fn wait_for_room(host: &RefCell<impl FullSyncHost>, number: u64) -> Result<(), SendError> {
+async fn wait_for_room(host: &RefCell<impl FullSyncHost>, transfer: Transfer) -> Result<(), SendError> {
     poll_fn(|context| {
         let mut host = host.borrow_mut();
         let sender = host.full_sync_sender();
-        match sender.has_room(number) {
+        match sender.has_room(transfer) {
             None => Poll::Ready(Err(SendError::Unwanted)),
             Some(true) => Poll::Ready(Ok(())),
             Some(false) => {
@@ -395,73 +481,70 @@ async fn wait_for_room(host: &RefCell<impl FullSyncHost>, number: u64) -> Result
     .await
 }
 
-async fn send_snapshot(host: Rc<RefCell<impl FullSyncHost>>, number: u64, source: Source) {
-    let outcome = match &source {
-        Source::Keys(snapshot, mark) => send_from_keys(&host, number, *snapshot, *mark).await,
-        Source::File(snapshot, path) => {
-            let sent = send_from_file(&host, number, *snapshot, path).await;
-            // The file may not exist.
-            let _ = executor::remove(path).await;
-            sent
-        }
+async fn send_snapshot(host: Rc<RefCell<impl FullSyncHost>>, transfer: Transfer, mut producer: Producer) {
+    let outcome = if transfer.to_sockets {
+        send_from_keys(&host, transfer, &mut producer).await
+    } else {
+        let path = host.borrow_mut().full_sync_sender().temporary_path(transfer);
+        let sent = send_from_file(&host, transfer, &mut producer, &path).await;
+        // The file may not exist.
+        let _ = executor::remove(&path).await;
+        sent
     };
     let host = &mut *host.borrow_mut();
-    host.full_sync_sender().end_full_sync(number, &source, outcome);
+    host.full_sync_sender().end_full_sync(transfer, producer, outcome);
     // Serve replicas that arrived meanwhile.
     begin_due_full_sync(host, false);
 }
 
 async fn send_from_keys(
     host: &RefCell<impl FullSyncHost>,
-    number: u64,
-    snapshot: SnapshotId,
-    mark: [u8; MARK_LEN],
+    transfer: Transfer,
+    producer: &mut Producer,
 ) -> Result<(), SendError> {
-    host.borrow_mut().full_sync_sender().send_snapshot_bytes(number, &Framing::Marker(mark).header().into());
+    let send =
+        |bytes: Vec<u8>| host.borrow_mut().full_sync_sender().send_snapshot_bytes(transfer, &bytes.into());
+    let mark = random_mark();
+    send(Framing::Marker(mark).header());
     loop {
-        wait_for_room(host, number).await?;
-        let mut bytes = Vec::new();
-        let state = host.borrow_mut().snapshotter().pull(snapshot, &mut bytes);
-        host.borrow_mut().full_sync_sender().send_snapshot_bytes(number, &bytes.into());
-        match state {
-            Pull::More => pause_after_key(host, snapshot).await,
-            Pull::Cancelled => return Err(SendError::Cancelled),
-            Pull::Done => break,
+        wait_for_room(host, transfer).await?;
+        let (bytes, is_done) = producer.pull(host).await?;
+        send(bytes);
+        if is_done {
+            send(mark.to_vec());
+            return Ok(());
         }
+        producer.pause(host).await;
     }
-    host.borrow_mut().full_sync_sender().send_snapshot_bytes(number, &mark.to_vec().into());
-    Ok(())
 }
 
 async fn send_from_file(
     host: &RefCell<impl FullSyncHost>,
-    number: u64,
-    snapshot: SnapshotId,
+    transfer: Transfer,
+    producer: &mut Producer,
     path: &Path,
 ) -> Result<(), SendError> {
+    let send =
+        |bytes: Vec<u8>| host.borrow_mut().full_sync_sender().send_snapshot_bytes(transfer, &bytes.into());
     let mut file = File::create(path)?;
     loop {
-        let mut bytes = Vec::new();
-        let state = host.borrow_mut().snapshotter().pull(snapshot, &mut bytes);
+        let (bytes, is_done) = producer.pull(host).await?;
         file.write(bytes).await?;
-        match state {
-            Pull::More => pause_after_key(host, snapshot).await,
-            Pull::Cancelled => return Err(SendError::Cancelled),
-            Pull::Done => break,
+        if is_done {
+            break;
         }
+        producer.pause(host).await;
     }
     let length = file.position();
     let mut file = File::open(path)?;
-    host.borrow_mut()
-        .full_sync_sender()
-        .send_snapshot_bytes(number, &Framing::Length(length).header().into());
+    send(Framing::Length(length).header());
     while file.position() < length {
-        wait_for_room(host, number).await?;
+        wait_for_room(host, transfer).await?;
         let bytes = file.read(probe::limit(READ_BYTES, 512)).await?;
         if bytes.is_empty() {
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
-        host.borrow_mut().full_sync_sender().send_snapshot_bytes(number, &bytes.into());
+        send(bytes);
     }
     Ok(())
 }

@@ -2,143 +2,225 @@
 
 use std::fmt::Write as _;
 
-use crate::ingress::import::source::SourceLink;
+use cluster::Cluster;
+use resp::Reply;
+
 use crate::process::env::Env;
-use crate::replication::Replication;
+use crate::replication::process::{Failover, first_replica_core, is_whole};
 use crate::replication::replicas::Replica;
+use crate::replication::{Link, MasterReport, Replication, Scope, Stream};
 use crate::telemetry::{Fields, Sample, Samples};
 
 view! {
     /// Reads the state of replication.
     pub struct ReplicationInfo<'a> {
         env: &'a Env,
+        cluster: &'a Cluster,
         replication: &'a Replication,
     }
     pub trait HasReplicationInfo { fn replication_info(&self); }
 }
 
+/// What INFO and ROLE tell of a core or of the process.
+pub struct Report {
+    /// It is about the stream of the process, so other cores have nothing to add.
+    is_complete: bool,
+    master: Option<MasterReport>,
+    offset: u64,
+    replicas: Vec<Replica>,
+    good_replicas: u32,
+    /// The fields after the list of replicas.
+    stream: Fields,
+}
+
+impl Report {
+    fn new(stream: &Stream, master: Option<MasterReport>, failover: Option<Failover>, env: &Env) -> Report {
+        let (history, backlog, mut fields) = (&stream.history, stream.backlog.as_ref(), Fields::default());
+        fields.sum("replicas_waiting_psync", 0);
+        fields.first("master_failover_state", failover.map_or("no-failover", Failover::name));
+        fields.first("master_replid", history.id.to_string());
+        fields.first("master_replid2", stream.second_id());
+        fields.first("master_repl_offset", stream.offset());
+        fields.first("second_repl_offset", history.second.as_ref().map_or(-1, |(_, last)| *last as i64));
+        fields.max("repl_backlog_active", backlog.is_some());
+        fields.first("repl_backlog_size", env.config().replication.repl_backlog_size);
+        fields.first("repl_backlog_first_byte_offset", backlog.map_or(0, |backlog| backlog.start() + 1));
+        fields.sum("repl_backlog_histlen", backlog.map_or(0, |backlog| backlog.len() as u64));
+        Report {
+            is_complete: false,
+            master,
+            offset: stream.offset(),
+            replicas: stream.replicas.iter().cloned().collect(),
+            good_replicas: stream.replicas.good(),
+            stream: fields,
+        }
+    }
+
+    /// Whether it must not be merged with those of other cores.
+    pub fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    /// Writes the reply of ROLE.
+    pub fn write_role(&self, reply: &mut Reply) {
+        if let Some(MasterReport { host, port, link, .. }) = &self.master {
+            reply.array(5);
+            reply.bulk(b"slave");
+            reply.bulk(host.as_bytes());
+            reply.integer(i64::from(*port));
+            reply.bulk(link.name().as_bytes());
+            return reply.integer(if link.is_up() { self.offset as i64 } else { -1 });
+        }
+        let online: Vec<&Replica> = self.replicas.iter().filter(|replica| replica.is_online()).collect();
+        reply.array(3);
+        reply.bulk(b"master");
+        reply.integer(self.offset as i64);
+        reply.array(online.len());
+        for replica in online {
+            reply.array(3);
+            reply.bulk(replica.ip.as_bytes());
+            reply.bulk_integer(i64::from(replica.port));
+            reply.bulk_integer(replica.acked() as i64);
+        }
+    }
+}
+
 impl ReplicationInfo<'_> {
-    /// The fields before the list of replicas. `for_ingress`: the client that asks is connected to the ingress port.
-    pub fn add_role(&self, for_ingress: bool, fields: &mut Fields) {
-        self.add_master(for_ingress, fields);
-        self.add_master_sync(fields);
-        let (upstream, config) = (self.replication.upstream.as_ref(), &self.env.config().replication);
-        let down = upstream.filter(|up| !up.is_up());
+    /// The report for a client of this core. `for_ingress`: it is connected to the ingress port.
+    pub fn report(&self, for_ingress: bool) -> Report {
+        let (replication, process) = (self.replication, &self.replication.process);
+        if for_ingress && process.is_used() && is_whole(self.cluster) {
+            let report = process
+                .with(|shared| Report::new(&shared.stream, shared.master(), shared.failover, self.env));
+            return Report { is_complete: true, ..report };
+        }
+        let master = if for_ingress { self.master_of_process() } else { replication.master() };
+        Report::new(&replication.stream, master, None, self.env)
+    }
+
+    /// Every connection to the ingress must see the same role. A process with replica cores counts as the replica that
+    /// the first of them is, unless it serves all slots.
+    fn master_of_process(&self) -> Option<MasterReport> {
+        let source = self.replication.process.with(|shared| shared.master());
+        let Some(replica) = first_replica_core(self.cluster) else { return source };
+        let own = self.replication.master();
+        let master = replica.master.and_then(|master| self.cluster.node(master));
+        let (Some(master), false) = (master, replica.is_myself()) else { return own };
+        // Only the sibling knows its link.
+        let (host, port) = self.cluster.endpoint(master, Default::default());
+        let (host, link) =
+            (host.to_string(), if master.is_unreachable() { Link::Down } else { Link::Following });
+        Some(MasterReport { link, heard_ms: self.env.bus_now(), ..MasterReport::new((host, port)) })
+    }
+
+    /// The section of INFO: the fields before the list of replicas, that list, and the fields after it.
+    pub fn section(&self, report: Report) -> (Fields, ReplicaLines, Fields) {
+        let (mut fields, master, config) =
+            (Fields::default(), report.master.as_ref(), &self.env.config().replication);
+        self.add_master(master, report.offset, &mut fields);
+        let down = master.filter(|master| !master.link.is_up()).map(|master| master.down_since_ms);
         fields.first(
             "master_link_down_since_seconds",
-            down.map(|up| if up.down_since_ms == 0 { -1 } else { self.seconds_since(up.down_since_ms) }),
+            down.map(|ms| if ms == 0 { -1 } else { self.seconds_since(ms) }),
         );
-        fields.first("master_link_stop_reason", upstream.and_then(|up| up.stopped.clone()));
-        fields.first("slave_priority", upstream.map(|_| config.replica_priority));
-        fields.first("slave_read_only", upstream.map(|_| config.replica_read_only));
-        fields.first("replica_announced", upstream.map(|_| config.replica_announced));
-        fields.sum("connected_slaves", self.replication.replicas().len());
+        let stopped = master.and_then(|master| master.stopped.clone());
+        // Sentinel must not promote a replica that has stopped.
+        let priority = if stopped.is_some() && report.is_complete { 0 } else { config.replica_priority };
+        fields.first("master_link_stop_reason", stopped);
+        fields.first("slave_priority", master.map(|_| priority));
+        fields.first("slave_read_only", master.map(|_| config.replica_read_only || report.is_complete));
+        fields.first("replica_announced", master.map(|_| config.replica_announced));
+        fields.sum("connected_slaves", report.replicas.len());
         let is_required = config.min_replicas_to_write > 0 && config.min_replicas_max_lag > 0;
-        fields.min("min_slaves_good_slaves", is_required.then_some(self.replication.replicas().good()));
+        fields.min("min_slaves_good_slaves", is_required.then_some(report.good_replicas));
+        let lines = report.replicas.iter().map(|replica| {
+            let (ip, port, state) = (&replica.ip, replica.port, replica.state());
+            let (offset, lag) = (replica.acked(), self.lag_s(replica));
+            format!("ip={ip},port={port},state={state},offset={offset},lag={lag},type=replica")
+        });
+        (fields, ReplicaLines(lines.collect()), report.stream)
     }
 
-    /// The link to the master. The ingress shows the standalone server that the process follows, if there is one.
-    fn add_master(&self, for_ingress: bool, fields: &mut Fields) {
-        let source = self.env.process().import().source();
-        let (source, upstream) =
-            (source.as_ref().filter(|_| for_ingress), self.replication.upstream.as_ref());
-        let is_up = source.map(|source| source.link == SourceLink::Up).or(upstream.map(|up| up.is_up()));
-        let is_syncing = source
-            .map(|source| source.link == SourceLink::ReceivingSnapshot)
-            .or(upstream.map(|_| self.replication.incoming_snapshot().is_some()));
-        fields.first("role", if source.is_some() || upstream.is_some() { "slave" } else { "master" });
-        fields
-            .first("master_host", source.map(|source| &source.host).or(upstream.map(|up| &up.host)).cloned());
-        fields.first("master_port", source.map(|source| source.port).or(upstream.map(|up| up.port)));
+    /// The link to the master. The fields about a full synchronization are absent at other times.
+    fn add_master(&self, master: Option<&MasterReport>, offset: u64, fields: &mut Fields) {
+        let snapshot = master.and_then(|master| {
+            if let Link::ReceivingSnapshot(loading) = master.link { Some(loading) } else { None }
+        });
+        let silence = master.map(|master| self.seconds_since(master.heard_ms));
+        let is_up = master.map(|master| master.link.is_up());
+        fields.first("role", if master.is_some() { "slave" } else { "master" });
+        fields.first("master_host", master.map(|master| master.host.clone()));
+        fields.first("master_port", master.map(|master| master.port));
         fields.first("master_link_status", is_up.map(|is_up| if is_up { "up" } else { "down" }));
-        fields.first(
-            "master_last_io_seconds_ago",
-            upstream.map(|up| if up.is_up() { self.seconds_since(up.heard_ms) } else { -1 }),
-        );
-        fields.first("master_sync_in_progress", is_syncing);
-        fields.first("slave_read_repl_offset", upstream.map(|_| self.replication.offset_read()));
-        fields.first(
-            "slave_repl_offset",
-            source.map(|source| source.offset).or(upstream.map(|_| self.replication.offset())),
-        );
-    }
-
-    /// The progress of a full synchronization with the master. These fields are absent at other times.
-    fn add_master_sync(&self, fields: &mut Fields) {
-        let snapshot = self.replication.incoming_snapshot();
-        let heard_ms = snapshot.and(self.replication.upstream.as_ref()).map(|up| up.heard_ms);
+        fields.first("master_last_io_seconds_ago", if is_up == Some(false) { Some(-1) } else { silence });
+        fields.first("master_sync_in_progress", master.map(|_| snapshot.is_some()));
+        fields.first("slave_read_repl_offset", master.map(|master| offset + master.unapplied));
+        fields.first("slave_repl_offset", master.map(|_| offset));
         fields.first("master_sync_total_bytes", snapshot.map(|snapshot| snapshot.total_bytes()));
         fields.first("master_sync_read_bytes", snapshot.map(|snapshot| snapshot.loaded_bytes()));
         fields.first("master_sync_left_bytes", snapshot.map(|snapshot| snapshot.left_bytes()));
         fields.first("master_sync_perc", snapshot.map(|snapshot| snapshot.percent()));
-        fields.first("master_sync_last_io_seconds_ago", heard_ms.map(|ms| self.seconds_since(ms)));
+        fields.first("master_sync_last_io_seconds_ago", snapshot.and(silence));
     }
 
     fn seconds_since(&self, ms: u64) -> i64 {
         (self.env.bus_now().saturating_sub(ms) / 1000) as i64
     }
 
-    /// One line per replica.
-    pub fn replicas(&self) -> ReplicaLines {
-        let lines = self.replication.replicas().iter().map(|replica| {
-            let (ip, port, state) = (&replica.ip, replica.port, replica.state());
-            let (offset, lag) = (replica.acked(), self.lag_s(replica));
-            format!("ip={ip},port={port},state={state},offset={offset},lag={lag},type=replica")
-        });
-        ReplicaLines(lines.collect())
-    }
-
     fn lag_s(&self, replica: &Replica) -> u64 {
         if replica.is_online() { replica.lag_s(self.env.now_ms()) } else { 0 }
     }
 
-    /// The fields after the list of replicas: the replication stream and its backlog.
-    pub fn add_stream(&self, fields: &mut Fields) {
-        let (history, backlog) = (&self.replication.history, self.replication.backlog.as_ref());
-        fields.sum("replicas_waiting_psync", 0);
-        fields.first("master_failover_state", "no-failover");
-        fields.first("master_replid", history.id.to_string());
-        fields.first("master_replid2", self.replication.second_id());
-        fields.first("master_repl_offset", self.replication.offset());
-        fields.first("second_repl_offset", history.second.as_ref().map_or(-1, |(_, last)| *last as i64));
-        fields.max("repl_backlog_active", backlog.is_some());
-        fields.first("repl_backlog_size", self.env.config().replication.repl_backlog_size);
-        fields.first("repl_backlog_first_byte_offset", backlog.map_or(0, |backlog| backlog.start() + 1));
-        fields.sum("repl_backlog_histlen", backlog.map_or(0, |backlog| backlog.len() as u64));
-    }
-
-    /// The numbers of synchronizations that replicas have asked for.
+    /// The numbers of synchronizations that replicas have asked for. The first core counts those of the process.
     pub fn add_syncs(&self, fields: &mut Fields) {
-        let counts = self.replication.sync_counts;
-        fields.sum("sync_full", counts.full);
-        fields.sum("sync_partial_ok", counts.partial_ok);
-        fields.sum("sync_partial_err", counts.partial_err);
+        let own = self.replication.stream.sync_counts;
+        let shared = if self.env.index() == 0 {
+            self.replication.read(Scope::Process, |stream| stream.sync_counts)
+        } else {
+            Default::default()
+        };
+        fields.sum("sync_full", own.full + shared.full);
+        fields.sum("sync_partial_ok", own.partial_ok + shared.partial_ok);
+        fields.sum("sync_partial_err", own.partial_err + shared.partial_err);
     }
 
     /// The memory of the backlog in bytes: within `repl-backlog-size`, and beyond it for replicas that lag.
     pub fn backlog_memory(&self) -> (u64, u64) {
         let excess = self.replication.excess_backlog(self.env.config().replication.repl_backlog_size);
-        (self.replication.backlog_memory() - excess, excess)
+        (self.replication.backlog_memory().saturating_sub(excess), excess)
     }
 
-    /// Whether the link to the master is up; `None` on a master.
+    /// Whether this core is a replica in the cluster.
+    pub fn is_replica(&self) -> bool {
+        self.replication.is_replica()
+    }
+
+    /// Whether the link to the master of this core, or of the process, is up; `None` if there is no master.
     pub fn is_link_up(&self) -> Option<bool> {
-        self.replication.upstream.as_ref().map(|up| up.is_up())
+        let master =
+            self.replication.master().or_else(|| self.replication.process.with(|shared| shared.master()));
+        master.map(|master| master.link.is_up())
     }
 
     /// The bytes that each replica has not acknowledged.
     pub fn lag_bytes_samples(&self) -> Samples {
-        self.by_replica(|replica| self.replication.offset().saturating_sub(replica.acked()))
+        self.by_replica(|replica, offset| offset.saturating_sub(replica.acked()))
     }
 
     /// The seconds since each replica's last acknowledgment.
     pub fn lag_seconds_samples(&self) -> Samples {
-        self.by_replica(|replica| self.lag_s(replica))
+        self.by_replica(|replica, _| self.lag_s(replica))
     }
 
-    fn by_replica(&self, value: impl Fn(&Replica) -> u64) -> Samples {
-        let replicas = self.replication.replicas().iter();
-        replicas.map(|replica| Sample::labelled("replica", replica.name(), value(replica) as f64)).collect()
+    /// A sample for each replica that is connected to this core. `value` gets the offset of its stream.
+    fn by_replica(&self, value: impl Fn(&Replica, u64) -> u64) -> Samples {
+        let samples = |stream: &Stream| -> Samples {
+            let sample = |replica: &Replica| {
+                Sample::labelled("replica", replica.name(), value(replica, stream.offset()) as f64)
+            };
+            stream.replicas.of_core(self.env.index()).map(sample).collect()
+        };
+        self.replication.scopes().iter().flat_map(|scope| self.replication.read(*scope, samples)).collect()
     }
 }
 

@@ -3,8 +3,10 @@
 //! On a master, a replica is a client whose replies are the replication stream. Commands are written to the backlog
 //! once, and each replica has its own position in it.
 //!
-//! - `stream`: the offset, the replication IDs and the backlog.
-//! - `replicas`: the replicas of this node and their progress. `feed` sends them the stream.
+//! - `stream`: the offset, the replication IDs and the backlog. Each core has a stream of its own keys, and for the
+//!   replicas of the ingress there is one of the whole process (`process`). The files for both take a [`Scope`].
+//! - `accept`: answers the handshake of a replica.
+//! - `replicas`: the replicas of a stream and their progress. `feed` sends them the stream.
 //! - `full_sync`: sends a snapshot to replicas that cannot resume.
 //! - `waits`: clients that wait for replicas, as in WAIT and WAITAOF.
 //!
@@ -21,6 +23,7 @@
 //! Each file declares a view of the parts that it borrows. The calls to other subjects are those of [`ApplyHost`],
 //! [`LinkHost`] and [`WaitHost`].
 
+mod accept;
 mod apply;
 mod connect;
 mod cron;
@@ -29,6 +32,7 @@ mod full_sync;
 pub mod handlers;
 pub mod info;
 mod load_snapshot;
+pub mod process;
 mod replicas;
 mod role;
 mod stream;
@@ -37,42 +41,52 @@ mod tests;
 mod upstream;
 mod waits;
 
-pub use apply::{ApplyHost, apply_kept_stream, finish_kept_stream, receive_stream};
+use std::sync::Arc;
+
+pub use apply::{ApplyHost, apply_kept_stream, finish_kept_stream, is_not_understood, receive_stream};
 pub use connect::{LinkHost, forget_client, reconnect};
 pub use cron::{abort_lost_full_sync, cron};
 pub use feed::{HasReplicaFeed, push_stream, replica_output_limit};
-use replication::{Backlog, History, Id};
+use replication::Id;
 pub use role::{follow, unfollow};
-use store::DbIndex;
-pub use waits::{Wait, WaitHost, WaitKind, answer_wait, answer_waits, refuse_wait};
+pub use stream::Stream;
+pub use upstream::{Link, MasterReport};
+pub use waits::{Wait, WaitHost, WaitKind, answer_all_waits, answer_wait, answer_waits, refuse_wait};
 
+use crate::process::env::Env;
 use crate::process::random_u64;
 use crate::replication::apply::Inbound;
 use crate::replication::full_sync::FullSyncs;
+use crate::replication::process::ProcessReplication;
 use crate::replication::replicas::Replicas;
 use crate::replication::upstream::Upstream;
 use crate::replication::waits::Waits;
 
+/// Whose keys a stream has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    Core,
+    Process,
+}
+
 /// A core's replication state.
 pub struct Replication {
-    /// The replication IDs of the stream.
-    history: History,
-    /// The most recent part of the stream. `None` until replication begins, and after `repl-backlog-ttl`.
-    backlog: Option<Backlog>,
-    /// The offset while there is no backlog.
-    offset: u64,
-    /// The database that the master of the stream has selected at its end. It outlasts a link, as the offset does.
-    master_db: DbIndex,
+    /// The number of this core.
+    core: u16,
+    /// The stream of this core, and its replicas.
+    stream: Stream,
+    /// That of the process.
+    process: Arc<ProcessReplication>,
     /// The log has said that replicas need further databases.
     warned_of_databases: bool,
-    /// SELECT must be written before the next command.
-    select_needed: bool,
-    /// The stream grew since the replicas were last served.
+    /// The stream of this core grew since the replicas were last served.
     has_new_data: bool,
+    /// This core has changed the stream of the process, and must tell the cores that have its replicas.
+    has_process_news: bool,
+    /// Replicas of the process that are connected to this core may have something to get.
+    serves_process: bool,
     /// A client waits for acknowledgements, so the replicas must be asked for them.
     ack_requested: bool,
-    /// The replicas that follow this node.
-    replicas: Replicas,
     /// Full synchronizations.
     full_sync: FullSyncs,
     /// The master this node follows; `None` on a master.
@@ -84,27 +98,13 @@ pub struct Replication {
     inbound: Inbound,
     /// Clients blocked by WAIT, WAITAOF or a replicated SETSLOT.
     waits: Waits,
-    /// Since when this node has had no replicas; Unix time in ms.
-    without_replicas_since_ms: u64,
     /// When a failing disk was last logged; Unix time in ms.
     disk_warned_ms: u64,
     /// Number of runs of the replication cron, one per second.
     seconds: u64,
-    sync_counts: SyncCounts,
 }
 
 part!(pub trait HasReplication { fn replication / replication_mut -> Replication });
-
-/// How many synchronizations replicas have asked for, as INFO reports them.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct SyncCounts {
-    /// Full synchronizations.
-    full: u64,
-    /// Accepted partial resynchronizations.
-    partial_ok: u64,
-    /// Refused partial resynchronizations.
-    partial_err: u64,
-}
 
 /// A new random replication ID.
 fn random_id() -> Id {
@@ -115,32 +115,54 @@ fn random_id() -> Id {
 
 impl Replication {
     /// The state of a master without replicas.
-    pub fn new(now_ms: u64) -> Replication {
+    pub fn new(env: &Env) -> Replication {
         Replication {
-            history: History::new(random_id()),
-            backlog: None,
-            offset: 0,
-            master_db: 0,
+            core: env.index(),
+            stream: Stream::new(Scope::Core, env.now_ms()),
+            process: env.process().replication().clone(),
             warned_of_databases: false,
-            select_needed: true,
             has_new_data: false,
+            has_process_news: false,
+            serves_process: false,
             ack_requested: false,
-            replicas: Replicas::default(),
             full_sync: FullSyncs::default(),
             upstream: None,
             last_attempt: 0,
             inbound: Inbound::default(),
             waits: Waits::default(),
-            without_replicas_since_ms: now_ms,
             disk_warned_ms: 0,
             seconds: 0,
-            sync_counts: SyncCounts::default(),
         }
     }
 
     /// The replicas that follow this node.
     pub fn replicas(&self) -> &Replicas {
-        &self.replicas
+        &self.stream.replicas
+    }
+
+    /// The streams that may have replicas.
+    fn scopes(&self) -> &'static [Scope] {
+        if self.process.is_used() { &[Scope::Core, Scope::Process] } else { &[Scope::Core] }
+    }
+
+    /// The stream that the replica with this client index reads.
+    fn scope_of(&self, index: u32) -> Scope {
+        let is_own = !self.process.is_used() || self.stream.replicas.find(self.core, index).is_some();
+        if is_own { Scope::Core } else { Scope::Process }
+    }
+
+    fn read<R>(&self, scope: Scope, read: impl FnOnce(&Stream) -> R) -> R {
+        match scope {
+            Scope::Core => read(&self.stream),
+            Scope::Process => self.process.with(|shared| read(&shared.stream)),
+        }
+    }
+
+    fn change<R>(&mut self, scope: Scope, change: impl FnOnce(&mut Stream) -> R) -> R {
+        match scope {
+            Scope::Core => change(&mut self.stream),
+            Scope::Process => self.process.with(|shared| change(&mut shared.stream)),
+        }
     }
 
     /// The clients that wait for replicas.

@@ -1,4 +1,4 @@
-//! The replicas that follow this node, and the progress of each.
+//! The replicas that follow a stream, and the progress of each.
 
 use crate::client::connection::Client;
 
@@ -17,6 +17,8 @@ pub enum ReplicaState {
     SnapshotSent,
     /// It receives the stream.
     Online,
+    /// It must synchronize again. The core that has its connection has yet to close it.
+    Dropped,
 }
 
 /// What a snapshot for a replica leaves out (`rdb-filter-only`).
@@ -31,6 +33,8 @@ pub struct Filter {
 /// A client that sent REPLCONF, SYNC or PSYNC.
 #[derive(Debug, Clone)]
 pub struct Replica {
+    /// The core that has its connection.
+    pub(super) core: u16,
     /// The client's index.
     pub(super) index: u32,
     /// The client's ID.
@@ -67,6 +71,7 @@ impl Replica {
     fn new(client: &Client, now_ms: u64) -> Replica {
         let ip = client.peer().rsplit_once(':').map_or("", |(ip, _)| ip);
         Replica {
+            core: client.session().core,
             index: client.index(),
             id: client.id(),
             stage: ReplicaState::Handshake,
@@ -88,7 +93,7 @@ impl Replica {
     /// Its state as INFO names it.
     pub fn state(&self) -> &'static str {
         match self.stage {
-            ReplicaState::Handshake => "",
+            ReplicaState::Handshake | ReplicaState::Dropped => "",
             ReplicaState::Waiting(_) => "wait_bgsave",
             ReplicaState::Receiving(_) => "send_bulk",
             ReplicaState::SnapshotSent => "rdb_transmitted",
@@ -144,6 +149,16 @@ impl Replica {
         now_ms.saturating_sub(self.last_seen_ms) / 1000
     }
 
+    /// Whether it reads the backlog at its cursor, now or after its snapshot.
+    pub fn reads_backlog(&self) -> bool {
+        self.is_online() || matches!(self.stage, ReplicaState::Receiving(_))
+    }
+
+    /// The address at which it accepts clients.
+    pub fn address(&self) -> (String, u16) {
+        (self.ip.clone(), self.port)
+    }
+
     /// Its name in the log.
     pub fn name(&self) -> String {
         let Replica { ip, port, id, .. } = self;
@@ -151,7 +166,7 @@ impl Replica {
     }
 }
 
-/// All replicas of a core, in the order of their arrival.
+/// All replicas of a stream, in the order of their arrival.
 #[derive(Debug, Default)]
 pub struct Replicas {
     all: Vec<Replica>,
@@ -162,7 +177,25 @@ pub struct Replicas {
 impl Replicas {
     /// The replicas that asked for data.
     pub fn iter(&self) -> impl Iterator<Item = &Replica> {
-        self.all.iter().filter(|replica| replica.stage != ReplicaState::Handshake)
+        self.all
+            .iter()
+            .filter(|replica| !matches!(replica.stage, ReplicaState::Handshake | ReplicaState::Dropped))
+    }
+
+    /// Those of them that are connected to `core`.
+    pub fn of_core(&self, core: u16) -> impl Iterator<Item = &Replica> {
+        self.iter().filter(move |replica| replica.core == core)
+    }
+
+    /// Also those that are dropped, or in their handshake.
+    pub fn connections(&self) -> impl Iterator<Item = &Replica> {
+        self.all.iter()
+    }
+
+    /// Has all replicas synchronize again.
+    pub fn drop_all(&mut self) {
+        self.all.iter_mut().for_each(|replica| replica.stage = ReplicaState::Dropped);
+        self.good = 0;
     }
 
     /// The number of replicas that asked for data.
@@ -170,9 +203,19 @@ impl Replicas {
         self.iter().count()
     }
 
-    /// The replica whose client has this index.
-    pub fn get(&mut self, index: u32) -> Option<&mut Replica> {
-        self.all.iter_mut().find(|replica| replica.index == index)
+    /// The replica whose client has this index on `core`.
+    pub fn find(&self, core: u16, index: u32) -> Option<&Replica> {
+        self.all.iter().find(|replica| (replica.core, replica.index) == (core, index))
+    }
+
+    /// See [`Replicas::find`].
+    pub fn get(&mut self, core: u16, index: u32) -> Option<&mut Replica> {
+        self.all.iter_mut().find(|replica| (replica.core, replica.index) == (core, index))
+    }
+
+    /// Adds a replica that has done its handshake.
+    pub fn add(&mut self, replica: Replica) {
+        self.all.push(replica);
     }
 
     /// The replica of `client`; creates it if necessary.
@@ -185,9 +228,10 @@ impl Replicas {
         &mut self.all[at]
     }
 
-    /// Removes the replica whose client has this index.
-    pub fn forget(&mut self, index: u32) {
-        self.all.retain(|replica| replica.index != index);
+    /// Removes the replica whose client has this index on `core`.
+    pub fn take(&mut self, core: u16, index: u32) -> Option<Replica> {
+        let at = self.all.iter().position(|replica| (replica.core, replica.index) == (core, index))?;
+        Some(self.all.remove(at))
     }
 
     /// The number of replicas that have applied the stream up to `offset`.
@@ -228,9 +272,10 @@ impl Replicas {
 
     /// The lowest offset that a replica still has to read. The backlog must keep the stream from there on.
     pub fn min_cursor(&self) -> u64 {
-        let reads = |replica: &&Replica| {
-            !matches!(replica.stage, ReplicaState::Waiting(_) | ReplicaState::SnapshotSent)
-        };
-        self.iter().filter(reads).map(|replica| replica.cursor).min().unwrap_or(u64::MAX)
+        self.iter()
+            .filter(|replica| replica.reads_backlog())
+            .map(|replica| replica.cursor)
+            .min()
+            .unwrap_or(u64::MAX)
     }
 }

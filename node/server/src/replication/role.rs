@@ -1,7 +1,5 @@
 //! The role of this node: becoming a replica or a master, and what the role forbids.
 
-use std::fmt;
-
 use cluster::Cluster;
 use commands::table::Flags;
 use commands::{Error, table};
@@ -14,7 +12,7 @@ use crate::process::env::Env;
 use crate::propagation::Propagate;
 use crate::replication::connect::{LinkHost, reconnect};
 use crate::replication::upstream::Upstream;
-use crate::replication::waits::{WaitHost, answer_wait};
+use crate::replication::waits::{WaitHost, answer_all_waits};
 use crate::replication::{Replication, random_id};
 
 /// Too few replicas for `min-replicas-to-write`, or for a SETSLOT that replicas must apply first.
@@ -54,12 +52,9 @@ pub fn follow(host: &mut (impl LinkHost + WaitHost), ip: String, port: u16, fore
     let replication = host.replication();
     let old = replication.upstream.as_ref().map(|old| (old.attempt, old.can_resume));
     if old.is_none() {
-        // The offsets that WAIT counts mean nothing in the stream of another master. Clients that are blocked on keys
-        // are redirected by `cluster_changed`.
-        let waiting: Vec<_> = replication.waits.iter().map(|wait| wait.session).collect();
-        for session in waiting {
-            answer_wait(host, session);
-        }
+        // Clients that are blocked on keys are redirected by `cluster_changed`.
+        answer_all_waits(host);
+        host.replication_mut().break_process_history();
         if !foreign {
             notice!(
                 "Before turning into a replica, using my own primary parameters to synthesize a cached primary: I may \
@@ -84,6 +79,7 @@ pub fn unfollow(host: &mut impl RoleHost) {
     let RoleSwitch { env, clients, replication, .. } = host.role_switch();
     if replication.is_replica() {
         replication.promote(clients, env.now_ms());
+        replication.break_process_history();
         role_changed(host);
     }
 }
@@ -101,41 +97,29 @@ impl Replication {
     fn promote(&mut self, clients: &mut Clients, now_ms: u64) {
         self.close_link(clients);
         self.last_attempt = self.upstream.take().map_or(0, |upstream| upstream.attempt);
-        self.history.promote(random_id(), self.offset());
-        let History { id, second } = &self.history;
-        if let Some((old, last)) = second {
-            notice!(
-                "Setting secondary replication ID to {old}, valid up to offset: {last}. New replication ID is {id}"
-            );
-        }
+        self.stream.promote(now_ms);
         // The replicas reconnect and learn the new ID.
         self.disconnect_replicas(clients);
-        self.select_again();
-        self.count_idle_from(now_ms);
     }
 
     /// The fields of a snapshot that tell its position in the replication stream; none if there is no stream.
     pub fn aux_fields(&self, cluster: &Cluster) -> Vec<(&'static str, Vec<u8>)> {
         // Without them, a replica that has been away for `repl-backlog-ttl` would seem newer than the snapshot.
-        if self.backlog.is_none() && !cluster.has_replicas() {
-            return Vec::new();
+        if self.stream.backlog.is_none() && !cluster.has_replicas() {
+            Vec::new()
+        } else {
+            self.stream.aux_fields()
         }
-        let text = |text: &dyn fmt::Display| text.to_string().into_bytes();
-        vec![
-            ("repl-stream-db", text(&self.master_db)),
-            ("repl-id", text(&self.history.id)),
-            ("repl-offset", text(&self.offset())),
-        ]
     }
 
     /// Continues the stream `id` at `offset`, after keys were loaded that belong to this position. A replica then asks
     /// its master for a partial resynchronization. A master starts a new replication ID, and its former replicas can
     /// resume. The caller must then update the recording of commands.
     pub fn restore_position(&mut self, id: Id, offset: u64, cluster: &Cluster, now_ms: u64) {
-        self.restart_stream(History::new(id), offset);
+        self.stream.restart(History::new(id), offset);
         if !cluster.myself().is_replica() {
-            self.history.promote(random_id(), offset);
-            self.count_idle_from(now_ms);
+            self.stream.history.promote(random_id(), offset);
+            self.stream.count_idle_from(now_ms);
         }
     }
 
@@ -153,17 +137,20 @@ impl Replication {
     }
 
     /// Why a command with these flags cannot run now because of this node's role or its replicas. `follows_source`: the
-    /// process imports a standalone server, and the command is not from that server.
+    /// process follows a standalone server, and the command is not from that server.
     #[inline]
     pub fn role_forbids(&self, env: &Env, flags: Flags, follows_source: bool) -> Option<Error> {
         let config = &env.config().replication;
         let writes = flags & table::WRITE != 0;
         let Some(upstream) = &self.upstream else {
-            if follows_source && writes {
-                return Some(READ_ONLY);
+            if follows_source {
+                let stale = !config.replica_serve_stale_data
+                    && !self.process.is_link_up()
+                    && flags & table::STALE == 0;
+                return if writes { Some(READ_ONLY) } else { stale.then_some(MASTER_DOWN) };
             }
             let (wanted, lag_s) = (config.min_replicas_to_write, config.min_replicas_max_lag);
-            let lacks = wanted > 0 && lag_s > 0 && self.replicas.good() < wanted;
+            let lacks = wanted > 0 && lag_s > 0 && self.good_replicas() < wanted;
             return (lacks && writes).then_some(NO_REPLICAS);
         };
         if writes && config.replica_read_only {

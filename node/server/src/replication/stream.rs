@@ -1,23 +1,65 @@
-//! Writes the replication stream: its offset, its replication IDs and the backlog that keeps its most recent part.
+//! A replication stream: its offset, its replication IDs, the backlog that keeps its most recent part, and its readers.
 
-use replication::{Backlog, History};
+use replication::{Backlog, History, Id};
 use resp::Segment;
+use runtime::allocator;
 use runtime::log::{notice, warning};
 use store::DbIndex;
 
 use crate::propagation::batch::{DatabaseSpan, MULTI, select};
-use crate::replication::{Replication, random_id};
+use crate::replication::replicas::Replicas;
+use crate::replication::{Replication, Scope, random_id};
 
 /// Asks replicas to acknowledge their offset.
-const GET_ACK: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
+pub const GET_ACK: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
 
 /// Keeps idle replicas from timing out.
 pub const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 
-impl Replication {
-    /// Whether SETSLOT belongs in the stream. Replicas that are synchronizing, or will resume later, need it too.
-    pub fn streams_set_slot(&self) -> bool {
-        self.backlog.is_some() && !self.replicas().all_ignore_set_slot()
+/// How many synchronizations replicas have asked for, as INFO reports them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct SyncCounts {
+    /// Full synchronizations.
+    pub(super) full: u64,
+    /// Accepted partial resynchronizations.
+    pub(super) partial_ok: u64,
+    /// Refused partial resynchronizations.
+    pub(super) partial_err: u64,
+}
+
+/// The stream of a core, or of the process.
+pub struct Stream {
+    scope: Scope,
+    /// Its replication IDs.
+    pub(super) history: History,
+    /// Its most recent part. `None` until replication begins, and after `repl-backlog-ttl`.
+    pub(super) backlog: Option<Backlog>,
+    /// The offset while there is no backlog.
+    offset: u64,
+    /// The database that is selected at its end. It outlasts a link, as the offset does.
+    pub(super) db: DbIndex,
+    /// SELECT must be written before the next command.
+    select_needed: bool,
+    pub(super) replicas: Replicas,
+    /// Since when it has had no replicas; Unix time in ms.
+    without_replicas_since_ms: u64,
+    pub(super) sync_counts: SyncCounts,
+}
+
+impl Stream {
+    /// An empty stream without replicas.
+    pub(super) fn new(scope: Scope, now_ms: u64) -> Stream {
+        Stream {
+            scope,
+            history: History::new(random_id()),
+            backlog: None,
+            offset: 0,
+            db: 0,
+            select_needed: true,
+            replicas: Replicas::default(),
+            without_replicas_since_ms: now_ms,
+            sync_counts: SyncCounts::default(),
+        }
     }
 
     /// The replication offset: bytes written as master, or applied as replica.
@@ -25,56 +67,50 @@ impl Replication {
         self.backlog.as_ref().map_or(self.offset, Backlog::end)
     }
 
-    /// Whether commands that run here are written to the stream. A replica forwards its master's stream instead.
-    pub fn takes_commands(&self) -> bool {
-        self.backlog.is_some() && !self.is_replica()
+    /// Any core may free what another has added to the backlog of the process, so its memory belongs to none of them.
+    #[inline]
+    fn change_backlog(&mut self, change: impl FnOnce(&mut Option<Backlog>)) {
+        match self.scope {
+            Scope::Core => change(&mut self.backlog),
+            Scope::Process => allocator::shared(|| change(&mut self.backlog)),
+        }
     }
 
-    /// Writes a batch of commands to the stream.
-    pub fn feed(&mut self, mut parts: &[Segment<'_>], span: DatabaseSpan) {
-        if self.is_replica() {
-            return;
-        }
-        let Some(backlog) = &mut self.backlog else {
+    /// Writes batches of commands.
+    pub(super) fn feed(&mut self, mut parts: &[Segment<'_>], span: DatabaseSpan) {
+        if self.backlog.is_none() {
             // The offset still has to change with every batch: the append-only file uses it to tell states apart.
             self.offset += 1;
             return;
-        };
-        if span.first | span.last != 0 && !std::mem::replace(&mut self.warned_of_databases, true) {
-            warning!(
-                "Writes to a database other than 0 are replicated. Every replica must be Ringmaster, or Valkey 9 with \
-                 cluster-databases. A Redis Cluster replica would store these keys in database 0."
-            );
         }
-        let selected = std::mem::replace(&mut self.master_db, span.last);
+        let selected = std::mem::replace(&mut self.db, span.last);
         if std::mem::take(&mut self.select_needed) || selected != span.first {
             // As in Redis, SELECT comes inside a transaction, after MULTI.
             if let [Segment::Bytes(MULTI), commands @ ..] = parts {
-                backlog.append(&[MULTI]);
+                self.append(Segment::Bytes(MULTI));
                 parts = commands;
             }
-            backlog.append(&[&select(span.first)]);
+            self.append(Segment::Bytes(&select(span.first)));
         }
-        parts.iter().for_each(|part| self.feed_stream(*part));
+        parts.iter().for_each(|part| self.append(*part));
     }
 
-    /// Writes a command that serves the stream itself, such as PING. Does nothing on a replica.
-    pub(super) fn feed_control(&mut self, command: &[u8]) {
-        if let Some(backlog) = self.backlog.as_mut().filter(|_| self.upstream.is_none()) {
-            backlog.append(&[command]);
-            self.has_new_data = true;
-        }
-    }
-
-    /// Appends to the stream as it is. A replica does that with what it has applied.
+    /// Appends bytes as they are.
     #[inline]
-    pub(super) fn feed_stream(&mut self, part: Segment<'_>) {
-        let Some(backlog) = &mut self.backlog else { return };
-        match part {
-            Segment::Bytes(bytes) => backlog.append(&[bytes]),
-            Segment::Blob(value) => backlog.append_shared(value),
-        }
-        self.has_new_data = true;
+    pub(super) fn append(&mut self, part: Segment<'_>) {
+        self.change_backlog(|backlog| match (backlog, part) {
+            (None, _) => {}
+            (Some(backlog), Segment::Bytes(bytes)) => backlog.append(&[bytes]),
+            (Some(backlog), Segment::Blob(value)) => backlog.append_shared(value),
+        });
+    }
+
+    /// Frees what is beyond `size`, unless a replica still has to read it.
+    pub(super) fn trim(&mut self, size: u64) {
+        let needed = self.replicas.min_cursor();
+        self.change_backlog(|backlog| {
+            backlog.iter_mut().for_each(|backlog| _ = backlog.trim(size as usize, needed))
+        });
     }
 
     /// Writes SELECT before the next command, for a replica that has not selected a database yet.
@@ -82,9 +118,145 @@ impl Replication {
         self.select_needed = true;
     }
 
+    /// Restarts the stream at `offset` with an empty backlog.
+    pub(super) fn restart(&mut self, history: History, offset: u64) {
+        self.history = history;
+        self.change_backlog(|backlog| *backlog = Some(Backlog::new(offset)));
+    }
+
+    /// Creates the backlog if there is none. What was written before is not in it, so a new history begins.
+    pub(super) fn ensure_backlog(&mut self) {
+        if self.backlog.is_none() {
+            self.restart(History::new(random_id()), self.offset);
+            let (id, second) = (self.history.id, self.second_id());
+            notice!("Replication backlog created, my new replication IDs are '{id}' and '{second}'");
+        }
+    }
+
+    /// Frees the backlog if there have been no replicas for more than `ttl_s` seconds, and returns whether it did. The
+    /// replication ID changes too, because without a backlog the offset no longer counts every byte.
+    pub(super) fn free_idle_backlog(&mut self, now_ms: u64, ttl_s: u64) -> bool {
+        let idle_s = now_ms.saturating_sub(self.without_replicas_since_ms) / 1000;
+        let is_idle = ttl_s > 0 && idle_s > ttl_s && self.replicas.len() == 0 && self.backlog.is_some();
+        if is_idle {
+            self.offset = self.offset();
+            self.change_backlog(|backlog| *backlog = None);
+            self.change_id();
+            notice!("Replication backlog freed after {ttl_s} seconds without connected replicas.");
+        }
+        is_idle
+    }
+
+    /// Counts the time without replicas from `now_ms` on.
+    pub(super) fn count_idle_from(&mut self, now_ms: u64) {
+        self.without_replicas_since_ms = now_ms;
+    }
+
+    /// The memory of the backlog in bytes.
+    pub(super) fn memory(&self) -> u64 {
+        self.backlog.as_ref().map_or(0, |backlog| backlog.memory() as u64)
+    }
+
+    /// Starts a new history, so that no node can resume the old one with these data.
+    pub(super) fn change_id(&mut self) {
+        self.history = History::new(random_id());
+    }
+
+    /// Continues under a new replication ID, because its reader has become the master.
+    pub(super) fn promote(&mut self, now_ms: u64) {
+        self.history.promote(random_id(), self.offset());
+        if let History { id, second: Some((old, last)) } = &self.history {
+            notice!(
+                "Setting secondary replication ID to {old}, valid up to offset: {last}. New replication ID is {id}"
+            );
+        }
+        self.select_again();
+        self.count_idle_from(now_ms);
+    }
+
+    /// Continues after a partial resynchronization, perhaps under a new replication ID. Returns whether it is new.
+    pub(super) fn resume(&mut self, id: Option<Id>) -> bool {
+        let (offset, new_id) = (self.offset(), id.filter(|id| *id != self.history.id));
+        if let Some(id) = new_id {
+            notice!("Primary replication ID changed to {id}");
+            self.history.promote(id, offset);
+        }
+        self.change_backlog(|backlog| _ = backlog.get_or_insert_with(|| Backlog::new(offset)));
+        notice!("PRIMARY <-> REPLICA sync: Primary accepted a Partial Resynchronization.");
+        new_id.is_some()
+    }
+
+    /// The second replication ID as INFO shows it; zeros if there is none.
+    pub(super) fn second_id(&self) -> String {
+        self.history.second.as_ref().map_or_else(|| "0".repeat(replication::ID_LEN), |(id, _)| id.to_string())
+    }
+
+    /// The fields of a snapshot that tell its position in the stream.
+    pub(super) fn aux_fields(&self) -> Vec<(&'static str, Vec<u8>)> {
+        vec![
+            ("repl-stream-db", self.db.to_string().into_bytes()),
+            ("repl-id", self.history.id.to_string().into_bytes()),
+            ("repl-offset", self.offset().to_string().into_bytes()),
+        ]
+    }
+}
+
+/// The stream of this core.
+impl Replication {
+    /// Whether SETSLOT belongs in the stream. Replicas that are synchronizing, or will resume later, need it too.
+    pub fn streams_set_slot(&self) -> bool {
+        self.stream.backlog.is_some() && !self.replicas().all_ignore_set_slot()
+    }
+
+    /// See [`Stream::offset`].
+    pub fn offset(&self) -> u64 {
+        self.stream.offset()
+    }
+
+    /// Whether commands that run here are written to the stream. A replica forwards its master's stream instead.
+    pub fn takes_commands(&self) -> bool {
+        self.stream.backlog.is_some() && !self.is_replica()
+    }
+
+    /// Writes a batch of commands to the stream.
+    pub fn feed(&mut self, parts: &[Segment<'_>], span: DatabaseSpan) {
+        if self.is_replica() {
+            return;
+        }
+        self.stream.feed(parts, span);
+        if self.stream.backlog.is_none() {
+            return;
+        }
+        self.has_new_data = true;
+        if span.first | span.last != 0 && !std::mem::replace(&mut self.warned_of_databases, true) {
+            warning!(
+                "Writes to a database other than 0 are replicated. Every replica must be Ringmaster, or Valkey 9 with \
+                 cluster-databases. A Redis Cluster replica would store these keys in database 0."
+            );
+        }
+    }
+
+    /// Writes a command that serves a stream itself, such as PING, if the stream has replicas and is written here.
+    pub(super) fn feed_control(&mut self, scope: Scope, command: &[u8]) {
+        match scope {
+            Scope::Core if self.is_replica() => {}
+            Scope::Core => self.feed_stream(Segment::Bytes(command)),
+            Scope::Process => {
+                self.has_process_news |= self.process.with(|shared| shared.feed_control(command))
+            }
+        }
+    }
+
+    /// Appends to the stream as it is. A replica does that with what it has applied.
+    #[inline]
+    pub(super) fn feed_stream(&mut self, part: Segment<'_>) {
+        self.stream.append(part);
+        self.has_new_data |= self.stream.backlog.is_some();
+    }
+
     /// Sets the database that is selected at the end of the stream, as a loaded snapshot states it.
     pub fn set_stream_db(&mut self, db: DbIndex) {
-        self.master_db = db;
+        self.stream.db = db;
     }
 
     /// Asks the replicas for their offsets at the next opportunity.
@@ -94,71 +266,30 @@ impl Replication {
 
     /// Whether replicas must be served: there is new data, a request for acknowledgements, or a snapshot to begin.
     pub fn must_serve_replicas(&self) -> bool {
-        self.has_new_data || self.ack_requested || self.full_sync.is_requested()
+        self.has_new_data
+            || self.has_process_news
+            || self.serves_process
+            || self.ack_requested
+            || self.full_sync.is_requested()
     }
 
-    /// Notes that the replicas are served now. If their offsets were asked for, it writes the request to the stream,
-    /// but not while the stream is `paused`.
-    pub(super) fn begin_serving(&mut self, paused: bool) {
-        if self.ack_requested && !paused {
-            self.ack_requested = false;
-            self.feed_control(GET_ACK);
-        }
-        self.has_new_data = false;
+    /// The memory of the backlogs in bytes. Like all shared memory, that of the process counts on the first core.
+    fn backlog_memories(&self) -> [u64; 2] {
+        [self.stream.memory(), if self.core == 0 { self.process.backlog_memory() } else { 0 }]
     }
 
-    /// Restarts the stream at `offset` with an empty backlog.
-    pub(super) fn restart_stream(&mut self, history: History, offset: u64) {
-        self.history = history;
-        self.backlog = Some(Backlog::new(offset));
-    }
-
-    /// Creates the backlog if there is none. What was written before is not in it, so a new history begins.
-    pub(super) fn ensure_backlog(&mut self) {
-        if self.backlog.is_none() {
-            let offset = self.offset();
-            self.restart_stream(History::new(random_id()), offset);
-            let (id, second) = (self.history.id, self.second_id());
-            notice!("Replication backlog created, my new replication IDs are '{id}' and '{second}'");
-        }
-    }
-
-    /// Frees the backlog. The replication ID changes too, because without a backlog the offset no longer counts every
-    /// byte.
-    pub(super) fn drop_backlog(&mut self) {
-        self.offset = self.offset();
-        self.backlog = None;
-        self.history = History::new(random_id());
-    }
-
-    /// Counts the time without replicas from `now_ms` on.
-    pub(super) fn count_idle_from(&mut self, now_ms: u64) {
-        self.without_replicas_since_ms = now_ms;
-    }
-
-    /// Whether this node has a backlog and, as a master, has had no replicas for more than `ttl_s` seconds.
-    pub(super) fn is_backlog_idle(&self, now_ms: u64, ttl_s: u64) -> bool {
-        let idle_s = now_ms.saturating_sub(self.without_replicas_since_ms) / 1000;
-        self.replicas.len() == 0 && !self.is_replica() && idle_s > ttl_s && self.backlog.is_some()
-    }
-
-    /// The memory of the backlog in bytes.
+    /// Their sum.
     pub fn backlog_memory(&self) -> u64 {
-        self.backlog.as_ref().map_or(0, |backlog| backlog.memory() as u64)
+        self.backlog_memories().iter().sum()
     }
 
-    /// Bytes of the backlog beyond `size`, kept because a replica still has to read them or a value is still borrowed.
+    /// Bytes of the backlogs beyond `size`, kept because a replica still has to read them or a value is still borrowed.
     pub fn excess_backlog(&self, size: u64) -> u64 {
-        self.backlog.as_ref().map_or(0, |backlog| (backlog.memory() as u64).saturating_sub(size))
+        self.backlog_memories().iter().map(|bytes| bytes.saturating_sub(size)).sum()
     }
 
-    /// Starts a new history, so that no node can resume the old one with these data.
+    /// See [`Stream::change_id`].
     pub fn change_id(&mut self) {
-        self.history = History::new(random_id());
-    }
-
-    /// The second replication ID as INFO shows it; zeros if there is none.
-    pub(super) fn second_id(&self) -> String {
-        self.history.second.as_ref().map_or_else(|| "0".repeat(replication::ID_LEN), |(id, _)| id.to_string())
+        self.stream.change_id();
     }
 }

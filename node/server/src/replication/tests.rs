@@ -5,7 +5,7 @@ use std::fs::File;
 use commands::table::{READONLY, STALE, WRITE};
 use replication::History;
 
-use super::upstream::Link;
+use super::stream::SyncCounts;
 use super::*;
 use crate::core::Core;
 use crate::process::session::SessionId;
@@ -22,9 +22,10 @@ fn encode(commands: &[&str]) -> Vec<u8> {
 
 /// Connects a replica that has the whole stream, and returns the index of its client.
 fn add_replica(core: &mut Core) -> u32 {
-    core.replication.ensure_backlog();
+    core.replication.stream.ensure_backlog();
     Propagate::update_recording(core);
-    let (replica, id, next) = (core.connect(), core.replication.history.id, core.replication.offset() + 1);
+    let (replica, id, next) =
+        (core.connect(), core.replication.stream.history.id, core.replication.offset() + 1);
     assert_eq!(core.request(replica, &format!("PSYNC {id} {next}")), "+CONTINUE");
     replica
 }
@@ -40,7 +41,7 @@ fn stream_of(core: &mut Core, replica: u32) -> String {
 fn linked_replica() -> (Core, SessionId) {
     let mut core = Core::for_test();
     follow(&mut core, "127.0.0.1".to_owned(), 1, false);
-    core.replication.restart_stream(History::new(random_id()), 0);
+    core.replication.stream.restart(History::new(random_id()), 0);
     let (socket, user) =
         (File::open("/dev/null").unwrap().into(), core.access.users().default_user().clone());
     let master = core.clients.add_master(socket, None, user, 0);
@@ -84,8 +85,8 @@ fn a_replica_of_another_history_waits_for_a_snapshot() {
     let mut core = Core::for_test();
     let replica = core.connect();
     assert_eq!(core.request(replica, &format!("PSYNC {} 1", random_id())), "");
-    assert_eq!(core.replication.sync_counts, SyncCounts { full: 1, partial_ok: 0, partial_err: 1 });
-    let id = core.replication.history.id;
+    assert_eq!(core.replication.stream.sync_counts, SyncCounts { full: 1, partial_ok: 0, partial_err: 1 });
+    let id = core.replication.stream.history.id;
     assert_eq!(stream_of(&mut core, replica), format!("+FULLRESYNC {id} 0"));
     assert!(core.replication.is_sending_snapshot());
 }
@@ -117,7 +118,7 @@ fn a_transaction_of_the_master_counts_only_when_it_is_complete() {
     receive(&mut core, master, &["MULTI", "SET a 1"]);
     assert!(core.data.keys().is_empty());
     let received = encode(&["MULTI", "SET a 1"]).len() as u64;
-    assert_eq!((core.replication.offset(), core.replication.offset_read()), (0, received));
+    assert_eq!((core.replication.offset(), core.replication.inbound.len() as u64), (0, received));
     receive(&mut core, master, &["EXEC"]);
     assert!(!core.data.keys().is_empty());
     assert_eq!(core.replication.offset(), received + encode(&["EXEC"]).len() as u64);
@@ -138,21 +139,21 @@ fn replication_stops_before_an_unknown_command() {
 fn a_promoted_replica_lets_replicas_of_its_old_master_resume() {
     let (mut core, master) = linked_replica();
     receive(&mut core, master, &["SET a 1"]);
-    let (old_id, offset) = (core.replication.history.id, core.replication.offset());
+    let (old_id, offset) = (core.replication.stream.history.id, core.replication.offset());
     unfollow(&mut core);
-    assert!(core.replication.history.id != old_id);
+    assert!(core.replication.stream.history.id != old_id);
     let (behind, beyond) = (core.connect(), core.connect());
     assert_eq!(core.request(behind, &format!("PSYNC {old_id} 1")), "+CONTINUE");
     assert_eq!(stream_of(&mut core, behind), "*3 $3 SET $1 a $1 1");
     assert_eq!(core.request(beyond, &format!("PSYNC {old_id} {}", offset + 2)), "");
-    assert_eq!(core.replication.sync_counts, SyncCounts { full: 1, partial_ok: 1, partial_err: 1 });
+    assert_eq!(core.replication.stream.sync_counts, SyncCounts { full: 1, partial_ok: 1, partial_err: 1 });
 }
 
 #[test]
 fn data_that_need_a_full_sync_are_not_passed_off_as_part_of_the_old_stream() {
     let mut core = Core::for_test();
     add_replica(&mut core);
-    let (old_id, offset) = (core.replication.history.id, core.replication.offset());
+    let (old_id, offset) = (core.replication.stream.history.id, core.replication.offset());
     follow(&mut core, "127.0.0.1".to_owned(), 1, true);
     let saved = core.replication.aux_fields(&core.cluster);
     assert!(!saved.contains(&("repl-id", old_id.to_string().into_bytes())));

@@ -1,8 +1,8 @@
 //! The state of the link to the master that this node follows. `connect` opens the link.
 
-use replication::{Backlog, Id};
+use replication::Id;
 use runtime::executor::Stream;
-use runtime::log::{notice, warning};
+use runtime::log::warning;
 
 use crate::client::Clients;
 use crate::client::connection::Client;
@@ -26,6 +26,59 @@ pub enum Link {
     ReceivingSnapshot(Loading),
     /// The stream is received by this client.
     Streaming(SessionId),
+    /// The stream is received by a task, for the whole process.
+    Following,
+}
+
+impl Link {
+    /// As ROLE names it.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Link::Down => "connect",
+            Link::Connecting => "connecting",
+            Link::Handshake => "handshake",
+            Link::ReceivingSnapshot(..) => "sync",
+            Link::Streaming(..) | Link::Following => "connected",
+        }
+    }
+
+    /// Whether the stream is being received.
+    pub fn is_up(self) -> bool {
+        matches!(self, Link::Streaming(..) | Link::Following)
+    }
+}
+
+/// What INFO and ROLE tell of the master of a core or of the process. See [`Upstream`] for the fields.
+#[derive(Clone)]
+pub struct MasterReport {
+    pub host: String,
+    pub port: u16,
+    pub link: Link,
+    pub heard_ms: u64,
+    pub down_since_ms: u64,
+    pub stopped: Option<String>,
+    /// The number of bytes that were received and not applied.
+    pub unapplied: u64,
+}
+
+impl MasterReport {
+    /// A master to which there has been no link yet.
+    pub fn new((host, port): (String, u16)) -> MasterReport {
+        MasterReport {
+            host,
+            port,
+            link: Link::Down,
+            heard_ms: 0,
+            down_since_ms: 0,
+            stopped: None,
+            unapplied: 0,
+        }
+    }
+
+    /// Whether the link is up, or has been.
+    pub fn has_been_up(&self) -> bool {
+        self.link.is_up() || self.down_since_ms != 0
+    }
 }
 
 /// The master this node follows.
@@ -81,7 +134,7 @@ impl Upstream {
 
     /// Whether the stream is being received.
     pub fn is_up(&self) -> bool {
-        matches!(self.link, Link::Streaming(..))
+        self.link.is_up()
     }
 
     /// Whether `client` receives the stream.
@@ -99,20 +152,23 @@ impl Upstream {
     pub fn last_seen_ms(&self) -> u64 {
         if self.is_up() { self.heard_ms } else { self.down_since_ms }
     }
-
-    /// The link's state as ROLE names it.
-    pub fn state(&self) -> &'static str {
-        match self.link {
-            Link::Down => "connect",
-            Link::Connecting => "connecting",
-            Link::Handshake => "handshake",
-            Link::ReceivingSnapshot(..) => "sync",
-            Link::Streaming(..) => "connected",
-        }
-    }
 }
 
 impl Replication {
+    /// The master of this core, if it has one.
+    pub(super) fn master(&self) -> Option<MasterReport> {
+        let Upstream { host, port, link, heard_ms, down_since_ms, stopped, .. } = self.upstream.as_ref()?;
+        Some(MasterReport {
+            host: host.clone(),
+            port: *port,
+            link: *link,
+            heard_ms: *heard_ms,
+            down_since_ms: *down_since_ms,
+            stopped: stopped.clone(),
+            unapplied: self.inbound.len() as u64,
+        })
+    }
+
     /// The progress of the master's snapshot, if one is being received.
     pub fn incoming_snapshot(&self) -> Option<Loading> {
         match self.upstream.as_ref()?.link {
@@ -168,20 +224,15 @@ impl Replication {
     /// Handles the start of a full synchronization from the stream `id`. If this node's data belong to another stream,
     /// they can no longer be resumed, even if the snapshot never arrives completely.
     pub(super) fn drop_foreign_history(&mut self, attempt: u64, id: Option<Id>) -> Result<(), LinkError> {
-        let same = id == Some(self.history.id);
+        let same = id == Some(self.stream.history.id);
         self.upstream_of(attempt)?.can_resume &= same;
         Ok(())
     }
 
     /// Continues this node's stream after a partial resynchronization, perhaps under a new replication ID.
     pub(super) fn resume_stream(&mut self, clients: &mut Clients, id: Option<Id>) {
-        let offset = self.offset();
-        if let Some(id) = id.filter(|id| *id != self.history.id) {
-            notice!("Primary replication ID changed to {id}");
-            self.history.promote(id, offset);
+        if self.stream.resume(id) {
             self.disconnect_replicas(clients);
         }
-        self.backlog.get_or_insert_with(|| Backlog::new(offset));
-        notice!("PRIMARY <-> REPLICA sync: Primary accepted a Partial Resynchronization.");
     }
 }

@@ -11,6 +11,7 @@ use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::propagation::batch::DatabaseSpan;
 use crate::replication::Replication;
+use crate::replication::replicas::Replicas;
 use crate::replication::role::NO_REPLICAS;
 use crate::storage::Aof;
 use crate::telemetry::Telemetry;
@@ -37,6 +38,8 @@ pub struct Wait {
     pub reply_seq: Option<u32>,
     /// The offset that replicas must reach.
     pub offset: u64,
+    /// The same in the stream of the process, whose replicas count too.
+    pub process_offset: Option<u64>,
     /// The number of replicas that must reach it.
     pub replicas: usize,
     /// When the wait times out; Unix time in ms.
@@ -139,14 +142,19 @@ impl Replication {
     /// How many nodes have the write that `wait` is about. `synced` is the offset up to which this node's append-only
     /// file is fsynced.
     pub(super) fn progress(&self, wait: &Wait, synced: Option<u64>) -> WaitProgress {
-        match wait.kind {
-            WaitKind::Acked | WaitKind::SetSlot(_) => {
-                WaitProgress { local: false, replicas: self.replicas.acked(wait.offset) }
-            }
-            WaitKind::Synced { .. } => WaitProgress {
-                local: synced.is_some_and(|offset| offset >= wait.offset),
-                replicas: self.replicas.count_synced(wait.offset),
-            },
+        let needs_fsync = matches!(wait.kind, WaitKind::Synced { .. });
+        let count = |replicas: &Replicas, offset| {
+            if needs_fsync { replicas.count_synced(offset) } else { replicas.acked(offset) }
+        };
+        let of_process = wait.process_offset.map_or(0, |offset| {
+            self.process.with(|shared| {
+                shared.tell_of_next_ack(self.core);
+                count(&shared.stream.replicas, offset)
+            })
+        });
+        WaitProgress {
+            local: needs_fsync && synced.is_some_and(|offset| offset >= wait.offset),
+            replicas: count(self.replicas(), wait.offset) + of_process,
         }
     }
 
@@ -204,7 +212,8 @@ impl Waiter<'_> {
             false => call.client.write_offset(),
         };
         let deadline_ms = (timeout_ms > 0).then(|| self.env.now_ms().saturating_add(timeout_ms));
-        let wait = Wait { session, reply_seq, offset, replicas, deadline_ms, kind };
+        let process_offset = Some(self.replication.process.end_of_writes());
+        let wait = Wait { session, reply_seq, offset, process_offset, replicas, deadline_ms, kind };
         let progress = self.replication.progress(&wait, self.synced_offset());
         if progress.satisfies(&wait) || !may_block {
             return progress.write(&wait.kind, call.client.reply_mut());
@@ -225,6 +234,12 @@ pub fn answer_waits(host: &mut impl WaitHost) {
     for session in waiter.replication.finished_waits(waiter.synced_offset(), waiter.env.now_ms()) {
         answer_wait(host, session);
     }
+}
+
+/// Ends all waits with their present results, because their offsets mean nothing in the stream of a new master.
+pub fn answer_all_waits(host: &mut impl WaitHost) {
+    let waiting: Vec<_> = host.replica_waiter().replication.waits.iter().map(|wait| wait.session).collect();
+    waiting.into_iter().for_each(|session| _ = answer_wait(host, session));
 }
 
 /// Ends the wait of `session` with its present result. Returns whether there was one.

@@ -34,13 +34,13 @@ pub use load_options::{ExistingKeys, ExpiredPolicy, OPEN_SLOTS, Progress};
 pub use load_progress::{HasLoadState, LoadState, Loading, shows_old_data};
 pub use recovery::recover_files;
 pub use snapshots::{HasSnapshotter, Snapshotter, slots_where};
-pub use staged_load::{InstallHost, StagedLoad};
+pub use staged_load::{InstallHost, StagedLoad, StagedPart};
 pub use startup::{StartupHost, load_data};
 pub use streams::read_whole;
 
 pub use self::aof::barrier::secure_aofs;
 pub use self::aof::rewrite::{
-    HasRewriter, RewriteHost, begin_due_aof_rewrite, restart_aof, retry_aof, set_aof_enabled,
+    HasRewriter, RewriteHost, begin_due_aof_rewrite, replace_aofs, restart_aof, retry_aof, set_aof_enabled,
 };
 pub use self::aof::{Aof, HasAof, State as AofState};
 pub use self::rdb::files::{pause_after_key, rdb_file, temporary_path, write_temporary};

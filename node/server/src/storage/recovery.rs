@@ -24,6 +24,7 @@ use crate::storage::{aof, rdb};
 pub fn recover_files(config: &Config, cores: &[CoreLocation], clusters: &[Cluster]) -> Result<(), String> {
     let homes: Vec<PathBuf> = cores.iter().map(|core| folder(config, core)).collect();
     if cores.len() > 1 {
+        aof::replacement::recover(config, &homes)?;
         // Threads allocate what this one frees.
         uncounted(|| match_cores(config, &homes, clusters, unfinished_import_mark(config, cores).exists()))?;
     }

@@ -10,8 +10,10 @@ use std::time::{Duration, Instant};
 
 use base::Slot;
 use base::probe;
+use bytes::Bytes;
 use config::MaxmemoryPolicy;
 use rdb::format::Family;
+use rdb::joined::Records;
 use rdb::{File, Format, Snapshot, Usage};
 use runtime::storage::Writer;
 use store::{Keyspace, SlotSet};
@@ -53,6 +55,18 @@ impl Snapshotter<'_> {
     /// Like [`Snapshotter::begin`], for a reader of this family.
     pub fn begin_for(&mut self, reader: Family, options: SnapshotOptions) -> SnapshotId {
         let SnapshotOptions { slots, aux, functions, on_flush } = options;
+        let file =
+            self.file(reader.version(self.data.keys().any(Keyspace::may_have_field_expiry)), aux, functions);
+        self.begin_as(file, slots, on_flush)
+    }
+
+    /// Begins this core's part of a snapshot of all cores: only the records of `slots`.
+    pub fn begin_part(&mut self, version: u16, slots: SlotSet) -> SnapshotId {
+        self.begin_as(Records(self.file(version, Vec::new(), Vec::new())), Some(slots), OnFlush::Cancel)
+    }
+
+    /// The description of an RDB file of this moment. `aux` follows the fields that every file has.
+    pub fn file(&self, version: u16, aux: Vec<(&'static str, Vec<u8>)>, functions: Vec<Bytes>) -> File {
         let mut own_aux = vec![
             ("redis-ver", REDIS_VERSION.into()),
             (FAMILY, if self.data.settings().family == Family::Redis { "redis" } else { "valkey" }.into()),
@@ -61,15 +75,14 @@ impl Snapshotter<'_> {
             ("used-mem", used_memory(self.env).to_string().into_bytes()),
         ];
         own_aux.extend(aux);
-        let file = File {
-            version: reader.version(self.data.keys().any(Keyspace::may_have_field_expiry)),
+        File {
+            version,
             aux: own_aux,
             functions,
             usage: self.recorded_usage(),
             now_ms: self.env.now_ms(),
             checksum: self.env.config().persistence.rdbchecksum,
-        };
-        self.begin_as(file, slots, on_flush)
+        }
     }
 
     /// Begins a snapshot of the current keys in any format.
@@ -105,6 +118,12 @@ impl Snapshotter<'_> {
             self.scheduler.keep_awake();
         }
         if more { Pull::More } else { Pull::Done }
+    }
+
+    /// See [`rdb::SnapshotOps::reach_boundary`].
+    pub fn reach_boundary(&mut self, id: SnapshotId, out: &mut Vec<u8>) -> bool {
+        let chunk = probe::limit(CHUNK, 128);
+        self.data.wanted_snapshot(id).is_some_and(|(image, keys)| image.reach_boundary(keys, chunk, out))
     }
 
     /// Creates the file for a snapshot.

@@ -13,10 +13,11 @@ use commands::AccessInfo;
 use rdb::format::Family;
 use rdb::load::{Event, Key, LoadError, Loader};
 use replication::Id;
+use runtime::allocator;
 use runtime::log::notice;
-use store::{Databases, DbIndex};
+use store::{Databases, DbIndex, SlotTable};
 
-use crate::keyspace::{ChangeKeys, Data, flush_all};
+use crate::keyspace::{ChangeKeys, Data, flush_all, memory_of_tables};
 use crate::process::env::{Env, HasEnv};
 use crate::process::settings::rdb_family;
 use crate::scripts::{HasScripts, RestorePolicy};
@@ -52,6 +53,30 @@ pub struct StagedLoad {
     origin: Family,
     /// Keys loaded and skipped so far.
     counts: KeyCounts,
+}
+
+/// The keys of some slots of a complete snapshot, with its functions, on their way to the core that serves these slots.
+pub struct StagedPart {
+    tables: Vec<(DbIndex, Slot, SlotTable)>,
+    functions: Vec<Vec<u8>>,
+    origin: Family,
+    /// Its memory, which counts on no core meanwhile.
+    bytes: isize,
+}
+
+impl StagedPart {
+    /// Replaces the keys and the functions of the core. See [`StagedLoad::install`].
+    pub fn install(self, host: &mut impl InstallHost) -> Result<KeyCounts, String> {
+        allocator::add_held_bytes(self.bytes);
+        let mut staged = StagedLoad::begin(host.env(), host.data(), ExpiredPolicy::Keep);
+        (staged.functions, staged.origin) = (self.functions, self.origin);
+        for (db, slot, table) in self.tables {
+            staged.counts.loaded += table.len() as u64;
+            staged.keys.select(db);
+            staged.keys.put_slot(slot, table);
+        }
+        staged.install(host, ExistingKeys::Replaced)
+    }
 }
 
 impl StagedLoad {
@@ -214,6 +239,29 @@ impl StagedLoad {
             entry.set_clock(clock);
         }
         Ok(())
+    }
+
+    /// The highest database that has keys.
+    pub fn last_database(&self) -> DbIndex {
+        self.keys.each().filter(|(_, keys)| !keys.is_empty()).map(|(db, _)| db).max().unwrap_or(0)
+    }
+
+    /// Takes the keys of `slots` out of the complete snapshot.
+    pub fn split_off(&mut self, slots: &SlotSet) -> StagedPart {
+        let mut tables = Vec::new();
+        for db in self.keys.in_use() {
+            self.keys.select(db);
+            tables.extend(
+                slots
+                    .iter()
+                    .map(|slot| (db, slot, self.keys.take_slot(slot)))
+                    .filter(|(.., table)| !table.is_empty()),
+            );
+        }
+        let (functions, copied) = allocator::measure_allocation(|| self.functions.clone());
+        let bytes = memory_of_tables(&tables) + copied;
+        allocator::add_held_bytes(-bytes);
+        StagedPart { tables, functions, origin: self.origin, bytes }
     }
 
     /// Moves the keys and functions of the complete snapshot into the core.

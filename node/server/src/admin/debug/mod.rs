@@ -23,6 +23,7 @@ use crate::cluster_node::ClusterEvents;
 use crate::cluster_node::debug::{self as bus, HasBusDebugger};
 use crate::keyspace::{HasKeyReader, HasKeyWriter, debug as keys};
 use crate::replication::HasReplication;
+use crate::replication::process::Shared;
 use crate::scheduler::HasScheduler;
 use crate::scripts::HasScripts;
 use crate::storage::aof::HasAof;
@@ -315,7 +316,10 @@ pub fn debug(host: &mut impl DebugHost, call: &mut Call<'_>) -> CommandResult {
         Run::TableStats => return keys::table_stats(host, call),
         Run::ActiveExpire => host.data_mut().set_active_expire(flag(call)),
         Run::AllowDeniedCommands => host.scripting_mut().allow_denied_commands(flag(call)),
-        Run::ChangeReplId => host.replication_mut().change_id(),
+        Run::ChangeReplId => {
+            host.replication_mut().change_id();
+            host.replication_mut().change_process(Shared::change_id);
+        }
         Run::CloseLinkOnDrop => bus::close_link_on_drop(host, flag(call)),
         Run::PauseCron => host.scheduler_mut().pause_cron(flag(call)),
         Run::SkipChecksums => host.data_mut().set_skip_checksum(flag(call)),

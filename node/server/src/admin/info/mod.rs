@@ -124,6 +124,8 @@ enum Part {
     Errors(ErrorCounts),
     Databases(DatabaseSizes),
     KeySizes(KeySizes),
+    /// One that describes the whole process already.
+    Complete(Box<Part>),
 }
 
 /// The data of an INFO reply, from one core or merged from several: the title and the parts of each section.
@@ -198,14 +200,14 @@ impl Section {
             Section::Persistence => host.storage_info().add_persistence(&mut fields),
             Section::Stats => add_stats(host, &mut fields),
             Section::Replication => {
-                let (replication, mut stream) = (host.replication_info(), Fields::default());
-                replication.add_role(for_ingress, &mut fields);
-                replication.add_stream(&mut stream);
-                return vec![
-                    Part::Fields(fields),
-                    Part::Replicas(replication.replicas()),
-                    Part::Fields(stream),
-                ];
+                let replication = host.replication_info();
+                let report = replication.report(for_ingress);
+                let is_complete = report.is_complete();
+                let (role, replicas, stream) = replication.section(report);
+                let parts = [Part::Fields(role), Part::Replicas(replicas), Part::Fields(stream)];
+                return Vec::from(
+                    parts.map(|part| if is_complete { Part::Complete(Box::new(part)) } else { part }),
+                );
             }
             Section::Cpu => host.telemetry_info().add_cpu(&mut fields),
             Section::Modules => {}
@@ -262,6 +264,7 @@ fn add_stats(host: &impl ReadInfo, fields: &mut Fields) {
 impl Part {
     fn merge(&mut self, other: Part) {
         match (self, other) {
+            (Part::Complete(_), _) => {}
             (Part::Commands(own), Part::Commands(more)) | (Part::Latencies(own), Part::Latencies(more)) => {
                 merge_commands(own, more)
             }
@@ -283,6 +286,7 @@ impl Part {
             Part::Errors(errors) => errors.write(text),
             Part::Databases(databases) => databases.write(text),
             Part::KeySizes(sizes) => sizes.write(text),
+            Part::Complete(part) => part.write(percentiles, text),
         }
     }
 }

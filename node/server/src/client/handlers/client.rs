@@ -17,6 +17,7 @@ use crate::mesh::message::Message;
 use crate::process::env::HasEnv;
 use crate::process::session::SessionId;
 use crate::replication::Replication;
+use crate::replication::process::Shared;
 
 const NO_SUCH_CLIENT: Error = Error::new("ERR No such client");
 
@@ -71,7 +72,13 @@ pub fn kill(host: &mut (impl HasInspector + HasClients + Unblock), call: &mut Ca
     let kills_caller =
         filter.skips_caller == Some(false) && !call.client.is_internal() && filter.matches(call.client);
     drop(filter);
-    let mut killed = others.len() as i64;
+    // The master of the whole process is in no table of clients.
+    let names_master =
+        args.len() == 4 && args.is(2, "type") && (args.is(3, "master") || args.is(3, "primary"));
+    let kills_master = names_master
+        && call.client.is_ingress()
+        && host.env().process().replication().with(Shared::disconnect_master);
+    let mut killed = others.len() as i64 + i64::from(kills_master);
     for index in others {
         if let Some(client) = host.clients_mut().get_mut(index) {
             client.shut();

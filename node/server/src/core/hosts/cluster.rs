@@ -8,9 +8,8 @@ use crate::cluster_node::handlers::{ChangeHost, finish_set_slot};
 use crate::core::Core;
 use crate::ingress::HasAnswerer;
 use crate::process::session::SessionId;
-use crate::replication::handlers::ReplicaofHost;
 use crate::replication::{ApplyHost, LinkHost, WaitHost};
-use crate::{ingress, migration, replication, scripts};
+use crate::{migration, replication, scripts};
 
 impl ChangeHost for Core {
     fn hand_over_slot(&mut self, slot: Slot, to: u16) -> CommandResult {
@@ -39,9 +38,3 @@ impl ApplyHost for Core {
 }
 
 impl LinkHost for Core {}
-
-impl ReplicaofHost for Core {
-    fn follow_standalone(&mut self, address: Option<(String, u16)>) -> CommandResult {
-        ingress::import::set_source(self, address)
-    }
-}

@@ -8,7 +8,7 @@ use crate::admin::report::{CoreReport, ReportRequest};
 use crate::client::permissions::update_users;
 use crate::coordinator::{Coordinate, Share};
 use crate::core::Core;
-use crate::ingress::import::{ApplyImport, FollowSource, ImportFiles, ShareFunctions};
+use crate::ingress::import::{ApplyImport, ImportFiles, ShareFunctions};
 use crate::ingress::{CollectReports, FanOut, LocateKeys, RunAcrossCores, RunForwarded, RunRequests};
 use crate::process::session::SessionId;
 use crate::scripts::Caller;
@@ -92,5 +92,4 @@ impl FanOut for Core {}
 impl RunRequests for Core {}
 impl RunAcrossCores for Core {}
 impl ApplyImport for Core {}
-impl FollowSource for Core {}
 impl ImportFiles for Core {}

@@ -2,12 +2,13 @@
 
 use std::mem;
 
-use base::Slot;
+use base::{Slot, key_slot};
 use commands::Error;
 use resp::Reply;
 
 use crate::blocking::{HasWaiters, SlotTransfer, Unblock};
 use crate::client::exec_context::ExecContext;
+use crate::cluster_node::route;
 use crate::core::Core;
 use crate::eviction::EvictionHost;
 use crate::ingress::HasAnswerer;
@@ -15,7 +16,8 @@ use crate::keyspace::expiry::ExpiryHost;
 use crate::keyspace::{BulkChange, ChangeKeys, KeyEvents};
 use crate::process::session::SessionId;
 use crate::propagation::Propagate;
-use crate::pubsub::HasPublisher;
+use crate::propagation::journal::Kind;
+use crate::pubsub::{HasPublisher, Publish};
 use crate::tracking::HasInvalidator;
 use crate::{migration, replication};
 
@@ -49,8 +51,33 @@ impl Propagate for Core {
         }
     }
 
+    #[inline]
+    fn publish_journal(&mut self) {
+        if self.propagation.journal().has_news() {
+            self.replication.publish_journal(self.propagation.journal_mut());
+        }
+    }
+
+    #[inline]
+    fn publish_transaction(&mut self) {
+        if self.propagation.journal().is_on() {
+            self.replication.publish_transaction(self.env.process().transaction_commands());
+        }
+    }
+
     fn update_recording(&mut self) {
-        self.data.set_recording(self.replication.takes_commands() || self.aof.is_recording());
+        let has_own_targets = self.replication.takes_commands() || self.aof.is_recording();
+        let writes_process_stream =
+            self.env.process().replication().has_backlog() && !self.data.is_imported();
+        self.propagation.set_own_targets(has_own_targets);
+        self.propagation.journal_mut().switch(writes_process_stream);
+        self.data.set_recording(has_own_targets || writes_process_stream);
+    }
+}
+
+impl Publish for Core {
+    fn publish_to_replicas(&mut self, words: &[&[u8]]) {
+        self.propagate_to_process(Kind::Message, words);
     }
 }
 
@@ -142,6 +169,12 @@ impl ChangeKeys for Core {
     }
 
     fn propagate_deletion(&mut self, words: &[&[u8]]) {
-        Propagate::propagate(self, words);
+        let is_internal = self.propagation.journal().is_on()
+            && route::moves_key_of_sibling(&self.cluster, false, key_slot(words[1]));
+        // Whether MIGRATE has sent this key to a sibling before it was evicted is not known yet.
+        if self.propagation.journal().is_on() && self.migration.holds_key(words[1]) {
+            self.propagation.journal_mut().break_history();
+        }
+        self.propagate_unless_internal(words, is_internal);
     }
 }

@@ -2,6 +2,7 @@
 
 mod client;
 mod cluster;
+mod follow;
 mod ingress;
 mod keys;
 mod migration;

@@ -1,4 +1,4 @@
-//! Turns the bytes of a standalone server into commands: a snapshot, if there is one, then a stream of commands.
+//! Turns the files of a standalone server into commands: a snapshot, if there is one, then a stream of commands.
 
 use std::mem;
 
@@ -22,8 +22,6 @@ fn command(words: &[&[u8]]) -> Command {
 pub struct Feed {
     /// The selected database.
     pub(super) db: DbIndex,
-    /// The position in the stream behind the commands that were given out. It is never within a transaction.
-    pub(super) offset: u64,
     snapshot: Option<Loader>,
     /// The database in which the stream goes on behind the snapshot.
     stream_db: Option<Vec<u8>>,
@@ -32,8 +30,8 @@ pub struct Feed {
     start: usize,
     reader: Reader,
     ready: Vec<Command>,
-    /// The commands of a transaction whose EXEC has not come, and their length in bytes.
-    transaction: (Vec<Command>, u64),
+    /// The commands of a transaction whose EXEC has not come.
+    transaction: Vec<Command>,
 }
 
 impl Feed {
@@ -54,8 +52,8 @@ impl Feed {
 
     /// Drops an incomplete command or transaction. Returns whether there was one.
     pub fn drop_incomplete(&mut self) -> bool {
-        let old = mem::replace(self, Feed { db: self.db, offset: self.offset, ..Feed::default() });
-        old.start < old.bytes.len() || !old.transaction.0.is_empty()
+        let old = mem::replace(self, Feed { db: self.db, ..Feed::default() });
+        old.start < old.bytes.len() || !old.transaction.is_empty()
     }
 
     /// Adds the next bytes.
@@ -97,7 +95,7 @@ impl Feed {
     }
 
     fn read_command(&mut self) -> Result<bool, String> {
-        let (rest, (queue, bytes)) = (&self.bytes[self.start..], &mut self.transaction);
+        let (rest, queue) = (&self.bytes[self.start..], &mut self.transaction);
         let len = match self.reader.peek(rest).map_err(|_| "it has bytes that are no command")? {
             Found::Incomplete => return Ok(false),
             Found::Annotation(len) => len,
@@ -108,12 +106,10 @@ impl Feed {
         };
         self.reader.next();
         self.start += len;
-        *bytes += len as u64;
         let is = |words: Option<&Command>, name: &[u8]| {
             words.is_some_and(|words| words[0].eq_ignore_ascii_case(name))
         };
         if !is(queue.first(), b"multi") || is(queue.last(), b"exec") {
-            self.offset += mem::take(bytes);
             self.ready.append(queue);
         }
         Ok(true)
@@ -151,18 +147,17 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_is_given_out_whole_and_the_offset_stays_before_it() {
+    fn a_transaction_is_given_out_whole() {
         let (mut feed, first, open) = (Feed::default(), stream(&["SET a 1"]), stream(&["MULTI", "INCR a"]));
         feed.push(&[&first[..], &open].concat());
         assert_eq!(next_names(&mut feed), ["SET"]);
-        assert_eq!(feed.offset, first.len() as u64);
         feed.push(&stream(&["EXEC"]));
         assert_eq!(next_names(&mut feed), ["MULTI", "INCR", "EXEC"]);
         assert!(!feed.drop_incomplete());
     }
 
     #[test]
-    fn a_broken_link_drops_the_open_transaction() {
+    fn the_end_of_a_file_drops_the_open_transaction() {
         let mut feed = Feed::default();
         feed.push(&stream(&["MULTI", "INCR a"]));
         assert!(next_names(&mut feed).is_empty());

@@ -77,7 +77,7 @@ async fn read_file(core: &RefCell<impl ImportFiles>, path: &Path, feed: &mut Fee
     }
     loop {
         feed.push(&part);
-        apply(core, feed, |_| true).await?;
+        apply(core, feed).await?;
         file.read(&mut part).await.map_err(|e| reason(&e))?;
         if part.is_empty() {
             return Ok(());

@@ -1,15 +1,13 @@
-//! Takes over the data of a standalone server: from its files at a first start (`files`), or as its replica (`follow`).
+//! Takes over the data of a standalone server from its files, at a first start (`files`).
 //!
-//! Either way the data become commands (`feed`), which run as cross-core transactions. So each key reaches the core that
-//! owns it, and from there that core's files and replicas. The cores stay masters.
+//! The data become commands (`feed`), which run as cross-core transactions. So each key reaches the core that owns it,
+//! and from there that core's files and replicas.
 //!
 //! A new core takes over the functions of its siblings (`functions`).
 
 mod feed;
 mod files;
-mod follow;
 mod functions;
-pub mod source;
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -18,7 +16,6 @@ use base::{Slot, key_slot};
 use commands::table::{CommandRef, Run, ServerCommand};
 use commands::{Args, Error, ExpiredKeys, Origin};
 pub use files::{ImportFiles, import_files};
-pub use follow::{FollowSource, set_source};
 pub use functions::{ShareFunctions, awaits_functions, share_functions};
 use rdb::load::Loader;
 use resp::Reply;
@@ -36,7 +33,7 @@ use crate::process::env::HasEnv;
 use crate::scripts::{HasInternalClient, HasScripts, with_internal_client};
 
 /// How long to wait for a core that takes no writes now.
-const RETRY: Duration = Duration::from_millis(10);
+pub(super) const RETRY: Duration = Duration::from_millis(10);
 
 /// Runs imported commands on the cores that own their keys.
 pub trait ApplyImport: LocateKeys + Execute + HasInternalClient + HasScripts {}
@@ -46,21 +43,17 @@ fn snapshot_loader(host: &(impl HasEnv + HasData)) -> Loader {
     Loader::new(host.env().config().persistence.rdbchecksum, host.data().settings().restore_checks.versions)
 }
 
-/// Runs the complete commands of `feed`, as long as the import `is_wanted`.
+/// Runs the complete commands of `feed`.
 ///
 /// # Errors
 /// Why the data cannot be taken, as part of a sentence.
-async fn apply<H: ApplyImport>(
-    core: &RefCell<H>,
-    feed: &mut Feed,
-    is_wanted: impl Fn(&H) -> bool,
-) -> Result<(), String> {
+async fn apply(core: &RefCell<impl ApplyImport>, feed: &mut Feed) -> Result<(), String> {
     loop {
         let commands = feed.next_commands(&core.borrow().data().settings().limits)?;
         if commands.is_empty() {
             return Ok(());
         }
-        while !try_import(&mut *core.borrow_mut(), &commands, &mut feed.db, &is_wanted)? {
+        while !try_import(&mut *core.borrow_mut(), &commands, &mut feed.db)? {
             executor::sleep(RETRY).await;
         }
         executor::yield_now().await;
@@ -68,69 +61,77 @@ async fn apply<H: ApplyImport>(
 }
 
 /// Runs `commands` as one cross-core transaction. Returns false, and runs none, if a core takes no writes now.
-fn try_import<H: ApplyImport>(
-    host: &mut H,
-    commands: &[Command],
-    db: &mut DbIndex,
-    is_wanted: impl Fn(&H) -> bool,
-) -> Result<bool, String> {
+fn try_import(host: &mut impl ApplyImport, commands: &[Command], db: &mut DbIndex) -> Result<bool, String> {
     if host.begin_cross_core(true).is_err() {
         return Ok(false);
     }
-    let are_ready = host.on_cores(&host.all_cores(), |core| {
-        core.locator().holds_nothing_back() && !core.scripting().is_busy()
+    let is_ready = !host.on_cores(&host.all_cores(), |core| takes_writes(core)).contains(&false);
+    let outcome = with_expired_keys(host, ExpiredKeys::Keep, |core| {
+        if !is_ready {
+            return Ok(false);
+        }
+        let slots: Vec<Slot> = commands.iter().filter_map(|words| Some(key_slot(words.get(1)?))).collect();
+        confirm_owners(core, &slots);
+        core.begin_batch();
+        let outcome = commands.iter().try_for_each(|command| {
+            let words: Words<'_> = command.iter().map(Vec::as_slice).collect();
+            run_imported(core, &Args::new(&words), db).map_err(|error| describe_failure(words[0], &error))
+        });
+        core.end_batch();
+        outcome.map(|()| true)
     });
-    let outcome = match (is_wanted(host), are_ready.contains(&false)) {
-        (false, _) => Ok(true),
-        (true, true) => Ok(false),
-        (true, false) => with_expired_keys(host, ExpiredKeys::Keep, |core| {
-            let slots: Vec<Slot> =
-                commands.iter().filter_map(|words| Some(key_slot(words.get(1)?))).collect();
-            confirm_owners(core, &slots);
-            core.begin_batch();
-            let outcome = commands.iter().try_for_each(|words| {
-                let hint = if words[0].eq_ignore_ascii_case(b"select") {
-                    "; see the directive databases"
-                } else {
-                    ""
-                };
-                run_imported(core, words, db)
-                    .map_err(|error| format!("{} fails here ({error}){hint}", words[0].escape_ascii()))
-            });
-            core.end_batch();
-            outcome.map(|()| true)
-        }),
-    };
     host.end_cross_core(true);
     outcome
 }
 
-fn run_imported(host: &mut impl ApplyImport, row: &Command, db: &mut DbIndex) -> Result<(), Error> {
-    let words: Words<'_> = row.iter().map(Vec::as_slice).collect();
-    let args = &Args::new(&words);
+/// Whether no pause, migration or script keeps this core from running the commands of another server now.
+pub(super) fn takes_writes(core: &impl ApplyImport) -> bool {
+    core.locator().holds_nothing_back() && !core.scripting().is_busy()
+}
+
+/// Says that the command with this `name` has failed, as part of a sentence.
+pub(super) fn describe_failure(name: &[u8], error: &Error) -> String {
+    let hint = if name.eq_ignore_ascii_case(b"select") { "; see the directive databases" } else { "" };
+    format!("{} fails here ({error}){hint}", name[..name.len().min(64)].escape_ascii())
+}
+
+/// The row for a command of another server; `None` if it only frames or serves the stream.
+pub(super) fn resolve_imported(args: &Args<'_>) -> Result<Option<CommandRef>, Error> {
+    use ServerCommand::{Exec, Multi, Ping, Replconf};
     let command = CommandRef::resolve_trusted(args)?;
-    if matches!(
-        command.run,
-        Run::Server(
-            ServerCommand::Multi | ServerCommand::Exec | ServerCommand::Ping | ServerCommand::Replconf
-        )
-    ) {
-        return Ok(());
-    }
     if command.is_script() {
         return Err(Error::new(
             "ERR the source must pass on the effects of scripts: lua-replicate-commands yes",
         ));
     }
-    let (context, mut reply) = (
-        ExecContext { origin: Origin::Ingress, ..ExecContext::replay(host.env().index(), *db) },
-        Reply::default(),
-    );
+    Ok((!matches!(command.run, Run::Server(Multi | Exec | Ping | Replconf))).then_some(command))
+}
+
+/// The context of such a command.
+pub(super) fn imported_context(host: &impl HasEnv, db: DbIndex) -> ExecContext {
+    ExecContext { origin: Origin::Ingress, ..ExecContext::replay(host.env().index(), db) }
+}
+
+/// Fails if `reply` is an error.
+pub(super) fn check_reply(reply: &Reply) -> Result<(), Error> {
+    match reply.segments().next().filter(|first| first.bytes().starts_with(b"-")) {
+        Some(_) => {
+            Err(Error::text(String::from_utf8_lossy(to_bytes(reply)[1..].trim_ascii_end()).into_owned()))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Within a cross-core transaction: runs a command of another server on whichever cores have its keys.
+pub(super) fn run_imported(
+    host: &mut impl ApplyImport,
+    args: &Args<'_>,
+    db: &mut DbIndex,
+) -> Result<(), Error> {
+    let Some(command) = resolve_imported(args)? else { return Ok(()) };
+    let (context, mut reply) = (imported_context(host, *db), Reply::default());
     with_internal_client(host, &mut reply, context, |core, client| {
         core.call_once(client, command, args, None, context).map(|()| *db = client.db())
     })?;
-    match to_bytes(&reply).strip_prefix(b"-") {
-        Some(error) => Err(Error::text(String::from_utf8_lossy(error.trim_ascii_end()).into_owned())),
-        None => Ok(()),
-    }
+    check_reply(&reply)
 }

@@ -29,6 +29,8 @@ use crate::migration::log::{Direction, MigrationJob, random_name};
 use crate::migration::wire::{Dumped, command_buffers, dump_slice};
 use crate::migration::{HasMigration, Migration};
 use crate::process::env::Env;
+use crate::propagation::Propagate;
+use crate::propagation::journal::Kind;
 use crate::scheduler::tasks::Spawn;
 use crate::scheduler::{BACKGROUND_SLICE, HasScheduler};
 use crate::scripts::spawn_between_scripts;
@@ -74,6 +76,7 @@ pub trait ExportHost:
     + HasMesh
     + HasTls
     + HasScheduler
+    + Propagate
     + Spawn
     + EvictionHost
     + ClusterEvents
@@ -113,6 +116,7 @@ fn end_export(
     host.update_event_recording();
     if is_paused {
         slots.iter().for_each(|slot| host.migration_mut().migrate.migrating_keys.allow_writes(*slot));
+        host.propagation_mut().journal_mut().end_leaving(slots, outcome.is_ok());
     }
     host.resume_paused();
     if outcome.is_err() {
@@ -228,6 +232,11 @@ impl<H: ExportHost> Task<H> {
                 .iter()
                 .for_each(|slot| host.migration_mut().migrate.migrating_keys.block_writes(*slot));
             self.is_paused.set(true);
+            if host.mesh().core_of(self.target).is_some() {
+                host.propagation_mut().journal_mut().begin_leaving(&self.slots);
+                // A key that is evicted here from now on lives on there.
+                self.slots.iter().for_each(|slot| host.data_mut().write_slot_to_snapshots(*slot));
+            }
             Duration::from_millis(host.env().config().cluster.manual_failover_timeout)
         };
         let deadline = Instant::now() + limit;
@@ -338,7 +347,8 @@ impl<H: ExportHost> Task<H> {
             if self.selected.replace(db) != db {
                 link.send(&[b"SELECT", db.to_string().as_bytes()]).await?;
             }
-            match dump_locked(&self.host, db, &key).await {
+            let to_sibling = self.host.borrow().mesh().core_of(self.target).is_some();
+            match dump_locked(&self.host, db, &key, to_sibling).await {
                 Some((expire_ms, payload)) => {
                     let ttl = IntegerText::new(expire_ms.unwrap_or(0) as i64);
                     let head = [&b"RESTORE"[..], &key, ttl.as_bytes()];
@@ -346,6 +356,10 @@ impl<H: ExportHost> Task<H> {
                 }
                 None => {
                     probe::mark(Mark::ExportSendsDeletion);
+                    if to_sibling && self.is_paused.get() {
+                        // It may have been evicted during the pause, which the replicas of the process were not told.
+                        self.host.borrow_mut().propagate_to_process(Kind::Write(db), &[b"DEL", &key]);
+                    }
                     link.send(&[b"DEL", &key]).await?;
                 }
             }
@@ -397,14 +411,17 @@ impl<H: ExportHost> Task<H> {
 }
 
 /// The expiry time (unix ms) and the present payload of a key; `None` if it does not exist. Writes to the key are held
-/// while a large value is encoded.
+/// while a large value is encoded. A sibling gets expired keys too, because the replicas of the process wait for their
+/// deletion.
 async fn dump_locked(
     host: &RefCell<impl HasData + HasMigration + Resume>,
     db: DbIndex,
     key: &Bytes,
+    to_sibling: bool,
 ) -> Option<(Option<u64>, Payload)> {
     let (slot, held, mut begun) = (key_slot(key), [key.clone()], None);
-    let mut next_slice = || dump_slice(host.borrow().data(), db, slot, key, Family::Valkey, &mut begun);
+    let mut next_slice =
+        || dump_slice(host.borrow().data(), db, slot, key, Family::Valkey, to_sibling, &mut begun);
     let mut dumped = next_slice();
     if matches!(dumped, Dumped::Part) {
         probe::mark(Mark::ExportHoldsKey);

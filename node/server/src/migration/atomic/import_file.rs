@@ -121,7 +121,8 @@ fn tell_source(host: &mut (impl HasMigration + HasClients), sender: SessionId, w
 
 /// Writes the snapshot `id` to `path`. Returns whether that worked.
 async fn save(host: &RefCell<impl ImportFileHost>, id: SnapshotId, sender: SessionId, path: &Path) -> bool {
-    let temporary = storage::temporary_path(host.borrow().env(), host.borrow().cluster(), "temp", id, "rdb");
+    let temporary =
+        storage::temporary_path(host.borrow().env(), host.borrow().cluster(), "temp", id.number(), "rdb");
     let incremental = host.borrow().env().config().persistence.rdb_save_incremental_fsync;
     let written = storage::write_temporary(host, id, &temporary, incremental).await;
     host.borrow_mut().snapshotter().end(id);

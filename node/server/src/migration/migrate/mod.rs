@@ -28,12 +28,14 @@ use crate::blocking::Unblock;
 use crate::client::exec_context::ExecContext;
 use crate::client::pause::Resume;
 use crate::cluster_node::HasCluster;
+use crate::cluster_node::route::core_of_node;
 use crate::command::Execute;
 use crate::keyspace::{self, ChangeKeys};
 use crate::migration::migrate::idle_connections::IdleConnections;
 use crate::migration::migrate::migrating_keys::MigratingKeys;
 use crate::migration::migrate::reshard_tools::ListedKeys;
 use crate::migration::migrate::transfer::{Outcome, transfer};
+use crate::propagation::HasPropagation;
 use crate::scheduler::tasks::Spawn;
 use crate::scripts::{HasScripts, spawn_between_scripts};
 use crate::storage::HasAof;
@@ -54,6 +56,7 @@ pub trait MigrateHost:
     TransferHost
     + HasAof
     + HasCluster
+    + HasPropagation
     + HasTelemetry
     + HasScripts
     + Spawn
@@ -102,9 +105,16 @@ fn end_migrate(host: &mut impl MigrateHost, job: &Job, outcome: Outcome) {
     host.migration_mut().migrate.migrating_keys.remove(*slot, keys);
     // If this node has become a replica, its master must delete the keys.
     if !copy && host.cluster().myself().is_master() {
+        let target = host.cluster().migrating_to(*slot);
+        let stays_in_process = target.is_some_and(|node| core_of_node(host.cluster(), node).is_some());
+        host.propagation_mut().mute_journal(stays_in_process);
         keyspace::in_database(host, job.context.db, |host| {
             keyspace::delete_migrated(host, job.context.session, *slot, &outcome.arrived)
         });
+        host.propagation_mut().mute_journal(false);
+        if stays_in_process && job.args.db != i64::from(job.context.db) {
+            host.propagation_mut().journal_mut().break_history();
+        }
     }
     let mut reply = Reply::new(job.proto);
     match outcome.error {

@@ -107,7 +107,8 @@ pub fn restore(host: &mut impl ManageScripts, args: &Args<'_>, reply: &mut Reply
 /// Propagates the command `args`, which changed the libraries, to the replicas and the append-only file.
 fn changed(host: &mut impl ManageScripts, args: &Args<'_>) {
     host.data_mut().add_dirty(1);
-    host.propagate(args);
+    // The libraries of the first core are those of the process.
+    host.propagate_unless_internal(args, host.env().index() != 0);
 }
 
 /// FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]

@@ -109,6 +109,17 @@ impl Links {
     /// Notes that the files from now on belong to the present run.
     pub fn join_run(&mut self) {
         self.run = self.progress.run();
+        self.progress.replacement.await_base(self.core);
+    }
+
+    /// Notes that this core has a complete AOF.
+    pub fn note_base(&self) -> std::io::Result<()> {
+        self.progress.replacement.note_base(self.core)
+    }
+
+    /// Whether a start would not load the present files.
+    pub fn is_provisional(&self) -> bool {
+        self.progress.replacement.is_unfinished()
     }
 
     /// The anchor for a file that goes on at `position`. One that `is_confirmed` tells that all cores have the run.

@@ -11,6 +11,7 @@
 //! - `tail`: cuts off the end of a file.
 //! - `rewrite`: replaces the files with a new base file, and turns the AOF on and off.
 //! - `rewrite_state`: the state of rewrites, and how a new base file takes its place.
+//! - `replacement`: replaces the AOFs of all cores at once, after a full synchronization of the process.
 //! - `base`: a base file written as commands.
 //! - `load`, `replay`: run the commands in the files again.
 
@@ -22,6 +23,7 @@ mod links;
 pub(super) mod load;
 pub mod progress;
 pub(super) mod recovery;
+pub(super) mod replacement;
 mod replay;
 pub(super) mod rewrite;
 mod rewrite_state;
@@ -425,6 +427,9 @@ impl Aof {
     /// current one.
     pub fn synced_offset(&self, offset: u64) -> Option<u64> {
         let writer = self.writer().filter(|_| self.state == State::On)?;
+        if self.links.as_ref().is_some_and(Links::is_provisional) {
+            return None;
+        }
         let all = self.durable >= writer.appended();
         Some(if all { offset } else { self.synced_offset })
     }

@@ -17,6 +17,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use ::aof::Relation;
 use runtime::clock;
 
+use crate::storage::aof::replacement::Replacement;
+
 /// What one core publishes, in cache lines of its own.
 #[derive(Default)]
 #[repr(align(128))]
@@ -57,6 +59,7 @@ pub struct AofProgress {
     run: AtomicU64,
     /// The settled positions that the round in progress makes safe.
     round: Mutex<Box<[u64]>>,
+    pub(super) replacement: Replacement,
 }
 
 impl AofProgress {
@@ -67,6 +70,7 @@ impl AofProgress {
             notices: Notices::default(),
             run: AtomicU64::new(clock::unix_us()),
             round: Mutex::new(vec![0; cores].into()),
+            replacement: Replacement::default(),
         }
     }
 

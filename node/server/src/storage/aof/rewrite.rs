@@ -16,9 +16,11 @@ use config::{Config, reason};
 use runtime::executor;
 use runtime::log::{notice, warning};
 
+use crate::coordinator::Coordinate;
 use crate::keyspace::Data;
 use crate::keyspace::snapshots::{OnFlush, SnapshotId, SnapshotOptions};
 use crate::process::env::{Env, HasEnv};
+use crate::process::folders::folder;
 use crate::propagation::Propagate;
 use crate::scheduler::Scheduler;
 use crate::scheduler::tasks::Spawn;
@@ -153,6 +155,30 @@ pub fn restart_aof(host: &mut impl RewriteHost) {
     }
 }
 
+/// Within a cross-core transaction: runs `replace`, which gives all cores other keys, and begins new AOFs with them. A
+/// crash leaves the AOFs of all cores from before that, or of all from after it.
+///
+/// # Errors
+/// The old files cannot be put aside. The keys were not replaced then.
+pub fn replace_aofs<H: RewriteHost + Coordinate, R>(
+    host: &mut H,
+    replace: impl FnOnce(&mut H) -> R,
+) -> io::Result<R> {
+    let (cores, process) = (host.all_cores(), host.env().process().clone());
+    if !host.env().config().persistence.appendonly {
+        return Ok(replace(host));
+    }
+    host.on_cores(&cores, |core| stop_aof(core));
+    let homes = Vec::from_iter(process.cores().iter().map(|core| folder(host.env().config(), core)));
+    let progress = process.aof_progress();
+    let is_safe =
+        if cores.len() > 1 { progress.replacement.begin(host.env().config(), &homes) } else { Ok(()) };
+    let outcome = is_safe.map(|()| replace(host));
+    progress.begin_run();
+    host.on_cores(&cores, |core| start_aof(core).unwrap_or_else(|_| retry_aof(core)));
+    outcome
+}
+
 /// Keeps trying to turn the AOF on, where no client can be told that it has failed.
 pub fn retry_aof(host: &mut impl RewriteHost) {
     warning!("Failed to start the AOF. A rewrite is scheduled to try again.");
@@ -221,7 +247,7 @@ impl Rewriter<'_> {
     /// Writes the base file of an AOF that is created at startup, blocking.
     fn write_first_base(&mut self, format: Format, path: &Path) -> io::Result<()> {
         let id = self.begin_base(format);
-        let temporary = temporary_path(self.env, self.cluster, "temp-rewriteaof-bg", id, "aof");
+        let temporary = temporary_path(self.env, self.cluster, "temp-rewriteaof-bg", id.number(), "aof");
         write_and_rename(&mut self.snapshotter(), id, &temporary, path)?;
         self.aof.set_base_bytes(fs::metadata(path)?.len());
         Ok(())
@@ -257,7 +283,7 @@ impl Rewriter<'_> {
         }
         let format = base_format(self.env.config());
         let id = self.begin_base(format);
-        let temporary = temporary_path(self.env, self.cluster, "temp-rewriteaof-bg", id, "aof");
+        let temporary = temporary_path(self.env, self.cluster, "temp-rewriteaof-bg", id.number(), "aof");
         self.aof.rewrites.begin(id, format, temporary.clone());
         Ok((id, temporary))
     }

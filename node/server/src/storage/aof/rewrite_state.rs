@@ -272,6 +272,7 @@ impl Aof {
         self.manifest = manifest;
         self.set_base_bytes(fs::metadata(self.folder.path(&base))?.len());
         if self.state == State::WaitingForBase {
+            self.links.iter().try_for_each(Links::note_base)?;
             self.state = State::On;
             self.folder.clear_outdated();
         }

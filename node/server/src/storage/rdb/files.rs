@@ -47,14 +47,8 @@ pub fn rdb_file(env: &Env) -> PathBuf {
 
 /// The path of the file of snapshot `id` while it is written. It has the node ID in it, because containers that share
 /// a folder have the same process ID.
-pub fn temporary_path(
-    env: &Env,
-    cluster: &Cluster,
-    prefix: &str,
-    id: SnapshotId,
-    extension: &str,
-) -> PathBuf {
-    env.folder().join(temporary_name(cluster, prefix, id.number(), extension))
+pub fn temporary_path(env: &Env, cluster: &Cluster, prefix: &str, number: u64, extension: &str) -> PathBuf {
+    env.folder().join(temporary_name(cluster, prefix, number, extension))
 }
 
 /// The name of a temporary file, of which `number` tells several apart.

@@ -239,7 +239,7 @@ impl Gatherer<'_> {
                 SnapshotOptions { slots, aux: Vec::new(), functions: Vec::new(), on_flush: OnFlush::Cancel };
             let mut snapshots = Snapshotter::new(self.env, self.data, self.scheduler);
             let id = snapshots.begin(options);
-            let temporary = temporary_path(self.env, self.cluster, "temp", id, "rdb");
+            let temporary = temporary_path(self.env, self.cluster, "temp", id.number(), "rdb");
             write_and_rename(&mut snapshots, id, &temporary, &kept)
         };
         let outcome = match &written {

@@ -1,0 +1,111 @@
+//! What the core does for the replication of the whole process: `ingress::follow` and `replication::process`.
+
+use std::io;
+use std::sync::Arc;
+
+use base::Slot;
+use commands::{CommandResult, Error};
+use config::Config;
+use rustls::ClientConfig;
+
+use crate::client::pause::{PauseReason, PauseScope, Resume};
+use crate::coordinator::Coordinate;
+use crate::core::Core;
+use crate::ingress::follow::{self, FollowHost};
+use crate::prefetch::{HasPrefetcher, PrefetchBatch, PrefetchKey};
+use crate::replication::handlers::RoleCommandHost;
+use crate::replication::process::snapshot::JoinHost;
+use crate::replication::process::{Address, FailoverPlan};
+use crate::storage::StagedPart;
+use crate::{blocking, migration, replication, storage};
+
+const ROLE_CHANGED: Error = Error::new(
+    "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)",
+);
+
+impl RoleCommandHost for Core {
+    fn follow_standalone(&mut self, address: Option<Address>) -> CommandResult {
+        follow::set_master(self, address)
+    }
+
+    fn take_over(&mut self) -> CommandResult {
+        follow::take_over(self)
+    }
+
+    fn fail_over(&mut self, plan: Option<FailoverPlan>) -> CommandResult {
+        follow::fail_over(self, plan)
+    }
+}
+
+impl JoinHost for Core {
+    fn settle_all_keys(&mut self) -> bool {
+        let cores = self.all_cores();
+        migration::collect_moving_slots(self, &cores);
+        let is_unsettled = |core: &mut Core| {
+            core.migration.holds_writes()
+                || core.cluster.has_granted_to_sibling()
+                || core.loading.is_loading()
+                || core.scripting.is_busy()
+        };
+        !self.on_cores(&cores, is_unsettled).contains(&true)
+    }
+}
+
+impl FollowHost for Core {
+    fn tls_to_master(&self) -> Option<Arc<ClientConfig>> {
+        self.tls.to_master()
+    }
+
+    fn adopt_role(&mut self, version: u64, config: Config) {
+        if !self.data.is_imported() {
+            blocking::end_all_waits(self, &ROLE_CHANGED);
+            replication::answer_all_waits(self);
+        }
+        self.adopt_config(version, config);
+        self.publish_obstacles();
+    }
+
+    fn pause_for_replica(&mut self, is_paused: bool) {
+        if is_paused {
+            self.pause.start(
+                PauseReason::ProcessFailover,
+                i64::MAX as u64,
+                PauseScope::Writes,
+                self.env.now_ms(),
+            );
+        } else {
+            self.pause.stop(PauseReason::ProcessFailover);
+            self.resume_paused();
+        }
+        self.update_expired_keys_mode();
+        self.publish_obstacles();
+    }
+
+    fn is_monitored(&self) -> bool {
+        self.monitors.are_fed()
+    }
+
+    #[inline]
+    fn prefetch_commands<'a>(&self, keys: impl Iterator<Item = (Slot, &'a [u8])>) {
+        let (prefetcher, mut batch) = (self.prefetcher(), PrefetchBatch::default());
+        keys.for_each(|(slot, key)| prefetcher.prefetch_slot_of(&mut batch, PrefetchKey::of_key(slot, key)));
+        prefetcher.prefetch_entries(&batch);
+    }
+
+    fn install_part(&mut self, part: StagedPart) -> Result<(), String> {
+        let counts = part.install(self)?;
+        // That it has no keys must be saved too.
+        self.data.add_dirty(counts.loaded + 1);
+        self.replication.restart_history(&mut self.clients);
+        Ok(())
+    }
+
+    fn replace_aofs<R>(&mut self, replace: impl FnOnce(&mut Core) -> R) -> io::Result<R> {
+        storage::replace_aofs(self, replace)
+    }
+
+    fn aof_positions(&self) -> Option<(u64, u64)> {
+        let offset = self.replication.offset();
+        Some((offset, self.aof.synced_offset(offset)?))
+    }
+}

@@ -1,0 +1,101 @@
+//! FAILOVER: the process pauses writes until a replica has them all, and then becomes a replica of that one. Its PSYNC
+//! asks the replica to take over. If that fails, the process is the master again.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use commands::{CommandResult, Error};
+use runtime::executor;
+use runtime::log::{notice, warning};
+
+use crate::ingress::follow::{FollowHost, is_any_core_busy, switch_master, with_cores};
+use crate::process::random_u64;
+use crate::replication::process::{Address, Failover, FailoverPlan, Shared};
+
+/// The time between two looks at the offsets of the replicas.
+const POLL: Duration = Duration::from_millis(1);
+
+fn shared<R>(host: &impl FollowHost, work: impl FnOnce(&mut Shared) -> R) -> R {
+    host.env().process().replication().with(work)
+}
+
+/// Within a cross-core transaction: begins a failover, or without a `plan` aborts it.
+pub fn fail_over(host: &mut impl FollowHost, plan: Option<FailoverPlan>) -> CommandResult {
+    let Some(plan) = plan else {
+        shared(host, |shared| shared.failover()).ok_or(Error::new("ERR No failover in progress."))?;
+        abort(host, "Failover manually aborted");
+        return Ok(());
+    };
+    shared(host, |shared| shared.check_failover(&plan))?;
+    match &plan.target {
+        Some((name, port)) => notice!("FAILOVER requested to {name}:{port}."),
+        None => notice!("FAILOVER requested to any replica."),
+    }
+    let state = Failover::WaitingForSync(random_u64());
+    set_state(host, Some(state));
+    host.spawn(move |host| wait_for_replica(host, plan, state));
+    Ok(())
+}
+
+/// Writes are paused in every state but the last.
+fn set_state(host: &mut impl FollowHost, state: Option<Failover>) {
+    host.on_cores(&host.all_cores(), |core| core.pause_for_replica(state.is_some()));
+    host.replication_mut().change_process(|shared| shared.set_failover(state));
+}
+
+fn abort(host: &mut impl FollowHost, why: &str) {
+    warning!("FAILOVER aborted: {why}");
+    if shared(host, |shared| shared.failover()) == Some(Failover::InProgress) {
+        switch_master(host, None);
+    }
+    set_state(host, None);
+}
+
+async fn wait_for_replica(host: Rc<RefCell<impl FollowHost>>, plan: FailoverPlan, state: Failover) {
+    let start = Instant::now();
+    let is_late = || plan.timeout_ms.is_some_and(|ms| start.elapsed() >= Duration::from_millis(ms));
+    let in_sync = |shared: &mut Shared| shared.replica_in_sync(plan.target.as_ref());
+    while shared(&*host.borrow(), |shared| shared.failover()) == Some(state) {
+        if is_late() || shared(&*host.borrow(), in_sync).is_some() {
+            with_cores(&host, |host| {
+                // A script that began before the pause may still write.
+                let is_busy = is_any_core_busy(host);
+                host.publish_journal();
+                let forced = plan.target.clone().filter(|_| plan.is_forced && is_late());
+                match shared(host, in_sync).or(forced).filter(|_| !is_busy) {
+                    _ if shared(host, |shared| shared.failover()) != Some(state) => {}
+                    Some(target) => follow_replica(host, target),
+                    None if is_late() => abort(host, "Replica never caught up before timeout"),
+                    None => {}
+                }
+                Some(())
+            })
+            .await;
+        }
+        executor::sleep(POLL).await;
+    }
+}
+
+fn follow_replica(host: &mut impl FollowHost, target: Address) {
+    notice!("Failover target {}:{} is synced, failing over.", target.0, target.1);
+    set_state(host, Some(Failover::InProgress));
+    switch_master(host, Some(target));
+}
+
+/// Ends the failover, if the link that has just been tried was for one.
+pub(super) async fn end_failover(host: &RefCell<impl FollowHost>, has_succeeded: bool) {
+    let is_due = |shared: &mut Shared| shared.failover() == Some(Failover::InProgress);
+    if !shared(&*host.borrow(), is_due) {
+        return;
+    }
+    with_cores(host, |host| {
+        match (shared(host, is_due), has_succeeded) {
+            (false, _) => {}
+            (true, true) => set_state(host, None),
+            (true, false) => abort(host, "Failover target rejected psync request"),
+        }
+        Some(())
+    })
+    .await
+}

@@ -1,0 +1,275 @@
+//! Answers the handshake of a replica, chooses its stream, and takes its acknowledgements.
+
+use base::probe::{self, Mark};
+use cluster::Cluster;
+use commands::{CommandResult, Error, error};
+use replication::FullSyncReason;
+use resp::{parse_integer, split_line};
+use runtime::log::{notice, warning};
+
+use crate::client::connection::Client;
+use crate::mesh::Mesh;
+use crate::mesh::message::Message;
+use crate::process::env::Env;
+use crate::replication::process::is_whole;
+use crate::replication::replicas::{Filter, Replica, ReplicaState};
+use crate::replication::{Replication, Scope, Stream};
+
+/// Replicas up to this version do not execute a SETSLOT that their master sends.
+const LAST_WITHOUT_SET_SLOT: [u8; 3] = [7, 2, u8::MAX];
+
+/// Replicas of all kinds try again after an error that begins like this.
+const MAY_BE_STALE: Error = Error::new("LOADING Can't SYNC while a replica may have newer data");
+
+const NO_MASTER_LINK: Error = Error::new("NOMASTERLINK Can't SYNC while not connected with my master");
+
+const PENDING_OUTPUT: Error = Error::new("ERR SYNC and PSYNC are invalid with pending output");
+
+const FILTER_NEEDS_EOF: Error = Error::new("ERR Filtered replica requires EOF capability");
+
+/// Maximum length of the address that a replica announces, in bytes.
+const ADDRESS_MAX: usize = 256;
+
+const FAILING_OVER: Error = Error::new("NOMASTERLINK Can't SYNC while failing over");
+
+const NOT_WHOLE: Error = Error::new(
+    "ERR SYNC and PSYNC on the ingress need a process whose cores are masters and serve all slots. In a cluster, use \
+     the port of each core",
+);
+
+view! {
+    /// Answers the handshake and the acknowledgements of replicas.
+    pub struct SyncAcceptor<'a> {
+        env: &'a Env,
+        mesh: &'a mut Mesh,
+        cluster: &'a Cluster,
+        replication: &'a mut Replication,
+    }
+    pub trait HasSyncAcceptor { fn sync_acceptor(&mut self); }
+}
+
+impl SyncAcceptor<'_> {
+    /// REPLCONF option value
+    pub(super) fn configure(&mut self, client: &Client, option: &[u8], value: &[u8]) -> CommandResult {
+        let (core, now_ms) = (self.env.index(), self.env.now_ms());
+        if !client.is_replica() {
+            return configure(self.replication.stream.replicas.entry_of(client, now_ms), option, value);
+        }
+        self.replication.change(self.replication.scope_of(client.index()), |stream| {
+            stream
+                .replicas
+                .get(core, client.index())
+                .map_or(Ok(()), |replica| configure(replica, option, value))
+        })
+    }
+
+    /// SYNC, or PSYNC with the replication ID and the offset that the client `resumes` from.
+    pub(super) fn accept(&mut self, client: &mut Client, resumes: Option<(&[u8], &[u8])>) -> CommandResult {
+        let now_ms = self.env.now_ms();
+        let mut replica = self.replication.stream.replicas.entry_of(client, now_ms).clone();
+        let scope = self.choose_stream(client, &replica)?;
+        if client.unsent() > 0 {
+            return Err(PENDING_OUTPUT);
+        }
+        if replica.filter != Filter::default() && !replica.supports_eof_marker {
+            return Err(FILTER_NEEDS_EOF);
+        }
+        notice!("Replica {} asks for synchronization", replica.name());
+        let resumes = resumes.map(|(id, wanted)| Some((id, parse_integer(wanted)?)));
+        if resumes == Some(None) {
+            warning!("Replica {} asks for synchronization but with a wrong offset", client.peer());
+            return Err(error::NOT_INTEGER);
+        }
+        self.replication.stream.replicas.take(replica.core, replica.index);
+        (replica.stage, replica.acknowledges) = (ReplicaState::Waiting(now_ms), resumes.is_some());
+        replica.note_seen(now_ms);
+        let takes_marker = replica.supports_eof_marker;
+        client.become_replica();
+        if !self.replication.change(scope, |stream| stream.add_replica(client, replica, resumes.flatten())) {
+            self.prepare_full_sync(scope, client, takes_marker);
+        }
+        Ok(())
+    }
+
+    /// The stream for `client`, if that takes replicas now.
+    fn choose_stream(&self, client: &Client, replica: &Replica) -> Result<Scope, Error> {
+        // Each core has all functions, but only its own keys.
+        let wants_all = client.is_ingress() && !(replica.filter.no_keys && replica.snapshot_only);
+        if wants_all && is_whole(self.cluster) {
+            let refusal = self.replication.process.with(|shared| match &shared.source {
+                _ if shared.failover.is_some() => Some(FAILING_OVER),
+                Some(source) if !source.master.link.is_up() => Some(NO_MASTER_LINK),
+                _ => None,
+            });
+            return refusal
+                .or(self.cluster.may_be_stale().then_some(MAY_BE_STALE))
+                .map_or(Ok(Scope::Process), Err);
+        }
+        match &self.replication.upstream {
+            _ if wants_all && self.mesh.cores() > 1 => Err(NOT_WHOLE),
+            Some(upstream) if !upstream.is_up() => Err(NO_MASTER_LINK),
+            _ if self.cluster.may_be_stale() => Err(MAY_BE_STALE),
+            _ => Ok(Scope::Core),
+        }
+    }
+
+    fn prepare_full_sync(&mut self, scope: Scope, client: &Client, takes_marker: bool) {
+        let config = &self.env.config().replication;
+        // That of the process begins with the snapshot, when all cores are held.
+        if scope == Scope::Core {
+            self.replication.stream.ensure_backlog();
+        }
+        if config.repl_disable_tcp_nodelay {
+            client.set_nodelay(false);
+        }
+        if self.replication.is_sending_snapshot() {
+            notice!("Current BGSAVE has socket target. Waiting for next BGSAVE for SYNC");
+        } else if config.repl_diskless_sync && takes_marker && config.repl_diskless_sync_delay > 0 {
+            notice!("Delay next BGSAVE for diskless SYNC");
+        } else {
+            self.replication.full_sync.request_now();
+        }
+    }
+
+    /// REPLCONF ACK: the replica has applied its stream up to `acked`, and fsynced it up to `synced`.
+    pub(super) fn acknowledge(&mut self, client: &Client, acked: u64, synced: u64) {
+        let (core, index, now_ms) = (self.env.index(), client.index(), self.env.now_ms());
+        let scope = self.replication.scope_of(index);
+        let has_loaded = self.replication.change(scope, |stream| {
+            let replica = stream.replicas.get(core, index)?;
+            replica.acknowledge(acked, synced, now_ms).then(|| replica.name())
+        });
+        if let Some(name) = has_loaded {
+            notice!("Synchronization with replica {name} succeeded");
+            self.replication.count_good_replicas(self.env);
+        }
+        if scope == Scope::Process {
+            self.replication.process.with(|shared| {
+                shared
+                    .take_waiting_cores()
+                    .for_each(|core| self.mesh.send(core, || Message::ProcessStreamChanged))
+            });
+        }
+    }
+}
+
+impl Stream {
+    /// Adds a replica that waits for a snapshot, unless the stream continues where it `resumes`. Returns whether it does.
+    fn add_replica(
+        &mut self,
+        client: &mut Client,
+        mut replica: Replica,
+        resumes: Option<(&[u8], i64)>,
+    ) -> bool {
+        let cursor = resumes.and_then(|(id, wanted)| {
+            let cursor = self.history.resume_offset(self.backlog.as_ref(), id, wanted);
+            let refuse = |refusal| {
+                probe::mark(Mark::PartialResyncFails);
+                self.log_refusal(client.peer(), &refusal, id, wanted);
+                self.sync_counts.partial_err += u64::from(refusal != FullSyncReason::Requested);
+            };
+            cursor.map_err(refuse).ok()
+        });
+        if let Some(cursor) = cursor {
+            probe::mark(Mark::PartialResyncSucceeds);
+            (replica.stage, replica.cursor) = (ReplicaState::Online, cursor);
+            let id = if replica.supports_new_id { format!(" {}", self.history.id) } else { String::new() };
+            client.reply_mut().raw(format!("+CONTINUE{id}\r\n").as_bytes());
+            self.sync_counts.partial_ok += 1;
+            let (name, behind, from) = (replica.name(), self.offset() - cursor, cursor + 1);
+            notice!(
+                "Partial resynchronization request from {name} accepted. Sending {behind} bytes of backlog starting from \
+                 offset {from}."
+            );
+        }
+        self.sync_counts.full += u64::from(cursor.is_none());
+        self.replicas.add(replica);
+        cursor.is_some()
+    }
+
+    fn log_refusal(&self, peer: &str, refusal: &FullSyncReason, id: &[u8], wanted: i64) {
+        let (history, offset) = (&self.history, self.offset());
+        let second = self.second_id();
+        let asked = String::from_utf8_lossy(id);
+        match refusal {
+            FullSyncReason::Requested => notice!("Full resync requested by replica {peer}"),
+            FullSyncReason::OtherStream => notice!(
+                "Partial resynchronization not accepted: Replication ID mismatch (Replica asked for '{asked}', my \
+             replication IDs are '{}' and '{second}')",
+                history.id
+            ),
+            FullSyncReason::Diverged { last } => notice!(
+                "Partial resynchronization not accepted: Requested offset for second ID was {wanted}, but I can reply up \
+             to {last}"
+            ),
+            FullSyncReason::NotInBacklog => {
+                notice!(
+                    "Unable to partial resync with replica {peer} for lack of backlog (Replica request was: {wanted})."
+                );
+                if u64::try_from(wanted).is_ok_and(|wanted| wanted > offset) {
+                    warning!(
+                        "Warning: replica {peer} tried to PSYNC with an offset that is greater than the primary replication \
+                     offset."
+                    );
+                }
+            }
+        }
+    }
+}
+
+fn flag(value: &[u8]) -> Result<bool, Error> {
+    match parse_integer(value) {
+        Some(0) => Ok(false),
+        Some(1) => Ok(true),
+        Some(_) => Err(Error::new("ERR value is out of range, must be between 0 and 1")),
+        None => Err(error::NOT_INTEGER),
+    }
+}
+
+fn configure(replica: &mut Replica, option: &[u8], value: &[u8]) -> Result<(), Error> {
+    match option {
+        b"listening-port" => {
+            replica.port = parse_integer(value).ok_or(error::NOT_INTEGER)? as u16;
+        }
+        b"ip-address" if value.len() >= ADDRESS_MAX => {
+            let len = value.len();
+            return Err(Error::text(format!(
+                "ERR REPLCONF ip-address provided by replica instance is too long: {len} bytes"
+            )));
+        }
+        b"ip-address" => replica.ip = String::from_utf8_lossy(value).into_owned(),
+        b"capa" if value.eq_ignore_ascii_case(b"eof") => replica.supports_eof_marker = true,
+        b"capa" if value.eq_ignore_ascii_case(b"psync2") => replica.supports_new_id = true,
+        // This master does not use other capabilities.
+        b"capa" => {}
+        b"rdb-only" => replica.snapshot_only = flag(value)?,
+        b"rdb-filter-only" => replica.filter = filter(value)?,
+        b"version" => replica.applies_set_slot = read_version(value)? > LAST_WITHOUT_SET_SLOT,
+        _ => {
+            let option = String::from_utf8_lossy(option);
+            return Err(Error::text(format!("ERR Unrecognized REPLCONF option: {option}")));
+        }
+    }
+    Ok(())
+}
+
+fn filter(value: &[u8]) -> Result<Filter, Error> {
+    let words = split_line(value).ok_or(Error::new("ERR Missing rdb-filter-only values"))?;
+    let mut filter = Filter { no_keys: true, no_functions: true };
+    for word in words {
+        if !word.eq_ignore_ascii_case(b"functions") {
+            let word = String::from_utf8_lossy(&word);
+            return Err(Error::text(format!("ERR Unsupported rdb-filter-only option: {word}")));
+        }
+        filter.no_functions = false;
+    }
+    Ok(filter)
+}
+
+/// `major.minor.patch`
+fn read_version(value: &[u8]) -> Result<[u8; 3], Error> {
+    let text = String::from_utf8_lossy(value);
+    let numbers: Result<Vec<u8>, _> = text.split('.').map(str::parse).collect();
+    let version = numbers.ok().and_then(|numbers| numbers.try_into().ok());
+    version.ok_or_else(|| Error::text(format!("ERR Unrecognized version format: {text}")))
+}

@@ -1,0 +1,381 @@
+//! The process as one master or one replica, for the clients of the ingress.
+//!
+//! All cores write to one [`Stream`], under a lock; `propagation::journal` says when. A replica stays connected to the
+//! core that has accepted it, and that core sends it the stream. `snapshot` joins the keys of all cores for a full
+//! synchronization.
+//!
+//! A process that follows a master (`ingress::follow`) writes nothing of its own. It appends what it has applied, so that
+//! its replicas, and the process itself after a promotion, continue the same stream.
+
+pub mod snapshot;
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
+use std::sync::{Mutex, PoisonError};
+
+use base::SLOT_COUNT;
+use cluster::{Cluster, Node};
+use commands::{CommandResult, Error};
+use config::Config;
+use replication::{History, Id};
+use resp::Segment;
+use runtime::log::notice;
+use socket2::Socket;
+use store::DbIndex;
+
+use crate::propagation::batch::DatabaseSpan;
+use crate::propagation::journal::{Journal, TransactionCommands};
+use crate::replication::replicas::Replica;
+use crate::replication::stream::GET_ACK;
+use crate::replication::{MasterReport, Replication, Scope, Stream, random_id};
+
+/// A host and a port.
+pub type Address = (String, u16);
+
+fn cores(cluster: &Cluster) -> impl Iterator<Item = &Node> {
+    cluster.nodes().filter(|node| node.core.is_some() || node.is_myself())
+}
+
+/// Whether the cores of the process serve all slots.
+pub fn serves_all_slots(cluster: &Cluster) -> bool {
+    cores(cluster).map(|core| core.slots.len()).sum::<usize>() >= SLOT_COUNT
+}
+
+/// Whether the process can stand for one server: its cores are masters, and serve all slots.
+pub fn is_whole(cluster: &Cluster) -> bool {
+    serves_all_slots(cluster) && cores(cluster).all(Node::is_master)
+}
+
+/// Whether any core of the process serves slots.
+pub fn has_slots(cluster: &Cluster) -> bool {
+    cores(cluster).any(Node::is_voter)
+}
+
+/// The first core that is a replica, unless the others serve all slots.
+pub fn first_replica_core(cluster: &Cluster) -> Option<&Node> {
+    cores(cluster)
+        .filter(|core| core.is_replica())
+        .min_by_key(|core| core.id)
+        .filter(|_| !serves_all_slots(cluster))
+}
+
+/// The master that the process follows.
+pub struct Source {
+    /// Tells this master from earlier ones, whose tasks may still run.
+    pub id: u64,
+    pub master: MasterReport,
+    /// The connection, so that any core can close it.
+    pub socket: Option<Socket>,
+}
+
+impl Source {
+    /// Closes the connection. Returns whether there was one.
+    pub fn disconnect(&mut self) -> bool {
+        self.socket.take().is_some_and(|socket| socket.shutdown(std::net::Shutdown::Both).is_ok())
+    }
+}
+
+/// The arguments of FAILOVER.
+#[derive(Clone, Default)]
+pub struct FailoverPlan {
+    pub target: Option<Address>,
+    pub timeout_ms: Option<u64>,
+    pub is_forced: bool,
+}
+
+/// The state of a FAILOVER.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Failover {
+    /// Writes are paused until a replica has them all. The number tells it from earlier ones.
+    WaitingForSync(u64),
+    /// The process follows that replica, and asks it to take over.
+    InProgress,
+}
+
+impl Failover {
+    /// As INFO names it.
+    pub fn name(self) -> &'static str {
+        if self == Failover::InProgress { "failover-in-progress" } else { "waiting-for-sync" }
+    }
+}
+
+/// What is changed under the lock.
+pub struct Shared {
+    pub(super) stream: Stream,
+    pub(super) source: Option<Source>,
+    pub(super) failover: Option<Failover>,
+    /// The offset behind the last write. What follows only serves the stream itself.
+    end_of_writes: u64,
+    /// The cores whose clients wait for the next acknowledgement.
+    waiting_cores: Vec<u16>,
+}
+
+/// The replication state of the process.
+pub struct ProcessReplication {
+    shared: Mutex<Shared>,
+    /// The other fields repeat what is asked for too often to take the lock.
+    is_used: AtomicBool,
+    has_backlog: AtomicBool,
+    is_link_up: AtomicBool,
+    good_replicas: AtomicU32,
+    backlog_memory: AtomicU64,
+}
+
+impl ProcessReplication {
+    /// For a process that starts with `config`.
+    pub fn new(config: &Config, cores: usize) -> ProcessReplication {
+        let source = config.master_address().map(|address| Source {
+            id: 0,
+            master: MasterReport::new(address),
+            socket: None,
+        });
+        let (stream, waiting_cores) = (Stream::new(Scope::Process, 0), Vec::with_capacity(cores));
+        ProcessReplication {
+            is_used: AtomicBool::new(source.is_some()),
+            has_backlog: AtomicBool::new(false),
+            is_link_up: AtomicBool::new(false),
+            good_replicas: AtomicU32::new(0),
+            backlog_memory: AtomicU64::new(0),
+            shared: Mutex::new(Shared { stream, source, failover: None, end_of_writes: 0, waiting_cores }),
+        }
+    }
+
+    /// Runs `work` under the lock.
+    pub fn with<R>(&self, work: impl FnOnce(&mut Shared) -> R) -> R {
+        let shared = &mut *self.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let result = work(shared);
+        let Shared { stream, source, .. } = shared;
+        let has_replicas = stream.replicas.connections().next().is_some();
+        self.is_used.store(stream.backlog.is_some() || source.is_some() || has_replicas, Relaxed);
+        self.has_backlog.store(stream.backlog.is_some(), Relaxed);
+        self.is_link_up.store(source.as_ref().is_some_and(|source| source.master.link.is_up()), Relaxed);
+        self.good_replicas.store(stream.replicas.good(), Relaxed);
+        self.backlog_memory.store(stream.memory(), Relaxed);
+        result
+    }
+
+    /// Whether the process has a master or replicas, or has had replicas within `repl-backlog-ttl`.
+    pub fn is_used(&self) -> bool {
+        self.is_used.load(Relaxed)
+    }
+
+    /// Whether the stream must get every write.
+    pub fn has_backlog(&self) -> bool {
+        self.has_backlog.load(Relaxed)
+    }
+
+    pub(super) fn is_link_up(&self) -> bool {
+        self.is_link_up.load(Relaxed)
+    }
+
+    pub(super) fn good_replicas(&self) -> u32 {
+        self.good_replicas.load(Relaxed)
+    }
+
+    pub(super) fn backlog_memory(&self) -> u64 {
+        self.backlog_memory.load(Relaxed)
+    }
+
+    /// The offset that a replica needs to have all writes that were published.
+    pub(super) fn end_of_writes(&self) -> u64 {
+        self.with(|shared| {
+            if shared.stream.backlog.is_some() { shared.end_of_writes } else { shared.stream.offset() + 1 }
+        })
+    }
+}
+
+/// As a master.
+impl Shared {
+    fn feed(&mut self, parts: &[Segment<'_>], span: DatabaseSpan) {
+        self.stream.feed(parts, span);
+        self.end_of_writes = self.stream.offset();
+    }
+
+    /// Creates the backlog if there is none. All earlier writes count as one byte, so that a replica is not taken to have
+    /// them before it says so.
+    pub(super) fn ensure_backlog(&mut self) {
+        if self.stream.backlog.is_none() {
+            self.feed(&[], DatabaseSpan::default());
+            self.stream.ensure_backlog();
+        }
+    }
+
+    /// Writes a command that serves the stream itself, and returns whether it did. A failover compares offsets, so the
+    /// stream must not grow during one.
+    pub(super) fn feed_control(&mut self, command: &[u8]) -> bool {
+        let is_wanted = self.source.is_none() && self.failover.is_none() && self.stream.replicas.len() > 0;
+        if is_wanted {
+            self.stream.append(Segment::Bytes(command));
+        }
+        is_wanted
+    }
+
+    /// Notes that clients of `core` wait for replicas.
+    pub(super) fn tell_of_next_ack(&mut self, core: u16) {
+        if !self.waiting_cores.contains(&core) {
+            self.waiting_cores.push(core);
+        }
+    }
+
+    /// The cores that must hear of an acknowledgement.
+    pub(super) fn take_waiting_cores(&mut self) -> impl Iterator<Item = u16> {
+        self.waiting_cores.drain(..)
+    }
+
+    /// Begins a history that nobody can resume.
+    pub fn change_id(&mut self) {
+        self.stream.change_id();
+    }
+
+    /// The same, and has all replicas synchronize again.
+    pub fn break_history(&mut self) {
+        self.change_id();
+        self.stream.replicas.drop_all();
+        self.source.iter_mut().for_each(|source| _ = source.disconnect());
+    }
+
+    /// The state of FAILOVER, if there is one.
+    pub fn failover(&self) -> Option<Failover> {
+        self.failover
+    }
+
+    /// Sets that state. Before the stream stops growing, the replicas are asked for their offsets.
+    pub fn set_failover(&mut self, failover: Option<Failover>) {
+        if failover.is_some() {
+            self.feed_control(GET_ACK);
+        }
+        self.failover = failover;
+    }
+
+    /// Checks FAILOVER against the role and the replicas.
+    pub fn check_failover(&self, plan: &FailoverPlan) -> CommandResult {
+        let target = plan
+            .target
+            .as_ref()
+            .map(|target| self.stream.replicas.iter().find(|replica| replica.address() == *target));
+        Err(Error::new(match target {
+            _ if self.failover.is_some() => "ERR FAILOVER already in progress.",
+            _ if self.source.is_some() => "ERR FAILOVER is not valid when server is a replica.",
+            _ if self.stream.replicas.len() == 0 => "ERR FAILOVER requires connected replicas.",
+            _ if plan.is_forced && (target.is_none() || plan.timeout_ms.is_none()) => {
+                "ERR FAILOVER with force option requires both a timeout and target HOST and IP."
+            }
+            Some(None) => "ERR FAILOVER target HOST and PORT is not a replica.",
+            Some(Some(replica)) if !replica.is_online() => "ERR FAILOVER target replica is not online.",
+            _ => return Ok(()),
+        }))
+    }
+
+    /// A replica that has the whole stream; `target` if one is given.
+    pub fn replica_in_sync(&self, target: Option<&Address>) -> Option<Address> {
+        let in_sync = self.stream.replicas.iter().filter(|replica| replica.has_acked(self.stream.offset()));
+        in_sync
+            .map(Replica::address)
+            .find(|address| address.1 != 0 && target.is_none_or(|target| target == address))
+    }
+}
+
+/// As a replica.
+impl Shared {
+    /// The master, if the process has one.
+    pub fn master(&self) -> Option<MasterReport> {
+        self.source.as_ref().map(|source| source.master.clone())
+    }
+
+    /// The master, unless another has replaced the one with this `id`.
+    pub fn source(&mut self, id: u64) -> Option<&mut Source> {
+        self.source.as_mut().filter(|source| source.id == id)
+    }
+
+    /// Closes the connection to the master. Returns whether there was one.
+    pub fn disconnect_master(&mut self) -> bool {
+        self.source.as_mut().is_some_and(Source::disconnect)
+    }
+
+    /// Follows another master, or none. Replicas stay connected until they must learn a new replication ID.
+    pub fn set_source(&mut self, source: Option<Source>, now_ms: u64) {
+        self.disconnect_master();
+        if std::mem::replace(&mut self.source, source).is_some() && self.source.is_none() {
+            self.stream.promote(now_ms);
+            self.stream.replicas.drop_all();
+            self.end_of_writes = self.stream.offset();
+        }
+    }
+
+    /// Checks PSYNC FAILOVER from a master whose stream has this `id`.
+    pub(super) fn check_takeover(&self, id: &[u8]) -> CommandResult {
+        match self.source {
+            None => Err(Error::new("ERR PSYNC FAILOVER can't be sent to a master.")),
+            _ if !id.eq_ignore_ascii_case(self.stream.history.id.as_str().as_bytes()) => {
+                Err(Error::new("ERR PSYNC FAILOVER replid must match my replid."))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The replication ID and the offset of the keys, if the stream has all their changes.
+    pub fn position(&self) -> Option<(Id, u64)> {
+        self.stream.backlog.as_ref().map(|backlog| (self.stream.history.id, backlog.end()))
+    }
+
+    /// The database that is selected at the end of the stream.
+    pub fn db(&self) -> DbIndex {
+        self.stream.db
+    }
+
+    /// Continues after a partial resynchronization, perhaps under a new replication ID.
+    pub fn resume(&mut self, id: Option<Id>) {
+        if self.stream.resume(id) {
+            self.stream.replicas.drop_all();
+        }
+    }
+
+    /// Begins again at the `place` of a snapshot, behind which `db` is selected.
+    pub fn restart(&mut self, place: Option<(Id, u64)>, db: DbIndex) {
+        let (id, offset) = place.unwrap_or_else(|| (random_id(), 0));
+        self.stream.replicas.drop_all();
+        self.stream.restart(History::new(id), offset);
+        self.stream.db = db;
+    }
+
+    /// Appends commands of the master that were applied, and leave `db` selected.
+    pub fn relay(&mut self, bytes: &[u8], db: DbIndex) {
+        self.stream.append(Segment::Bytes(bytes));
+        self.stream.db = db;
+    }
+}
+
+impl Replication {
+    /// Changes the state of the process, and then serves its replicas.
+    pub fn change_process<R>(&mut self, change: impl FnOnce(&mut Shared) -> R) -> R {
+        self.has_process_news = true;
+        self.process.with(change)
+    }
+
+    /// Adds what this core has collected to the stream of the process.
+    pub fn publish_journal(&mut self, journal: &mut Journal) {
+        if journal.publish(|parts, span| self.change_process(|shared| shared.feed(parts, span))) {
+            self.break_process_history();
+        }
+    }
+
+    /// The same for a cross-core transaction.
+    pub fn publish_transaction(&mut self, commands: &TransactionCommands) {
+        commands.publish(|parts, span| self.change_process(|shared| shared.feed(parts, span)));
+    }
+
+    /// Call this when keys of this core have changed in a way that no command for one server describes.
+    pub fn break_process_history(&mut self) {
+        if self.process.is_used() {
+            notice!(
+                "The keys of one core have changed as a whole. The replicas of the ingress need a full synchronization."
+            );
+            self.change_process(Shared::break_history);
+        }
+    }
+
+    /// Another core has changed the stream of the process, or has got an acknowledgement.
+    pub fn note_process_change(&mut self) {
+        self.serves_process = true;
+    }
+}
