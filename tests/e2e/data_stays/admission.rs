@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use kit::{Client, free_ports, run, wait_until};
+use kit::{Client, free_ports, wait_until};
 
 use crate::one_server::{Server, expect, next, send};
 

@@ -4,6 +4,7 @@
 mod blocking;
 mod databases;
 mod import;
+mod replicas;
 mod scripts;
 mod transfers;
 

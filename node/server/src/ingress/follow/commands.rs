@@ -18,10 +18,10 @@ const KEEP_BYTES: usize = 1024 * 1024;
 
 /// A command of the stream.
 pub struct Command {
-    pub row: CommandRef,
-    pub db: DbIndex,
+    pub(super) row: CommandRef,
+    pub(super) db: DbIndex,
     /// The slot of its keys, if it needs no other.
-    pub slot: Option<Slot>,
+    pub(super) slot: Option<Slot>,
     /// Its part of [`Commands::words`].
     words: Range<usize>,
 }
@@ -49,7 +49,7 @@ pub struct Commands {
     /// The end of what can be applied.
     complete: Boundary,
     /// The master has asked for an acknowledgement.
-    pub asks_for_ack: bool,
+    pub(super) asks_for_ack: bool,
 }
 
 impl Commands {

@@ -1,0 +1,360 @@
+//! The ingress as a master and as a replica: its stream, its snapshots, and the changes of its role.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use kit::{ringmaster_with_file, run, standalone_peer};
+
+use super::*;
+use crate::dataset::fill;
+
+const NO_DELAY: [&str; 2] = ["--repl-diskless-sync-delay", "0"];
+
+/// Makes the server at `port` a replica of the one at `master`, and waits until it is in sync.
+fn follow(port: u16, master: u16) -> Client {
+    let mut client = Client::connect(port);
+    expect(&mut client, &format!("REPLICAOF 127.0.0.1 {master}"), "+OK");
+    wait_for_link(&mut client);
+    client
+}
+
+fn wait_for_link(client: &mut Client) {
+    wait_until("the link is up", || client.info("master_link_status") == "up");
+}
+
+/// A reader of the stream of SYNC.
+struct Stream(BufReader<TcpStream>);
+
+impl Stream {
+    fn open(server: &Server) -> Stream {
+        expect(&mut server.client(), "CONFIG SET repl-ping-replica-period 3600", "+OK");
+        let mut stream = Stream(BufReader::new(TcpStream::connect(("127.0.0.1", server.ingress)).unwrap()));
+        stream.0.get_ref().set_read_timeout(Some(std::time::Duration::from_secs(30))).unwrap();
+        stream.0.get_ref().write_all(b"SYNC\r\n").unwrap();
+        let len = stream.header();
+        stream.0.read_exact(&mut vec![0; len]).unwrap();
+        stream
+    }
+
+    fn header(&mut self) -> usize {
+        let line = self.0.by_ref().lines().map(Result::unwrap).find(|line| !line.is_empty());
+        line.expect("the stream goes on")[1..].parse().unwrap()
+    }
+
+    fn word(&mut self) -> String {
+        let mut word = vec![0; self.header() + 2];
+        self.0.read_exact(&mut word).unwrap();
+        String::from_utf8_lossy(&word).trim_end().to_lowercase()
+    }
+
+    /// The commands so far, separated by `;`.
+    fn take(&mut self, client: &mut Client) -> String {
+        expect(client, "PUBLISH end end", ":");
+        let next = || Some(Vec::from_iter((0..self.header()).map(|_| self.word())).join(" "));
+        let commands = std::iter::from_fn(next).filter(|command| command != "ping");
+        Vec::from_iter(commands.take_while(|command| command != "publish end end")).join(";")
+    }
+}
+
+#[test]
+fn the_stream_is_that_of_one_server() {
+    let server = Server::start(3, &[]);
+    let (mut stream, client) = (Stream::open(&server), &mut server.client_on(1));
+    for (requests, wanted) in [
+        ("SET a 1", "select 0;set a 1"),
+        ("MULTI;INCR a;SET b 1;INCR a;EXEC", "multi;incr a;set b 1;incr a;exec"),
+        ("MULTI;DEL a;FLUSHALL;SET a 2;SET b 2;EXEC", "multi;del a;flushall;set a 2;set b 2;exec"),
+        ("SWAPDB 0 1;SELECT 1;DEL b;SELECT 0;SET b 1", "swapdb 0 1;select 1;del b;select 0;set b 1"),
+        ("FUNCTION FLUSH", "function flush"),
+    ] {
+        expect(client, requests, "");
+        assert_eq!(stream.take(client), wanted, "{requests}");
+    }
+    let script = "redis.call('SET', 'b', 3) redis.call('PUBLISH', 'c', 'm') redis.call('SET', 'a', 3)";
+    client.call(&["EVAL", script, "0"]);
+    assert_eq!(stream.take(client), "multi;set b 3;publish c m;set a 3;exec");
+}
+
+#[test]
+fn a_slot_that_moves_between_cores_is_no_change() {
+    // With an AOF the keys are copied.
+    for appendonly in ["no", "yes"] {
+        let server = Server::start(2, &["--appendonly", appendonly]);
+        let (mut stream, client) = (Stream::open(&server), &mut server.client());
+        expect(client, "SET a 1", "+OK");
+        server.move_slot("a", 1, 0);
+        expect(client, "INCR a", ":2");
+        let (slot, ids) = (base::key_slot(b"a"), server.process.node_ids(2));
+        expect(&mut server.core(1), &format!("CLUSTER SETSLOT {slot} IMPORTING {}", ids[0]), "+OK");
+        let port = server.process.port + 1;
+        expect(
+            &mut server.core(0),
+            &format!("CLUSTER SETSLOT {slot} MIGRATING {};MIGRATE 127.0.0.1 {port} a 0 9000", ids[1]),
+            "+OK",
+        );
+        expect(client, "INCR a", ":3");
+        assert_eq!(stream.take(client), "select 0;set a 1;incr a;incr a");
+    }
+}
+
+#[test]
+fn a_flush_of_one_core_takes_only_its_keys_from_the_replica() {
+    let (server, peer) = (Server::start(2, &[]), standalone_peer("REDIS_SERVER", &[]));
+    let mut replica = follow(peer.port, server.ingress);
+    expect(&mut server.client(), "MSET a 1 b 1;WAIT 1 0", ":1");
+    expect(&mut server.core(0), "FLUSHALL", "+OK");
+    wait_until("the replica has the keys of the other core", || {
+        replica.line("KEYS *").to_string() == "*[\"a\"]"
+    });
+}
+
+#[test]
+fn a_backup_has_all_cores_and_databases_at_one_moment() {
+    let server = Server::start(3, &["--rdb-key-save-delay", "100"]);
+    let (mut client, is_done) = (server.client(), AtomicBool::new(false));
+    client.call(&[
+        "FUNCTION",
+        "LOAD",
+        "#!lua name=l\nredis.register_function('one', function() return 1 end)",
+    ]);
+    expect(&mut client, "SELECT 9", "+OK");
+    fill(&mut client);
+    // Values that take several turns of their cores.
+    let long = "for i = 1, 40000 do redis.call('SADD', KEYS[1], redis.sha1hex(i)) end";
+    ["{a}long", "{b}long"].iter().for_each(|key| _ = client.call(&["EVAL", long, "1", key]));
+    let (count, mut peer) = (client.line("DBSIZE"), standalone_peer("REDIS_SERVER", &[]));
+    peer.kill();
+    std::thread::scope(|scope| {
+        expect(&mut client, "SELECT 0;MSET a 0 b 0", "+OK");
+        scope.spawn(|| {
+            while !is_done.load(Ordering::Relaxed) {
+                expect(&mut client, "MULTI;INCR a;DECR b;EXEC", "*");
+            }
+        });
+        let file = peer.folder.join("dump.rdb");
+        let fetched = run("redis-cli", &["-p", &server.ingress.to_string(), "--rdb", file.to_str().unwrap()]);
+        is_done.store(true, Ordering::Relaxed);
+        assert!(fetched.status.success(), "{fetched:?}");
+    });
+    peer.restart(&[]).unwrap();
+    let mut restored = Client::connect(peer.port);
+    let sum = "return redis.call('GET', 'a') + redis.call('GET', 'b')";
+    assert_eq!(restored.call(&["EVAL", sum, "0"]), Value::Integer(0));
+    expect(&mut restored, "FCALL one 0", ":1");
+    expect(&mut restored, "SELECT 9;SCARD {a}long", ":40000");
+    assert_eq!(restored.line("DBSIZE"), count);
+}
+
+#[test]
+fn a_process_with_a_part_of_the_slots_is_neither_master_nor_replica() {
+    let server = Server::start(2, &[]);
+    expect(&mut server.core(0), "CLUSTER DELSLOTS 0", "+OK");
+    expect(&mut server.client_on(0), "PSYNC ? -1", "-ERR SYNC and PSYNC on the ingress need");
+    expect(&mut server.client_on(0), "REPLICAOF 127.0.0.1 1", "-ERR REPLICAOF needs");
+    let file = server.process.folder.join("functions.rdb");
+    let fetched =
+        run("redis-cli", &["-p", &server.ingress.to_string(), "--functions-rdb", file.to_str().unwrap()]);
+    assert!(fetched.status.success(), "each core has all functions");
+}
+
+#[test]
+fn a_replica_keeps_its_data_until_the_snapshot_is_complete() {
+    let (mut master, replica) = (Server::start(2, &["--rdb-key-save-delay", "20000"]), Server::start(3, &[]));
+    expect(&mut master.client(), "DEBUG POPULATE 10000", "+OK");
+    let mut client = replica.client();
+    expect(&mut client, &format!("MSET a old b old;REPLICAOF 127.0.0.1 {}", master.ingress), "+OK");
+    wait_until("keys arrive", || {
+        let info = client.line("INFO replication").text();
+        info.lines()
+            .filter_map(|line| line.strip_prefix("master_sync_read_bytes:")?.parse().ok())
+            .any(|bytes: u64| bytes > 500)
+    });
+    expect(&mut client, "DBSIZE", ":2");
+    master.process.kill();
+    expect(&mut client, "REPLICAOF NO ONE;SET c new;MGET a b c", "*[old, old, new]");
+}
+
+#[test]
+fn a_crash_after_a_full_sync_leaves_the_old_files_of_all_cores_or_the_new_ones() {
+    let (master, mut replica) = (Server::start(3, &[]), Server::start(2, &["--appendonly", "yes"]));
+    expect(&mut replica.client(), "MSET a old b old;CONFIG SET rdb-key-save-delay 1000000", "+OK");
+    // Only the second core takes long to write its base file.
+    let keys = String::from_iter((0..200).map(|number| format!(" {{a}}{number} new")));
+    expect(&mut master.client(), &format!("MSET b new{keys}"), "+OK");
+    follow(replica.ingress, master.ingress);
+    wait_until("one core has its new AOF", || replica.core(0).info("aof_rewrite_in_progress") == "0");
+    expect(&mut master.client(), "SET b newer;WAIT 1 0;WAITAOF 0 1 50", "*[:0, :0]");
+    replica.crash_and_restart(&[]);
+    expect(&mut replica.client(), "MGET a b {a}0", "*[old, old, ");
+    expect(&mut replica.client(), "DBSIZE", ":2");
+    follow(replica.ingress, master.ingress);
+    expect(&mut master.client(), "SET a newest;WAITAOF 0 1 0", "*[:0, :1]");
+    replica.crash_and_restart(&[]);
+    expect(&mut replica.client(), "MGET a b {a}0", "*[newest, newer, new]");
+    let folder = fs::read_dir(replica.process.folder.join(replica.process.port.to_string())).unwrap();
+    assert!(
+        !folder.map(|file| file.unwrap().file_name()).any(|name| name.to_str().unwrap().contains("sync"))
+    );
+}
+
+#[test]
+fn the_role_is_kept_by_config_rewrite() {
+    let (master, ingress) = (Server::start(2, &[]), free_ports(1));
+    let file = format!("ingress-port {ingress}\nreplicaof 127.0.0.1 {}\n", free_ports(1));
+    let mut replica = Server { process: ringmaster_with_file(3, &file), ingress, cores: 3 };
+    replica.wait_until_ready();
+    expect(&mut replica.client(), "SET a 1", "-READONLY");
+    expect(&mut replica.client(), "CONFIG SET replica-serve-stale-data no;GET a", "-MASTERDOWN");
+    expect(&mut follow(ingress, master.ingress), "CONFIG REWRITE", "+OK");
+    replica.crash_and_restart(&[]);
+    wait_for_link(&mut replica.client());
+    expect(&mut master.client(), "MSET a 1 b 2;WAIT 1 0", ":1");
+    expect(&mut replica.client(), "MGET a b", "*[1, 2]");
+    expect(&mut replica.client(), "MULTI;REPLICAOF NO ONE;CONFIG REWRITE;EXEC", "*[+OK, +OK]");
+    replica.crash_and_restart(&[]);
+    expect(&mut replica.client(), "SET a 1;ROLE", "*[master");
+}
+
+#[test]
+fn after_a_promotion_the_others_resume_partially() {
+    let [old, next, chained] = [2, 3, 1].map(|cores| Server::start(cores, &[]));
+    let peer = standalone_peer("VALKEY_SERVER", &[]);
+    follow(next.ingress, old.ingress);
+    follow(peer.port, old.ingress);
+    expect(&mut old.client(), "SELECT 2;MSET a 1 b 1;WAIT 2 0", ":2");
+    // Its stream goes on in the database that was selected before its snapshot.
+    let mut last = follow(chained.ingress, next.ingress);
+    expect(&mut old.client(), "CONFIG SET repl-ping-replica-period 3600;SELECT 2;INCR a;WAIT 2 0", ":2");
+    let offset = old.client().info("master_repl_offset");
+    wait_until("it has all", || next.client().info("master_repl_offset") == offset);
+    let mut waiter = old.client();
+    send(&mut waiter, "BLPOP a b 0");
+    old.client().wait_for_blocked(1);
+    expect(&mut next.client(), "REPLICAOF NO ONE;SELECT 2;INCR b", ":2");
+    let replicas = [old.ingress, peer.port].map(|port| follow(port, next.ingress));
+    assert!(super::next(&mut waiter).starts_with("-UNBLOCKED"));
+    expect(&mut next.client(), "WAIT 3 0", ":3");
+    assert_eq!(["sync_full", "sync_partial_ok"].map(|field| next.client().info(field)), ["1", "3"]);
+    for mut replica in replicas {
+        expect(&mut replica, "SELECT 2;MGET a b", "*[2, 2]");
+    }
+    expect(&mut last, "SELECT 2;MGET a b", "*[2, 2]");
+    expect(&mut last, "CLIENT KILL TYPE master", ":1");
+    wait_until("it has resumed", || next.client().info("sync_partial_ok") == "4");
+}
+
+#[test]
+fn failover_swaps_the_roles_without_losing_a_write() {
+    let (server, other) = (Server::start(2, &[]), Server::start(3, &[]));
+    let peer = standalone_peer("REDIS8_SERVER", &NO_DELAY);
+    expect(&mut server.client(), "FAILOVER", "-ERR FAILOVER requires connected replicas");
+    let mut sum = 0;
+    for port in [other.ingress, peer.port] {
+        follow(port, server.ingress);
+        for (from, to) in [(server.ingress, port), (port, server.ingress)] {
+            let (mut writer, mut admin) = (Client::connect(from), Client::connect(from));
+            expect(&mut admin, "WAIT 1 0", ":");
+            wait_until("the replica is online", || {
+                admin.line("INFO replication").text().contains(&format!("port={to},state=online"))
+            });
+            expect(&mut admin, &format!("FAILOVER TO 127.0.0.1 {to}"), "+OK");
+            while let Value::Integer(count) = writer.line("INCR a") {
+                sum = count;
+            }
+            wait_for_link(&mut admin);
+            assert_eq!(Client::connect(to).line("INCR a"), Value::Integer(sum + 1));
+            sum += 1;
+        }
+    }
+    assert_eq!(other.client().info("sync_full"), "0");
+}
+
+#[test]
+fn a_failover_to_a_replica_that_lags_times_out_or_is_aborted() {
+    let (server, peer) = (Server::start(2, &[]), standalone_peer("REDIS_SERVER", &[]));
+    let (mut admin, mut writer) = (server.client(), server.client());
+    follow(peer.port, server.ingress);
+    expect(&mut admin, "SET a 1;WAIT 1 0", ":1");
+    peer.freeze();
+    expect(&mut admin, "INCR a;FAILOVER TIMEOUT 50;INCR a", ":3");
+    expect(&mut admin, "FAILOVER", "+OK");
+    send(&mut writer, "MSET a 4 b 4");
+    assert_eq!(admin.info("master_failover_state"), "waiting-for-sync");
+    expect(&mut admin, "GET a", "3");
+    expect(&mut admin, "REPLICAOF 127.0.0.1 1", "-ERR REPLICAOF not allowed while failing over");
+    expect(&mut admin, "FAILOVER ABORT;FAILOVER ABORT", "-ERR No failover in progress");
+    assert_eq!(next(&mut writer), "+OK");
+    peer.thaw();
+}
+
+#[test]
+fn replicas_of_the_ingress_count_for_writes_messages_and_a_shutdown() {
+    let (mut master, replica) = (Server::start(3, &["--min-replicas-to-write", "1"]), Server::start(2, &[]));
+    expect(&mut master.client(), "SET a 1", "-NOREPLICAS");
+    let mut subscriber = follow(replica.ingress, master.ingress);
+    wait_until("all cores take writes", || master.client().line("MSET a 1 b 1 c 1") == Value::ok());
+    expect(&mut replica.client(), "WAIT 1 0", "-ERR WAIT cannot be used with replica");
+    expect(&mut subscriber, "SUBSCRIBE news", "*[subscribe");
+    expect(&mut master.client(), "PUBLISH news hello", ":0");
+    assert_eq!(next(&mut subscriber), "*[message, news, hello]");
+    replica.process.freeze();
+    expect(&mut master.client(), "SETRANGE a 20000000 x;WAIT 1 20", ":0");
+    master.process.terminate();
+    wait_until("it waits", || master.process.log().contains("Waiting for replicas before shutting down"));
+    replica.process.thaw();
+    assert!(master.process.wait_for_end());
+    expect(&mut replica.client(), "STRLEN a", ":20000001");
+}
+
+#[test]
+fn a_replica_stops_before_a_transaction_that_it_cannot_repeat() {
+    let (server, master) = (Server::start(2, &[]), TcpListener::bind("127.0.0.1:0").unwrap());
+    let (mut client, port) = (server.client(), master.local_addr().unwrap().port());
+    expect(&mut client, &format!("REPLICAOF 127.0.0.1 {port}"), "+OK");
+    let mut bytes =
+        format!("+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+FULLRESYNC {} 0\r\n$18\r\nREDIS0010", "a".repeat(40))
+            .into_bytes();
+    bytes.extend([0xFF].into_iter().chain([0; 8]));
+    for line in ["SET a 1", "MULTI", "SET b 1", "NOSUCH b", "EXEC"] {
+        bytes.extend(kit::encode(&Vec::from_iter(line.split(' '))));
+    }
+    let (mut link, _) = master.accept().unwrap();
+    link.write_all(&bytes).unwrap();
+    wait_until("it has stopped", || {
+        client.line("INFO replication").text().contains("stop_reason:NOSUCH fails here")
+    });
+    expect(&mut client, "KEYS *", "*[a]");
+    assert_eq!(client.info("slave_priority"), "0", "Sentinel must not promote it");
+}
+
+#[test]
+fn in_a_cluster_the_ingress_has_one_role_and_waits_only_for_cores_with_slots() {
+    let (master, ingress) = (Server::start(2, &[]), free_ports(1));
+    let other =
+        Server { process: ringmaster(3, &["--ingress-port", &ingress.to_string()]), ingress, cores: 3 };
+    let ids = master.process.node_ids(2);
+    for core in 0..3 {
+        expect(&mut other.core(core), &format!("CLUSTER MEET 127.0.0.1 {}", master.process.port), "+OK");
+    }
+    for (core, id) in (0..).zip(&ids) {
+        wait_until("it is a replica", || other.core(core).call(&["CLUSTER", "REPLICATE", id]) == Value::ok());
+        wait_for_link(&mut other.core(core));
+    }
+    for core in 0..3 {
+        wait_until("it knows its siblings", || other.client_on(core).info("role") == "slave");
+        expect(&mut other.client_on(core), "ROLE", "*[slave");
+    }
+    expect(&mut other.client(), "REPLICAOF NO ONE", "-ERR REPLICAOF needs");
+    let own = master.process.port;
+    expect(&mut master.core(0), &format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 8191 NODE {}", ids[1]), "+OK");
+    wait_until("the first core has no slots", || {
+        Client::connect(own).line("GET b").text().starts_with("MOVED")
+    });
+    expect(&mut other.core(0), "CLUSTER RESET", "+OK");
+    for core in 0..2 {
+        expect(&mut master.client_on(core), "SET b 1;WAIT 1 0", ":1");
+        assert_eq!(master.client_on(core).info("role"), "master");
+    }
+}
