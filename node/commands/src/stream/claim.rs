@@ -103,7 +103,7 @@ fn report_changes(
 ) {
     ctx.db.effects.propagate_nothing();
     if let Some(consumer) = consumer_made {
-        report_new_consumer(ctx, key, group, consumer);
+        report_new_consumer(ctx, key, group, consumer, false);
     }
     ctx.db.effects.dirty += claims.count;
     claims.propagate(ctx, key, group);

@@ -133,7 +133,7 @@ pub(crate) fn create_consumer(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResu
     let now_ms = ctx.now_ms();
     let is_made = group_of(ctx, args)?.create_consumer(args[4], now_ms).is_some();
     if is_made {
-        super::report_new_consumer(ctx, args[2], args[3], args[4]);
+        super::report_new_consumer(ctx, args[2], args[3], args[4], false);
     }
     ctx.reply.integer(i64::from(is_made));
     Ok(())

@@ -169,12 +169,14 @@ fn consumer_seen(group: &mut Group, name: &[u8], now_ms: u64) -> (ConsumerId, bo
     (group.create_consumer(name, now_ms).expect("the name is free"), true)
 }
 
-/// Reports that a command created a consumer implicitly. It is propagated explicitly, because the command may have no
-/// claims from which replicas could learn of the consumer.
-fn report_new_consumer(ctx: &mut Ctx<'_>, key: &[u8], group: &[u8], consumer: &[u8]) {
+/// Reports that a command created a consumer implicitly. It is propagated explicitly, unless the command
+/// `has_claims` from which replicas learn of the consumer.
+fn report_new_consumer(ctx: &mut Ctx<'_>, key: &[u8], group: &[u8], consumer: &[u8], has_claims: bool) {
     ctx.db.effects.dirty += 1;
     ctx.notify(key, Class::Stream, "xgroup-createconsumer");
-    ctx.propagate_as(&[b"XGROUP", b"CREATECONSUMER", key, group, consumer]);
+    if !has_claims {
+        ctx.propagate_as(&[b"XGROUP", b"CREATECONSUMER", key, group, consumer]);
+    }
 }
 
 /// Changes of pending entries, collected to be propagated.

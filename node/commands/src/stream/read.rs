@@ -297,7 +297,7 @@ fn read_for_group(
     };
     let claims = reading.claims;
     if is_made {
-        report_new_consumer(ctx, key, group_name, consumer_name);
+        report_new_consumer(ctx, key, group_name, consumer_name, claims.count > 0);
     }
     ctx.db.effects.dirty += u64::from(is_served);
     claims.propagate(ctx, key, group_name);
