@@ -167,6 +167,8 @@ marks! {
     FullSyncIsAbandoned,
     /// A replica of the ingress gets one snapshot of all cores.
     FullSyncJoinsCores,
+    /// A process that follows a master has several cores parse one read.
+    ReplicaParsesOnSeveralCores,
     /// A process that follows a master looks for the owner of each key, because a slot has moved.
     ReplicaFollowsMovingSlot,
     /// A start loads the AOFs from before a full synchronization, because the new ones were not complete.

@@ -4,13 +4,17 @@
 //! own slots, and all run them at the same time. A command that needs several slots, such as FLUSHALL, runs between two
 //! such rounds.
 
+use aof::Reader;
+use base::Slot;
 use base::probe::{self, Mark};
+use commands::table::CommandRef;
 use commands::{Args, Error, ExpiredKeys};
 use resp::Reply;
 
-use crate::coordinator::{Cores, distinct};
+use crate::coordinator::Cores;
 use crate::ingress::follow::FollowHost;
-use crate::ingress::follow::commands::{Command, Commands};
+use crate::ingress::follow::commands::{Commands, Part};
+use crate::ingress::follow::piece::{Piece, Router};
 use crate::ingress::import::{check_reply, describe_failure, imported_context, run_imported, takes_writes};
 use crate::keyspace::with_expired_keys;
 use crate::mesh::frame::Words;
@@ -20,98 +24,121 @@ use crate::replication::is_not_understood;
 
 /// A command that ran on the master has failed here.
 #[derive(Clone)]
-pub struct Failure {
+pub(super) struct Failure {
     /// As part of a sentence.
-    pub why: String,
+    pub(super) why: String,
     /// It would fail with the master's data too.
-    pub is_unknown: bool,
+    pub(super) is_unknown: bool,
 }
 
 impl Failure {
-    fn new(command: &Command, name: &[u8], error: &Error) -> Failure {
-        Failure { why: describe_failure(name, error), is_unknown: is_not_understood(command.row, error) }
+    fn new(row: CommandRef, name: &[u8], error: &Error) -> Failure {
+        Failure { why: describe_failure(name, error), is_unknown: is_not_understood(row, error) }
     }
+}
+
+fn router(host: &impl FollowHost) -> Router<'_, impl Fn(Slot) -> Option<u16>> {
+    let (locator, own, is_monitored) = (host.locator(), host.env().index(), host.is_monitored());
+    let owner = move |slot| match () {
+        // MONITOR shows the commands in the order of the stream.
+        () if is_monitored => None,
+        () if locator.serves_settled(slot) => Some(own),
+        () => locator.serving_sibling(slot),
+    };
+    Router { settings: host.data().settings(), cores: host.env().process().core_count(), owner }
+}
+
+/// Adds the `bytes` of one read to `commands`, and parses them: on several cores if they are many.
+pub(super) fn parse(host: &mut impl FollowHost, commands: &mut Commands, bytes: &[u8]) {
+    let (ranges, mut pieces) = (commands.push(bytes, &router(host)), Vec::new());
+    if !ranges.is_empty() && host.begin_cross_core(true).is_ok() {
+        probe::mark(Mark::ReplicaParsesOnSeveralCores);
+        let cores: Cores =
+            [host.env().index()].into_iter().chain(host.sibling_cores()).take(ranges.len()).collect();
+        let parcels = host.on_cores(&cores, |core| {
+            let place =
+                cores.iter().position(|one| *one == core.env().index()).expect("the job runs on these cores");
+            Parcel::new(|| {
+                Piece::parse(commands.bytes(), ranges[place].clone(), &mut Reader::default(), &router(core))
+            })
+        });
+        host.end_cross_core(false);
+        pieces.extend(parcels.into_iter().map(Parcel::open));
+    }
+    commands.complete_with(pieces, &router(host));
 }
 
 /// Within a cross-core transaction: runs the complete commands. Returns `None`, and runs none, if a core takes no writes
 /// now. After a failure the other commands still run.
-pub fn apply<H: FollowHost>(host: &mut H, commands: &Commands) -> Option<Result<(), Failure>> {
-    let all = commands.complete();
-    let owners = confirm_owners(host, all)?;
-    let mut failure = None;
+pub(super) fn apply(host: &mut impl FollowHost, commands: &Commands) -> Option<Result<(), Failure>> {
+    let (parts, stream) = (commands.complete(), commands.bytes());
+    let are_sorted = confirm_owners(host, &parts, stream)?;
+    let mut failures = Vec::new();
     with_expired_keys(host, ExpiredKeys::Keep, |host| {
         host.begin_batch();
-        let mut rest = all;
-        for owners in owners.chunk_by(|one, next| one.is_some() == next.is_some()) {
-            let round = rest.split_off(..owners.len()).expect("each command has an entry");
-            let failed = match owners[0] {
-                Some(_) => run_on_owners(host, commands, round, owners),
-                None => round
-                    .iter()
-                    .fold(None, |failed, command| failed.or(run_anywhere(host, commands, command).err())),
-            };
-            failure = failure.take().or(failed);
+        let mut round = Vec::new();
+        for (piece, mut rest) in parts {
+            let apart = if are_sorted { piece.indexes(None, &rest).to_vec() } else { rest.clone().collect() };
+            for index in apart {
+                round.push((piece, rest.start..index));
+                failures.extend(run_on_owners(host, &std::mem::take(&mut round), stream));
+                failures.extend(run_anywhere(host, piece, index, stream).err());
+                rest.start = index + 1;
+            }
+            round.push((piece, rest));
         }
+        failures.extend(run_on_owners(host, &round, stream));
         host.end_batch();
     });
-    Some(failure.map_or(Ok(()), Err))
+    Some(failures.into_iter().next().map_or(Ok(()), Err))
 }
 
-/// The core that alone runs each command, if there is one. `None` if a core that is needed takes no writes now.
-fn confirm_owners<H: FollowHost>(host: &mut H, commands: &[Command]) -> Option<Vec<Option<u16>>> {
-    let (locator, own, is_monitored) = (host.locator(), host.env().index(), host.is_monitored());
-    let guess = |slot| if locator.serves_settled(slot) { Some(own) } else { locator.serving_sibling(slot) };
-    let owners: Vec<Option<u16>> =
-        commands.iter().map(|command| command.slot.filter(|_| !is_monitored).and_then(guess)).collect();
-    let cores = if owners.contains(&None) { host.all_cores() } else { cores_among(host, &owners) };
+/// The cores that run some of these commands alone.
+fn owners(host: &impl FollowHost, parts: &[Part<'_>]) -> Cores {
+    let has_any =
+        |core: &u16| parts.iter().any(|(piece, range)| !piece.indexes(Some(*core), range).is_empty());
+    host.all_cores().into_iter().filter(has_any).collect()
+}
+
+/// Whether each core serves the slots of the commands that were sorted out for it. `None` if a core that is needed takes
+/// no writes now.
+fn confirm_owners(host: &mut impl FollowHost, parts: &[Part<'_>], stream: &[u8]) -> Option<bool> {
+    let needs_all = parts.iter().any(|(piece, range)| !piece.indexes(None, range).is_empty());
+    let cores = if needs_all { host.all_cores() } else { owners(host, parts) };
     let answers = host.on_cores(&cores, |core| {
-        let (locator, index) = (core.locator(), Some(core.env().index()));
-        let mut slots = commands
-            .iter()
-            .zip(&owners)
-            .filter(|(_, owner)| **owner == index)
-            .flat_map(|(command, _)| command.slot);
-        takes_writes(core).then(|| slots.all(|slot| locator.serves_settled(slot)))
+        let (locator, own) = (core.locator(), Some(core.env().index()));
+        let serves = |(piece, range): &Part<'_>| {
+            let mut slots =
+                piece.indexes(own, range).iter().flat_map(|index| piece.command(*index, stream).0.slot);
+            slots.all(|slot| locator.serves_settled(slot))
+        };
+        takes_writes(core) && parts.iter().all(serves)
     });
-    if answers.iter().all(|answer| *answer == Some(true)) {
-        return Some(owners);
+    if !answers.contains(&false) {
+        return Some(true);
     }
     probe::mark(Mark::ReplicaFollowsMovingSlot);
-    let is_ready = !host.on_cores(&host.all_cores(), |core| takes_writes(core)).contains(&false);
-    is_ready.then(|| vec![None; commands.len()])
+    (!host.on_cores(&host.all_cores(), |core| takes_writes(core)).contains(&false)).then_some(false)
 }
 
-fn cores_among(host: &impl FollowHost, owners: &[Option<u16>]) -> Cores {
-    let mut is_needed = vec![false; host.env().process().core_count()];
-    owners.iter().flatten().for_each(|core| is_needed[usize::from(*core)] = true);
-    distinct((0..).zip(is_needed).filter(|(_, is_needed)| *is_needed).map(|(core, _)| core))
-}
-
-fn run_on_owners<H: FollowHost>(
-    host: &mut H,
-    commands: &Commands,
-    round: &[Command],
-    owners: &[Option<u16>],
-) -> Option<Failure> {
-    let failures = host.on_cores(&cores_among(host, owners), |core| {
-        let index = Some(core.env().index());
-        let own = Vec::from_iter(
-            round.iter().zip(owners).filter(|(_, owner)| **owner == index).map(|(command, _)| command),
-        );
-        let (mut reply, mut failure) = (Reply::default(), None);
-        for next in own.chunks(REQUESTS) {
-            core.prefetch_commands(
-                next.iter().filter_map(|command| command.slot.zip(commands.words(command).nth(1))),
-            );
-            for command in next {
-                let (words, context) =
-                    (Words::from_iter(commands.words(command)), imported_context(core, command.db));
-                let outcome =
-                    core.run_data(&mut reply, command.row, &Args::new(&words), command.slot, context);
-                if let Err(error) = outcome.and_then(|()| check_reply(&reply)) {
-                    failure.get_or_insert(Failure::new(command, words[0], &error));
+fn run_on_owners(host: &mut impl FollowHost, round: &[Part<'_>], stream: &[u8]) -> Option<Failure> {
+    let failures = host.on_cores(&owners(host, round), |core| {
+        let (own, mut reply, mut failure) = (Some(core.env().index()), Reply::default(), None);
+        for (piece, range) in round {
+            for next in piece.indexes(own, range).chunks(REQUESTS) {
+                let commands = || next.iter().map(|index| piece.command(*index, stream));
+                core.prefetch_commands(
+                    commands().filter_map(|(command, _, mut words)| command.slot.zip(words.nth(1))),
+                );
+                for (command, db, words) in commands() {
+                    let (words, context) = (Words::from_iter(words), imported_context(core, db));
+                    let outcome =
+                        core.run_data(&mut reply, command.row, &Args::new(&words), command.slot, context);
+                    if let Err(error) = outcome.and_then(|()| check_reply(&reply)) {
+                        failure.get_or_insert(Failure::new(command.row, words[0], &error));
+                    }
+                    reply.clear();
                 }
-                reply.clear();
             }
         }
         Parcel::new(|| failure.clone())
@@ -119,8 +146,14 @@ fn run_on_owners<H: FollowHost>(
     failures.into_iter().map(Parcel::open).fold(None, Option::or)
 }
 
-fn run_anywhere(host: &mut impl FollowHost, commands: &Commands, command: &Command) -> Result<(), Failure> {
-    let words = Words::from_iter(commands.words(command));
-    run_imported(host, &Args::new(&words), &mut { command.db })
-        .map_err(|error| Failure::new(command, words[0], &error))
+fn run_anywhere(
+    host: &mut impl FollowHost,
+    piece: &Piece,
+    index: usize,
+    stream: &[u8],
+) -> Result<(), Failure> {
+    let (command, mut db, words) = piece.command(index, stream);
+    let words = Words::from_iter(words);
+    run_imported(host, &Args::new(&words), &mut db)
+        .map_err(|error| Failure::new(command.row, words[0], &error))
 }

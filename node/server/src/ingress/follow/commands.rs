@@ -1,208 +1,214 @@
-//! Splits the stream of a master into commands, and finds the slot of each. Nothing is copied.
+//! The part of a master's stream that was received and not applied.
+//!
+//! One core would parse more slowly than many can apply. So a long read is cut into a piece for each core, at places that
+//! look like the start of a command. A piece counts only if the one before it ends exactly there, since a value may look
+//! like a command too. Otherwise its bytes are parsed again.
 
 use std::ops::Range;
 
-use aof::{Found, Reader};
-use base::{Slot, key_slot};
-use commands::table::{CommandRef, Condition, CrossCore, Run, ServerCommand, Split};
-use commands::{Args, Error, Origin, Settings};
+use aof::Reader;
+use base::Slot;
+use base::probe;
 use store::DbIndex;
 
-use crate::cluster_node::route::{self, KeySlots};
-use crate::ingress::import::{describe_failure, resolve_imported};
-use crate::mesh::frame::Words;
-use crate::propagation::batch::is_empty_hdel;
+use crate::ingress::follow::piece::{Piece, Place, Router};
+
+/// The least number of bytes that are worth a core of their own.
+const PIECE_BYTES: usize = 16 * 1024;
 
 /// The capacity that is kept after a large command, in bytes.
-const KEEP_BYTES: usize = 1024 * 1024;
+const KEEP_BYTES: usize = 4 * 1024 * 1024;
 
-/// A command of the stream.
-pub struct Command {
-    pub(super) row: CommandRef,
-    pub(super) db: DbIndex,
-    /// The slot of its keys, if it needs no other.
-    pub(super) slot: Option<Slot>,
-    /// Its part of [`Commands::words`].
-    words: Range<usize>,
-}
+/// Some of the commands of a piece.
+pub(super) type Part<'a> = (&'a Piece, Range<usize>);
 
-/// A place in the stream that is not within a transaction.
-#[derive(Clone, Copy, Default)]
-struct Boundary {
-    bytes: usize,
-    commands: usize,
-    db: DbIndex,
-}
-
-/// The bytes that were received and not applied.
+/// The bytes, and the commands that were found in them.
 #[derive(Default)]
-pub struct Commands {
+pub(super) struct Commands {
     bytes: Vec<u8>,
-    reader: Reader,
-    /// How many of the bytes are parsed, and which database is selected there.
+    pieces: Vec<Piece>,
+    /// How many of the bytes these cover, and which database is selected there.
     parsed: usize,
     db: DbIndex,
-    in_multi: bool,
-    commands: Vec<Command>,
-    /// Where their words are in the bytes.
-    words: Vec<Range<usize>>,
-    /// The end of what can be applied.
-    complete: Boundary,
-    /// The master has asked for an acknowledgement.
+    /// It may have begun with the next command.
+    reader: Reader,
+    /// The start of a transaction whose EXEC has not come, with the index of its piece.
+    open_transaction: Option<(usize, Place)>,
     pub(super) asks_for_ack: bool,
+    /// What is wrong with the next bytes. What comes before them can still be applied.
+    pub(super) error: Option<String>,
 }
 
 impl Commands {
     /// For a stream in which `db` is selected.
-    pub fn new(db: DbIndex) -> Commands {
-        Commands { db, complete: Boundary { db, ..Boundary::default() }, ..Commands::default() }
+    pub(super) fn new(db: DbIndex) -> Commands {
+        Commands { db, ..Commands::default() }
     }
 
-    /// Adds the next bytes.
-    ///
-    /// # Errors
-    /// What is wrong with them, as part of a sentence. What comes before that can still be applied.
-    pub fn push(&mut self, bytes: &[u8], settings: &Settings) -> Result<(), String> {
+    pub(super) fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// Adds the next bytes. Returns where pieces of them seem to begin and end, if there are enough for several cores.
+    pub(super) fn push(
+        &mut self,
+        bytes: &[u8],
+        router: &Router<'_, impl Fn(Slot) -> Option<u16>>,
+    ) -> Vec<Range<usize>> {
         self.bytes.extend_from_slice(bytes);
-        loop {
-            let rest = &self.bytes[self.parsed..];
-            // An empty line is a keep-alive. It counts as part of the stream.
-            let found =
-                if rest.starts_with(b"\n") { Ok(Found::Annotation(1)) } else { self.reader.peek(rest) };
-            self.parsed += match found.map_err(|_| "it has bytes that are no command")? {
-                Found::Incomplete => return Ok(()),
-                Found::Annotation(len) => len,
-                Found::Command(len) => self.add_command(settings).map(|()| len)?,
-            };
-            self.reader.next();
-            if !self.in_multi {
-                self.complete = Boundary { bytes: self.parsed, commands: self.commands.len(), db: self.db };
+        let (before, len) = (self.parsed, self.bytes.len());
+        let count = |from: usize| ((len - from) / probe::limit(PIECE_BYTES, 30)).min(router.cores);
+        if count(before) < 2 {
+            return Vec::new();
+        }
+        // The first command may be a long one that is still not complete.
+        self.parse_until(before + 1, router);
+        let (from, count) = (self.parsed, count(self.parsed));
+        if from == before || count < 2 {
+            return Vec::new();
+        }
+        let guess = |number: usize| {
+            let at = from + (len - from) / count * number;
+            memchr::memmem::find(&self.bytes[at..], b"\r\n*").map_or(len, |found| at + found + 2)
+        };
+        let starts = Vec::from_iter([from].into_iter().chain((1..count).map(guess)).chain([len]));
+        starts.windows(2).map(|pair| pair[0]..pair[1]).collect()
+    }
+
+    /// Takes the `guessed` pieces that fit, and parses all other bytes.
+    pub(super) fn complete_with(
+        &mut self,
+        guessed: impl IntoIterator<Item = Piece>,
+        router: &Router<'_, impl Fn(Slot) -> Option<u16>>,
+    ) {
+        for piece in guessed {
+            self.parse_until(piece.start, router);
+            if self.parsed == piece.start && self.error.is_none() {
+                self.reader.next();
+                self.add(piece);
             }
+        }
+        self.parse_until(self.bytes.len(), router);
+    }
+
+    fn parse_until(&mut self, end: usize, router: &Router<'_, impl Fn(Slot) -> Option<u16>>) {
+        if self.parsed < end && self.error.is_none() {
+            let piece = Piece::parse(&self.bytes, self.parsed..end, &mut self.reader, router);
+            self.add(piece);
         }
     }
 
-    /// Adds the command that the reader has found.
-    fn add_command(&mut self, settings: &Settings) -> Result<(), String> {
-        let words: Words<'_> = self.reader.words(&self.bytes[self.parsed..]).collect();
-        let (args, failure) = (&Args::new(&words), |error: Error| describe_failure(words[0], &error));
-        let row = match resolve_imported(args) {
-            Ok(Some(row)) => row,
-            Ok(None) => {
-                self.in_multi = args.is(0, "multi") || self.in_multi && !args.is(0, "exec");
-                self.asks_for_ack |= args.is(1, "getack");
-                return Ok(());
-            }
-            Err(_) if is_empty_hdel(args) => return Ok(()),
-            Err(error) => return Err(failure(error)),
-        };
-        if let Run::Server(ServerCommand::Select) = row.run {
-            self.db =
-                args.integer(1).and_then(|db| settings.database(Origin::Ingress, db)).map_err(failure)?;
-            return Ok(());
+    fn add(&mut self, mut piece: Piece) {
+        self.error = piece.error.take();
+        if piece.end.bytes == piece.start {
+            return;
         }
-        let mut add = |slot, name: &[&[u8]], rest: &[&[u8]]| {
-            let (first, base) = (self.words.len(), self.bytes.as_ptr().addr());
-            let place = |word: &&[u8]| word.as_ptr().addr() - base..word.as_ptr().addr() - base + word.len();
-            self.words.extend(name.iter().chain(rest).map(place));
-            self.commands.push(Command { row, db: self.db, slot, words: first..self.words.len() });
-        };
-        match (route::keys_of(&row, args), row.cross_core) {
-            (KeySlots::In(slot), _) if matches!(row.run, Run::Data(_)) && !row.has_patterns(args) => {
-                add(Some(slot), &[], &words)
-            }
-            // All commands that are applied together are atomic, so each key can go its own way.
-            (
-                KeySlots::Across,
-                CrossCore::Split(Split { first: 1, width, condition: Condition::None, .. }),
-            ) => words[1..].chunks(width).for_each(|item| add(Some(key_slot(item[0])), &words[..1], item)),
-            _ => add(None, &[], &words),
+        if piece.ends_transaction || piece.open_transaction.is_some() {
+            self.open_transaction = piece.open_transaction.map(|place| (self.pieces.len(), place));
         }
-        Ok(())
+        piece.first_db = self.db;
+        (self.parsed, self.db) = (piece.end.bytes, piece.end.db.unwrap_or(self.db));
+        self.asks_for_ack |= piece.asks_for_ack;
+        self.pieces.push(piece);
     }
 
     /// The commands that can be applied: none of a transaction whose EXEC has not come.
-    pub fn complete(&self) -> &[Command] {
-        &self.commands[..self.complete.commands]
+    pub(super) fn complete(&self) -> Vec<Part<'_>> {
+        let (whole, last) = match self.open_transaction {
+            Some((index, place)) => (&self.pieces[..index], Some((&self.pieces[index], 0..place.commands))),
+            None => (&self.pieces[..], None),
+        };
+        whole.iter().map(|piece| (piece, 0..piece.end.commands)).chain(last).collect()
     }
 
     /// The part of the stream that has them, and the database that is selected behind it.
-    pub fn complete_bytes(&self) -> (&[u8], DbIndex) {
-        (&self.bytes[..self.complete.bytes], self.complete.db)
-    }
-
-    /// The name and the arguments of a command.
-    pub fn words(&self, command: &Command) -> impl Iterator<Item = &[u8]> {
-        self.words[command.words.clone()].iter().map(|word| &self.bytes[word.clone()])
-    }
-
-    /// The number of bytes that are not applied.
-    pub fn len(&self) -> usize {
-        self.bytes.len()
-    }
-
-    /// Removes the commands that were applied. The next [`Commands::push`] parses the rest again.
-    pub fn remove_complete(&mut self) {
-        self.bytes.drain(..self.complete.bytes);
-        self.reader.next();
-        self.commands.clear();
-        self.words.clear();
-        (self.parsed, self.db, self.in_multi) = (0, self.complete.db, false);
-        self.complete = Boundary { db: self.db, ..Boundary::default() };
-        if self.bytes.capacity() > KEEP_BYTES {
-            (self.commands, self.words) = Default::default();
-            self.bytes.shrink_to_fit();
+    pub(super) fn complete_bytes(&self) -> (&[u8], DbIndex) {
+        match self.open_transaction {
+            Some((index, place)) => {
+                (&self.bytes[..place.bytes], place.db.unwrap_or(self.pieces[index].first_db))
+            }
+            None => (&self.bytes[..self.parsed], self.db),
         }
+    }
+
+    /// Removes the commands that were applied. The rest is parsed again with the next bytes.
+    pub(super) fn remove_complete(&mut self) {
+        let (bytes, db) = self.complete_bytes();
+        self.bytes.drain(..bytes.len());
+        self.pieces.clear();
+        self.reader.next();
+        (self.parsed, self.db, self.open_transaction) = (0, db, None);
+        self.bytes.shrink_to(KEEP_BYTES);
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use base::Random;
     use config::Config;
 
     use super::*;
     use crate::process::settings::data_settings;
 
-    fn stream(lines: &[&str]) -> Vec<u8> {
+    fn stream(lines: &[String]) -> Vec<u8> {
         let mut bytes = Vec::new();
         lines.iter().for_each(|line| resp::write_command(&mut bytes, Vec::from_iter(line.split(' ')).iter()));
         bytes
     }
 
-    /// Takes the complete commands, each with its database, and marked if it needs more than one slot.
-    fn take(commands: &mut Commands) -> Vec<String> {
-        let text = |command: &Command| {
-            let words = Vec::from_iter(commands.words(command).map(String::from_utf8_lossy)).join(" ");
-            format!("{}{} {words}", command.db, if command.slot.is_none() { "*" } else { "" })
+    /// Adds `bytes` as a process of `cores` does. Takes the complete commands, each after its database.
+    fn receive(commands: &mut Commands, bytes: &[u8], cores: usize) -> Vec<String> {
+        let router = &Router { settings: &data_settings(&Config::default()), cores, owner: |_| Some(0) };
+        let ranges = commands.push(bytes, router);
+        let parse = |range| Piece::parse(commands.bytes(), range, &mut Reader::default(), router);
+        commands.complete_with(Vec::from_iter(ranges.into_iter().map(parse)), router);
+        let text = |piece: &Piece, index| {
+            let (_, db, words) = piece.command(index, commands.bytes());
+            format!("{db} {}", Vec::from_iter(words.map(String::from_utf8_lossy)).join(" "))
         };
-        let all = commands.complete().iter().map(text).collect();
+        let parts = commands.complete().into_iter();
+        let all = parts.flat_map(|(piece, range)| range.map(move |index| text(piece, index))).collect();
         commands.remove_complete();
         all
     }
 
     #[test]
-    fn any_division_into_reads_gives_the_same_commands_and_whole_transactions() {
-        let lines = ["SET a 1", "MULTI", "SELECT 3", "MSET a 1 b 2", "RENAME a b", "EXEC", "PING", "DEL a"];
-        let (bytes, settings) = (stream(&lines), data_settings(&Config::default()));
-        for size in 1..=bytes.len() {
-            let (mut commands, mut seen, mut offset) = (Commands::new(1), Vec::new(), 0);
-            for read in bytes.chunks(size) {
-                commands.push(read, &settings).unwrap();
-                offset += commands.complete_bytes().0.len();
-                seen.extend(take(&mut commands));
-                assert!(![2, 3].contains(&seen.len()), "a part of the transaction: {seen:?}");
+    fn any_division_into_reads_and_pieces_gives_the_same_commands_and_whole_transactions() {
+        for seed in 0..40 {
+            let (random, mut lines, mut wanted) = (&mut Random::new(seed), Vec::new(), Vec::new());
+            let (mut db, mut ends) = (1, vec![0]);
+            for number in 0..400 {
+                let is_transaction = random.below(3) == 0;
+                lines.extend(is_transaction.then(|| "MULTI".to_owned()));
+                for _ in 0..=random.below(if is_transaction { 20 } else { 1 }) {
+                    if random.below(60) == 0 {
+                        db = random.below(16);
+                        lines.extend([format!("SELECT {db}"), "PING".to_owned()]);
+                    }
+                    let decoy = "\r\n*1\r\n$5\r\nMULTI\r\n*2\r\n$3\r\nDEL\r\n$1\r\nx"
+                        .repeat(random.below(seed % 8 + 1) as usize);
+                    lines.push(format!("MSET a {number}{decoy} b 2"));
+                    wanted.extend([format!("{db} MSET a {number}{decoy}"), format!("{db} MSET b 2")]);
+                }
+                lines.extend(is_transaction.then(|| "EXEC".to_owned()));
+                ends.push(wanted.len());
             }
-            assert_eq!(seen, ["1 SET a 1", "3 MSET a 1", "3 MSET b 2", "3* RENAME a b", "3 DEL a"]);
-            assert_eq!(offset, bytes.len());
+            let (bytes, mut commands, mut seen) = (stream(&lines), Commands::new(1), Vec::new());
+            let mut rest = &bytes[..];
+            while let Some(read) =
+                rest.split_off(..rest.len().min(1 << random.below(18))).filter(|read| !read.is_empty())
+            {
+                seen.extend(receive(&mut commands, read, 5));
+                assert!(ends.contains(&seen.len()), "seed {seed}: a part of a transaction");
+            }
+            assert!(seen == wanted && commands.bytes().is_empty(), "seed {seed}");
         }
     }
 
     #[test]
     fn nothing_of_a_transaction_with_an_unknown_command_is_complete() {
-        let (mut commands, settings) = (Commands::new(0), data_settings(&Config::default()));
-        let error = commands
-            .push(&stream(&["SET a 1", "MULTI", "DEL a", "NOSUCH a", "EXEC"]), &settings)
-            .unwrap_err();
-        assert!(error.starts_with("NOSUCH fails here"), "{error}");
-        assert_eq!(take(&mut commands), ["0 SET a 1"]);
+        let (mut commands, lines) = (Commands::new(0), ["SET a 1", "MULTI", "DEL a", "NOSUCH a", "EXEC"]);
+        assert_eq!(receive(&mut commands, &stream(&lines.map(str::to_owned)), 1), ["0 SET a 1"]);
+        assert!(commands.error.unwrap().starts_with("NOSUCH fails here"));
     }
 }

@@ -11,7 +11,7 @@ use replication::{Handshake, Id, ReplicaInfo, SnapshotReceiver, SyncReply};
 use runtime::executor;
 use runtime::log::{notice, warning};
 
-use crate::ingress::follow::apply::{Failure, apply};
+use crate::ingress::follow::apply::{Failure, apply, parse};
 use crate::ingress::follow::commands::Commands;
 use crate::ingress::follow::failover::end_failover;
 use crate::ingress::follow::install::install;
@@ -22,7 +22,7 @@ use crate::replication::{Link, MasterReport};
 use crate::storage::{ExpiredPolicy, Loading, Progress, StagedLoad};
 use crate::tls::channel::Channel;
 
-/// Bytes per read. All cores are held while the commands of one read run.
+/// Bytes per read and core. All cores are held while the commands of one read run.
 const READ_BYTES: usize = 64 * 1024;
 
 /// The time between the beginnings of two attempts, and between two acknowledgements.
@@ -121,7 +121,8 @@ impl<H: FollowHost> Follower<'_, H> {
         let socket = stream.socket().socket().try_clone()?;
         self.with_source(|source| source.socket = Some(socket))?;
         self.report(Link::Handshake)?;
-        let (greeting, mut buffer) = (self.greeting(), vec![0; READ_BYTES]);
+        let cores = self.host.borrow().env().process().core_count();
+        let (greeting, mut buffer) = (self.greeting(), vec![0; READ_BYTES * cores]);
         let (mut handshake, position) = (Handshake::new(greeting.clone()), greeting.resume);
         let (answer, mut rest) = loop {
             stream.write_all(&handshake.output()).await?;
@@ -234,13 +235,13 @@ impl<H: FollowHost> Follower<'_, H> {
         let mut heard = Instant::now();
         self.report(Link::Following)?;
         loop {
-            let parsed = commands.push(&buffer[rest], self.host.borrow().data().settings());
+            parse(&mut *self.host.borrow_mut(), &mut commands, &buffer[rest]);
             if !commands.complete_bytes().0.is_empty() {
                 with_cores(self.host, |host| self.apply(host, &commands)).await?;
                 commands.remove_complete();
             }
-            parsed.map_err(Ended::Unusable)?;
-            self.with_source(|source| source.master.unapplied = commands.len() as u64)?;
+            commands.error.take().map_or(Ok(()), |why| Err(Ended::Unusable(why)))?;
+            self.with_source(|source| source.master.unapplied = commands.bytes().len() as u64)?;
             let wait =
                 self.acknowledge(stream, &mut acks, std::mem::take(&mut commands.asks_for_ack)).await?;
             rest = match executor::with_timeout(wait, stream.read(buffer)).await {

@@ -4,7 +4,7 @@
 //! them. `replication::process` has the state that all cores see.
 //!
 //! - `link`: a task on one core that has the connection.
-//! - `commands`: splits the master's stream into commands. `apply` runs them on all cores at once.
+//! - `commands`, `piece`: split the master's stream into commands. `apply` runs them. Both use all cores at once.
 //! - `install`: replaces the keys of all cores by those of a snapshot.
 //! - `failover`: FAILOVER, with which a master becomes a replica of its replica.
 
@@ -13,6 +13,7 @@ mod commands;
 mod failover;
 mod install;
 mod link;
+mod piece;
 
 use std::cell::RefCell;
 use std::convert::Infallible;

@@ -1,0 +1,180 @@
+//! Parses a piece of a master's stream, and sorts its commands by the cores that run them. Nothing is copied.
+//!
+//! It needs to know nothing of what comes before the piece, so all cores can parse one at the same time.
+
+use std::ops::Range;
+
+use aof::{Found, Reader};
+use base::{Slot, key_slot};
+use commands::table::{CommandRef, Condition, CrossCore, Run, ServerCommand, Split};
+use commands::{Args, Error, Origin, Settings};
+use store::DbIndex;
+
+use crate::cluster_node::route::{self, KeySlots};
+use crate::ingress::import::{describe_failure, resolve_imported};
+use crate::mesh::frame::Words;
+use crate::propagation::batch::is_empty_hdel;
+
+/// What a core knows when it parses.
+pub(super) struct Router<'a, F> {
+    pub(super) settings: &'a Settings,
+    pub(super) cores: usize,
+    /// The core that probably serves a slot; `None` if its keys must be looked for one by one.
+    pub(super) owner: F,
+}
+
+/// A command of the stream.
+pub(super) struct Command {
+    pub(super) row: CommandRef,
+    /// `None` until the piece has selected one.
+    db: Option<DbIndex>,
+    /// The slot of its keys, if it needs no other.
+    pub(super) slot: Option<Slot>,
+    /// Its part of [`Piece::words`].
+    words: Range<usize>,
+}
+
+/// A place in a piece.
+#[derive(Clone, Copy)]
+pub(super) struct Place {
+    /// In the stream.
+    pub(super) bytes: usize,
+    /// The number of commands of the piece before it.
+    pub(super) commands: usize,
+    /// The database that the piece has selected there.
+    pub(super) db: Option<DbIndex>,
+}
+
+/// Commands that follow one another in the stream.
+pub(super) struct Piece {
+    pub(super) start: usize,
+    pub(super) end: Place,
+    /// The database at its start. Only the pieces before it tell.
+    pub(super) first_db: DbIndex,
+    commands: Vec<Command>,
+    /// Where their words are in the stream.
+    words: Vec<Range<usize>>,
+    /// The indexes of the commands that each core runs alone, and last those of the other commands.
+    by_core: Vec<Vec<usize>>,
+    /// It has an EXEC.
+    pub(super) ends_transaction: bool,
+    /// The place before its last MULTI, if no EXEC follows.
+    pub(super) open_transaction: Option<Place>,
+    /// The master asks for an acknowledgement.
+    pub(super) asks_for_ack: bool,
+    /// What is wrong with the bytes at its end, as part of a sentence.
+    pub(super) error: Option<String>,
+}
+
+impl Piece {
+    /// Parses the complete commands of `stream` that begin in `range`. `reader` may have begun with the first one.
+    pub(super) fn parse(
+        stream: &[u8],
+        range: Range<usize>,
+        reader: &mut Reader,
+        router: &Router<'_, impl Fn(Slot) -> Option<u16>>,
+    ) -> Piece {
+        // Growing would cost more than the rest: a short SET has 32 bytes.
+        let expected = range.len().min(1 << 16) / 32;
+        let mut piece = Piece {
+            start: range.start,
+            end: Place { bytes: range.start, commands: 0, db: None },
+            first_db: 0,
+            commands: Vec::with_capacity(expected),
+            words: Vec::with_capacity(3 * expected),
+            by_core: vec![Vec::new(); router.cores + 1],
+            ends_transaction: false,
+            open_transaction: None,
+            asks_for_ack: false,
+            error: None,
+        };
+        while piece.end.bytes < range.end {
+            let rest = &stream[piece.end.bytes..];
+            // An empty line is a keep-alive. It counts as part of the stream.
+            let found = if rest.starts_with(b"\n") { Ok(Found::Annotation(1)) } else { reader.peek(rest) };
+            let len = match found {
+                Ok(Found::Incomplete) => break,
+                Ok(Found::Annotation(len)) => Ok(len),
+                Ok(Found::Command(len)) => {
+                    piece.add(stream, &Words::from_iter(reader.words(rest)), router).map(|()| len)
+                }
+                Err(_) => Err("it has bytes that are no command".to_owned()),
+            };
+            reader.next();
+            match len {
+                Ok(len) => {
+                    (piece.end.bytes, piece.end.commands) = (piece.end.bytes + len, piece.commands.len())
+                }
+                Err(why) => return Piece { error: Some(why), ..piece },
+            }
+        }
+        piece
+    }
+
+    /// Adds the command at the end, whose `words` are parts of `stream`.
+    fn add(
+        &mut self,
+        stream: &[u8],
+        words: &[&[u8]],
+        router: &Router<'_, impl Fn(Slot) -> Option<u16>>,
+    ) -> Result<(), String> {
+        let (args, failure) = (&Args::new(words), |error: Error| describe_failure(words[0], &error));
+        let row = match resolve_imported(args) {
+            Ok(Some(row)) => row,
+            Ok(None) => {
+                if args.is(0, "multi") || args.is(0, "exec") {
+                    self.open_transaction = args.is(0, "multi").then_some(self.end);
+                    self.ends_transaction |= args.is(0, "exec");
+                }
+                self.asks_for_ack |= args.is(1, "getack");
+                return Ok(());
+            }
+            Err(_) if is_empty_hdel(args) => return Ok(()),
+            Err(error) => return Err(failure(error)),
+        };
+        if let Run::Server(ServerCommand::Select) = row.run {
+            let db = args.integer(1).and_then(|db| router.settings.database(Origin::Ingress, db));
+            self.end.db = Some(db.map_err(failure)?);
+            return Ok(());
+        }
+        let mut add = |slot: Option<Slot>, name: &[&[u8]], rest: &[&[u8]]| {
+            let (first, start) =
+                (self.words.len(), |word: &[u8]| word.as_ptr().addr() - stream.as_ptr().addr());
+            self.words.extend(name.iter().chain(rest).map(|word| start(word)..start(word) + word.len()));
+            self.by_core[slot.and_then(&router.owner).map_or(router.cores, usize::from)]
+                .push(self.commands.len());
+            self.commands.push(Command { row, db: self.end.db, slot, words: first..self.words.len() });
+        };
+        match (route::keys_of(&row, args), row.cross_core) {
+            (KeySlots::In(slot), _) if matches!(row.run, Run::Data(_)) && !row.has_patterns(args) => {
+                add(Some(slot), &[], words)
+            }
+            // All commands that are applied together are atomic, so each key can go its own way.
+            (
+                KeySlots::Across,
+                CrossCore::Split(Split { first: 1, width, condition: Condition::None, .. }),
+            ) => words[1..].chunks(width).for_each(|item| add(Some(key_slot(item[0])), &words[..1], item)),
+            _ => add(None, &[], words),
+        }
+        Ok(())
+    }
+
+    /// The indexes in `range` of the commands that `core` runs alone, or with `None` of those that no single core runs.
+    pub(super) fn indexes(&self, core: Option<u16>, range: &Range<usize>) -> &[usize] {
+        let all = &self.by_core[core.map_or(self.by_core.len() - 1, usize::from)];
+        &all[all.partition_point(|index| *index < range.start)
+            ..all.partition_point(|index| *index < range.end)]
+    }
+
+    /// A command, its database, and its words in `stream`.
+    #[inline]
+    pub(super) fn command<'a>(
+        &'a self,
+        index: usize,
+        stream: &'a [u8],
+    ) -> (&'a Command, DbIndex, impl Iterator<Item = &'a [u8]>) {
+        let command = &self.commands[index];
+        let words = self.words[command.words.clone()].iter().map(|word| &stream[word.clone()]);
+        (command, command.db.unwrap_or(self.first_db), words)
+    }
+}
