@@ -3,15 +3,26 @@
 //! The master sends MFSTART to its best replica outside the process. The replica starts an ordinary manual failover,
 //! which loses no write, or declines; then the next one is asked. Redis and Valkey ignore an MFSTART from a master, so
 //! they are not asked.
+//!
+//! If the process has all masters, its ingress serves every key. So they all ask the replicas in one other process
+//! first, the *heir*. Only a master hears often enough from its replicas, so the masters keep each other informed, and
+//! each finds the same heir without waiting for the others.
+
+use std::collections::BTreeMap;
 
 use base::NodeId;
 
 use crate::node::{Flags, Node, NodeIndex};
+use crate::publish::ProcessId;
+use crate::siblings::SiblingMessage;
 use crate::state::Cluster;
 use crate::wire::{Body, own_flag};
 
 /// How long a replica has to answer before another one is asked, ms.
 const ANSWER_MS: u64 = 1000;
+
+/// The processes that have a replica of some master, and whether that replica is ready to take over.
+pub(crate) type Successors = BTreeMap<ProcessId, bool>;
 
 /// The search for a successor.
 #[derive(Debug, Default)]
@@ -56,13 +67,61 @@ impl Cluster {
         is_there && node.is_ringmaster && !node.sibling && !node.flags.has(Flags::NOFAILOVER)
     }
 
-    /// The best replica that was not asked yet: one that is taking over already, then by machine, then by offset.
+    /// Called at every tick: tells the siblings if the possible successors have changed. What a leaving node has told
+    /// stands, so that a sibling that leaves later finds the same heir.
+    pub(crate) fn share_successors(&mut self, present: &[NodeIndex], now: u64) {
+        if present.is_empty() || self.leaving.is_some() {
+            return;
+        }
+        let (me, mut successors) = (self.myself(), Successors::new());
+        let replicas = me.replicas.iter().map(|replica| &self.nodes[*replica]);
+        for replica in replicas.filter(|replica| me.is_voter() && self.can_succeed(replica, now)) {
+            if let Some(process) = replica.process {
+                *successors.entry(process).or_default() |= !replica.is_unready;
+            }
+        }
+        let before = self.siblings.successors.insert(me.id, successors.clone()).unwrap_or_default();
+        let told = std::mem::replace(&mut self.siblings.told_of_successors, present.len());
+        if before != successors || told != present.len() && !successors.is_empty() {
+            for sibling in present {
+                self.send_to_sibling(*sibling, SiblingMessage::Successors(successors.clone()));
+            }
+        }
+    }
+
+    /// The process that should get all masters of this one: by its ready replicas, then by machine. There is none if a
+    /// third process has masters, because the votes of such a cluster should stay spread.
+    fn heir(&self) -> Option<ProcessId> {
+        let told = |core: NodeIndex| self.siblings.successors.get(&self.nodes[core].id);
+        let cores = self.each_sibling().chain([self.me]);
+        let masters: Vec<&Successors> = cores.filter_map(told).filter(|told| !told.is_empty()).collect();
+        let rank = |replica: &NodeIndex| {
+            let process = self.nodes[*replica].process?;
+            let mut others = self.nodes.iter().filter(|(i, node)| node.is_voter() && !self.is_in_process(*i));
+            let ready = masters.iter().map(|told| told.get(&process).map(|is_ready| usize::from(*is_ready)));
+            let rank = (ready.sum::<Option<usize>>()?, !self.is_beside_me(*replica), process);
+            others.all(|(_, node)| node.process == Some(process)).then_some(rank)
+        };
+        let best = self.myself().replicas.iter().filter_map(rank).max();
+        best.filter(|_| masters.len() > 1).map(|(.., process)| process)
+    }
+
+    /// The best replica that was not asked yet: one that is taking over already, then one in the heir, then by machine,
+    /// then by offset.
     fn next_successor(&self, now: u64) -> Option<NodeIndex> {
         let asked = &self.leaving.as_ref()?.asked;
-        let replicas = self.myself().replicas.iter().copied();
+        let (replicas, heir) = (self.myself().replicas.iter().copied(), self.heir());
+        let is_in_heir = |replica: NodeIndex| heir.is_some() && self.nodes[replica].process == heir;
         replicas
             .filter(|r| self.can_succeed(&self.nodes[*r], now) && !asked.contains(&self.nodes[*r].id))
-            .max_by_key(|r| (self.manual.replica == Some(*r), !self.is_beside_me(*r), self.nodes[*r].offset))
+            .max_by_key(|r| {
+                (
+                    self.manual.replica == Some(*r),
+                    is_in_heir(*r),
+                    !self.is_beside_me(*r),
+                    self.nodes[*r].offset,
+                )
+            })
     }
 
     fn ask_next_successor(&mut self, now: u64) {

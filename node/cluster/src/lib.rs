@@ -51,6 +51,7 @@ mod nodes;
 mod nodes_conf;
 mod open_slots;
 mod placement;
+mod process_role;
 mod publish;
 mod queries;
 mod random;

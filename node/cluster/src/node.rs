@@ -176,6 +176,8 @@ pub struct Node {
     pub process: Option<ProcessId>,
     /// Whether a packet has come from it since its link was opened.
     pub(crate) has_sent_packet: bool,
+    /// Whether its last packet had [`crate::wire::own_flag::UNREADY`].
+    pub(crate) is_unready: bool,
     /// Plain port announced to clients; 0 means the real one (Valkey 9).
     pub client_tcp_port: u16,
     /// TLS port announced to clients; 0 means the real one (Valkey 9).
@@ -219,6 +221,7 @@ impl Node {
             core: None,
             process: None,
             has_sent_packet: false,
+            is_unready: false,
             reports: Vec::new(),
             probe: crate::fast_failure::Probe::default(),
         }

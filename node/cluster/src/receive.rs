@@ -162,6 +162,7 @@ impl Cluster {
         if via != Source::Relay {
             node.data_received = now;
             (node.offset, node.offset_received, node.plan) = (header.offset as i64, now, header.plan);
+            node.is_unready = header.own_flags & own_flag::UNREADY != 0;
         }
         node.is_ringmaster = header.own_flags & own_flag::RINGMASTER != 0;
         self.current_epoch = self.current_epoch.max(header.current_epoch);

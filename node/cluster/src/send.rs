@@ -41,7 +41,13 @@ impl Cluster {
             message_flags: message_flags | paused,
             process: self.process,
             plan: self.formation.digest,
-            own_flags: if self.config.standard_elections { 0 } else { own_flag::RINGMASTER },
+            own_flags: match () {
+                () if self.config.standard_elections => 0,
+                () if myself.is_replica() && !self.can_take_over() => {
+                    own_flag::RINGMASTER | own_flag::UNREADY
+                }
+                () => own_flag::RINGMASTER,
+            },
         }
     }
 

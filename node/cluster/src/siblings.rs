@@ -7,7 +7,7 @@
 //! - *Relays*: when a packet of a peer changes one sibling's view of the cluster, it is forwarded to all siblings, so
 //!   that the whole process learns of a topology change at once.
 //! - *Heard*: the peers whose pongs arrived recently, so that the other siblings need not ping them.
-//! - Signs of life (`sibling_watch`).
+//! - Signs of life (`sibling_watch`), and the processes that could take over from the sender (`leaving`).
 //! - A heartbeat with gossip. It is sent at once when the sender itself has changed, and at the next tick when the
 //!   sender has learned something about other nodes (joining a thousand nodes causes a thousand such changes). Once a
 //!   second it also goes to one sibling in turn, for anything the other messages left out.
@@ -22,6 +22,7 @@ use base::NodeId;
 use bytes::Bytes;
 
 use crate::effects::{Effect, Save};
+use crate::leaving::Successors;
 use crate::node::{Address, Flags, Node, NodeIndex};
 use crate::receive::Source;
 use crate::sibling_watch::SiblingWatch;
@@ -44,6 +45,8 @@ pub enum SiblingMessage {
     Alive,
     /// A sign of life that asks for signs of life between all siblings.
     RollCall,
+    /// The processes that have a replica of the sibling, and whether that replica could take over (`leaving`).
+    Successors(Successors),
 }
 
 /// What this node knows about its siblings.
@@ -62,6 +65,12 @@ pub(crate) struct Siblings {
     pub(crate) has_pending_news: bool,
     /// The last warnings: this process has half of the votes; this replica is in its master's process.
     warned: (bool, bool),
+    /// See [`Cluster::is_process_of_replicas`].
+    pub(crate) are_replicas: bool,
+    /// What each master of this process has last told its siblings, this node included.
+    pub(crate) successors: BTreeMap<NodeId, Successors>,
+    /// How many siblings this node has told.
+    pub(crate) told_of_successors: usize,
 }
 
 /// The state of a node that its siblings must learn at once.
@@ -108,7 +117,11 @@ impl Cluster {
 
     /// The siblings that are in this cluster, ordered by ID.
     pub(crate) fn present_siblings(&self) -> Vec<NodeIndex> {
-        self.siblings.ids.keys().filter_map(|id| self.nodes.find(*id)).collect()
+        self.each_sibling().collect()
+    }
+
+    pub(crate) fn each_sibling(&self) -> impl Iterator<Item = NodeIndex> {
+        self.siblings.ids.keys().filter_map(|id| self.nodes.find(*id))
     }
 
     /// Whether all siblings are in this cluster.
@@ -129,6 +142,7 @@ impl Cluster {
                 }
             }
             SiblingMessage::Alive => {}
+            SiblingMessage::Successors(successors) => drop(self.siblings.successors.insert(from, successors)),
             SiblingMessage::RollCall => self.join_roll_call(now),
             SiblingMessage::Address(ip) => self.core_learned_ip(from, &ip),
             SiblingMessage::Heard(pongs) => {

@@ -392,6 +392,7 @@ impl Cluster {
         if std::mem::take(&mut self.todo.announce) {
             self.broadcast_pong(now);
         }
+        self.update_process_role();
         self.notify_siblings(now);
         self.hasten_tick(now);
         self.report_released_slots();

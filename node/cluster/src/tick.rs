@@ -70,6 +70,7 @@ impl Cluster {
         }
         let next_ping = self.check_peers(self.ping_interval(place as u64), now);
         self.report_late_master(now);
+        self.share_successors(&siblings, now);
         self.check_successor(now);
         self.follow_master();
         self.end_formation();

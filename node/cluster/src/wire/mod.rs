@@ -98,6 +98,8 @@ pub mod own_flag {
     pub const DECLINES: u8 = 8;
     /// PONG: the sender has restarted with older data than this replica, which should take over.
     pub const STALE: u8 = 16;
+    /// The sender is a replica that would decline if its master asked it to take over now.
+    pub const UNREADY: u8 = 32;
 }
 
 /// The packet header, which describes the sender.

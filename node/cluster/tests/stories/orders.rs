@@ -1,6 +1,6 @@
 //! Failovers on order: of operators, several at a time, and of a master that is about to end.
 
-use cluster::{Config, Effect, FailoverMode};
+use cluster::{Config, Effect, FailoverMode, ProcessId};
 
 use crate::failover::until;
 use crate::kit::{Net, config};
@@ -74,6 +74,33 @@ fn a_master_that_leaves_passes_over_replicas_that_leave_or_are_silent() {
     assert!(net.logged(0, "unable to take over") && net.nodes[0].awaits_successor());
     until(&mut net, "the third replica", 1600, |net| masters(net) == [1, 2, 9]);
     assert!(!net.nodes[0].awaits_successor());
+}
+
+/// Three processes of two cores. The first has the masters, whose newest replicas are in different processes.
+fn three_processes() -> Net {
+    let mut net = Net::cluster(2, 4);
+    for i in 0..6 {
+        let ids = [net.id(i / 2 * 2), net.id(i / 2 * 2 + 1)];
+        net.nodes[i].set_process(ProcessId([i as u8 / 2 + 1; 16]));
+        net.nodes[i].set_siblings(ids, net.now);
+    }
+    net.offsets.extend([(2, 30), (5, 30)]);
+    net
+}
+
+#[test]
+fn the_masters_of_a_process_leave_to_one_whose_replicas_are_all_ready() {
+    for (behind, heirs) in [(None, [4, 5]), (Some(4), [2, 3]), (Some(3), [4, 5])] {
+        let mut net = three_processes();
+        net.left_behind.extend(behind);
+        net.advance(2000);
+        // The second master leaves only when the first has been replaced.
+        for master in [0, 1] {
+            net.with(master, |node, now| node.leave(true, now));
+            net.advance(500);
+        }
+        assert_eq!(masters(&net), heirs, "{behind:?} is behind");
+    }
 }
 
 #[test]
