@@ -445,7 +445,7 @@ fn slots_move_on_the_word_of_whoever_came_in_anywhere() {
         let served = |core: &mut Client| slot_keys(core, "SLOTSRANGE 0 0").len();
         wait_until("the slot is there", || [to, other].map(|core| served(&mut cores[core])) == [1, 0]);
         // Commands that change the identity of a node are only allowed on the core's own port.
-        for line in ["CLUSTER RESET", &format!("CLUSTER FORGET {}", ids[0]), "CLUSTER FAILOVER"] {
+        for line in ["CLUSTER RESET", &format!("CLUSTER FORGET {}", ids[0])] {
             assert!(client.line(line).text().contains("is for one node"), "{line}");
         }
         assert_eq!(client.line("CLUSTER SAVECONFIG").text(), "OK");

@@ -5,6 +5,7 @@ mod blocking;
 mod databases;
 mod import;
 mod replicas;
+mod roles;
 mod scripts;
 mod transfers;
 

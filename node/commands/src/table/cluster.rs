@@ -170,7 +170,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "3.0.0",
         summary: "Makes this replica its shard's master.",
-        cross_core: CrossCore::OwnPort,
+        cross_core: CrossCore::AllCores(Merge::Ok, 0),
         run: Run::Server(ServerCommand::ClusterFailover),
         ..ROW
     },

@@ -18,6 +18,9 @@ group! {
     ingress_port: u16 = number("ingress-port", 0, PORT_MAX, "0").fixed().hidden();
     /// TLS port of the ingress. 0 disables it. With `port 0` and a certificate, `ingress-port` itself uses TLS.
     ingress_tls_port: u16 = number("ingress-tls-port", 0, PORT_MAX, "0").fixed().hidden();
+    /// Hide the cluster from clients of the ingress. INFO and CONFIG GET describe a standalone server, and CLUSTER is
+    /// rejected.
+    ingress_standalone: bool = yes_no("ingress-standalone", "no");
     /// Run MGET, MSET, DEL, UNLINK, EXISTS and TOUCH on the ingress separately for each key. They then scale with the
     /// cores, but are not atomic.
     ingress_split_commands: bool = yes_no("ingress-split-commands", "no");

@@ -74,12 +74,29 @@ pub fn get(host: &impl HasEnv, call: &mut Call<'_>) -> CommandResult {
             *value = host.env().config().general.cluster_databases.to_string();
         }
     }
+    if host.env().is_standalone_for(call.client.is_ingress()) {
+        directives.iter_mut().for_each(|(name, value)| show_as_standalone(host.env().config(), name, value));
+    }
     call.client.reply_mut().map(directives.len());
     for (name, value) in &directives {
         call.client.reply_mut().bulk(name.as_bytes());
         call.client.reply_mut().bulk(value.as_bytes());
     }
     Ok(())
+}
+
+/// Replaces a value by that of a standalone server that listens where the ingress does.
+fn show_as_standalone(config: &Config, name: &str, value: &mut String) {
+    let (plain, tls) = match (config.ringmaster.ingress_port, config.ringmaster.ingress_tls_port) {
+        (port, tls) if config.requires_tls() => (0, if tls == 0 { port } else { tls }),
+        ports => ports,
+    };
+    match name {
+        "cluster-enabled" => *value = "no".to_owned(),
+        "port" => *value = plain.to_string(),
+        "tls-port" => *value = tls.to_string(),
+        _ => {}
+    }
 }
 
 /// CONFIG SET name value [name value ...]. On the ingress port every core runs a part of this command, but the siblings
@@ -92,6 +109,14 @@ pub fn set(host: &mut impl Reconfigure, call: &mut Call<'_>) -> CommandResult {
     let words = &call.args[2..];
     if !words.len().is_multiple_of(2) {
         return Err(error::wrong_arity("config|set"));
+    }
+    // The client means the ports of the ingress, which are fixed. It must not move those of the cores.
+    let names_port =
+        |port: &&str| words.iter().step_by(2).any(|name| name.eq_ignore_ascii_case(port.as_bytes()));
+    if host.env().is_standalone_for(call.client.is_ingress())
+        && let Some(port) = ["port", "tls-port"].into_iter().find(names_port)
+    {
+        return Err(refused(SetError::Failed(port.to_owned(), "can't set immutable config".to_owned())));
     }
     let addressed = addressed_core(host.env(), call);
     let firsts: Vec<Option<Vec<u8>>> =

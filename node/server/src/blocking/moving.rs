@@ -6,7 +6,7 @@
 use base::Slot;
 use base::probe::{self, Mark};
 use cluster::{NodeIndex, Owner};
-use commands::{Args, table};
+use commands::{Args, Origin, table};
 
 use crate::blocking::unblock::cancel_blocked;
 use crate::blocking::{Blocked, ServeBlocked, Unblock, Waiters, offload_restore, unblock};
@@ -114,8 +114,11 @@ fn end_wait_if_hopeless(host: &mut impl Unblock, session: SessionId, slot: Slot)
         return;
     }
     let client = clients.of(session);
-    let only_reads = client.is_some_and(|client| client.is_readonly())
-        && blocked.get(session).is_some_and(|wait| !wait.command.has(table::WRITE));
+    let is_readonly = client.is_some_and(|client| client.is_readonly());
+    // A wait of the ingress also stays at a replica whose siblings are promoted before it.
+    let only_reads = blocked.get(session).is_some_and(|wait| {
+        (is_readonly || wait.context.origin == Origin::Ingress) && !wait.command.has(table::WRITE)
+    });
     let transport = client.map(|client| client.transport()).unwrap_or_default();
     let Some(error) = blocked_client_error(cluster, slot, only_reads, transport) else { return };
     match (cluster.is_ok(), cluster.owner(slot)) {

@@ -100,6 +100,25 @@ pub fn change(host: &mut impl ChangeHost, call: &mut Call<'_>) -> CommandResult 
     outcome
 }
 
+/// CLUSTER FAILOVER [FORCE | TAKEOVER]. On the ingress each core runs a part, and those take over that stand for a
+/// master in another process.
+pub fn failover(host: &mut impl ChangeHost, call: &mut Call<'_>) -> CommandResult {
+    let ClusterAdmin { env, mesh, cluster, .. } = host.cluster_admin();
+    match call.part {
+        // A script that runs on one core cannot reach the others.
+        None if call.client.is_ingress() && mesh.cores() > 1 => Err(NOT_ON_INGRESS),
+        // Only the first part may ask. For a later one, the replicas may have taken over already.
+        Some((session, _)) if session.core == env.index() && !cluster.replicates_other_process() => {
+            Err(Error::text(cluster::CommandError::FailoverOnMaster.to_string()))
+        }
+        Some(_) if !cluster.stands_for_master() => {
+            call.client.reply_mut().ok();
+            Ok(())
+        }
+        _ => change(host, call),
+    }
+}
+
 fn run_change(host: &mut impl ChangeHost, call: &mut Call<'_>) -> CommandResult {
     // On the ingress port any core may have accepted the connection. A command such as RESET or FORGET must not hit a
     // random core, so only commands that may run on any core are allowed.

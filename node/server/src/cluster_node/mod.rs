@@ -7,6 +7,7 @@
 //! - `seeds`: meets the nodes in `cluster-seeds`.
 //! - `maintenance`: tells clients of failovers and slot moves.
 //! - `handlers`: the CLUSTER command. `slots_reply` caches the reply to CLUSTER SLOTS.
+//! - `standalone`: the commands that `ingress-standalone` refuses.
 //! - `info`, `debug`: the INFO fields and the DEBUG subcommands.
 //!
 //! What the state machine decides concerns many subjects, so the core applies it: see [`ClusterEvents`].
@@ -21,6 +22,7 @@ pub mod nodes_file_state;
 pub mod route;
 mod seeds;
 mod slots_reply;
+pub mod standalone;
 #[cfg(test)]
 mod tests;
 pub mod unsynced_file;

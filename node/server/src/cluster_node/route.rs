@@ -4,14 +4,18 @@
 
 use base::{Slot, key_slot};
 use cluster::{ClientTransport, Cluster, NodeIndex, Owner};
-use commands::table::{Begin, Command, Find, Run, ServerCommand};
+use commands::table::{Begin, Command, Find, Flags, Run, ServerCommand};
 use commands::{Args, Error, table};
+
+use crate::process::env::Env;
 
 /// The command has keys in several slots.
 pub const CROSS_SLOT: Error = Error::new("CROSSSLOT Keys in request don't hash to the same slot");
 
 /// No node owns the slot.
 pub const NOT_SERVED: Error = Error::new("CLUSTERDOWN Hash slot not served");
+
+const READ_ONLY: Error = Error::new("READONLY You can't write against a read only replica.");
 
 /// The cluster is down.
 pub const DOWN: Error = Error::new("CLUSTERDOWN The cluster is down");
@@ -60,6 +64,39 @@ pub struct RouteFlags {
     pub transport: ClientTransport,
     /// The command is the rest of a request that must not be left half done, even if the cluster is down by now.
     pub must_finish: bool,
+    /// What the command gets as one of the ingress of a process of replicas.
+    pub on_replicas: OnReplicas,
+}
+
+/// What the ingress of a process of replicas does with a command.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum OnReplicas {
+    /// It is routed as on any other port or process.
+    #[default]
+    AsUsual,
+    /// It runs on the core that replicates its slot.
+    Read,
+    /// It is refused, as by a standalone replica.
+    Refuse,
+}
+
+impl OnReplicas {
+    /// Decides for a command. `flags` returns its flags, which for a script are those that it declares.
+    #[inline(always)]
+    pub fn of(env: &Env, cluster: &Cluster, is_ingress: bool, flags: impl FnOnce() -> Flags) -> OnReplicas {
+        if !is_ingress || !cluster.is_process_of_replicas() {
+            return OnReplicas::AsUsual;
+        }
+        let (flags, is_standalone) = (flags(), env.is_standalone_for(is_ingress));
+        // A script that declares nothing may write. A client that knows redirections is better off at the master.
+        let may_write = flags & (table::MAY_REPLICATE | table::READONLY) == table::MAY_REPLICATE;
+        match () {
+            () if flags & table::PUBSUB != 0 => OnReplicas::AsUsual,
+            () if flags & table::WRITE != 0 && is_standalone => OnReplicas::Refuse,
+            () if flags & table::WRITE != 0 || may_write && !is_standalone => OnReplicas::AsUsual,
+            () => OnReplicas::Read,
+        }
+    }
 }
 
 /// Counts how many of a command's keys exist on this node. Needed only while the slot is migrating.
@@ -139,6 +176,9 @@ fn route_slow_path<'a>(
     route_flags: RouteFlags,
     presence: impl FnOnce() -> KeysPresent<'a>,
 ) -> Route {
+    if route_flags.on_replicas == OnReplicas::Refuse {
+        return Route::Refuse(READ_ONLY);
+    }
     let owner = cluster.owner(slot);
     if owner == Owner::None {
         return Route::Refuse(NOT_SERVED);
@@ -163,8 +203,12 @@ fn route_slow_path<'a>(
     {
         return Route::Here;
     }
+    // In a process of replicas, each master has one core that stands for it.
+    let reads_replicas = route_flags.on_replicas == OnReplicas::Read;
+    let readonly = if reads_replicas { cluster.stands_for_master() } else { route_flags.readonly };
+    let stand_in = |node| reads_replicas.then(|| cluster.replica_in_process(node)).flatten().unwrap_or(node);
     // A replica without READONLY redirects all clients to its master, which knows the migrating slots.
-    let may_serve = cluster.myself().is_master() || route_flags.readonly;
+    let may_serve = cluster.myself().is_master() || readonly;
     let leaves_here = may_serve && cluster.is_mine_or_my_masters(slot);
     // Shard channels stay on this node until the slot's migration is complete.
     let leaves_to = cluster.migrating_to(slot).filter(|_| leaves_here && !command.has(table::PUBSUB));
@@ -173,7 +217,7 @@ fn route_slow_path<'a>(
         let keys = presence();
         if !keys.is_complete() {
             // Only some keys have been moved. The other node can answer only once it has all of them.
-            return if keys.here > 0 { Route::Refuse(TRY_AGAIN) } else { Route::Ask(to) };
+            return if keys.here > 0 { Route::Refuse(TRY_AGAIN) } else { Route::Ask(stand_in(to)) };
         }
     } else if cluster.importing_from(slot).is_some() && may_serve && is_asked {
         let keys = if command.has(table::PUBSUB) { KeysPresent::default() } else { presence() };
@@ -183,12 +227,12 @@ fn route_slow_path<'a>(
     match owner {
         Owner::Me => Route::Here,
         Owner::Node(_)
-            if (route_flags.readonly && reads(command) || command.has(table::PUBSUB))
+            if (readonly && reads(command) || command.has(table::PUBSUB))
                 && cluster.is_mine_or_my_masters(slot) =>
         {
             Route::Here
         }
-        Owner::Node(node) => Route::Node(node),
+        Owner::Node(node) => Route::Node(stand_in(node)),
         Owner::None => Route::Refuse(NOT_SERVED),
     }
 }
@@ -255,8 +299,15 @@ pub fn moves_key_of_sibling(cluster: &Cluster, is_restore_asking: bool, slot: Sl
         }
 }
 
+/// The core that has the keys of `slot`, if this is a process of replicas.
+pub fn replicating_core(cluster: &Cluster, own: u16, slot: Slot) -> Option<u16> {
+    let Owner::Node(owner) = cluster.owner(slot) else { return None };
+    let replica = cluster.replica_in_process(owner).filter(|_| cluster.is_process_of_replicas())?;
+    Some(core_of_node(cluster, replica).unwrap_or(own))
+}
+
 /// The error that ends the wait of a client that is blocked on keys of `slot`, if this node can no longer serve it.
-/// `only_reads`: the client sent READONLY, and its command does not write.
+/// `only_reads`: the client may read from a replica, and its command does not write.
 pub fn blocked_client_error(
     cluster: &Cluster,
     slot: Slot,

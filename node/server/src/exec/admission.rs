@@ -132,10 +132,12 @@ impl Admission<'_> {
         !cluster.is_ok() || self.state_forbids(table::WRITE | table::DENYOOM, true).is_some()
     }
 
-    /// Whether that may be so for any core with slots. If not, a client's core admits a command for its siblings without
-    /// asking them.
+    /// Whether that may be so for any core whose keys the ingress serves. If not, a client's core admits a command for its
+    /// siblings without asking them.
     pub fn process_refuses_commands(&self, cluster: &Cluster) -> bool {
-        self.env.process().any_core_refuses() || self.owner_refuses_commands(cluster)
+        self.env.process().any_core_refuses()
+            || self.owner_refuses_commands(cluster)
+            || cluster.is_process_of_replicas()
     }
 
     /// Whether this core has slots and forbids some commands.

@@ -9,7 +9,7 @@ use store::DbIndex;
 use crate::client::connection::Client;
 use crate::client::transaction::{Queued, Transaction};
 use crate::cluster_node::route;
-use crate::cluster_node::route::{CROSS_SLOT, KeySlots, KeysPresent, Route, RouteFlags};
+use crate::cluster_node::route::{CROSS_SLOT, KeySlots, KeysPresent, OnReplicas, Route, RouteFlags};
 use crate::command::{Demand, Obstacle};
 use crate::exec::admission::Admission;
 use crate::keyspace::{Data, KeyReader};
@@ -78,8 +78,14 @@ impl Router<'_> {
             return Ok(Place::Sibling { core, slot, asking: false });
         }
         // READONLY does not let a replica run a script that may write: it goes to the master.
-        let readonly = client.is_readonly() && self.scripting.flags_of(command, args) & table::WRITE == 0;
-        let route_flags = RouteFlags { asking, readonly, transport: client.transport(), must_finish: false };
+        let flags = || self.scripting.flags_of(command, args);
+        let route_flags = RouteFlags {
+            asking,
+            readonly: client.is_readonly() && flags() & table::WRITE == 0,
+            transport: client.transport(),
+            must_finish: false,
+            on_replicas: OnReplicas::of(self.env, self.cluster, is_ingress, flags),
+        };
         match KeyReader::new(self.env, self.cluster, self.data).route(
             command,
             args,
@@ -184,7 +190,7 @@ impl Router<'_> {
             asking: client.is_asking(),
             readonly: client.is_readonly(),
             transport: client.transport(),
-            must_finish: false,
+            ..RouteFlags::default()
         };
         let presence = || self.present_keys(client.db(), transaction, slot);
         match route::route(self.cluster, sample.command, slot, route_flags, presence) {

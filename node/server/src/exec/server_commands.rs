@@ -61,7 +61,6 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         | ServerCommand::ClusterCountFailureReports
         | ServerCommand::ClusterDelslots
         | ServerCommand::ClusterDelslotsrange
-        | ServerCommand::ClusterFailover
         | ServerCommand::ClusterFlushslots
         | ServerCommand::ClusterForget
         | ServerCommand::ClusterMeet
@@ -70,6 +69,7 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         | ServerCommand::ClusterSaveconfig
         | ServerCommand::ClusterSetConfigEpoch
         | ServerCommand::ClusterSetslot => cluster_node::handlers::change(core, call),
+        ServerCommand::ClusterFailover => cluster_node::handlers::failover(core, call),
         ServerCommand::ClusterCancelslotmigrations => migration::handlers::cancel_slot_migrations(core, call),
         ServerCommand::ClusterCountkeysinslot => keyspace::in_database(core, call.client.db(), |core| {
             cluster_node::handlers::countkeysinslot(core, call)

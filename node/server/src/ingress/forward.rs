@@ -146,8 +146,12 @@ impl Forwarder<'_> {
         }
     }
 
-    /// The sibling that owns `slot`, or `None` for this core. Fails with a redirection if another process owns it.
+    /// The sibling that has the keys of `slot`, or `None` for this core. Fails with a redirection if no core has them.
     pub(super) fn core_of_slot(&self, client: &Client, slot: Slot) -> Result<Option<u16>, Error> {
+        let own = client.session().core;
+        if let Some(core) = route::replicating_core(self.cluster, own, slot) {
+            return Ok(Some(core).filter(|core| *core != own));
+        }
         match self.cluster.owner(slot) {
             Owner::Me => Ok(None),
             Owner::None => Err(route::NOT_SERVED),

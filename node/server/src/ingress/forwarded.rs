@@ -18,7 +18,7 @@ use crate::client::log_clients::HasLogClients;
 use crate::client::postponed::HasPostponed;
 use crate::client::transaction::exec_abort_for;
 use crate::cluster_node::HasCluster;
-use crate::cluster_node::route::{self, Route, RouteFlags, TRY_AGAIN};
+use crate::cluster_node::route::{self, OnReplicas, Route, RouteFlags, TRY_AGAIN};
 use crate::command::{Admit, Demand, Execute, Obstacle};
 use crate::eviction::{EvictionHost, make_room};
 use crate::ingress::fan_out::{CollectReports, run_server_part};
@@ -227,12 +227,14 @@ fn admit_forwarded(host: &mut impl RunForwarded, request: Forwarded<'_>) -> Resu
 #[inline(always)]
 fn admit_frame(host: &impl RunForwarded, header: &Header, args: &Args<'_>) -> Result<Option<Hop>, Obstacle> {
     let command = header.command();
-    let route = host.key_reader().route(command, args, header.db, header.slot, route_flags_of(header));
+    let flags = host.flags_of(command, args);
+    let on_replicas = OnReplicas::of(host.env(), host.cluster(), true, || flags);
+    let route_flags = RouteFlags { on_replicas, ..route_flags_of(header) };
+    let route = host.key_reader().route(command, args, header.db, header.slot, route_flags);
     if route != Route::Here {
         return next_hop_of(host.cluster(), header, route).map(Some);
     }
-    let demand =
-        Demand { may_refuse: !header.is_admitted, ..Demand::request(command, host.flags_of(command, args)) };
+    let demand = Demand { may_refuse: !header.is_admitted, ..Demand::request(command, flags) };
     // Reads wait too: the new owner may already take writes.
     host.check_owner(demand, host.migration().holds_writes_in(header.slot)).map(|()| None)
 }
@@ -413,7 +415,7 @@ fn watch_frame(
     reply: &mut Reply,
 ) {
     watch_key(host, header.session, header.db, header.slot, args[1]);
-    if !host.cluster().serves(header.slot) {
+    if !host.cluster().is_mine_or_my_masters(header.slot) || !host.cluster().has_keys_of_process() {
         host.watch_mut().written(header.db, args[1]);
     }
     reply.ok();

@@ -8,6 +8,7 @@ use crate::client::HasClients;
 use crate::client::connection::Client;
 use crate::client::transaction::Transaction;
 use crate::cluster_node::route::{self, KeySlots};
+use crate::cluster_node::standalone;
 use crate::command::Obstacle;
 use crate::ingress::cross_core::{self, LocateKeys, Locator, OpenRequest, counts_moving_keys};
 use crate::ingress::fan_out::{FanOut, plan_of, run_on_process};
@@ -54,6 +55,9 @@ pub fn run_request(
     args: &Args<'_>,
     slot: Option<Slot>,
 ) -> Next {
+    if standalone::refuses(host.env(), client.origin(), command) {
+        return Next::RunHere;
+    }
     let outcome = if let Some(split) = split_of(host.env().config(), command) {
         match run_split(host, client, command, args, split) {
             Some(outcome) => outcome,

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use base::Random;
+use cluster::Cluster;
 use store::{DbIndex, Keyspace, Type};
 
 use crate::keyspace::Data;
@@ -27,6 +28,7 @@ view! {
     /// Reads the numbers of keys.
     pub struct KeyspaceInfo<'a> {
         env: &'a Env,
+        cluster: &'a Cluster,
         data: &'a Data,
         watch: &'a Watch,
     }
@@ -68,13 +70,14 @@ impl KeyspaceInfo<'_> {
     /// Section Keyspace.
     pub fn databases(&self) -> DatabaseSizes {
         let in_use = self.data.keys().each().filter(|(_, keys)| !keys.is_empty());
-        DatabaseSizes(in_use.map(|(db, keys)| (db, Database::of(keys, self.env.now_ms()))).collect())
+        let databases = in_use.map(|(db, keys)| (db, Database::of(keys, self.env.now_ms()))).collect();
+        DatabaseSizes { databases, is_left_out: !self.cluster.has_keys_of_process() }
     }
 
     /// Section Keysizes.
     pub fn key_sizes(&self) -> KeySizes {
         let keys = self.data.keys();
-        let mut sizes = KeySizes::default();
+        let mut sizes = KeySizes { is_left_out: !self.cluster.has_keys_of_process(), ..KeySizes::default() };
         if keys.len() <= SAMPLE_KEYS {
             keys.iter()
                 .for_each(|(_, entry)| sizes.add(entry.value_type(), entry.value().element_count(), 1.0));
@@ -93,8 +96,12 @@ impl KeyspaceInfo<'_> {
 }
 
 /// The databases that have keys.
-#[derive(Debug)]
-pub struct DatabaseSizes(BTreeMap<DbIndex, Database>);
+#[derive(Debug, Default)]
+pub struct DatabaseSizes {
+    databases: BTreeMap<DbIndex, Database>,
+    /// Whether these are keys of a replica that do not count for the process.
+    is_left_out: bool,
+}
 
 /// The figures of a database.
 #[derive(Debug, Default)]
@@ -117,8 +124,14 @@ impl Database {
 impl DatabaseSizes {
     /// Adds the databases of another core.
     pub fn merge(&mut self, other: DatabaseSizes) {
-        for (db, more) in other.0 {
-            let own = self.0.entry(db).or_default();
+        if self.is_left_out {
+            *self = DatabaseSizes::default();
+        }
+        if other.is_left_out {
+            return;
+        }
+        for (db, more) in other.databases {
+            let own = self.databases.entry(db).or_default();
             own.keys += more.keys;
             own.expires += more.expires;
             own.ttl_ms += more.ttl_ms;
@@ -127,7 +140,7 @@ impl DatabaseSizes {
 
     /// Writes section Keyspace.
     pub fn write(&self, text: &mut String) {
-        for (db, Database { keys, expires, ttl_ms }) in &self.0 {
+        for (db, Database { keys, expires, ttl_ms }) in &self.databases {
             let average = ttl_ms / u128::from(*expires).max(1);
             let _ = write!(text, "db{db}:keys={keys},expires={expires},avg_ttl={average}\r\n");
         }
@@ -141,6 +154,8 @@ pub struct KeySizes {
     counts: [BTreeMap<usize, f64>; Type::ALL.len()],
     /// Number of sampled keys; 0 if all keys were counted.
     sampled: usize,
+    /// As in [`DatabaseSizes`].
+    is_left_out: bool,
 }
 
 impl KeySizes {
@@ -152,6 +167,12 @@ impl KeySizes {
 
     /// Adds the counts of another core.
     pub fn merge(&mut self, other: KeySizes) {
+        if self.is_left_out {
+            *self = KeySizes::default();
+        }
+        if other.is_left_out {
+            return;
+        }
         for (own, more) in self.counts.iter_mut().zip(other.counts) {
             more.into_iter().for_each(|(from, count)| *own.entry(from).or_default() += count);
         }

@@ -48,6 +48,12 @@ impl Env {
         &self.config
     }
 
+    /// Whether `ingress-standalone` applies to a client.
+    #[inline]
+    pub fn is_standalone_for(&self, is_ingress: bool) -> bool {
+        is_ingress && self.config.ringmaster.ingress_standalone
+    }
+
     /// The number of changes to the configuration that this core has seen.
     pub fn config_version(&self) -> u64 {
         self.config_version

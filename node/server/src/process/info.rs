@@ -36,6 +36,7 @@ impl ServerInfo<'_> {
     pub fn add_server(&self, for_ingress: bool, fields: &mut Fields) {
         let (env, process) = (self.env, self.env.process());
         let uptime_s = process.clock().uptime_ms() / 1000;
+        let port = if env.is_standalone_for(for_ingress) { process.ingress_port() } else { env.port() };
         fields.first("redis_version", REDIS_VERSION);
         // These two values mean "not built from a Git checkout". Tools read the fields.
         fields.first("redis_git_sha1", "00000000");
@@ -50,7 +51,7 @@ impl ServerInfo<'_> {
         fields.first("process_id", std::process::id());
         fields.first("process_supervised", supervisor::name());
         fields.first("run_id", process.run_id().to_owned());
-        fields.first("tcp_port", env.port());
+        fields.first("tcp_port", port);
         fields.first("server_time_usec", clock::unix_us());
         fields.max("uptime_in_seconds", uptime_s);
         fields.max("uptime_in_days", uptime_s / SECONDS_PER_DAY);
@@ -70,12 +71,12 @@ impl ServerInfo<'_> {
         fields.first("ringmaster_bus_port", env.location().bus_port());
         fields.first("ringmaster_ingress_port", process.ingress_port());
         fields.max("shutdown_in_milliseconds", self.shutdown.remaining_ms(env.now_ms()));
-        fields.first("listener0", self.listener());
+        fields.first("listener0", self.listener(port));
     }
 
-    fn listener(&self) -> String {
+    fn listener(&self, port: u16) -> String {
         let addresses = &self.env.config().network.bind;
         let bind: String = addresses.iter().map(|address| format!(",bind={address}")).collect();
-        format!("name=tcp{bind},port={}", self.env.port())
+        format!("name=tcp{bind},port={port}")
     }
 }

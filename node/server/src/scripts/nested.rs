@@ -4,14 +4,14 @@
 
 use base::Slot;
 use commands::table::{CommandRef, Run, ServerCommand};
-use commands::{Args, CommandResult, Error, table};
+use commands::{Args, CommandResult, Error, Origin, table};
 use runtime::clock::TscInstant;
 use scripting::{Call, PropagateTo};
 
 use crate::client::exec_context::ExecContext;
 use crate::client::permissions;
 use crate::cluster_node::route;
-use crate::cluster_node::route::{KeySlots, Route, RouteFlags};
+use crate::cluster_node::route::{KeySlots, OnReplicas, Route, RouteFlags};
 use crate::command::{Demand, Obstacle};
 use crate::keyspace::KeyReader;
 use crate::pubsub::monitor;
@@ -167,6 +167,7 @@ fn run_with_internal_client(
 fn route_error(command: CommandRef, error: &Error) -> Error {
     match error.code() {
         "MOVED" | "ASK" => NOT_LOCAL,
+        "READONLY" => error.clone(),
         "TRYAGAIN" => Error::text(format!(
             "ERR Unable to execute command '{}' in script because undeclared keys were accessed during rehashing of \
              the slot",
@@ -200,12 +201,14 @@ impl ScriptCalls<'_> {
             }
         };
         let Some(running) = self.scripting.running() else { return Err(DENIED) };
+        let is_ingress = running.caller.context.origin == Origin::Ingress;
+        let on_replicas = OnReplicas::of(self.env, self.cluster, is_ingress, || demand.flags);
         match KeyReader::new(self.env, self.cluster, self.data).route(
             command,
             args,
             running.db,
             slot,
-            RouteFlags { must_finish: !demand.may_refuse, ..running.caller.route_flags },
+            RouteFlags { must_finish: !demand.may_refuse, on_replicas, ..running.caller.route_flags },
         ) {
             Route::Here => {}
             Route::Node(_) | Route::Ask(_) => return Err(NOT_LOCAL),

@@ -12,7 +12,8 @@ use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
 use crate::client::gather::{PartialReply, ReplyMerge};
 use crate::client::reply_queue::to_bytes;
-use crate::coordinator::Coordinate;
+use crate::cluster_node::standalone;
+use crate::coordinator::{Coordinate, Cores};
 use crate::ingress::cross_core::keys::{Outcome, Request, run_as_job};
 use crate::ingress::cross_core::{LocateKeys, RunAcrossCores};
 use crate::ingress::fan_out::{
@@ -23,26 +24,35 @@ use crate::scripts::{HasInternalClient, with_internal_client};
 
 /// Runs a command on whole databases.
 pub(super) fn run_on_all_keys(host: &mut impl RunAcrossCores, request: Request<'_>, merge: Merge) -> Outcome {
-    let cores = host.all_cores();
-    host.settle_moving_slots(&cores);
+    host.settle_moving_slots(&host.all_cores());
     let merge = match merge {
         Merge::Random => ReplyMerge::RandomNonNull(host.random_mut().next_u64()),
         _ => reply_merge(merge, host.env().config(), &Args::new(request.words)),
     };
-    let parts = run_on_each_core(host, request);
-    let mut whole = PartialReply::new(merge, cores.len());
+    let (_, parts) = run_on_each_core(host, request);
+    let mut whole = PartialReply::new(merge, parts.len());
     parts.into_iter().find_map(|part| whole.add(&part.resp, request.proto)).unwrap_or_default().into()
 }
 
-/// Runs a data command on all cores, as one call.
-pub(super) fn run_on_each_core(host: &mut impl RunAcrossCores, request: Request<'_>) -> Vec<Outcome> {
-    let coordinator = host.env().index();
-    let parts = host.on_cores(&host.all_cores(), |core| {
+/// Runs a data command on all cores, as one call. Returns the cores whose keys the ingress shows, and their outcomes.
+pub(super) fn run_on_each_core(
+    host: &mut impl RunAcrossCores,
+    request: Request<'_>,
+) -> (Cores, Vec<Outcome>) {
+    let (coordinator, cores) = (host.env().index(), host.all_cores());
+    let parts = host.on_cores(&cores, |core| {
         let is_first = core.env().index() == coordinator;
         let request = if is_first { request } else { request.step(request.command, request.words) };
-        run_as_job(core, request, &mut |_| ())
+        let is_shown = request.command.has(table::WRITE) || core.locator().has_keys_of_process();
+        // The coordinator's part counts the call.
+        (is_shown, (is_shown || is_first).then(|| run_as_job(core, request, &mut |_| ())))
     });
-    parts.into_iter().map(Parcel::open).collect()
+    // While roles change, each core may leave the keys to another one. There must be a reply all the same.
+    let is_any_shown = parts.iter().any(|(is_shown, _)| *is_shown);
+    let shown = |(core, (is_shown, part)): (u16, (bool, Option<Parcel<Outcome>>))| {
+        Some((core, part?.open())).filter(|_| is_shown || !is_any_shown)
+    };
+    cores.into_iter().zip(parts).filter_map(shown).unzip()
 }
 
 /// Runs a server command. Within a cross-core transaction, one about the whole server runs on all cores.
@@ -54,6 +64,9 @@ pub fn run_server_command(
     args: &Args<'_>,
     context: ExecContext,
 ) -> CommandResult {
+    if standalone::refuses(host.env(), context.origin, command) {
+        return Err(standalone::NO_CLUSTER);
+    }
     let coordinator = host.coordinator();
     let reaches_siblings =
         coordinator.is_open() && coordinator.has_lock() && !command.has_rule(table::LOCAL_IN_TRANSACTION);

@@ -13,7 +13,7 @@ use smallvec::SmallVec;
 
 use crate::client::exec_context::ExecContext;
 use crate::client::pause::{MAY_WRITE, Pause};
-use crate::cluster_node::route::{self, KeysPresent, Route, RouteFlags};
+use crate::cluster_node::route::{self, KeysPresent, OnReplicas, Route, RouteFlags};
 use crate::command::{Admit, Demand, Obstacle};
 use crate::coordinator::{Coordinate, Cores, distinct};
 use crate::ingress::cross_core::keys::keys_of;
@@ -66,6 +66,11 @@ impl Locator<'_> {
         self.cluster.serves(slot) && self.cluster.migrating_to(slot).is_none()
     }
 
+    /// See [`Cluster::has_keys_of_process`].
+    pub fn has_keys_of_process(&self) -> bool {
+        self.cluster.has_keys_of_process()
+    }
+
     /// Whether keys of `slot` are being sent away.
     #[inline]
     pub fn is_migrating(&self, slot: Slot) -> bool {
@@ -97,8 +102,12 @@ impl Locator<'_> {
         key: &[u8],
         asking: bool,
     ) -> Result<Option<(u16, bool)>, Obstacle> {
-        let route_flags =
-            RouteFlags { asking, must_finish: !question.demand.may_refuse, ..RouteFlags::default() };
+        let route_flags = RouteFlags {
+            asking,
+            must_finish: !question.demand.may_refuse,
+            on_replicas: OnReplicas::of(self.env, self.cluster, true, || question.demand.flags),
+            ..RouteFlags::default()
+        };
         let slot = key_slot(key);
         let route = route::route(self.cluster, &question.demand.command, slot, route_flags, || {
             let (mut presence, entry) =
@@ -171,13 +180,34 @@ pub(super) fn locate(
     context: ExecContext,
 ) -> Result<Cores, Obstacle> {
     let slots: SmallVec<[Slot; 12]> = keys.iter().map(|key| key_slot(key)).collect();
-    confirm_owners(host, &slots);
     let question = Question { coordinator: host.env().index(), demand, context };
+    if let Some(cores) = ask_replicas(host, question, keys, &slots) {
+        return Ok(cores);
+    }
+    confirm_owners(host, &slots);
     let owner = |(key, slot): (&&[u8], Slot)| match host.coordinator().confirmed_owner(slot) {
         Some(core) => Ok(core),
         None => follow_key(host, question, key),
     };
     keys.iter().zip(slots).map(owner).collect()
+}
+
+/// The usual case in a process of replicas, in one job for all: the cores that replicate `keys` admit this command.
+fn ask_replicas(
+    host: &mut impl LocateKeys,
+    question: Question,
+    keys: &[&[u8]],
+    slots: &[Slot],
+) -> Option<Cores> {
+    let cluster = Some(host.locator().cluster).filter(|cluster| cluster.is_process_of_replicas())?;
+    let guess = |slot: &Slot| route::replicating_core(cluster, question.coordinator, *slot);
+    let guesses: Cores = slots.iter().map(guess).collect::<Option<_>>()?;
+    let admitted = host.on_cores(&distinct(guesses.iter().copied()), |core| {
+        let index = core.env().index();
+        let mut own = keys.iter().zip(&guesses).filter(|(_, guess)| **guess == index);
+        own.all(|(key, _)| matches!(next_hop(core, question, key, false), Ok(None)))
+    });
+    admitted.iter().all(|admitted| *admitted).then_some(guesses)
 }
 
 /// The usual case, in one job for all: the cores that this one takes for the owners are, and admit any command.

@@ -25,7 +25,7 @@ fn read_page(page: &Outcome) -> Option<(u64, ParsedReply<'_>)> {
 /// Runs SCAN. All cores are held.
 pub(super) fn scan_cores(host: &mut impl RunAcrossCores, request: Request<'_>) -> Outcome {
     host.settle_moving_slots(&host.all_cores());
-    let mut pages = run_on_each_core(host, request);
+    let (cores, mut pages) = run_on_each_core(host, request);
     let cursors: Option<Vec<u64>> = pages.iter().map(|page| Some(read_page(page)?.0)).collect();
     let Some(mut cursors) = cursors else { return pages.swap_remove(0) };
     let next = loop {
@@ -40,7 +40,7 @@ pub(super) fn scan_cores(host: &mut impl RunAcrossCores, request: Request<'_>) -
             while progress(cursors[core]) == progress(least) {
                 let text = cursors[core].to_string();
                 let words = [&[request.words[0], text.as_bytes()], &request.words[2..]].concat();
-                let page = run_at(host, core as u16, request.step(request.command, &words));
+                let page = run_at(host, cores[core], request.step(request.command, &words));
                 cursors[core] = read_page(&page).map_or(0, |(cursor, _)| cursor);
                 pages.push(page);
             }

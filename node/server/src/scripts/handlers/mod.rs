@@ -29,7 +29,7 @@ pub fn eval(host: &mut (impl RunScripts + Execute), call: &mut Call<'_>) -> Comm
         asking: call.client.is_asking(),
         readonly: call.client.is_readonly(),
         transport: call.client.transport(),
-        must_finish: false,
+        ..RouteFlags::default()
     };
     let caller = Caller { context: host.exec_context(call.client), route_flags };
     monitor::notify_monitors_of_script(host, call.client, call.command, call.args, host.env().index());
