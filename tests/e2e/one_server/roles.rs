@@ -221,13 +221,18 @@ fn a_process_of_replicas_redirects_writes_or_refuses_them_as_a_standalone_replic
 fn cluster_failover_on_the_ingress_promotes_all_replicas() {
     let mut old = masters(4);
     let mut new = replicas(&old, 5, &[0, 1, 2, 3]);
-    for mode in ["", "FORCE", "TAKEOVER", ""] {
+    for (order, reply) in [
+        ("CLUSTER FAILOVER", "+OK"),
+        ("CLUSTER FAILOVER FORCE", "+OK"),
+        ("CLUSTER FAILOVER TAKEOVER", "+OK"),
+        ("MULTI;CLUSTER FAILOVER;EXEC", "*[+OK]"),
+    ] {
         for mut client in clients(&old) {
             expect(&mut client, "CLUSTER FAILOVER", "-ERR You should send CLUSTER FAILOVER to a replica");
         }
         let mut client = new.client_on(new.cores - 1);
         expect(&mut client, "CLUSTER FAILOVER NOSUCH", "-ERR syntax error");
-        expect(&mut client, &format!("CLUSTER FAILOVER {mode}"), "+OK");
+        expect(&mut client, order, reply);
         wait_until_settled(&new, &old, 4);
         wait_until("it has all masters", || takes_all_writes(&new));
         (old, new) = (new, old);
