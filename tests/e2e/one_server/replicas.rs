@@ -100,6 +100,29 @@ fn a_slot_that_moves_between_cores_is_no_change() {
 }
 
 #[test]
+fn a_slot_is_not_split_between_the_cores_of_a_replica() {
+    let (master, server) = (Server::start(1, &[]), Server::start(2, &[]));
+    let (slot, ids) = (base::key_slot(b"a"), server.process.node_ids(2));
+    let import = format!("CLUSTER SETSLOT {slot} IMPORTING {}", ids[1]);
+    follow(master.ingress, server.ingress);
+    expect(&mut server.client(), "MSET {a}1 1 {a}2 2;WAIT 1 0", ":1");
+    expect(&mut server.core(0), &import, "+OK");
+    let port = server.process.port;
+    expect(
+        &mut server.core(1),
+        &format!("CLUSTER SETSLOT {slot} MIGRATING {};MIGRATE 127.0.0.1 {port} {{a}}1 0 9000", ids[0]),
+        "+OK",
+    );
+    expect(&mut server.client(), "SWAPDB 0 1", "-TRYAGAIN");
+    expect(&mut server.client(), "FAILOVER", "-ERR FAILOVER is not possible");
+    expect(&mut master.client(), "REPLICAOF NO ONE", "+OK");
+    follow(server.ingress, master.ingress);
+    expect(&mut master.client(), "RENAME {a}1 {a}3;WAIT 1 0", ":1");
+    expect(&mut server.core(1), "MGET {a}1 {a}2 {a}3", "*[null, 2, 1]");
+    expect(&mut server.core(0), &import, "-ERR MIGRATE cannot move keys while");
+}
+
+#[test]
 fn a_flush_of_one_core_takes_only_its_keys_from_the_replica() {
     let (server, peer) = (Server::start(2, &[]), standalone_peer("REDIS_SERVER", &[]));
     let mut replica = follow(peer.port, server.ingress);

@@ -136,6 +136,12 @@ fn run_change(host: &mut impl ChangeHost, call: &mut Call<'_>) -> CommandResult 
         && let Ok(slot) = slot_argument(call, 2)
     {
         check_not_migrating(admin.migration, slot)?;
+        // A command of the master on several keys of that slot could not run.
+        if admin.data.is_imported() && (call.args.is(3, "migrating") || call.args.is(3, "importing")) {
+            return Err(Error::new(
+                "ERR MIGRATE cannot move keys while the process is a replica. Use CLUSTER MIGRATESLOTS",
+            ));
+        }
         if call.args.is(3, "migrating") && !is_master {
             check_reachable(admin.data.keys(), slot, admin.env.config().general.cluster_databases)?;
         }

@@ -9,6 +9,7 @@ use config::Config;
 use rustls::ClientConfig;
 
 use crate::client::pause::{PauseReason, PauseScope, Resume};
+use crate::cluster_node::ClusterEvents;
 use crate::coordinator::Coordinate;
 use crate::core::Core;
 use crate::ingress::follow::{self, FollowHost};
@@ -97,6 +98,11 @@ impl FollowHost for Core {
         // That it has no keys must be saved too.
         self.data.add_dirty(counts.loaded + 1);
         self.replication.restart_history(&mut self.clients);
+        // All keys of a slot are on its owner now.
+        if self.cluster.has_open_slots() {
+            self.cluster.load_open_slots("", self.env.bus_now())?;
+            self.cluster_changed();
+        }
         Ok(())
     }
 

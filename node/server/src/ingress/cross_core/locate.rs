@@ -8,7 +8,7 @@ use base::probe::{self, Mark};
 use base::{Slot, key_slot};
 use cluster::Cluster;
 use commands::table::CommandRef;
-use commands::{Args, table};
+use commands::{Args, Error, table};
 use smallvec::SmallVec;
 
 use crate::client::exec_context::ExecContext;
@@ -25,6 +25,9 @@ use crate::process::env::Env;
 
 /// How many cores are asked for one key. The limit breaks a loop of cores that each take the other for the owner.
 const HOPS_MAX: usize = 64;
+
+const SWAP_DURING_MIGRATE: Error =
+    Error::new("TRYAGAIN SWAPDB is not possible while a slot is being moved with MIGRATE");
 
 /// What a core is asked about.
 #[derive(Clone, Copy)]
@@ -161,6 +164,10 @@ fn ask_all_cores(host: &mut impl LocateKeys, question: Question) -> Result<(), O
     let answers = host.on_cores(&host.all_cores(), |core| {
         let writes = question.demand.command.flags & MAY_WRITE != 0;
         let is_migrating = core.locator().has_keys_in_transit(writes);
+        // A write that is on its way after its key would arrive in the other database, beside a key of the same name.
+        if question.demand.command.name == "swapdb" && core.locator().cluster.has_open_slots() {
+            return Parcel::new(|| Err(Obstacle::Route(SWAP_DURING_MIGRATE)));
+        }
         let answer = match obstacle(core, question, is_migrating) {
             // The script may never come to this core.
             Err(Obstacle::State(_)) if question.demand.command.is_script() => Ok(()),

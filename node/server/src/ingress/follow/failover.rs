@@ -9,7 +9,7 @@ use commands::{CommandResult, Error};
 use runtime::executor;
 use runtime::log::{notice, warning};
 
-use crate::ingress::follow::{FollowHost, is_any_core_busy, switch_master, with_cores};
+use crate::ingress::follow::{FollowHost, has_split_slot, is_any_core_busy, switch_master, with_cores};
 use crate::process::random_u64;
 use crate::replication::process::{Address, Failover, FailoverPlan, Shared};
 
@@ -28,6 +28,9 @@ pub fn fail_over(host: &mut impl FollowHost, plan: Option<FailoverPlan>) -> Comm
         return Ok(());
     };
     shared(host, |shared| shared.check_failover(&plan))?;
+    if has_split_slot(host) {
+        return Err(Error::new("ERR FAILOVER is not possible while a slot is being moved with MIGRATE."));
+    }
     match &plan.target {
         Some((name, port)) => notice!("FAILOVER requested to {name}:{port}."),
         None => notice!("FAILOVER requested to any replica."),

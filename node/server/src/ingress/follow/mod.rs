@@ -27,7 +27,7 @@ use runtime::log::notice;
 use crate::cluster_node::HasCluster;
 use crate::ingress::import::{ApplyImport, RETRY};
 use crate::process::random_u64;
-use crate::replication::process::{Address, Source, is_whole, serves_all_slots};
+use crate::replication::process::{Address, Shared, Source, is_whole, serves_all_slots};
 use crate::replication::{HasReplication, MasterReport};
 use crate::scheduler::tasks::Spawn;
 use crate::storage::StagedPart;
@@ -95,6 +95,11 @@ fn is_any_core_busy(host: &mut impl FollowHost) -> bool {
     host.on_cores(&host.all_cores(), |core| core.scripting().is_busy()).contains(&true)
 }
 
+/// Whether MIGRATE may have left the keys of a slot on two cores.
+fn has_split_slot(host: &mut impl FollowHost) -> bool {
+    host.on_cores(&host.all_cores(), |core| core.cluster().has_open_slots()).contains(&true)
+}
+
 /// Changes the role of all cores, which are held.
 fn switch_master(host: &mut impl FollowHost, address: Option<Address>) {
     let words = address.iter().flat_map(|(name, port)| [name.clone(), port.to_string()]);
@@ -107,6 +112,10 @@ fn switch_master(host: &mut impl FollowHost, address: Option<Address>) {
     host.publish_journal();
     host.publish_transaction();
     let (id, now_ms) = (random_u64(), host.env().now_ms());
+    if address.is_some() && has_split_slot(host) {
+        notice!("A slot is being moved with MIGRATE. A full synchronization will end that.");
+        host.replication_mut().change_process(Shared::break_history);
+    }
     let source = address.map(|address| Source { id, master: MasterReport::new(address), socket: None });
     host.replication_mut().change_process(|shared| shared.set_source(source, now_ms));
     host.on_cores(&host.all_cores(), |core| core.adopt_role(version, config.clone()));
