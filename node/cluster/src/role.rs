@@ -200,6 +200,7 @@ impl Cluster {
         let full_sync = std::mem::take(&mut self.needs_full_sync);
         let (id, ip) = (following.master, following.ip.clone());
         self.effects.push_back(Effect::BecomeReplicaOf { id, ip, port, full_sync });
+        self.tell_absent_siblings(id);
         self.following = Some(following);
     }
 

@@ -47,6 +47,8 @@ pub enum SiblingMessage {
     RollCall,
     /// The processes that have a replica of the sibling, and whether that replica could take over (`leaving`).
     Successors(Successors),
+    /// The sibling, which does not know the receiver, has become a replica of this master.
+    Follows(NodeId),
 }
 
 /// What this node knows about its siblings.
@@ -143,6 +145,7 @@ impl Cluster {
             }
             SiblingMessage::Alive => {}
             SiblingMessage::Successors(successors) => drop(self.siblings.successors.insert(from, successors)),
+            SiblingMessage::Follows(master) => self.meet_sibling_through(from, master, now),
             SiblingMessage::RollCall => self.join_roll_call(now),
             SiblingMessage::Address(ip) => self.core_learned_ip(from, &ip),
             SiblingMessage::Heard(pongs) => {
@@ -163,6 +166,24 @@ impl Cluster {
         }
         if self.nodes.find(from).is_some_and(|node| self.nodes[node].sibling) {
             self.process(Source::Sibling, packet, now);
+        }
+    }
+
+    /// Tells the siblings that are not known as nodes of this cluster about the new `master`. They may have joined too,
+    /// and the ingress needs them before gossip brings them.
+    pub(crate) fn tell_absent_siblings(&mut self, master: NodeId) {
+        let absent = self.siblings.ids.keys().filter(|id| self.nodes.find(**id).is_none());
+        self.queued_sends
+            .extend(absent.map(|to| Effect::Sibling { to: *to, message: SiblingMessage::Follows(master) }));
+    }
+
+    /// Meets a sibling if its `master` is in this cluster. Its answer has its role and its ports.
+    fn meet_sibling_through(&mut self, sibling: NodeId, master: NodeId, now: u64) {
+        let is_elsewhere = self.nodes.find(master).is_some_and(|master| !self.is_in_process(master));
+        if is_elsewhere && self.nodes.find(sibling).is_none() {
+            let mut node = Node::new(sibling, self.random.node_id(), Flags(0), now);
+            node.address.ip = self.myself().address.ip.clone();
+            self.nodes.insert(node).into_iter().for_each(|node| self.recognise_sibling(node, now));
         }
     }
 
