@@ -18,7 +18,7 @@ use crate::client::connection::Client;
 use crate::client::handlers::acl::{log_entries, write_log};
 use crate::client::handlers::client;
 use crate::keyspace::HasData;
-use crate::keyspace::debug::digest::{self, Digest};
+use crate::keyspace::debug::digest::{self, Digests};
 use crate::process::env::HasEnv;
 use crate::scripts::handlers::function::Functions;
 use crate::telemetry::commandlog::Entry;
@@ -61,7 +61,7 @@ pub enum CoreReport {
     /// For HOTKEYS START on all cores. It has no data: siblings are told to start before they are asked for a report.
     Started,
     /// For DEBUG DIGEST and DIGEST-VALUE.
-    Digests(Vec<Digest>),
+    Digests(Digests),
 }
 
 /// A request for a core's report.
