@@ -90,6 +90,8 @@ pub struct Clients {
     deferred_pushes: DeferredPushes,
     /// Push messages for a blocked client whose command runs again.
     resumed_pushes: ResumedPushes,
+    /// The arguments of each CLIENT KILL that could not see the client whose command is running.
+    missed_kills: Vec<Vec<Vec<u8>>>,
     /// Memory of all connections in bytes; counted only if `maxmemory-clients` limits it.
     client_bytes: u64,
 }
@@ -108,6 +110,7 @@ impl Clients {
             yielded: Vec::new(),
             deferred_pushes: DeferredPushes::default(),
             resumed_pushes: ResumedPushes::default(),
+            missed_kills: Vec::new(),
             client_bytes: 0,
         }
     }

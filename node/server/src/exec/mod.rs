@@ -33,6 +33,7 @@ use commands::{Args, CommandResult, table};
 
 use crate::client::HasClients;
 use crate::client::connection::Client;
+use crate::client::handlers::client::apply_missed_kills;
 use crate::client::push::HasPusher;
 use crate::client::transaction::{Queued, exec_abort_for};
 use crate::command::{Admit, Demand, Execute, OUT_OF_MEMORY, Obstacle};
@@ -51,6 +52,7 @@ impl Core {
     /// Runs one request of `client`, or queues, forwards, refuses or postpones it.
     fn run_request(&mut self, client: &mut Client, args: &Args<'_>, read: ResolvedRequest) {
         self.run_and_reply(client, args, read);
+        apply_missed_kills(self, client);
         write_deferred_pushes(self, client);
     }
 

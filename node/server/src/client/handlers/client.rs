@@ -7,7 +7,7 @@ use crate::blocking::{self, BlockedClients, Unblock};
 use crate::client::call::Call;
 use crate::client::connection::Client;
 use crate::client::handlers::connection;
-use crate::client::handlers::describe::HasInspector;
+use crate::client::handlers::describe::{HasInspector, Inspector};
 use crate::client::handlers::filter::Filter;
 use crate::client::options::ReplyMode;
 use crate::client::pause::{HasPause, PauseReason, PauseScope, Resume};
@@ -60,18 +60,37 @@ pub fn write_list(lines: &[(u64, String)], reply: &mut Reply) {
     reply.verbatim("txt", &text);
 }
 
+fn kill_filter<'a>(inspector: &'a Inspector<'a>, args: &[&'a [u8]]) -> Result<Filter<'a>, Error> {
+    let by_address = [args[0], args[1], b"addr", args[2], b"skipme", b"no"];
+    Filter::parse(inspector, if args.len() == 3 { &by_address } else { args })
+}
+
+/// Closes `client` if a CLIENT KILL has named it while it was waiting for another core's transaction.
+#[inline]
+pub fn apply_missed_kills(host: &mut (impl HasInspector + HasClients), client: &mut Client) {
+    while let Some(words) = host.clients_mut().missed_kills.pop() {
+        let words = Vec::from_iter(words.iter().map(Vec::as_slice));
+        if kill_filter(&host.inspector(), &words).is_ok_and(|filter| filter.matches(client)) {
+            client.shut();
+        }
+    }
+}
+
 /// CLIENT KILL address | filter value [filter value ...]
 pub fn kill(host: &mut (impl HasInspector + HasClients + Unblock), call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     let old_form = args.len() == 3;
-    let by_address = [args[0], args[1], b"addr", args[2], b"skipme", b"no"];
     let inspector = host.inspector();
-    let filter = Filter::parse(&inspector, &Args::new(if old_form { &by_address } else { args }))?;
+    let filter = kill_filter(&inspector, args)?;
     let others = inspector.clients().iter().filter(|client| filter.matches(client));
     let others: Vec<u32> = others.map(Client::index).collect();
     let kills_caller =
         filter.skips_caller == Some(false) && !call.client.is_internal() && filter.matches(call.client);
     drop(filter);
+    let clients = host.clients_mut();
+    if call.client.is_internal() && clients.iter().count() < clients.count() {
+        clients.missed_kills.push(args.iter().map(|word| word.to_vec()).collect());
+    }
     // The master of the whole process is in no table of clients.
     let names_master =
         args.len() == 4 && args.is(2, "type") && (args.is(3, "master") || args.is(3, "primary"));

@@ -20,11 +20,12 @@ pub struct Filter<'a> {
 
 impl<'a> Filter<'a> {
     /// Parses the arguments after the subcommand. Most filters have an opposite that begins with `NOT-`.
-    pub fn parse(inspector: &'a Inspector<'a>, args: &Args<'a>) -> Result<Filter<'a>, Error> {
+    pub fn parse(inspector: &'a Inspector<'a>, words: &[&'a [u8]]) -> Result<Filter<'a>, Error> {
+        let args = Args::new(words);
         let (mut filter, mut at) = (Filter { tests: Vec::new(), skips_caller: None }, 2);
         while at < args.len() {
             let word = String::from_utf8_lossy(args[at]).to_ascii_lowercase();
-            let value = *args.get(at + 1).ok_or(error::SYNTAX)?;
+            let value = *words.get(at + 1).ok_or(error::SYNTAX)?;
             let (name, wanted) = word.strip_prefix("not-").map_or((&word[..], true), |name| (name, false));
             at += 2;
             let test: Test<'a> = match name {
