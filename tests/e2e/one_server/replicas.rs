@@ -4,6 +4,7 @@ use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kit::{ringmaster_with_file, run, standalone_peer};
 
@@ -31,7 +32,7 @@ impl Stream {
     fn open(server: &Server) -> Stream {
         expect(&mut server.client(), "CONFIG SET repl-ping-replica-period 3600", "+OK");
         let mut stream = Stream(BufReader::new(TcpStream::connect(("127.0.0.1", server.ingress)).unwrap()));
-        stream.0.get_ref().set_read_timeout(Some(std::time::Duration::from_secs(30))).unwrap();
+        stream.0.get_ref().set_read_timeout(Some(Duration::from_secs(30))).unwrap();
         stream.0.get_ref().write_all(b"SYNC\r\n").unwrap();
         let len = stream.header();
         stream.0.read_exact(&mut vec![0; len]).unwrap();
@@ -120,6 +121,67 @@ fn a_slot_is_not_split_between_the_cores_of_a_replica() {
     expect(&mut master.client(), "RENAME {a}1 {a}3;WAIT 1 0", ":1");
     expect(&mut server.core(1), "MGET {a}1 {a}2 {a}3", "*[null, 2, 1]");
     expect(&mut server.core(0), &import, "-ERR MIGRATE cannot move keys while");
+}
+
+#[test]
+fn a_key_that_migrate_moves_expires_at_the_same_time_on_the_replica() {
+    let (server, peer) = (Server::start(2, &[]), standalone_peer("REDIS_SERVER", &[]));
+    let (mut client, mut replica) = (server.client(), follow(peer.port, server.ingress));
+    let (slot, ids, port) = (base::key_slot(b"a"), server.process.node_ids(2), server.process.port);
+    expect(&mut client, "SETRANGE a 5000000 x;EXPIRE a 9999;SELECT 9;SET b 1;SELECT 0", "+OK");
+    expect(&mut server.core(0), &format!("CLUSTER SETSLOT {slot} IMPORTING {}", ids[1]), "+OK");
+    expect(
+        &mut server.core(1),
+        &format!("CLUSTER SETSLOT {slot} MIGRATING {};MIGRATE 127.0.0.1 {port} a 0 9000", ids[0]),
+        "+OK",
+    );
+    expect(&mut client, "WAIT 1 0", ":1");
+    for request in ["PEXPIRETIME a", "DEBUG DIGEST"] {
+        assert_eq!(client.line(request), replica.line(request), "{request}");
+    }
+}
+
+#[test]
+fn keys_that_are_missing_on_the_source_of_migrate_are_replicated_and_watched() {
+    let (server, peer) = (Server::start(2, &[]), standalone_peer("REDIS_SERVER", &[]));
+    let (mut client, mut replica) = (server.client(), follow(peer.port, server.ingress));
+    let (slot, ids) = (base::key_slot(b"a"), server.process.node_ids(2));
+    expect(&mut client, "DEBUG SET-ACTIVE-EXPIRE 0;SET a 7 PX 1;WATCH {a}new", "+OK");
+    let now = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
+    let expiry = now() + 1;
+    wait_until("it has expired", || now() > expiry);
+    expect(&mut server.core(0), &format!("CLUSTER SETSLOT {slot} IMPORTING {}", ids[1]), "+OK");
+    expect(&mut server.core(1), &format!("CLUSTER SETSLOT {slot} MIGRATING {}", ids[0]), "+OK");
+    expect(&mut server.client(), "INCR a;SET {a}new 1;DEBUG SET-ACTIVE-EXPIRE 1;WAIT 1 0", ":1");
+    expect(&mut replica, "MGET a {a}new", "*[1, 1]");
+    expect(&mut client, "MULTI;SET b 1;EXEC", "null");
+}
+
+#[test]
+fn a_write_after_replicaof_in_a_transaction_does_not_stay() {
+    let (old, new) = (Server::start(2, &[]), Server::start(1, &[]));
+    follow(new.ingress, old.ingress);
+    expect(&mut old.client(), "SET a 1;WAIT 1 0", ":1");
+    expect(&mut new.client(), "REPLICAOF NO ONE", "+OK");
+    let mut client = old.client();
+    expect(&mut client, &format!("MULTI;REPLICAOF 127.0.0.1 {};SET a 2;EXEC", new.ingress), "*[+OK");
+    wait_for_link(&mut client);
+    expect(&mut client, "GET a", "1");
+}
+
+#[test]
+fn client_kill_reaches_clients_that_wait_for_the_transaction_which_has_it() {
+    let server = Server::start(2, &[]);
+    let (mut admin, mut busy) = (server.client_on(0), server.client_on(1));
+    // The other client begins to wait while this script has the lock.
+    let script = "for i = 1, 5e7 do end";
+    expect(&mut admin, "MULTI", "+OK");
+    admin.call(&["EVAL", script, "0"]);
+    admin.line("CLIENT KILL TYPE normal");
+    send(&mut admin, "EXEC");
+    wait_until("the other client is closed", || {
+        busy.try_send(b"MSET a 1 b 1\r\n").and_then(|()| busy.read()).is_none()
+    });
 }
 
 #[test]
@@ -380,4 +442,21 @@ fn in_a_cluster_the_ingress_has_one_role_and_waits_only_for_cores_with_slots() {
         expect(&mut master.client_on(core), "SET b 1;WAIT 1 0", ":1");
         assert_eq!(master.client_on(core).info("role"), "master");
     }
+}
+
+#[test]
+fn wait_confirms_nothing_for_a_client_that_may_have_written_to_a_replaced_master() {
+    let (master, other) = (Server::start(2, &[]), ringmaster(2, &[]));
+    for (core, id) in (0..).zip(master.process.node_ids(2)) {
+        let mut replica = Client::connect(other.port + core);
+        expect(&mut replica, &format!("CLUSTER MEET 127.0.0.1 {}", master.process.port), "+OK");
+        wait_until("it is a replica", || replica.call(&["CLUSTER", "REPLICATE", &id]) == Value::ok());
+        wait_for_link(&mut replica);
+    }
+    let mut client = master.client_on(1);
+    expect(&mut client, "SET b 1;WAIT 1 0", ":1");
+    expect(&mut Client::connect(other.port), "CLUSTER FAILOVER TAKEOVER", "+OK");
+    wait_until("the first core is a replica", || master.core(0).info("role") == "slave");
+    wait_until("a new client can wait", || master.client().line("WAIT 1 0") == Value::Integer(1));
+    expect(&mut client, "WAIT 1 0", "-ERR WAIT cannot be used with replica");
 }

@@ -122,6 +122,7 @@ fn a_standalone_ingress_hides_the_cluster() {
             expect(&mut client, "CONFIG GET cluster-enabled", "*[cluster-enabled, no]");
             expect(&mut client, "CONFIG GET port", &format!("*[port, {}]", server.ingress));
             expect(&mut client, &format!("CONFIG SET port {}", server.ingress), "-ERR CONFIG SET failed");
+            assert_eq!(client.info("cluster_enabled"), "0");
             assert_eq!(client.info("tcp_port"), server.ingress.to_string());
         }
         let (mut core, mut client) = (server.core(0), server.client());

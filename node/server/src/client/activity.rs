@@ -31,6 +31,11 @@ impl Activity {
 }
 
 impl Client {
+    /// When it connected; Unix time in ms.
+    pub fn created_ms(&self) -> u64 {
+        self.activity.created_ms
+    }
+
     /// When it last sent something, unix ms.
     #[inline]
     pub fn active_ms(&self) -> u64 {

@@ -2,11 +2,13 @@
 
 use cluster::Cluster;
 
+use crate::process::env::Env;
 use crate::telemetry::Fields;
 
 view! {
     /// Reads the links.
     pub struct ClusterInfo<'a> {
+        env: &'a Env,
         cluster: &'a Cluster,
     }
     pub trait HasClusterInfo { fn cluster_info(&self); }
@@ -18,9 +20,9 @@ impl ClusterInfo<'_> {
         fields.sum("cluster_connections", self.cluster.links_view().len());
     }
 
-    /// Section Cluster.
-    pub fn add_cluster(&self, fields: &mut Fields) {
-        fields.first("cluster_enabled", 1);
+    /// Section Cluster. `for_ingress`: the client that asks is connected to the ingress port.
+    pub fn add_cluster(&self, for_ingress: bool, fields: &mut Fields) {
+        fields.first("cluster_enabled", i32::from(!self.env.is_standalone_for(for_ingress)));
     }
 
     /// The memory of the send buffers of the links, in bytes.

@@ -15,7 +15,8 @@ pub const CROSS_SLOT: Error = Error::new("CROSSSLOT Keys in request don't hash t
 /// No node owns the slot.
 pub const NOT_SERVED: Error = Error::new("CLUSTERDOWN Hash slot not served");
 
-const READ_ONLY: Error = Error::new("READONLY You can't write against a read only replica.");
+/// A client writes to a replica.
+pub const READ_ONLY: Error = Error::new("READONLY You can't write against a read only replica.");
 
 /// The cluster is down.
 pub const DOWN: Error = Error::new("CLUSTERDOWN The cluster is down");
@@ -285,6 +286,11 @@ pub fn slot_migrating(slot: Slot) -> Error {
 #[inline]
 pub fn core_of_node(cluster: &Cluster, node: NodeIndex) -> Option<u16> {
     cluster.node(node)?.core
+}
+
+/// Whether MIGRATE is moving the keys of `slot` to another core of this process.
+pub fn migrates_to_sibling(cluster: &Cluster, slot: Slot) -> bool {
+    cluster.migrating_to(slot).is_some_and(|node| core_of_node(cluster, node).is_some())
 }
 
 /// Whether a command that runs here brings or removes a copy of a key that a sibling has: as a step of an atomic

@@ -16,6 +16,7 @@ use crate::client::pause::Pause;
 use crate::client::permissions;
 use crate::client::permissions::Authorize;
 use crate::client::subscriber_rules::subscriber_forbids;
+use crate::cluster_node::route::READ_ONLY;
 use crate::command::{Demand, OUT_OF_MEMORY, Obstacle};
 use crate::coordinator::Coordinator;
 use crate::eviction::Eviction;
@@ -87,6 +88,10 @@ impl Admission<'_> {
     pub fn check_owner(&self, demand: Demand, is_migrating: bool) -> Result<(), Obstacle> {
         let Demand { command, flags, may_refuse, may_wait } = demand;
         let is_ping = matches!(command.run, Run::Server(ServerCommand::Ping));
+        // Also the rest of a request that was admitted before the process became a replica.
+        if self.data.is_imported() && !may_refuse && flags & table::WRITE != 0 && !self.data.is_replaying() {
+            return Err(Obstacle::State(READ_ONLY));
+        }
         let error = match may_refuse {
             true => self.state_forbids(flags, flags & table::WRITE != 0 || is_ping),
             // Even this one stays away from keys that are not loaded, or that another script is changing.

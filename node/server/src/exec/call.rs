@@ -40,6 +40,10 @@ impl Core {
         self.telemetry.count_expired_keys(effects.expired.len());
         let (dirty, is_observed) = (effects.dirty, effects.listening);
         self.data.add_dirty(dirty);
+        // A write that follows REPLICAOF in a transaction. The master's stream does not lead to these keys.
+        if self.data.is_imported() && dirty > 0 && !self.data.is_replaying() {
+            self.propagation.journal_mut().break_history();
+        }
         if is_observed && dirty > 0 {
             self.migration.command_wrote(context.db, &command, args);
         }
@@ -230,11 +234,13 @@ impl Execute for Core {
             self.invalidator().remember_read(command, args, context.session);
         }
         if self.data.is_recording() {
-            let is_move = self.propagation.journal().is_on()
-                && slot.is_some_and(|slot| {
-                    route::moves_key_of_sibling(&self.cluster, command.has(table::ASKING), slot)
-                });
-            self.batch_writer().add_effects(command, args, is_move);
+            let is_move =
+                |slot: &Slot| route::moves_key_of_sibling(&self.cluster, command.has(table::ASKING), *slot);
+            let moved = slot.filter(|slot| self.propagation.journal().is_on() && is_move(slot));
+            self.batch_writer().add_effects(command, args, moved.is_some());
+            if let Some(slot) = moved.filter(|_| command.has(table::ASKING)) {
+                self.propagate_expiry(slot, args[1]);
+            }
             if context.origin == Origin::Ingress {
                 self.aof.order_after_siblings();
             }

@@ -409,7 +409,7 @@ fn exec_frames(host: &mut impl RunForwarded, exec: &Header, count: usize, queue:
 
 /// Watches a key for a sibling's client. If its slot has left, changes would go unseen, so it counts as changed.
 fn watch_frame(
-    host: &mut (impl KeyEvents + HasCluster + HasWatch),
+    host: &mut (impl KeyEvents + HasCluster),
     header: &Header,
     args: &Args<'_>,
     reply: &mut Reply,

@@ -66,7 +66,7 @@ part!(pub trait HasWatch { fn watch / watch_mut -> Watch });
 ///
 /// Commands, expiry and eviction all record their changes in `commands::Effects`. They record single keys only while
 /// something observes them. Otherwise all this costs one branch.
-pub trait KeyEvents: HasData + HasKeyReader + HasKeyWriter {
+pub trait KeyEvents: HasData + HasWatch + HasKeyReader + HasKeyWriter {
     /// Passes the recorded changes on. `actor` is the client that made them, if any.
     #[inline(always)]
     fn notify_key_events(&mut self, actor: Option<SessionId>) {

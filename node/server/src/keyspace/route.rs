@@ -24,10 +24,18 @@ impl KeyReader<'_> {
             let mut presence = KeysPresent::default();
             // A command with a malformed number of keys names none here. Its handler refuses it.
             let _ = command.each_key(args, &mut |i| {
-                let entry = self.data.keys.get_in(db, slot, args[i]);
-                presence.add(args[i], entry.is_some_and(|entry| !entry.is_expired(self.env.now_ms())));
+                presence.add(args[i], self.has_key(db, slot, args[i]));
             });
             presence
+        })
+    }
+
+    /// Whether a key of a slot that MIGRATE is moving counts as being here. A sibling must not create it again before it is
+    /// deleted here, or the replicas of the process would get the deletion last.
+    pub fn has_key(&self, db: DbIndex, slot: Slot, key: &[u8]) -> bool {
+        let entry = self.data.keys.get_in(db, slot, key);
+        entry.is_some_and(|entry| {
+            !entry.is_expired(self.env.now_ms()) || route::migrates_to_sibling(self.cluster, slot)
         })
     }
 }

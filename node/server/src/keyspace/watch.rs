@@ -9,7 +9,8 @@ use base::Slot;
 use bytes::Bytes;
 use store::{Databases, DbIndex, EntryRef};
 
-use crate::keyspace::{KeyEvents, KeyWriter};
+use crate::cluster_node::route::migrates_to_sibling;
+use crate::keyspace::{KeyEvents, KeyReader, KeyWriter};
 use crate::process::session::SessionId;
 
 /// The watched keys, and the clients that watch them.
@@ -150,13 +151,16 @@ pub fn watch_key(host: &mut impl KeyEvents, session: SessionId, db: DbIndex, slo
 }
 
 /// Ends the watches of `session` on this core. Returns whether one of the keys has changed. A key that has expired
-/// since it was watched has changed, even if it is not deleted yet.
+/// since it was watched has changed, even if it is not deleted yet. So has one that is missing in a slot of the ingress
+/// which MIGRATE is moving, because it may have been written on the other core.
 pub fn end_watches(host: &mut impl KeyEvents, session: SessionId) -> bool {
-    let KeyWriter { env, data, watch, .. } = host.key_writer();
-    let has_expired =
-        |watched: &WatchedKey| !watched.was_expired && is_over(watched.entry_in(&data.keys), env.now_ms());
-    let changed = watch.is_dirty(session) || watch.keys_of(session).any(has_expired);
-    watch.forget(session);
+    let (KeyReader { env, cluster, data }, watch) = (host.key_reader(), host.watch());
+    let has_changed = |watched: &WatchedKey| match watched.entry_in(&data.keys) {
+        None => env.process().has_ingress() && migrates_to_sibling(cluster, watched.slot),
+        entry => !watched.was_expired && is_over(entry, env.now_ms()),
+    };
+    let changed = watch.is_dirty(session) || watch.keys_of(session).any(has_changed);
+    host.watch_mut().forget(session);
     host.update_event_recording();
     changed
 }

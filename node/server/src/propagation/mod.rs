@@ -30,7 +30,7 @@ pub mod journal;
 
 use std::mem;
 
-use base::key_slot;
+use base::{Slot, key_slot};
 use commands::Args;
 use commands::table::CommandRef;
 use resp::Segment;
@@ -226,6 +226,15 @@ pub trait Propagate: HasPropagation + HasBatchWriter {
             let BatchWriter { env, propagation, .. } = self.batch_writer();
             propagation.journal.add_always(env, kind, words.iter().copied());
             self.end_batch();
+        }
+    }
+
+    /// Tells the replicas of the process when `key` expires. MIGRATE has brought it from a sibling with a relative time.
+    fn propagate_expiry(&mut self, slot: Slot, key: &[u8]) {
+        let keys = self.batch_writer().data.keys();
+        if let (db, Some(at_ms)) = (keys.selected(), keys.get(slot, key).and_then(|entry| entry.expire_at()))
+        {
+            self.propagate_to_process(Kind::Write(db), &[b"PEXPIREAT", key, at_ms.to_string().as_bytes()]);
         }
     }
 

@@ -11,7 +11,7 @@ use crate::propagation::Propagate;
 use crate::replication::HasReplication;
 use crate::replication::accept::HasSyncAcceptor;
 use crate::replication::info::HasReplicationInfo;
-use crate::replication::process::{Address, FailoverPlan, has_slots};
+use crate::replication::process::{Address, FailoverPlan, has_replica_core, has_slots};
 use crate::replication::waits::{HasWaiter, WaitHost, WaitKind, answer_waits};
 
 const NO_REPLICAOF: Error = Error::new("ERR REPLICAOF not allowed in cluster mode.");
@@ -206,7 +206,17 @@ fn is_bystander(host: &impl HasCluster, call: &Call<'_>) -> bool {
 
 fn is_replica(host: &impl WaitCommandHost, call: &Call<'_>) -> bool {
     let follows = !host.env().config().replication.replicaof.is_empty();
-    follows || host.replication().is_replica() && !is_bystander(host, call)
+    // A core that was a master while the client was connected may have lost its writes. The client's own core knows since
+    // when that is. The others cover a demotion while the command is on its way.
+    let since_ms = if call.client.is_internal() {
+        host.env().now_ms().saturating_sub(1000)
+    } else {
+        call.client.created_ms()
+    };
+    let has_lost_writes = call.part.is_some()
+        && host.replication().process.has_demotion_since(since_ms)
+        && has_replica_core(host.cluster());
+    follows || has_lost_writes || host.replication().is_replica() && !is_bystander(host, call)
 }
 
 /// Waits for replicas, except inside a transaction or a script, where nothing may block.

@@ -8,6 +8,7 @@ use runtime::log::notice;
 
 use crate::client::Clients;
 use crate::client::pause::Resume;
+use crate::cluster_node::route::READ_ONLY;
 use crate::process::env::Env;
 use crate::propagation::Propagate;
 use crate::replication::connect::{LinkHost, reconnect};
@@ -17,8 +18,6 @@ use crate::replication::{Replication, random_id};
 
 /// Too few replicas for `min-replicas-to-write`, or for a SETSLOT that replicas must apply first.
 pub const NO_REPLICAS: Error = Error::new("NOREPLICAS Not enough good replicas to write.");
-
-const READ_ONLY: Error = Error::new("READONLY You can't write against a read only replica.");
 
 const MASTER_DOWN: Error =
     Error::new("MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.");
@@ -55,6 +54,9 @@ pub fn follow(host: &mut (impl LinkHost + WaitHost), ip: String, port: u16, fore
         // Clients that are blocked on keys are redirected by `cluster_changed`.
         answer_all_waits(host);
         host.replication_mut().break_process_history();
+        if host.replication().offset() > 0 && !host.loading().is_loading() {
+            host.replication().process.note_demotion(host.env().now_ms());
+        }
         if !foreign {
             notice!(
                 "Before turning into a replica, using my own primary parameters to synthesize a cached primary: I may \

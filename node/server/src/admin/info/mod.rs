@@ -214,7 +214,7 @@ impl Section {
             Section::Commandstats => return vec![Part::Commands(host.telemetry_info().commands())],
             Section::Errorstats => return vec![Part::Errors(host.telemetry_info().errors())],
             Section::Latencystats => return vec![Part::Latencies(host.telemetry_info().latencies())],
-            Section::Cluster => host.cluster_info().add_cluster(&mut fields),
+            Section::Cluster => host.cluster_info().add_cluster(for_ingress, &mut fields),
             Section::Keyspace => return vec![Part::Databases(host.keyspace_info().databases())],
             Section::Keysizes => return vec![Part::KeySizes(host.keyspace_info().key_sizes())],
             Section::Debug => host.telemetry_info().add_debug(&mut fields),

@@ -10,6 +10,7 @@ use crate::client::permissions::{self, Authorize};
 use crate::keyspace::HasData;
 use crate::process::REDIS_VERSION;
 use crate::process::env::{Env, HasEnv};
+use crate::replication::process::first_replica_core;
 
 const WRONG_PASSWORD: Error = Error::new("WRONGPASS invalid username-password pair or user is disabled.");
 
@@ -102,7 +103,11 @@ pub fn hello(host: &mut (impl Authorize + HasGreeter), call: &mut Call<'_>) -> C
     }
     call.client.reply.proto = proto;
     let Greeter { env, cluster } = host.greeter();
-    let (id, role) = (call.client.id(), if cluster.myself().is_replica() { "replica" } else { "master" });
+    let is_replica = match call.client.is_ingress() {
+        true => first_replica_core(cluster).is_some() || env.config().master_address().is_some(),
+        false => cluster.myself().is_replica(),
+    };
+    let (id, role) = (call.client.id(), if is_replica { "replica" } else { "master" });
     let mode = if call.client.origin() == Origin::Ingress { "standalone" } else { "cluster" };
     describe_server(&mut call.client.reply, id, mode, role, &env.config().general.availability_zone);
     Ok(())

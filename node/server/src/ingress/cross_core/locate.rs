@@ -18,7 +18,7 @@ use crate::command::{Admit, Demand, Obstacle};
 use crate::coordinator::{Coordinate, Cores, distinct};
 use crate::ingress::cross_core::keys::keys_of;
 use crate::ingress::fan_out::plan_of;
-use crate::keyspace::Data;
+use crate::keyspace::{Data, KeyReader};
 use crate::mesh::sized_message::Parcel;
 use crate::migration::Migration;
 use crate::process::env::Env;
@@ -113,9 +113,11 @@ impl Locator<'_> {
         };
         let slot = key_slot(key);
         let route = route::route(self.cluster, &question.demand.command, slot, route_flags, || {
-            let (mut presence, entry) =
-                (KeysPresent::default(), self.data.keys().get_in(question.context.db, slot, key));
-            presence.add(key, entry.is_some_and(|entry| !entry.is_expired(self.env.now_ms())));
+            let mut presence = KeysPresent::default();
+            presence.add(
+                key,
+                KeyReader::new(self.env, self.cluster, self.data).has_key(question.context.db, slot, key),
+            );
             presence
         });
         if let Route::Node(node) | Route::Ask(node) = route

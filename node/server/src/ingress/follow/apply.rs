@@ -103,7 +103,9 @@ fn owners(host: &impl FollowHost, parts: &[Part<'_>]) -> Cores {
 /// Whether each core serves the slots of the commands that were sorted out for it. `None` if a core that is needed takes
 /// no writes now.
 fn confirm_owners(host: &mut impl FollowHost, parts: &[Part<'_>], stream: &[u8]) -> Option<bool> {
-    let needs_all = parts.iter().any(|(piece, range)| !piece.indexes(None, range).is_empty());
+    // No reply waits for the AOFs, so only the transaction itself can tie these commands to those before them.
+    let needs_all = host.env().config().persistence.appendonly
+        || parts.iter().any(|(piece, range)| !piece.indexes(None, range).is_empty());
     let cores = if needs_all { host.all_cores() } else { owners(host, parts) };
     let answers = host.on_cores(&cores, |core| {
         let (locator, own) = (core.locator(), Some(core.env().index()));

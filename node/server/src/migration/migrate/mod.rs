@@ -28,7 +28,7 @@ use crate::blocking::Unblock;
 use crate::client::exec_context::ExecContext;
 use crate::client::pause::Resume;
 use crate::cluster_node::HasCluster;
-use crate::cluster_node::route::core_of_node;
+use crate::cluster_node::route::migrates_to_sibling;
 use crate::command::Execute;
 use crate::keyspace::{self, ChangeKeys};
 use crate::migration::migrate::idle_connections::IdleConnections;
@@ -105,8 +105,7 @@ fn end_migrate(host: &mut impl MigrateHost, job: &Job, outcome: Outcome) {
     host.migration_mut().migrate.migrating_keys.remove(*slot, keys);
     // If this node has become a replica, its master must delete the keys.
     if !copy && host.cluster().myself().is_master() {
-        let target = host.cluster().migrating_to(*slot);
-        let stays_in_process = target.is_some_and(|node| core_of_node(host.cluster(), node).is_some());
+        let stays_in_process = migrates_to_sibling(host.cluster(), *slot);
         host.propagation_mut().mute_journal(stays_in_process);
         keyspace::in_database(host, job.context.db, |host| {
             keyspace::delete_migrated(host, job.context.session, *slot, &outcome.arrived)

@@ -51,6 +51,11 @@ pub fn has_slots(cluster: &Cluster) -> bool {
     cores(cluster).any(Node::is_voter)
 }
 
+/// Whether any core of the process is a replica.
+pub fn has_replica_core(cluster: &Cluster) -> bool {
+    cores(cluster).any(Node::is_replica)
+}
+
 /// The first core that is a replica, unless the others serve all slots.
 pub fn first_replica_core(cluster: &Cluster) -> Option<&Node> {
     cores(cluster)
@@ -113,12 +118,14 @@ pub struct Shared {
 /// The replication state of the process.
 pub struct ProcessReplication {
     shared: Mutex<Shared>,
-    /// The other fields repeat what is asked for too often to take the lock.
+    /// The next fields repeat what is asked for too often to take the lock.
     is_used: AtomicBool,
     has_backlog: AtomicBool,
     is_link_up: AtomicBool,
     good_replicas: AtomicU32,
     backlog_memory: AtomicU64,
+    /// When a core that had taken writes last became a replica in the cluster; Unix time in ms.
+    demotion_ms: AtomicU64,
 }
 
 impl ProcessReplication {
@@ -136,6 +143,7 @@ impl ProcessReplication {
             is_link_up: AtomicBool::new(false),
             good_replicas: AtomicU32::new(0),
             backlog_memory: AtomicU64::new(0),
+            demotion_ms: AtomicU64::new(0),
             shared: Mutex::new(Shared { stream, source, failover: None, end_of_writes: 0, waiting_cores }),
         }
     }
@@ -174,6 +182,16 @@ impl ProcessReplication {
 
     pub(super) fn backlog_memory(&self) -> u64 {
         self.backlog_memory.load(Relaxed)
+    }
+
+    /// Notes that a core has become a replica, and may have lost writes.
+    pub(super) fn note_demotion(&self, now_ms: u64) {
+        self.demotion_ms.store(now_ms, Relaxed);
+    }
+
+    /// Whether that has happened at or after `since_ms`.
+    pub(super) fn has_demotion_since(&self, since_ms: u64) -> bool {
+        self.demotion_ms.load(Relaxed) >= since_ms
     }
 
     /// The offset that a replica needs to have all writes that were published.
