@@ -16,7 +16,8 @@
 //! MODEL_SEED=7 MODEL_COMMANDS=1 cargo test -p tests --test model       # one round, as printed by a failure
 //! ```
 //!
-//! `stored` tests that stored data is preserved by files, replicas and migrations.
+//! `stored` tests that stored data is preserved by files, replicas and migrations. `replicated` tests the replicas of
+//! the ingress.
 //!
 //! All keys are in one slot. `one_server` spreads them over all slots and databases, for the ingress.
 //! `MODEL_FAILURES` sets how many rounds may fail before the run ends.
@@ -28,6 +29,7 @@ mod grammar;
 mod keys;
 mod one_server;
 mod pair;
+mod replicated;
 mod shrink;
 mod stored;
 mod words;
