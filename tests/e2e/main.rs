@@ -37,6 +37,7 @@ mod reshard;
 mod resize;
 mod slot_migration;
 mod slots;
+mod standalone;
 mod start;
 mod supervision;
 mod surroundings;

@@ -144,6 +144,12 @@ pub fn standalone_peer(variable: &str, args: &[&str]) -> Process {
     start(&binary, 1, &[&all[..], args].concat(), None)
 }
 
+/// Starts a program of others with a configuration file that contains `lines`: a standalone server, a Sentinel or
+/// HAProxy. `lines` and `args` may contain `{port}` and `{dir}`. The file is `{dir}/redis.conf`.
+pub fn peer_with_file(variable: &str, args: &[&str], lines: &str) -> Process {
+    start(&peer_binary(variable), 1, args, Some(lines))
+}
+
 fn peer_binary(variable: &str) -> PathBuf {
     let path = std::env::var_os(variable).filter(|path| !path.is_empty());
     path.unwrap_or_else(|| panic!("{variable} is not set: use tests/run install, then tests/run one")).into()
