@@ -31,7 +31,7 @@ pub(super) fn install<H: FollowHost>(host: &mut H, staged: &mut StagedLoad) -> O
     let slots = host.on_cores(&cores, |core| Parcel::new(|| core.cluster().myself().slots.clone()));
     let slots = Vec::from_iter(slots.into_iter().map(Parcel::open));
     if !is_whole(host.cluster()) || slots.iter().map(|slots| slots.len()).sum::<usize>() != base::SLOT_COUNT {
-        return Some(Err(Ended::Broken("the cores of this process do not serve all slots".to_owned())));
+        return Some(Err(Ended::not_whole()));
     }
     let outcome = host.replace_aofs(|host| {
         // If the functions cannot be loaded, that shows here, before any keys are replaced.

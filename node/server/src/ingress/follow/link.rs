@@ -17,7 +17,7 @@ use crate::ingress::follow::failover::end_failover;
 use crate::ingress::follow::install::install;
 use crate::ingress::follow::{FollowHost, with_cores};
 use crate::process::settings;
-use crate::replication::process::{Failover, Shared, Source};
+use crate::replication::process::{Failover, Shared, Source, is_whole};
 use crate::replication::{Link, MasterReport};
 use crate::storage::{ExpiredPolicy, Loading, Progress, StagedLoad};
 use crate::tls::channel::Channel;
@@ -42,6 +42,12 @@ pub(super) enum Ended {
     Broken(String),
     /// The data of the master cannot be taken, so another try would fail as well.
     Unusable(String),
+}
+
+impl Ended {
+    pub(super) fn not_whole() -> Ended {
+        Ended::Broken("the cores of this process are not the masters of all slots".to_owned())
+    }
 }
 
 impl From<io::Error> for Ended {
@@ -111,6 +117,9 @@ impl<H: FollowHost> Follower<'_, H> {
     }
 
     async fn link(&self, name: &str, port: u16) -> Result<Infallible, Ended> {
+        if !is_whole(self.host.borrow().cluster()) {
+            return Err(Ended::not_whole());
+        }
         self.report(Link::Connecting)?;
         let (own, tls) = {
             let host = self.host.borrow();

@@ -17,12 +17,16 @@ mod piece;
 
 use std::cell::RefCell;
 use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
 
 use ::commands::{CommandResult, Error};
+use base::Slot;
 use config::Config;
 pub use failover::fail_over;
 use runtime::executor;
 use runtime::log::notice;
+use rustls::ClientConfig;
 
 use crate::cluster_node::HasCluster;
 use crate::ingress::import::{ApplyImport, RETRY};
@@ -37,10 +41,13 @@ const NOT_WHOLE: Error = Error::new(
      cluster, use CLUSTER FAILOVER",
 );
 
+const BUSY: Error =
+    Error::new("BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.");
+
 /// What following a master needs from other subjects.
 pub trait FollowHost: ApplyImport + HasCluster + HasReplication + Spawn {
     /// How to connect to a master: with TLS, or without.
-    fn tls_to_master(&self) -> Option<std::sync::Arc<rustls::ClientConfig>>;
+    fn tls_to_master(&self) -> Option<Arc<ClientConfig>>;
 
     /// Takes the configuration in which `replicaof` has changed. A core that begins to follow ends its clients' waits.
     fn adopt_role(&mut self, version: u64, config: Config);
@@ -52,13 +59,13 @@ pub trait FollowHost: ApplyImport + HasCluster + HasReplication + Spawn {
     fn is_monitored(&self) -> bool;
 
     /// Loads the memory of the keys of these commands into the CPU cache.
-    fn prefetch_commands<'a>(&self, keys: impl Iterator<Item = (base::Slot, &'a [u8])>);
+    fn prefetch_commands<'a>(&self, keys: impl Iterator<Item = (Slot, &'a [u8])>);
 
     /// Replaces the keys and the functions of this core.
     fn install_part(&mut self, part: StagedPart) -> Result<(), String>;
 
     /// See [`crate::storage::replace_aofs`].
-    fn replace_aofs<R>(&mut self, replace: impl FnOnce(&mut Self) -> R) -> std::io::Result<R>;
+    fn replace_aofs<R>(&mut self, replace: impl FnOnce(&mut Self) -> R) -> io::Result<R>;
 
     /// The position of this core's writes, and up to which its AOF is synced; `None` while the AOF is not on.
     fn aof_positions(&self) -> Option<(u64, u64)>;
@@ -87,9 +94,6 @@ pub fn set_master(host: &mut impl FollowHost, address: Option<Address>) -> Comma
     switch_master(host, address);
     Ok(())
 }
-
-const BUSY: Error =
-    Error::new("BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.");
 
 fn is_any_core_busy(host: &mut impl FollowHost) -> bool {
     host.on_cores(&host.all_cores(), |core| core.scripting().is_busy()).contains(&true)
