@@ -32,6 +32,8 @@ pub struct ReplicaInfo {
     pub version: String,
     /// The replication ID and the offset of the data this replica has.
     pub resume: Option<(Id, u64)>,
+    /// A further capability to announce, which masters that do not know it ignore; empty for none.
+    pub capability: String,
     /// This node was the master, and asks its replica to take over (FAILOVER).
     pub fails_over: bool,
 }
@@ -187,7 +189,7 @@ impl Handshake {
 
     /// Sends AUTH and the REPLCONF requests.
     fn send_replica_info(&mut self) {
-        let ReplicaInfo { user, password, port, ip, version, .. } = self.greeting.clone();
+        let ReplicaInfo { user, password, port, ip, version, capability, .. } = self.greeting.clone();
         if !password.is_empty() {
             let words = [&b"AUTH"[..], user.as_bytes(), password.as_bytes()];
             let words: Vec<&[u8]> = words.into_iter().filter(|word| !word.is_empty()).collect();
@@ -198,7 +200,8 @@ impl Handshake {
         if !ip.is_empty() {
             self.conf("ip-address", &[b"ip-address", ip.as_bytes()]);
         }
-        self.conf("capa", &[b"capa", b"eof", b"capa", b"psync2"]);
+        let words = [&b"capa"[..], b"eof", b"capa", b"psync2", b"capa", capability.as_bytes()];
+        self.conf("capa", &words[..if capability.is_empty() { 4 } else { 6 }]);
         self.conf("VERSION", &[b"version", version.as_bytes()]);
     }
 

@@ -158,6 +158,37 @@ fn keys_that_are_missing_on_the_source_of_migrate_are_replicated_and_watched() {
 }
 
 #[test]
+fn a_process_does_not_follow_one_of_its_own_cores() {
+    let server = Server::start(2, &[]);
+    expect(&mut server.client(), &format!("MSET a 1 b 1;REPLICAOF 127.0.0.1 {}", server.process.port), "+OK");
+    wait_until("it is refused", || server.process.log().contains("a port of the same process"));
+    expect(&mut server.client(), "DBSIZE", ":2");
+}
+
+#[test]
+fn a_reload_keeps_the_expired_keys_that_a_master_has_yet_to_delete() {
+    let (master, replica) = (Server::start(2, &[]), Server::start(2, &[]));
+    let mut reader = follow(replica.ingress, master.ingress);
+    expect(&mut master.client(), "DEBUG SET-ACTIVE-EXPIRE 0;SET a 1 PX 1;WAIT 1 0", ":1");
+    wait_until("it has expired", || reader.line("GET a") == Value::Null);
+    expect(&mut reader, "DEBUG RELOAD;DBSIZE", ":1");
+    expect(&mut master.client(), "DEBUG RELOAD;GET a;WAIT 1 0", ":1");
+    expect(&mut reader, "DBSIZE", ":0");
+}
+
+#[test]
+fn the_backlog_takes_memory_from_all_cores_alike() {
+    let limits = ["--maxmemory", "30mb", "--maxmemory-policy", "allkeys-lru", "--repl-backlog-size", "12mb"];
+    let (server, peer) = (Server::start(3, &limits), standalone_peer("REDIS_SERVER", &[]));
+    let (mut client, value) = (server.client(), "v".repeat(10_000));
+    follow(peer.port, server.ingress);
+    for number in 0..4000 {
+        assert_eq!(client.call(&["SET", &number.to_string(), &value]), Value::ok());
+    }
+    (0..3).for_each(|core| assert!(matches!(server.core(core).line("DBSIZE"), Value::Integer(100..))));
+}
+
+#[test]
 fn a_write_after_replicaof_in_a_transaction_does_not_stay() {
     let (old, new) = (Server::start(2, &[]), Server::start(1, &[]));
     follow(new.ingress, old.ingress);

@@ -19,8 +19,8 @@ const TOLERANCE_DIVISOR: i64 = 64;
 
 /// Memory used by this core, in bytes.
 pub fn used_memory(env: &Env) -> u64 {
-    // Memory shared by all cores is counted by core 0.
-    let shared = if env.index() == 0 { allocator::shared_bytes() } else { 0 };
+    // Each core counts a part of the shared memory. If one had all, it would evict all its keys for a large backlog.
+    let shared = allocator::shared_bytes() / env.process().core_count() as isize;
     (allocator::held_bytes() + shared).max(0) as u64
 }
 

@@ -32,6 +32,9 @@ const ADDRESS_MAX: usize = 256;
 
 const FAILING_OVER: Error = Error::new("NOMASTERLINK Can't SYNC while failing over");
 
+/// The keys of one core would replace those of all.
+const OWN_PROCESS: Error = Error::new("NOMASTERLINK Can't SYNC with a port of the same process");
+
 const NOT_WHOLE: Error = Error::new(
     "ERR SYNC and PSYNC on the ingress need a process whose cores are masters and serve all slots. In a cluster, use \
      the port of each core",
@@ -53,7 +56,9 @@ impl SyncAcceptor<'_> {
     pub(super) fn configure(&mut self, client: &Client, option: &[u8], value: &[u8]) -> CommandResult {
         let (core, now_ms) = (self.env.index(), self.env.now_ms());
         if !client.is_replica() {
-            return configure(self.replication.stream.replicas.entry_of(client, now_ms), option, value);
+            let replica = self.replication.stream.replicas.entry_of(client, now_ms);
+            replica.is_own_process |= option == b"capa" && value == self.env.process().run_id().as_bytes();
+            return configure(replica, option, value);
         }
         self.replication.change(self.replication.scope_of(client.index()), |stream| {
             stream
@@ -93,6 +98,9 @@ impl SyncAcceptor<'_> {
 
     /// The stream for `client`, if that takes replicas now.
     fn choose_stream(&self, client: &Client, replica: &Replica) -> Result<Scope, Error> {
+        if replica.is_own_process {
+            return Err(OWN_PROCESS);
+        }
         // Each core has all functions, but only its own keys.
         let wants_all = client.is_ingress() && !(replica.filter.no_keys && replica.snapshot_only);
         if wants_all && is_whole(self.cluster) {

@@ -85,6 +85,7 @@ impl Replication {
             ip: config.replica_announce_ip.clone(),
             version: SPEAKS_VERSION.to_owned(),
             resume: resume.then(|| (self.stream.history.id, self.offset())),
+            capability: String::new(),
             fails_over: false,
         }
     }

@@ -53,6 +53,8 @@ pub struct Replica {
     pub(super) acknowledges: bool,
     /// It applies a replicated CLUSTER SETSLOT, as versions after 7.2 do.
     pub(super) applies_set_slot: bool,
+    /// It is this very process, after a mistaken REPLICAOF.
+    pub(super) is_own_process: bool,
     /// It wants a snapshot and no stream.
     pub(super) snapshot_only: bool,
     /// What its snapshot leaves out.
@@ -81,6 +83,7 @@ impl Replica {
             supports_new_id: false,
             acknowledges: false,
             applies_set_slot: false,
+            is_own_process: false,
             snapshot_only: false,
             filter: Filter::default(),
             cursor: 0,

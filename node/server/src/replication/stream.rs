@@ -273,19 +273,14 @@ impl Replication {
             || self.full_sync.is_requested()
     }
 
-    /// The memory of the backlogs in bytes. Like all shared memory, that of the process counts on the first core.
-    fn backlog_memories(&self) -> [u64; 2] {
-        [self.stream.memory(), if self.core == 0 { self.process.backlog_memory() } else { 0 }]
-    }
-
-    /// Their sum.
+    /// The memory of the backlogs in bytes. That of the process counts on all cores in equal parts, like all shared memory.
     pub fn backlog_memory(&self) -> u64 {
-        self.backlog_memories().iter().sum()
+        self.stream.memory() + self.process.backlog_share(0)
     }
 
     /// Bytes of the backlogs beyond `size`, kept because a replica still has to read them or a value is still borrowed.
     pub fn excess_backlog(&self, size: u64) -> u64 {
-        self.backlog_memories().iter().map(|bytes| bytes.saturating_sub(size)).sum()
+        self.stream.memory().saturating_sub(size) + self.process.backlog_share(size)
     }
 
     /// See [`Stream::change_id`].

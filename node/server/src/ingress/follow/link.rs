@@ -165,7 +165,9 @@ impl<H: FollowHost> Follower<'_, H> {
         let ports = [config.replication.replica_announce_port.of_core(0), tls_port, config.ingress_port()];
         let (resume, failover) = self.shared(|shared| (shared.position(), shared.failover()));
         let port = ports.into_iter().find(|port| *port != 0).unwrap_or(0);
-        ReplicaInfo { port, resume, fails_over: failover == Some(Failover::InProgress), ..own }
+        // By this a core of the same process refuses to be the master.
+        let capability = host.env().process().run_id().to_owned();
+        ReplicaInfo { port, resume, capability, fails_over: failover == Some(Failover::InProgress), ..own }
     }
 
     /// Reads once into `buffer` and returns the number of bytes.

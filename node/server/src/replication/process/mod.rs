@@ -117,6 +117,7 @@ pub struct Shared {
 
 /// The replication state of the process.
 pub struct ProcessReplication {
+    cores: u64,
     shared: Mutex<Shared>,
     /// The next fields repeat what is asked for too often to take the lock.
     is_used: AtomicBool,
@@ -138,6 +139,7 @@ impl ProcessReplication {
         });
         let (stream, waiting_cores) = (Stream::new(Scope::Process, 0), Vec::with_capacity(cores));
         ProcessReplication {
+            cores: cores as u64,
             is_used: AtomicBool::new(source.is_some()),
             has_backlog: AtomicBool::new(false),
             is_link_up: AtomicBool::new(false),
@@ -180,8 +182,9 @@ impl ProcessReplication {
         self.good_replicas.load(Relaxed)
     }
 
-    pub(super) fn backlog_memory(&self) -> u64 {
-        self.backlog_memory.load(Relaxed)
+    /// One core's part of the bytes that the backlog has beyond `size`.
+    pub(super) fn backlog_share(&self, size: u64) -> u64 {
+        self.backlog_memory.load(Relaxed).saturating_sub(size) / self.cores
     }
 
     /// Notes that a core has become a replica, and may have lost writes.

@@ -96,11 +96,12 @@ impl FileLoad {
         };
         reader.loading.begin(reader.env.now_ms(), size);
         // A replica keeps expired keys until its master deletes them.
-        let is_replica = reader.cluster.myself().is_replica();
+        // A replica waits for its master's deletions. So do the replicas of the process after DEBUG RELOAD.
+        let keeps = reader.cluster.myself().is_replica() || reader.env.process().replication().is_used();
         let staged = StagedLoad::begin(
             reader.env,
             reader.data,
-            if is_replica { ExpiredPolicy::Keep } else { ExpiredPolicy::Drop },
+            if keeps { ExpiredPolicy::Keep } else { ExpiredPolicy::Drop },
         );
         let has_siblings = reader.env.process().core_count() > 1;
         Ok(Some(FileLoad { file, name, has_siblings, staged, buffer: Vec::new(), started: Instant::now() }))
