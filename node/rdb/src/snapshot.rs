@@ -396,6 +396,7 @@ impl<F: Format> Snapshot<F> {
             self.format.select(db, out);
         }
         self.format.record(entry, &mut F::Progress::default(), usize::MAX, out);
+        out.limit_slack();
         self.keys_written += 1;
     }
 

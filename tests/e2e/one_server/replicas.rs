@@ -129,14 +129,18 @@ fn a_key_that_migrate_moves_expires_at_the_same_time_on_the_replica() {
     let (mut client, mut replica) = (server.client(), follow(peer.port, server.ingress));
     let (slot, ids, port) = (base::key_slot(b"a"), server.process.node_ids(2), server.process.port);
     expect(&mut client, "SETRANGE a 5000000 x;EXPIRE a 9999;SELECT 9;SET b 1;SELECT 0", "+OK");
+    expect(&mut client, &format!("SET {{a}}last 1 PXAT {}", i64::MAX), "+OK");
     expect(&mut server.core(0), &format!("CLUSTER SETSLOT {slot} IMPORTING {}", ids[1]), "+OK");
     expect(
         &mut server.core(1),
-        &format!("CLUSTER SETSLOT {slot} MIGRATING {};MIGRATE 127.0.0.1 {port} a 0 9000", ids[0]),
+        &format!(
+            "CLUSTER SETSLOT {slot} MIGRATING {};MIGRATE 127.0.0.1 {port} a 0 9000;MIGRATE 127.0.0.1 {port} {{a}}last 0 9000",
+            ids[0]
+        ),
         "+OK",
     );
     expect(&mut client, "WAIT 1 0", ":1");
-    for request in ["PEXPIRETIME a", "DEBUG DIGEST"] {
+    for request in ["PEXPIRETIME a", "PEXPIRETIME {a}last", "DEBUG DIGEST"] {
         assert_eq!(client.line(request), replica.line(request), "{request}");
     }
 }
@@ -186,6 +190,81 @@ fn the_backlog_takes_memory_from_all_cores_alike() {
         assert_eq!(client.call(&["SET", &number.to_string(), &value]), Value::ok());
     }
     (0..3).for_each(|core| assert!(matches!(server.core(core).line("DBSIZE"), Value::Integer(100..))));
+}
+
+/// Writes 1,400 values of 10 kB, which fill most of [`SMALL_CACHE`].
+fn write_values(client: &mut Client, letter: &str) {
+    (0..1400).for_each(|number| {
+        assert_eq!(client.call(&["SET", &number.to_string(), &letter.repeat(10_000)]), Value::ok())
+    });
+}
+
+const SMALL_CACHE: &str =
+    "CONFIG SET maxmemory 24mb maxmemory-policy allkeys-lru rdbcompression no repl-backlog-size 16kb";
+
+#[test]
+fn no_keys_are_evicted_for_a_snapshot_that_is_sent_slowly() {
+    let server = Server::start(2, &["--rdb-key-save-delay", "1000000"]);
+    let (mut client, mut backup) = (server.client(), server.client());
+    expect(&mut client, SMALL_CACHE, "+OK");
+    write_values(&mut client, "a");
+    expect(&mut backup, "REPLCONF capa eof", "+OK");
+    expect(&mut backup, "PSYNC ? -1", "+FULLRESYNC");
+    ["b", "c"].iter().for_each(|letter| write_values(&mut client, letter));
+    expect(&mut client, "DBSIZE", ":1400");
+}
+
+#[test]
+fn no_keys_are_evicted_for_a_snapshot_that_is_being_received() {
+    let (master, replica) = (Server::start(2, &["--rdbcompression", "no"]), Server::start(2, &[]));
+    let mut client = replica.client();
+    expect(&mut client, &format!("{SMALL_CACHE} replica-ignore-maxmemory no"), "+OK");
+    write_values(&mut client, "a");
+    write_values(&mut master.client(), "b");
+    expect(&mut master.client(), "DEBUG POPULATE 200000;CONFIG SET rdb-key-save-delay 1", "+OK");
+    expect(&mut client, &format!("REPLICAOF 127.0.0.1 {}", master.ingress), "+OK");
+    wait_until("it has more than the limit", || client.info_number::<u64>("used_memory") > 27 << 20);
+    expect(&mut client, "REPLICAOF NO ONE;MSET a 1 b 1;DBSIZE", ":1402");
+}
+
+#[test]
+fn a_slot_that_is_taken_without_its_keys_is_replicated_as_empty() {
+    let (server, peer) = (Server::start(2, &[]), standalone_peer("REDIS_SERVER", &[]));
+    let mut replica = follow(peer.port, server.ingress);
+    expect(&mut server.client(), "MSET a 1 b 1;WAIT 1 0", ":1");
+    let (slot, id) = (base::key_slot(b"a"), &server.process.node_ids(1)[0]);
+    expect(&mut server.core(0), &format!("CLUSTER SETSLOT {slot} NODE {id};CLUSTER BUMPEPOCH"), "+");
+    wait_until("the key is gone", || replica.line("DBSIZE") == Value::Integer(1));
+    let slot = base::key_slot(b"b");
+    expect(&mut server.core(0), &format!("CLUSTER DELSLOTS {slot}"), "+OK");
+    expect(&mut server.core(1), &format!("MULTI;CLUSTER DELSLOTS {slot};CLUSTER ADDSLOTS {slot};EXEC"), "*[");
+    wait_until("that key is gone too", || replica.line("DBSIZE") == Value::Integer(0));
+}
+
+#[test]
+fn a_replica_copies_a_large_value_between_its_cores_without_another_full_sync() {
+    let (master, replica) =
+        (Server::start(1, &[]), Server::start(2, &["--appendonly", "yes", "--rdbcompression", "no"]));
+    let mut reader = follow(replica.ingress, master.ingress);
+    expect(&mut master.client(), "SETRANGE a 3000000 x;WAITAOF 0 1 0", "*[:0, :1]");
+    replica.move_slot("a", 1, 0);
+    expect(&mut master.client(), "APPEND a y;WAIT 1 0", ":1");
+    expect(&mut reader, "STRLEN a", ":3000002");
+    assert_eq!(master.client().info("sync_full"), "1");
+}
+
+#[test]
+fn a_replica_that_would_exceed_its_output_limit_at_once_gets_a_snapshot() {
+    let server = Server::start(
+        2,
+        &["--repl-backlog-size", "16kb", "--client-output-buffer-limit", "replica 16kb 0 0"],
+    );
+    let mut client = server.client();
+    drop(Stream::open(&server));
+    expect(&mut client, "SET a 1", "+OK");
+    client.call(&["SET", "a", &"v".repeat(40_000)]);
+    let (id, first) = (client.info("master_replid"), client.info("repl_backlog_first_byte_offset"));
+    expect(&mut server.client(), &format!("PSYNC {id} {first}"), "+FULLRESYNC");
 }
 
 #[test]

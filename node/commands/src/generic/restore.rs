@@ -109,7 +109,7 @@ pub(crate) fn restore(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
         None => decode(args[3], ctx.settings)?,
     };
     let there = ctx.db.remove(key);
-    let at_ms = if options.absolute { ttl } else { ctx.now_ms().saturating_add(ttl) };
+    let at_ms = if options.absolute { ttl } else { ctx.now_ms().saturating_add(ttl).min(i64::MAX as u64) };
     if ttl > 0 && ctx.db.is_expired(at_ms) {
         free_entry(ctx.db.garbage, Entry::new(key, value, None));
         if there {

@@ -15,7 +15,7 @@ use commands::{Args, Decoded};
 use runtime::executor;
 
 use crate::blocking::moving::pass_wait;
-use crate::blocking::serve::is_held_back;
+use crate::blocking::serve::{as_sender_of, is_held_back};
 use crate::blocking::unblock::cancel_blocked;
 use crate::blocking::{Blocked, BlockedClients, ServeBlocked, rerun_blocked};
 use crate::client::connection::Client;
@@ -45,7 +45,7 @@ pub fn offload_restore(host: &impl ServeBlocked, session: SessionId) {
     host.spawn(move |host| async move {
         let bytes = payload.clone();
         let decoded = executor::run_on_helper(move || commands::decode(&bytes, &settings)).await;
-        while must_delay_restore(&*host.borrow(), session) {
+        while must_delay_restore(&mut *host.borrow_mut(), session) {
             executor::sleep(CHECK_INTERVAL).await;
         }
         finish_restore(&mut *host.borrow_mut(), session, &payload, decoded);
@@ -70,8 +70,10 @@ impl BlockedClients {
 }
 
 /// Whether the value must not be stored yet.
-fn must_delay_restore(host: &impl ServeBlocked, session: SessionId) -> bool {
-    host.blocked().get(session).is_some_and(|wait| is_held_back(host, wait))
+fn must_delay_restore(host: &mut impl ServeBlocked, session: SessionId) -> bool {
+    as_sender_of(host, session, |host| {
+        host.blocked().get(session).is_some_and(|wait| is_held_back(host, wait))
+    })
 }
 
 /// Runs the command of `session` again, if it still waits for the value in `payload`.

@@ -2,7 +2,7 @@
 
 use base::key_slot;
 use base::probe::{self, Mark};
-use commands::Args;
+use commands::{Args, ExpiredKeys};
 use resp::Reply;
 use smallvec::SmallVec;
 
@@ -12,6 +12,7 @@ use crate::blocking::{Blocked, ServeBlocked, Unblock, WaitResult, Waiters, finis
 use crate::client::permissions::permit_session;
 use crate::client::postponed::Postponed;
 use crate::command::{Admit, Demand};
+use crate::keyspace::with_expired_keys;
 use crate::process::session::SessionId;
 
 /// Keeps a command that has found nothing, after it ran for `spent_ns`. A blocked client whose command has run again
@@ -69,6 +70,24 @@ pub(super) fn is_held_back(host: &(impl Unblock + Admit), wait: &Blocked) -> boo
 
 /// Runs the command of a blocked client again. The client gets its reply, or stays blocked and keeps its place.
 pub fn rerun_blocked(host: &mut impl ServeBlocked, session: SessionId) {
+    as_sender_of(host, session, |host| rerun(host, session));
+}
+
+/// Runs `work` for a blocked command. A large RESTORE of a slot migration runs like the other commands of its source.
+pub(super) fn as_sender_of<H: ServeBlocked, R>(
+    host: &mut H,
+    session: SessionId,
+    work: impl FnOnce(&mut H) -> R,
+) -> R {
+    match host.blocked().get(session).filter(|wait| wait.payload().is_some()).map(|wait| wait.slot) {
+        Some(slot) if host.slot_transfer(slot).is_importing => {
+            with_expired_keys(host, ExpiredKeys::Keep, work)
+        }
+        _ => work(host),
+    }
+}
+
+fn rerun(host: &mut impl ServeBlocked, session: SessionId) {
     let Some(wait) = host.blocked().get(session).filter(|wait| !wait.is_cross_core()) else { return };
     if is_held_back(host, wait) {
         probe::mark(Mark::BlockedClientIsHeldBack);

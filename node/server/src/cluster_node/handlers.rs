@@ -156,7 +156,12 @@ fn run_change(host: &mut impl ChangeHost, call: &mut Call<'_>) -> CommandResult 
     {
         return Ok(());
     }
+    let slots = admin.cluster.myself().slots.len();
     let answer = admin.run(&words, client);
+    // After DELSLOTS the keys stay here, even if another core takes their slots.
+    if admin.cluster.myself().slots.len() < slots && call.kind != ServerCommand::ClusterSetslot {
+        admin.replication.break_process_history();
+    }
     host.cluster_changed();
     let reply = call.client.reply_mut();
     match answer {

@@ -81,6 +81,12 @@ impl Core {
             // Keys that are being loaded are left out, and kept aside, by `reconcile_slots`.
             Effect::DeleteKeys(_) if self.loading.is_loading() => {}
             Effect::DeleteKeys(slots) => {
+                // A slot that was taken by force. No other core has these keys.
+                if slots.iter().any(|slot| {
+                    self.data.keys().total_in_slot(*slot) > 0 && !self.migration.is_exporting(*slot)
+                }) {
+                    self.replication.break_process_history();
+                }
                 keyspace::delete_slots(self, &slots.into_iter().collect());
             }
             Effect::FlushData => {

@@ -32,7 +32,7 @@ const FREE_STEP: usize = 8;
 
 /// What active expiry asks of higher subjects.
 pub trait ExpiryHost: ChangeKeys {
-    /// Whether no key may change now, because data is being loaded or a script is suspended.
+    /// Whether no key may change now, for example because data is being loaded or a script is suspended.
     fn is_keyspace_frozen(&self) -> bool;
 
     /// Whether MIGRATE is encoding `key`, so that its value must not change.

@@ -13,7 +13,7 @@ use crate::mesh::message::Message;
 use crate::process::env::Env;
 use crate::replication::process::is_whole;
 use crate::replication::replicas::{Filter, Replica, ReplicaState};
-use crate::replication::{Replication, Scope, Stream};
+use crate::replication::{Replication, Scope, Stream, replica_output_limit};
 
 /// Replicas up to this version do not execute a SETSLOT that their master sends.
 const LAST_WITHOUT_SET_SLOT: [u8; 3] = [7, 2, u8::MAX];
@@ -90,7 +90,11 @@ impl SyncAcceptor<'_> {
         replica.note_seen(now_ms);
         let takes_marker = replica.supports_eof_marker;
         client.become_replica();
-        if !self.replication.change(scope, |stream| stream.add_replica(client, replica, resumes.flatten())) {
+        let limit = replica_output_limit(self.env.config()).hard_bytes;
+        if !self
+            .replication
+            .change(scope, |stream| stream.add_replica(client, replica, resumes.flatten(), limit))
+        {
             self.prepare_full_sync(scope, client, takes_marker);
         }
         Ok(())
@@ -168,9 +172,14 @@ impl Stream {
         client: &mut Client,
         mut replica: Replica,
         resumes: Option<(&[u8], i64)>,
+        output_limit: u64,
     ) -> bool {
         let cursor = resumes.and_then(|(id, wanted)| {
+            // The backlog can be a block longer than the limit, for which the replica would be dropped again and again.
+            let fits = |cursor: u64| output_limit == 0 || self.offset() - cursor < output_limit;
             let cursor = self.history.resume_offset(self.backlog.as_ref(), id, wanted);
+            let cursor =
+                cursor.and_then(|cursor| fits(cursor).then_some(cursor).ok_or(FullSyncReason::NotInBacklog));
             let refuse = |refusal| {
                 probe::mark(Mark::PartialResyncFails);
                 self.log_refusal(client.peer(), &refusal, id, wanted);

@@ -102,7 +102,9 @@ impl ReplicationInfo<'_> {
     /// the first of them is, unless it serves all slots.
     fn master_of_process(&self) -> Option<MasterReport> {
         let source = self.replication.process.with(|shared| shared.master());
-        let Some(replica) = first_replica_core(self.cluster) else { return source };
+        let Some(replica) = first_replica_core(self.cluster).filter(|_| source.is_none()) else {
+            return source;
+        };
         let own = self.replication.master();
         let master = replica.master.and_then(|master| self.cluster.node(master));
         let (Some(master), false) = (master, replica.is_myself()) else { return own };

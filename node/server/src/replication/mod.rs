@@ -87,6 +87,8 @@ pub struct Replication {
     serves_process: bool,
     /// A client waits for acknowledgements, so the replicas must be asked for them.
     ack_requested: bool,
+    /// The memory of the snapshot that this core loads for the whole process.
+    staged_bytes: isize,
     /// Full synchronizations.
     full_sync: FullSyncs,
     /// The master this node follows; `None` on a master.
@@ -125,6 +127,7 @@ impl Replication {
             has_process_news: false,
             serves_process: false,
             ack_requested: false,
+            staged_bytes: 0,
             full_sync: FullSyncs::default(),
             upstream: None,
             last_attempt: 0,

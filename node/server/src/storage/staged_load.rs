@@ -7,7 +7,7 @@
 
 use std::time::{Duration, Instant};
 
-use base::{Slot, key_slot};
+use base::{SLOT_COUNT, Slot, key_slot};
 use cluster::SlotSet;
 use commands::AccessInfo;
 use rdb::format::Family;
@@ -17,7 +17,7 @@ use runtime::allocator;
 use runtime::log::notice;
 use store::{Databases, DbIndex, SlotTable};
 
-use crate::keyspace::{ChangeKeys, Data, flush_all, memory_of_tables};
+use crate::keyspace::{ChangeKeys, Data, flush_all};
 use crate::process::env::{Env, HasEnv};
 use crate::process::settings::rdb_family;
 use crate::scripts::{HasScripts, RestorePolicy};
@@ -53,6 +53,10 @@ pub struct StagedLoad {
     origin: Family,
     /// Keys loaded and skipped so far.
     counts: KeyCounts,
+    /// The memory of the keys of each slot, if they are going to other cores; otherwise empty.
+    slot_bytes: Vec<isize>,
+    /// The memory of the value that is being decoded.
+    value_bytes: isize,
 }
 
 /// The keys of some slots of a complete snapshot, with its functions, on their way to the core that serves these slots.
@@ -97,7 +101,14 @@ impl StagedLoad {
             stream_db: 0,
             open_slots: String::new(),
             counts: KeyCounts::default(),
+            slot_bytes: Vec::new(),
+            value_bytes: 0,
         }
+    }
+
+    /// Begins to load a master's snapshot for [`StagedLoad::split_off`].
+    pub fn begin_for_all_cores(env: &Env, data: &Data) -> StagedLoad {
+        StagedLoad { slot_bytes: vec![0; SLOT_COUNT], ..StagedLoad::begin(env, data, ExpiredPolicy::Keep) }
     }
 
     /// Loads only the keys of `slots`.
@@ -152,10 +163,20 @@ impl StagedLoad {
     pub fn load_slice(&mut self, env: &Env, data: &Data, limit: Duration) -> Result<Progress, String> {
         let start = Instant::now();
         while !self.complete && start.elapsed() < limit {
-            let event = self.loader.next(&data.settings().limits).map_err(|e: LoadError| e.to_string())?;
-            match event {
-                None => return Ok(Progress::NeedsInput),
-                Some(event) => self.handle_event(env, data, event)?,
+            let before = allocator::held_bytes() - std::mem::take(&mut self.value_bytes);
+            let Some(event) =
+                self.loader.next(&data.settings().limits).map_err(|e: LoadError| e.to_string())?
+            else {
+                self.value_bytes = allocator::held_bytes() - before;
+                return Ok(Progress::NeedsInput);
+            };
+            let slot = match &event {
+                Event::Key(key) if !self.slot_bytes.is_empty() => Some(key_slot(&key.key)),
+                _ => None,
+            };
+            self.handle_event(env, data, event)?;
+            if let Some(slot) = slot {
+                self.slot_bytes[slot.index()] += allocator::held_bytes() - before;
             }
         }
         Ok(if self.complete { Progress::Complete } else { Progress::More })
@@ -259,7 +280,8 @@ impl StagedLoad {
             );
         }
         let (functions, copied) = allocator::measure_allocation(|| self.functions.clone());
-        let bytes = memory_of_tables(&tables) + copied;
+        let keys: isize = slots.iter().map(|slot| self.slot_bytes[slot.index()]).sum();
+        let bytes = keys + allocator::bytes_of(&tables) + copied;
         allocator::add_held_bytes(-bytes);
         StagedPart { tables, functions, origin: self.origin, bytes }
     }

@@ -26,6 +26,8 @@ const COMPRESS_GAIN: usize = 4;
 const NUMBER_MAX: usize = 11;
 /// Shared strings of at least this many bytes are queued without a copy.
 const SHARE_MIN: usize = 16 * 1024;
+/// The length from which on [`Writer::limit_slack`] closes the buffer.
+const TAIL_MAX: usize = 256 * 1024;
 
 enum Part {
     Ready(Bytes),
@@ -68,6 +70,17 @@ impl Writer {
     /// Writes bytes without encoding.
     pub fn raw(&mut self, bytes: &[u8]) {
         self.tail.extend_from_slice(bytes);
+    }
+
+    /// Closes a long buffer, so that bytes which wait take little more memory than [`Writer::len`] says.
+    pub fn limit_slack(&mut self) {
+        if self.tail.len() >= TAIL_MAX {
+            // The allocator would round any other size up, and does not shrink a buffer by less than half.
+            let rest = self.tail.split_off(self.tail.len() / TAIL_MAX * TAIL_MAX);
+            self.tail = self.tail.to_vec();
+            self.close_tail();
+            self.tail = rest;
+        }
     }
 
     /// Writes one byte.

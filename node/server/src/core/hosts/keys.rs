@@ -23,7 +23,9 @@ use crate::{migration, replication};
 
 impl ExpiryHost for Core {
     fn is_keyspace_frozen(&self) -> bool {
-        self.loading.is_loading() || self.scripting.is_busy()
+        // A key that is deleted while MIGRATE sends it costs the replicas of the process a full synchronization.
+        let is_migrating = self.propagation.journal().is_on() && self.migration.holds_writes();
+        self.loading.is_loading() || self.scripting.is_busy() || is_migrating
     }
 
     fn is_key_in_transit(&self, key: &[u8]) -> bool {
@@ -84,6 +86,9 @@ impl Publish for Core {
 impl EvictionHost for Core {
     fn not_counted_for_eviction(&self) -> u64 {
         self.replication.excess_backlog(self.env.config().replication.repl_backlog_size)
+            + self.replication.staged_bytes()
+            // Like the pages that a forked child keeps.
+            + self.data.snapshots().buffered_bytes() as u64
             + self.aof.buffered()
             + self.migration.duplicated_bytes()
     }

@@ -1,6 +1,6 @@
 //! The task that connects to the master of the process, synchronizes, applies the stream and acknowledges it.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::io;
 use std::ops::Range;
@@ -8,8 +8,8 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use replication::{Handshake, Id, ReplicaInfo, SnapshotReceiver, SyncReply};
-use runtime::executor;
 use runtime::log::{notice, warning};
+use runtime::{allocator, executor};
 
 use crate::ingress::follow::apply::{Failure, apply, parse};
 use crate::ingress::follow::commands::Commands;
@@ -19,7 +19,7 @@ use crate::ingress::follow::{FollowHost, with_cores};
 use crate::process::settings;
 use crate::replication::process::{Failover, Shared, Source, is_whole};
 use crate::replication::{Link, MasterReport};
-use crate::storage::{ExpiredPolicy, Loading, Progress, StagedLoad};
+use crate::storage::{Loading, Progress, StagedLoad};
 use crate::tls::channel::Channel;
 
 /// Bytes per read and core. All cores are held while the commands of one read run.
@@ -58,7 +58,7 @@ impl From<io::Error> for Ended {
 
 /// Follows the master with this [`Source::id`] until it is replaced.
 pub(super) async fn run(host: Rc<RefCell<impl FollowHost>>, id: u64) {
-    let follower = Follower { host: &host, id };
+    let follower = Follower { host: &host, id, staged_bytes: Cell::new(0) };
     while let Ok(MasterReport { host: name, port, .. }) = follower.with_source(|source| source.master.clone())
     {
         notice!("Connecting to PRIMARY {name}:{port}");
@@ -90,6 +90,8 @@ pub(super) async fn run(host: Rc<RefCell<impl FollowHost>>, id: u64) {
 struct Follower<'a, H> {
     host: &'a RefCell<H>,
     id: u64,
+    /// The memory of the snapshot that is being loaded.
+    staged_bytes: Cell<isize>,
 }
 
 /// Runs `work` if the master with this `id` is still that of the process.
@@ -151,7 +153,9 @@ impl<H: FollowHost> Follower<'_, H> {
                     .ok_or(Ended::Broken("the keys have changed".to_owned()))
             })?,
             SyncReply::Full { place, payload } => {
-                rest = self.receive_snapshot(&mut stream, payload, place, &mut buffer, rest).await?;
+                let received = self.receive_snapshot(&mut stream, payload, place, &mut buffer, rest).await;
+                self.host.borrow_mut().replication_mut().add_staged_bytes(-self.staged_bytes.take());
+                rest = received?;
             }
         }
         self.receive_commands(&mut stream, &mut buffer, rest).await
@@ -196,19 +200,24 @@ impl<H: FollowHost> Follower<'_, H> {
         let (mut staged, mut loading) = {
             let host = self.host.borrow();
             let loading = Loading::new(host.env().now_ms(), payload.length().unwrap_or(0));
-            (StagedLoad::begin(host.env(), host.data(), ExpiredPolicy::Keep), loading)
+            (StagedLoad::begin_for_all_cores(host.env(), host.data()), loading)
         };
-        let load_slice = |staged: &mut StagedLoad| {
-            let host = self.host.borrow();
-            staged.load_slice(host.env(), host.data(), SLICE).map_err(Ended::Unusable)
+        let load_slice = |staged: &mut StagedLoad, bytes: &[u8]| {
+            let host = &mut *self.host.borrow_mut();
+            let (progress, allocated) = allocator::measure_allocation(|| {
+                staged.feed(bytes);
+                staged.load_slice(host.env(), host.data(), SLICE)
+            });
+            self.staged_bytes.update(|bytes| bytes + allocated);
+            host.replication_mut().add_staged_bytes(allocated);
+            progress.map_err(Ended::Unusable)
         };
         let used = loop {
             let mut bytes = Vec::new();
             let end = payload.take(&buffer[rest.clone()], &mut bytes);
             loading.advance_to(payload.received());
             self.report(Link::ReceivingSnapshot(loading))?;
-            staged.feed(&bytes);
-            while load_slice(&mut staged)? == Progress::More {
+            while load_slice(&mut staged, &std::mem::take(&mut bytes))? == Progress::More {
                 executor::yield_now().await;
             }
             match end {

@@ -395,6 +395,16 @@ impl Replication {
         }
     }
 
+    /// The memory of the snapshot that this core loads for the whole process. No keys may be evicted for it, even if the
+    /// process is promoted meanwhile.
+    pub fn staged_bytes(&self) -> u64 {
+        self.staged_bytes.max(0) as u64
+    }
+
+    pub fn add_staged_bytes(&mut self, bytes: isize) {
+        self.staged_bytes += bytes;
+    }
+
     /// Another core has changed the stream of the process, or has got an acknowledgement.
     pub fn note_process_change(&mut self) {
         self.serves_process = true;
