@@ -6,11 +6,9 @@ mod haproxy;
 mod sentinel;
 mod transfers;
 
-use std::collections::BTreeSet;
-
 use kit::{Client, Value, binary, run, wait_until};
 
-use crate::dataset::fill;
+use crate::dataset::{digest, fill};
 use applications::Applications;
 use haproxy::Haproxy;
 use sentinel::{Group, Node};
@@ -33,24 +31,10 @@ fn lose_master(group: &mut Group) -> usize {
     old
 }
 
-/// Each key with its database and the digest of its value.
-fn digests(node: &Node) -> BTreeSet<String> {
-    let (mut client, mut all) = (node.client(), BTreeSet::new());
-    for db in ["0", "1", "9"] {
-        client.call(&["SELECT", db]);
-        let Value::Array(keys) = client.line("KEYS *") else { panic!("KEYS gives an array") };
-        for key in keys {
-            let Value::Bulk(name) = &key else { panic!("no name: {key}") };
-            all.insert(format!("{db} {key} {}", client.call(&[b"DEBUG", &b"DIGEST-VALUE"[..], name])));
-        }
-    }
-    all
-}
-
 fn assert_equal_data(group: &Group) {
     wait_until("all nodes have the data of the master", || {
-        let master = digests(group.master());
-        group.nodes.iter().all(|node| digests(node) == master)
+        let master = digest(&mut group.master().client());
+        group.nodes.iter().all(|node| digest(&mut node.client()) == master)
     });
 }
 
@@ -60,8 +44,10 @@ fn applications_work_through_failovers_by_sentinel() {
     let (second, third) = (Node::ours(3, Some(&first)), Node::ours(4, Some(&first)));
     transfers::open_accounts(&first);
     let mut group = Group::watch("REDIS_SERVER", vec![first, second, third]);
-    let (haproxy, transfers) = (Haproxy::start(&group), Transfers::start(&group));
-    let mut applications = Applications::start(&group);
+    // The applications need much CPU time to start, so the transfers begin afterwards.
+    let (haproxy, mut applications) = (Haproxy::start(&group), Applications::start(&group));
+    applications.wait_for_more(&group);
+    let transfers = Transfers::start(&group);
     let mut all_work = |group: &Group| {
         haproxy.assert_steady(group);
         transfers.wait_for_more(group);
