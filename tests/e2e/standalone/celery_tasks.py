@@ -1,6 +1,8 @@
 """Celery with Sentinel as its broker. See applications.rs."""
 
+import logging
 import os
+import sys
 import time
 
 import kombu.exceptions
@@ -22,7 +24,19 @@ def note(number):
     master.zadd("done:celery", {number: number})
 
 
-with start_worker(app, perform_ping_check=False, pool="threads", concurrency=2, loglevel="WARNING", startup_timeout=60):
+def supervise(record):
+    """Ends the process if the worker crashes. Starts it again if kombu has used a connection that it had discarded."""
+    if record.levelno == logging.CRITICAL:
+        error = record.exc_info and record.exc_info[1]
+        print("the worker has crashed:", repr(error), flush=True)
+        if isinstance(error, AttributeError) and "'NoneType' object has no attribute 'hostname'" in str(error):
+            os.execv(sys.executable, [sys.executable, *sys.argv])
+        os._exit(1)
+    return True
+
+
+logging.getLogger("celery.worker").addFilter(supervise)
+with start_worker(app, perform_ping_check=False, pool="solo", loglevel="WARNING", startup_timeout=60):
     while True:
         time.sleep(0.1)
         try:
