@@ -3,11 +3,12 @@
 //! Keys come in pairs, called records. A write adds an element that bears its number, so the value of a key tells
 //! which writes have been applied, how often, and in which order. Any client may write to any record.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
 use super::dice::Dice;
-use super::setup::{Setup, Shape};
+use super::setup::{MOST_MACHINES, Setup};
 
 /// A moment. Ticks order the moments of a run even where the time is the same.
 #[derive(Clone, Copy)]
@@ -107,6 +108,8 @@ pub struct Write {
     /// It runs for each key separately.
     pub is_split: bool,
     pub is_to_ingress: bool,
+    /// The machine that it was sent to.
+    pub machine: usize,
     pub sent: Sent,
     pub outcome: Outcome,
     /// From here on it cannot take effect any more: it has done so, or its process has ended.
@@ -117,6 +120,10 @@ pub struct Write {
     pub is_synced: bool,
     /// When WAIT counted a replica that has it.
     pub replicated: Option<Stamp>,
+    /// How many replicas that WAIT has counted.
+    pub replicas: usize,
+    /// For each machine: since when its process is known to have the write as a follower.
+    pub reached: [Option<Stamp>; MOST_MACHINES],
 }
 
 impl Write {
@@ -133,6 +140,11 @@ impl Write {
         let is_earlier_in_line =
             self.sent.connection == other.connection && self.sent.at.tick < other.at.tick;
         is_earlier_in_line || self.over.is_some_and(|over| over.tick < other.at.tick)
+    }
+
+    /// Whether it was known as applied before the `tick` at which another write was sent. It may be that one's cause.
+    pub fn is_applied_before(&self, tick: u64) -> bool {
+        self.outcome == Outcome::Applied && self.over.is_some_and(|over| over.tick < tick)
     }
 
     /// When it became known as applied.
@@ -188,6 +200,13 @@ pub struct Reading {
     pub source: Source,
 }
 
+impl Reading {
+    /// The numbers of the writes that it shows in any key.
+    pub fn shown(&self) -> impl Iterator<Item = usize> {
+        self.sides.iter().flatten().flatten().copied()
+    }
+}
+
 /// Who has answered a read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Source {
@@ -195,6 +214,17 @@ pub enum Source {
     /// The master, after the cluster has come to rest.
     MasterAtRest,
     Replica,
+    /// A follower. Of the writes that its reply shows, the last was sent at the tick `latest`.
+    Follower {
+        machine: usize,
+        latest: u64,
+    },
+}
+
+impl Source {
+    pub fn is_master(self) -> bool {
+        matches!(self, Source::Master | Source::MasterAtRest)
+    }
 }
 
 /// All records and writes. The number of a write is its index.
@@ -223,8 +253,7 @@ impl Books {
             // Most queues are in one slot, so that one pipeline can block on several.
             let is_queue = number < 3;
             let first = if is_queue && dice.chance(70) { tags[0] } else { dice.pick(&tags) };
-            let second =
-                if setup.shape == Shape::Single && dice.chance(50) { dice.pick(&tags) } else { first };
+            let second = if setup.is_standalone() && dice.chance(50) { dice.pick(&tags) } else { first };
             match is_queue {
                 true => add(Kind::Queue, 0, [first, second]),
                 false => add(dice.pick(&kinds), dice.below(setup.databases), [first, second]),
@@ -259,14 +288,30 @@ impl Books {
             padding: 0,
             is_split: false,
             is_to_ingress: false,
+            machine: 0,
             sent,
             outcome: Outcome::Unknown,
             over: None,
             confirmed: sent.at.time,
             is_synced: false,
             replicated: None,
+            replicas: 0,
+            reached: [None; MOST_MACHINES],
         });
         &mut self.writes[number]
+    }
+
+    /// Notes the writes that a follower has shown, and those that it must have because they came before.
+    pub fn enter_reached(&mut self, readings: &[Reading], now: Stamp) {
+        for reading in readings {
+            let Source::Follower { machine, latest } = reading.source else { continue };
+            let shown: BTreeSet<usize> = reading.shown().collect();
+            for write in &mut self.writes {
+                if write.is_applied_before(latest) || shown.contains(&write.number) && !write.is_split {
+                    write.reached[machine].get_or_insert(now);
+                }
+            }
+        }
     }
 
     /// Notes the writes that a master has shown in all their keys. They count as acknowledged from now on.
@@ -274,7 +319,7 @@ impl Books {
         for number in reading.sides.iter().flatten().flatten() {
             let write = &mut self.writes[*number];
             let has = |side: usize| reading.sides[side].as_ref().is_some_and(|found| found.contains(number));
-            if reading.source != Source::Replica && (0..2).all(|side| !write.sides[side] || has(side)) {
+            if reading.source.is_master() && (0..2).all(|side| !write.sides[side] || has(side)) {
                 write.confirm(reading.sent.at.time, now);
             }
         }

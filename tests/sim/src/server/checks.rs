@@ -14,7 +14,7 @@ use resp::{NotResp, ParsedReply};
 
 use super::books::{Books, Effect, Outcome, Reading, Sent, Source, Stamp, Write};
 use super::connection::{Command, Node, Value};
-use super::history::{Aof, Ending, Files, History};
+use super::history::{Aof, End, Ending, Files, History};
 use super::setup::Setup;
 use super::topology::View;
 
@@ -29,6 +29,10 @@ pub const KEYS_COUNT_ONCE: &str = "each key is counted once";
 pub const ONE_OWNER: &str = "each slot has one owner";
 pub const HEALS: &str = "the cluster heals";
 pub const REPLICAS_EQUAL: &str = "replicas equal their master at rest";
+pub const CAUSES_FIRST: &str = "a follower keeps what it had, and shows no effect without its cause";
+pub const WAIT_COUNTS: &str = "a write is on as many followers as WAIT has counted";
+pub const READ_ONLY: &str = "a follower refuses writes";
+pub const RESUMES: &str = "followers resume from the backlog after a promotion";
 pub const FILES_EQUAL: &str = "files equal the memory at rest";
 pub const MEMORY: &str = "memory counts agree";
 pub const STARTS_AND_EXITS: &str = "a process starts from its files, and exits only when asked";
@@ -52,6 +56,7 @@ pub const DISK_ERROR: Exception = Exception("exception: a crash while the AOF ca
 pub const AOF_HOLE: Exception = Exception("exception: a power cut after a failed fsync damages the AOF");
 pub const AOF_SWITCH: Exception = Exception("exception: an end while appendonly is being switched");
 pub const EVICTED: Exception = Exception("exception: eviction by an allkeys policy");
+pub const NOT_FOLLOWED: Exception = Exception("exception: REPLICAOF NO ONE loses what the follower lacks");
 pub const SPLIT: Exception = Exception("exception: a command that runs for each key or core separately");
 
 // These are promises that the server does not keep yet. The change that keeps one removes its line.
@@ -115,10 +120,9 @@ impl Judge<'_> {
         if reading.source == Source::Replica && !is_settled {
             return;
         }
-        count(if reading.source == Source::Replica {
-            "replicas have what WAIT has counted"
-        } else {
-            WRITES_STAY
+        count(match reading.source {
+            Source::Replica => "replicas have what WAIT has counted",
+            source => promise_of(source, WRITES_STAY),
         });
         for (side, found) in reading.sides.iter().enumerate() {
             if let Some(found) = found {
@@ -136,6 +140,14 @@ impl Judge<'_> {
     fn due<'a>(&'a self, reading: &'a Reading) -> impl Iterator<Item = &'a Write> {
         self.books.writes_of(reading.record).filter(|write| match reading.source {
             Source::Replica => write.replicated.is_some_and(|at| at.tick < reading.sent.at.tick),
+            Source::Follower { machine, latest } => {
+                let has_reached = write.reached[machine].is_some_and(|at| at.tick < reading.sent.at.tick);
+                // A master that ends may lose a write that it has passed on and not acknowledged.
+                let is_after = |end: &End| !end.is_of_follower && end.down.from >= write.sent.at.time;
+                let may_be_undone =
+                    write.outcome != Outcome::Applied && self.history.ends.iter().any(is_after);
+                has_reached && !may_be_undone || write.is_applied_before(latest)
+            }
             _ => write.outcome == Outcome::Applied && write.precedes(reading.sent),
         })
     }
@@ -178,7 +190,7 @@ impl Judge<'_> {
             let (client, time) = (reading.sent.connection, reading.sent.at.time);
             let why =
                 format_args!("client {client} at {time:?} misses {write} in key {side}, and finds {found:?}");
-            self.broken(WRITES_STAY, reading.record, exception, why);
+            self.broken(promise_of(reading.source, WRITES_STAY), reading.record, exception, why);
         }
     }
 
@@ -194,7 +206,7 @@ impl Judge<'_> {
             if let Some(survivor) = survivor.map(|number| &self.books.writes[number]) {
                 let exception = self.absence(reading, removal).or(self.comeback(record));
                 let why = format_args!("{survivor} is still there after {removal}");
-                self.broken(DELETES_STAY, reading.record, exception, why);
+                self.broken(promise_of(reading.source, DELETES_STAY), reading.record, exception, why);
             }
         }
     }
@@ -209,6 +221,36 @@ impl Judge<'_> {
                     .or_else(|| clears.find_map(|clear| self.tear(record, clear)));
                 let why = format_args!("{write} is in only one of {first:?} and {second:?}");
                 self.broken(WHOLE, index, exception, why);
+            }
+        }
+    }
+
+    /// Checks the writes of a record that WAIT had counted when all `followers` were `asked` for it. Those that have
+    /// `answered` have shown which writes they have.
+    pub fn wait_has_counted(&self, record: usize, asked: Stamp, followers: &[usize], answered: &[usize]) {
+        let writes = self.books.writes_of(record);
+        for write in writes.clone().filter(|write| write.adds() && !write.is_split) {
+            let may_remove = |other: &Write| {
+                let removes = other.clears() || matches!(other.effect, Effect::Pop(_));
+                removes && other.number != write.number && !other.precedes(write.sent)
+            };
+            let is_counted = write.replicated.is_some_and(|at| at.tick < asked.tick);
+            if !is_counted
+                || self.history.has_handover_since(write.sent.at.tick)
+                || writes.clone().any(may_remove)
+            {
+                continue;
+            }
+            count(WAIT_COUNTS);
+            let may_have = |machine: &&usize| {
+                let has_ended = self.history.has_ended_since(**machine, write.sent.at.time);
+                write.reached[**machine].is_some() || has_ended || !answered.contains(machine)
+            };
+            let found = followers.iter().filter(may_have).count();
+            if found < write.replicas.min(followers.len()) {
+                let exception = self.loss(&write.as_first_sent()).or(self.eviction(write));
+                let why = format_args!("{write} is on {found} followers instead of {}", write.replicas);
+                self.broken(WAIT_COUNTS, record, exception, why);
             }
         }
     }
@@ -260,6 +302,11 @@ impl Judge<'_> {
     }
 }
 
+/// The promise that a read from `source` breaks if it lacks the effect of a write. For a master, that is the `usual` one.
+fn promise_of(source: Source, usual: &'static str) -> &'static str {
+    if let Source::Follower { .. } = source { CAUSES_FIRST } else { usual }
+}
+
 /// Checks a reply that is no error. `fits`: it has the type and the content that `request` must get.
 pub fn reply_fits(request: &Command, reply: &Value, fits: bool) {
     let is_demoted = |error: &str| error.starts_with("UNBLOCKED");
@@ -277,7 +324,29 @@ pub fn write_was_allowed(write: &Write, refuses_since: Option<Stamp>) {
 
 /// Checks a write that has been refused.
 pub fn refused_write_is_unseen(write: &Write, reply: &Value) {
-    require(ONCE, write.outcome != Outcome::Applied, || format!("{write} was read, and then got {reply}"));
+    let is_unseen = write.outcome != Outcome::Applied && write.reached.iter().all(Option::is_none);
+    require(ONCE, is_unseen, || format!("{write} was read, and then got {reply}"));
+}
+
+/// Checks the reply of a follower to a write that was sent at `sent`.
+pub fn follower_refuses(history: &History, node: Node, sent: Stamp, reply: &Value) {
+    let holds = reply.error().is_some() || history.has_handover_since(sent.tick);
+    require(READ_ONLY, holds, || format!("{node} answers a write with {reply}"));
+}
+
+/// Checks a new master by its replies to INFO `before` and `after` the others were told to follow it. Their own replies
+/// say what they have `asked` for.
+pub fn followers_resume(before: &Value, after: &Value, asked: &[Value]) {
+    let backlog = after.number("repl_backlog_first_byte_offset")..=after.number("second_repl_offset");
+    let can_resume = |info: &&Value| {
+        info.field("master_replid") == after.field("master_replid2")
+            && backlog.contains(&(info.number("master_repl_offset") + 1))
+    };
+    let wanted = asked.iter().filter(can_resume).count() as i64;
+    let found = after.number("sync_partial_ok") - before.number("sync_partial_ok");
+    if wanted > 0 {
+        require(RESUMES, found >= wanted, || format!("{found} have resumed instead of {wanted}"));
+    }
 }
 
 /// Checks the bytes from a server, and returns the first reply if it is complete.
@@ -408,6 +477,23 @@ pub fn core_is_at_rest(node: Node, info: &Value, cluster: &Value) -> Result<(), 
     ];
     match wanted.iter().find(|(reply, name, value)| reply.field(name) != *value) {
         Some((reply, name, _)) => Err((HEALS, format!("{node} has {name}:{}", reply.field(name)))),
+        None => Ok(()),
+    }
+}
+
+/// Checks that a follower has all of the master's stream, by the replies of both to INFO.
+pub fn follower_is_in_step(node: Node, info: &Value, master: &Value) -> Result<(), Unmet> {
+    let wanted = [
+        (master, "role", "master"),
+        (info, "role", "slave"),
+        (info, "master_link_status", "up"),
+        (info, "master_replid", master.field("master_replid")),
+        (info, "slave_repl_offset", master.field("master_repl_offset")),
+    ];
+    match wanted.iter().find(|(reply, name, value)| reply.field(name) != *value) {
+        Some((reply, name, value)) => {
+            Err((HEALS, format!("{node} is not in step: {name} is {} instead of {value}", reply.field(name))))
+        }
         None => Ok(()),
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::books::{Kind, Sent, Source};
 use super::connection::{Connection, Node};
 use super::dice::Dice;
+use super::followers;
 use super::plan::Step;
 use super::requests::{Answer, Operation, Pace, Request, ScriptCall, exchange};
 use super::topology::survey;
@@ -46,12 +47,10 @@ impl Client {
     /// Where it sends the requests for a record.
     fn route(&mut self, record: usize) -> Node {
         let slot = self.slot(record);
-        let core = *self
-            .world
-            .routes
-            .borrow_mut()
-            .entry(slot)
-            .or_insert_with(|| self.dice.pick(&self.world.cores()));
+        let (world, mut routes) = (self.world, self.world.routes.borrow_mut());
+        routes.retain(|_, core| world.writable(core.machine) == core.machine);
+        let core =
+            *routes.entry(slot).or_insert_with(|| self.dice.pick(&world.cluster_of(world.master.get())));
         if self.uses_ingress { Node::ingress(core.machine) } else { core }
     }
 
@@ -106,7 +105,7 @@ impl Client {
 
     /// Reads a record from the replica of its owner, which must have what WAIT has counted.
     async fn read_replica(&mut self, record: usize) -> Option<()> {
-        let (views, slot) = (survey(self.world).await, self.slot(record));
+        let (views, slot) = (survey(self.world, 0).await, self.slot(record));
         let owner = &views.iter().find(|view| view.owns(slot))?.myself.id;
         let replica = views.iter().find(|view| view.myself.master.as_ref() == Some(owner))?;
         let request = Request::read_all(&self.world.books.borrow(), record, Source::Replica);
@@ -131,14 +130,20 @@ impl Client {
                 requests.push(habits.request(self.world, record, &mut self.dice));
             }
             let waits = self.dice.chance(habits.waits);
-            let asks_replica = waits && self.world.setup.has_replicas() && self.dice.chance(80);
+            let (setup, followers) = (&self.world.setup, self.world.followers().len());
+            let asks_replica = waits && (setup.has_replicas() || followers > 0) && self.dice.chance(80);
             if waits {
                 let time = self.dice.micros(1000, 1_000_000);
-                let operation = if asks_replica { Operation::Wait(time) } else { Operation::WaitAof(time) };
+                let replicas = if followers > 1 { self.dice.between(1, followers) } else { 1 };
+                let operation =
+                    if asks_replica { Operation::Wait { replicas, time } } else { Operation::WaitAof(time) };
                 requests.push(Request::new(first, operation));
             }
             if self.send(&requests).await && asks_replica {
-                self.read_replica(first).await;
+                match followers {
+                    0 => _ = self.read_replica(first).await,
+                    _ => followers::read_after_wait(self.world, first).await,
+                }
             }
             let pause = pause * self.dice.below(200) as u32 / 100;
             if self.dice.chance(habits.watches) && is_log(self.world.books.borrow().records[first].kind) {

@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use super::books::{Outcome, Reading, Record, Source, Write};
 use super::checks::{
-    AOF_SWITCH, DISK_ERROR, EVICTED, Exception, Judge, KEY_BY_KEY, MOVE_AND_FAILOVER, NOT_REPLICATED,
-    NOT_SAVED, NOT_SYNCED, SEVERAL_FAULTS, SPLIT, STALE_READ,
+    AOF_SWITCH, DISK_ERROR, EVICTED, Exception, Judge, KEY_BY_KEY, MOVE_AND_FAILOVER, NOT_FOLLOWED,
+    NOT_REPLICATED, NOT_SAVED, NOT_SYNCED, SEVERAL_FAULTS, SPLIT, STALE_READ,
 };
-use super::history::{Aof, End, Ending, Files, History, Move};
-use super::setup::Shape;
+use super::history::{Aof, End, Ending, Files, Handover, History, Move};
 use super::topology::contains;
 
 /// `appendfsync everysec` begins an fsync once a second, and that takes a moment.
@@ -25,14 +24,28 @@ impl Judge<'_> {
         let mut ends = self.history.ends.iter();
         if !self.setup.has_replicas() {
             return ends
-                .filter(|end| write.confirmed <= end.down.from)
-                .find_map(|end| self.not_on_disk(end, write));
+                .filter(|end| !end.is_of_follower && write.confirmed <= end.down.from)
+                .find_map(|end| self.not_on_disk(end, &self.as_inherited(end, write)))
+                .or_else(|| {
+                    self.history.handovers.iter().find_map(|handover| not_followed(handover, write))
+                });
         }
         let is_recent = |until: Duration| write.confirmed <= until + self.time_to_settle();
         let is_cut_off =
             self.has_long_outage() && self.history.outages.iter().any(|span| is_recent(span.until));
         ends.find_map(|end| self.loss_with_replicas(end, write))
             .or((is_cut_off && write.replicated.is_none()).then_some(NOT_REPLICATED))
+    }
+
+    /// A write as the process that has had `end` knows it. If it came from an earlier master, it may have arrived just
+    /// before the handover, and no reply has said that it is on this disk.
+    fn as_inherited(&self, end: &End, write: &Write) -> Write {
+        let handovers = self.history.handovers.iter().filter(|handover| handover.has_succeeded);
+        let last = handovers.filter_map(|handover| handover.over).rfind(|over| over.time <= end.down.until);
+        match last.filter(|over| write.sent.at.tick < over.tick) {
+            Some(over) => Write { over: Some(over), is_synced: false, ..*write },
+            None => Write { ..*write },
+        }
     }
 
     /// Why the files that a process has left may lack a write.
@@ -60,7 +73,7 @@ impl Judge<'_> {
         let is_later = |later: &&Write| write.over.is_some_and(|over| over.tick < later.sent.at.tick);
         let mut later = self.books.writes.iter().filter(is_later);
         kernel::count("a write that is lost has no later one that is kept");
-        self.setup.shape == Shape::Single
+        self.setup.is_standalone()
             && later.any(|later| later.sent.at.time < crash && later.confirmed > crash && is_promised(later))
     }
 
@@ -171,6 +184,10 @@ impl Judge<'_> {
 
     /// Why a read may not show the effect of a write that was acknowledged before it.
     pub fn absence(&self, reading: &Reading, write: &Write) -> Option<Exception> {
+        if let Source::Follower { .. } = reading.source {
+            // That the master has it by now says nothing about a follower which is behind.
+            return self.loss(&write.as_first_sent());
+        }
         let lag = self.history.outage() + Duration::from_secs(1);
         let is_fresh = write.acknowledged().saturating_add(lag) >= reading.sent.at.time;
         let has_new_owner = self.history.has_handovers || self.setup.has_replicas() && self.has_long_outage();
@@ -184,4 +201,14 @@ impl Judge<'_> {
             self.history.ends.iter().any(|end| end.files.aof == Aof::Off && !self.is_harmless(end));
         (has_crashed && self.moves_of(record).any(|moved| moved.is_key_by_key)).then_some(KEY_BY_KEY)
     }
+}
+
+/// A promotion loses the writes that the follower lacks. It must keep those that a read or WAIT has found there.
+fn not_followed(handover: &Handover, write: &Write) -> Option<Exception> {
+    let promoted = handover.promoted?;
+    let may_lack = match handover.over {
+        Some(over) => write.confirmed <= over.time && !handover.kept.contains(&write.number),
+        None => write.reached[promoted].is_none(),
+    };
+    may_lack.then_some(NOT_FOLLOWED)
 }

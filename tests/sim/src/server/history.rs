@@ -2,7 +2,10 @@
 //!
 //! These are only facts. `exceptions` decides what they excuse.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
+
+use super::books::Stamp;
 
 /// A stretch of time. It ends at [`Span::OPEN`] while its end is not known.
 #[derive(Clone, Copy)]
@@ -54,6 +57,9 @@ pub struct Files {
 
 /// The end of a process.
 pub struct End {
+    pub machine: usize,
+    /// The next process is a follower, so what its files lack comes back from the master.
+    pub is_of_follower: bool,
     pub how: Ending,
     /// From the end to the next start.
     pub down: Span,
@@ -68,6 +74,18 @@ pub struct Move {
     pub is_between_processes: bool,
 }
 
+/// An attempt to make a follower the master.
+pub struct Handover {
+    /// The follower that is promoted without regard to what it lacks. FAILOVER has none.
+    pub promoted: Option<usize>,
+    /// The writes that this follower was known to have when the clients turned to it.
+    pub kept: BTreeSet<usize>,
+    /// When the clients turned to the new master, or the attempt was given up.
+    pub over: Option<Stamp>,
+    /// It has ended with another master.
+    pub has_succeeded: bool,
+}
+
 /// The events of a run so far.
 #[derive(Default)]
 pub struct History {
@@ -75,6 +93,7 @@ pub struct History {
     /// When some node could not be reached in time.
     pub outages: Vec<Span>,
     pub moves: Vec<Move>,
+    pub handovers: Vec<Handover>,
     /// When `maxmemory` could evict keys without an expire time.
     pub evictions: Vec<Span>,
     /// Slots may have gone to another process, by a move or a failover.
@@ -97,6 +116,15 @@ impl History {
     /// The sum of all outages. Several short ones can add up to a node timeout.
     pub fn outage(&self) -> Duration {
         self.outages.iter().map(|span| span.until - span.from).sum()
+    }
+
+    /// Whether the roles of the processes may have changed since `tick`.
+    pub fn has_handover_since(&self, tick: u64) -> bool {
+        self.handovers.last().is_some_and(|last| last.over.is_none_or(|over| over.tick > tick))
+    }
+
+    pub fn has_ended_since(&self, machine: usize, time: Duration) -> bool {
+        self.ends.iter().any(|end| end.machine == machine && end.down.until >= time)
     }
 
     /// Enters a move that begins now. Returns its index.

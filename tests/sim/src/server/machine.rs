@@ -6,10 +6,10 @@ use std::time::Duration;
 use kernel::{Exit, Host, Process};
 
 use super::books::Stamp;
-use super::checks;
 use super::history::{Aof, End, Ending, Files, Span};
 use super::setup::{FIRST_PORT, Setup, address};
 use super::world::World;
+use super::{checks, followers};
 
 /// How long a server stays down after an end that no step has asked for.
 const USUAL_DOWNTIME: Duration = Duration::from_millis(300);
@@ -41,6 +41,8 @@ pub struct Machine {
     pub cores: Cell<usize>,
     /// `appendonly` for the next start. The operator keeps it as CONFIG SET has left it.
     pub appendonly: Cell<bool>,
+    /// `replicaof` for the next start. The operator changes it before the order to the running process.
+    pub follows: Cell<Option<usize>>,
     pub files: Cell<Files>,
     /// The number of steps that make the disk fail right now.
     pub disk_errors: Cell<usize>,
@@ -60,13 +62,15 @@ impl Machine {
             unsynced_since: Span::OPEN,
             failing_since: None,
         };
+        let (cores, follows) = setup.first_start(index);
         Machine {
             host: Host::new(&format!("machine {index}"), address(index)),
             index,
             process: Cell::new(None),
             life: Cell::new(0),
-            cores: Cell::new(setup.cores),
+            cores: Cell::new(cores),
             appendonly: Cell::new(setup.appendonly),
+            follows: Cell::new(follows),
             files: Cell::new(files),
             disk_errors: Cell::new(0),
             demands_replicas: Cell::new(false),
@@ -105,7 +109,7 @@ impl Machine {
             files.aof = if appendonly { Aof::On } else { Aof::Off };
             files.failing_since = (self.disk_errors.get() > 0).then(kernel::now);
         });
-        let mut arguments = setup.arguments(self.index, cores, appendonly);
+        let mut arguments = setup.arguments(self.index, cores, appendonly, self.follows.get());
         if self.loads_as_is.take() {
             arguments.extend(["--load-mismatched-files", "as-is"].map(str::to_owned));
         }
@@ -117,10 +121,13 @@ impl Machine {
     }
 
     /// Keeps the server running for the rest of the run, and enters each of its ends in the history.
-    pub async fn supervise(&self, world: &World) {
+    pub async fn supervise(&self, world: &'static World) {
         let mut most_cores = self.cores.get();
         loop {
             let process = self.start(&world.setup);
+            if self.follows.get().is_some() && self.life.get() > 1 {
+                kernel::spawn(followers::read_after_start(world, self.index, process));
+            }
             let exit = process.ended().await;
             let asked = self.restart.take();
             let code = if let Exit::Code(code) = exit { Some(code) } else { None };
@@ -167,8 +174,11 @@ impl Machine {
 
     fn enter_end(&self, world: &World, Restart { how, downtime, .. }: Restart) {
         kernel::note(format_args!("the server of machine {} has ended: {how:?}", self.index));
-        let end = End { how, down: Span::from_now(downtime), files: self.files.get() };
+        let (machine, is_of_follower) = (self.index, self.follows.get().is_some());
+        let end =
+            End { machine, is_of_follower, how, down: Span::from_now(downtime), files: self.files.get() };
         world.history.borrow_mut().ends.push(end);
+        world.books.borrow_mut().writes.iter_mut().for_each(|write| write.reached[machine] = None);
         self.change_files(|files| match how {
             Ending::Shutdown if world.setup.has_save_points => files.saved_at = kernel::now(),
             Ending::Crash => files.unsynced_since = files.unsynced_since.min(kernel::now()),

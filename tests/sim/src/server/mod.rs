@@ -5,6 +5,7 @@
 //! - What a seed draws: `setup`, the machines and their configuration; `plan`, the steps; `dice`, the random choices
 //! - A run: `play`, from the first start to the last step; `rest`, the checks after that
 //! - The steps: `clients` and their `requests`; `observers`, the other clients; `operator`; `moves` of slots; `faults`
+//! - The steps where whole processes are replicas: reads of these `followers`, and `handovers` to them
 //! - What the checks go by: `books`, all writes with their outcomes; `history`, what has happened to the servers
 //! - What the steps use: `world`, `machine`, `connection`, `topology`
 //! - `seed`: one run; `runner`: many seeds on all CPUs; `shrink`, `report`: what is shown of a failure
@@ -16,6 +17,8 @@ mod connection;
 mod dice;
 mod exceptions;
 mod faults;
+mod followers;
+mod handovers;
 mod history;
 mod machine;
 mod moves;

@@ -16,10 +16,10 @@ use super::topology::{View, survey};
 use super::world::World;
 
 /// A slot that has keys, its owner, and another master.
-async fn choose(world: &'static World, dice: &mut Dice) -> Option<(u16, View, View)> {
+async fn choose(world: &'static World, machine: usize, dice: &mut Dice) -> Option<(u16, View, View)> {
     let slots: Vec<u16> = world.books.borrow().records.iter().flat_map(|record| record.slots).collect();
     let slot = dice.pick(&slots);
-    let mut masters: Vec<View> = survey(world).await.into_iter().filter(View::is_master).collect();
+    let mut masters: Vec<View> = survey(world, machine).await.into_iter().filter(View::is_master).collect();
     let source = masters.swap_remove(masters.iter().position(|view| view.owns(slot))?);
     (!masters.is_empty()).then(|| (slot, source, dice.pick(&masters)))
 }
@@ -49,8 +49,8 @@ pub async fn is_migrating(world: &'static World, node: Node) -> bool {
 }
 
 /// Moves a slot that has keys atomically, alone or with its neighbors.
-pub async fn move_slots(world: &'static World, dice: &mut Dice) -> Option<()> {
-    let (slot, source, target) = choose(world, dice).await?;
+pub async fn move_slots(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
+    let (slot, source, target) = choose(world, step.machine, dice).await?;
     let (first, last) = *source.myself.slots.iter().find(|(_, last)| *last >= slot)?;
     let reach = dice.pick(&[0, 0, 0, 10, 2000]);
     let range = (slot.saturating_sub(reach).max(first), (slot + reach).min(last));
@@ -66,8 +66,9 @@ pub async fn move_slots(world: &'static World, dice: &mut Dice) -> Option<()> {
 }
 
 /// Moves a slot as `redis-cli --cluster reshard` does. After a failure it goes on, as `--cluster fix` would.
-pub async fn migrate_keys(world: &'static World, dice: &mut Dice) -> Option<()> {
-    let (slot, source, target) = choose(world, dice).await?;
+pub async fn migrate_keys(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
+    let machine = world.writable(step.machine);
+    let (slot, source, target) = choose(world, machine, dice).await?;
     if world.is_resharding.replace(true) {
         return None;
     }
@@ -75,7 +76,10 @@ pub async fn migrate_keys(world: &'static World, dice: &mut Dice) -> Option<()> 
     let is_between_processes = source.node.machine != target.node.machine || world.setup.has_replicas();
     let index = world.history.borrow_mut().begin_move(&[(slot, slot)], true, is_between_processes);
     let began = kernel::now();
-    while advance(world, slot, &target.myself.id, dice).await.is_none() {
+    // A follower refuses such a move. If a master becomes one, it must close the slot by itself.
+    while world.writable(machine) == machine
+        && advance(world, machine, slot, &target.myself.id, dice).await.is_none()
+    {
         checks::require(HEALS, kernel::now() < began + PATIENCE, || format!("slot {slot} cannot be moved"));
         kernel::sleep(POLL).await;
     }
@@ -85,9 +89,9 @@ pub async fn migrate_keys(world: &'static World, dice: &mut Dice) -> Option<()> 
 }
 
 /// Does what is left to bring `slot` to the shard of the node `id`. Returns `Some` if nothing was left.
-async fn advance(world: &'static World, slot: u16, id: &str, dice: &mut Dice) -> Option<()> {
-    let views = survey(world).await;
-    if views.len() < world.cores().len() {
+async fn advance(world: &'static World, machine: usize, slot: u16, id: &str, dice: &mut Dice) -> Option<()> {
+    let views = survey(world, machine).await;
+    if views.len() < world.cluster_of(machine).len() {
         return None;
     }
     let named = views.iter().find(|view| view.myself.id == id)?;
@@ -142,9 +146,9 @@ async fn advance(world: &'static World, slot: u16, id: &str, dice: &mut Dice) ->
     None
 }
 
-/// Gives all slots of the last core of the only machine to its first core.
-async fn drain_last_core(world: &'static World) -> Option<()> {
-    let views = survey(world).await;
+/// Gives all slots of the last core of a standalone process to its first core.
+async fn drain_last_core(world: &'static World, machine: usize) -> Option<()> {
+    let views = survey(world, machine).await;
     let [first, .., last] = &views[..] else { return None };
     if !last.myself.slots.is_empty() {
         migrate_slots(world, &last.myself.slots, last.node, first).await;
@@ -154,13 +158,13 @@ async fn drain_last_core(world: &'static World) -> Option<()> {
 
 /// Leaves a core without slots, and lets the balancer run for long enough to notice.
 pub async fn balance(world: &'static World, step: Step) {
-    drain_last_core(world).await;
+    drain_last_core(world, step.machine).await;
     world.history.borrow_mut().begin_move(&[(0, SLOT_COUNT as u16 - 1)], false, false);
     let step = Step { length: step.length + Duration::from_secs(7), ..step };
     set_for_a_while(world, step, "slot-balance auto", "slot-balance off").await;
 }
 
-/// Restarts the only machine with one core more or less, as the runbook says.
+/// Restarts a standalone process with one core more or less, as the runbook says.
 pub async fn change_cores(world: &'static World, step: Step, dice: &mut Dice) {
     if world.is_resharding.replace(true) {
         return;
@@ -168,7 +172,7 @@ pub async fn change_cores(world: &'static World, step: Step, dice: &mut Dice) {
     let cores = world.machines[step.machine].cores.get();
     let grows = cores == 1 || cores < MOST_CORES && dice.chance(55);
     if !grows {
-        drain_last_core(world).await;
+        drain_last_core(world, step.machine).await;
     }
     let cores = Some(if grows { cores + 1 } else { cores - 1 });
     shut_down(world, step.machine, Restart { cores, ..Restart::after(Ending::Shutdown, step.length) }, dice)

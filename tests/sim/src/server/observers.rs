@@ -21,7 +21,7 @@ pub async fn census(world: &'static World, step: Step, dice: &mut Dice) -> Optio
         let sent = Sent { connection: connection.id, at: world.stamp() };
         if dice.chance(20) {
             let keys = scan(&mut connection, dice.scale(20, 200)).await?;
-            check_ballast(world, database, sent, &keys);
+            check_ballast(world, step.machine, database, sent, &keys);
         } else if dice.chance(30) {
             if let Value::Integer(size) = connection.call("DBSIZE").await? {
                 checks::size_is_possible(
@@ -34,7 +34,7 @@ pub async fn census(world: &'static World, step: Step, dice: &mut Dice) -> Optio
             connection.transaction(&["DBSIZE", "KEYS *"]).await?.items()
         {
             checks::keys_count_once(&world.history.borrow(), keys, *size);
-            check_ballast(world, database, sent, keys);
+            check_ballast(world, step.machine, database, sent, keys);
         }
         kernel::sleep(step.length / rounds as u32).await;
     }
@@ -55,8 +55,11 @@ async fn scan(connection: &mut Connection, count: usize) -> Option<Vec<Value>> {
     }
 }
 
-/// Checks a list of all `keys` as a read of the ballast.
-fn check_ballast(world: &World, database: usize, sent: Sent, keys: &[Value]) {
+/// Checks a list of all `keys` as a read of the ballast, if it is from the master.
+fn check_ballast(world: &World, machine: usize, database: usize, sent: Sent, keys: &[Value]) {
+    if !world.is_master_since(machine, sent.at) {
+        return;
+    }
     let keys: BTreeSet<&str> = keys.iter().map(Value::text).collect();
     judge(world, |judge| {
         let books = judge.books;
@@ -76,7 +79,7 @@ fn check_ballast(world: &World, database: usize, sent: Sent, keys: &[Value]) {
 /// Writes keys and hash fields that expire soon, and checks that a key is gone when its time is over.
 pub async fn cache(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
     world.history.borrow_mut().has_other_keys = true;
-    let mut connection = Connection::open(world, Node::ingress(step.machine), 0).await?;
+    let mut connection = Connection::open(world, Node::ingress(world.writable(step.machine)), 0).await?;
     let (rounds, longest) = (dice.between(5, 40), dice.pick(&[10, 1000, 10_000]));
     for _ in 0..rounds {
         let near = dice.pick(&world.books.borrow().select(|_| true));
@@ -105,7 +108,7 @@ pub async fn cache(world: &'static World, step: Step, dice: &mut Dice) -> Option
 /// Adds to a stream, and reads and acknowledges in a consumer group. It stops if its stream is flushed or evicted.
 pub async fn consumer(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
     world.history.borrow_mut().has_other_keys = true;
-    let mut connection = Connection::open(world, Node::ingress(step.machine), 0).await?;
+    let mut connection = Connection::open(world, Node::ingress(world.writable(step.machine)), 0).await?;
     let near = dice.pick(&world.books.borrow().select(|_| true));
     let key = format!("{}:stream:{}", world.books.borrow().records[near].keys[0], connection.id);
     let mut call = async |line: String| connection.call(line).await.filter(|reply| reply.error().is_none());

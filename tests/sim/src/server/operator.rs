@@ -13,7 +13,7 @@ use super::dice::Dice;
 use super::history::{Aof, Ending, Span};
 use super::machine::Restart;
 use super::plan::Step;
-use super::setup::{Shape, yes_or_no};
+use super::setup::yes_or_no;
 use super::topology::{View, survey};
 use super::world::World;
 
@@ -95,7 +95,8 @@ pub async fn refuse_writes(world: &'static World, step: Step) {
         return;
     }
     let life = machine.life.get();
-    let reply = world.order(node, "CONFIG SET min-replicas-to-write 2").await;
+    let too_many = 2.max(world.followers().len() + 1);
+    let reply = world.order(node, format!("CONFIG SET min-replicas-to-write {too_many}")).await;
     if reply.is_some_and(|reply| reply.is_ok()) && machine.life.get() == life {
         machine.refuses_since.set(Some(world.stamp()));
     }
@@ -152,7 +153,7 @@ pub async fn resync(world: &'static World, step: Step, dice: &mut Dice) -> Optio
     let (is_full, delay) = (dice.chance(70), dice.pick(&[0, 1, 5, 5]));
     let is_everywhere = dice.chance(40);
     let is_chosen = |view: &&View| view.is_master() && (is_everywhere || view.node.machine == step.machine);
-    for view in survey(world).await.iter().filter(is_chosen) {
+    for view in survey(world, step.machine).await.iter().filter(is_chosen) {
         if is_full {
             world.order(view.node, format!("CONFIG SET repl-diskless-sync-delay {delay}")).await?;
             world.order(view.node, "DEBUG CHANGE-REPL-ID").await?;
@@ -186,8 +187,8 @@ pub async fn fail_over(world: &'static World, dice: &mut Dice) {
 
 /// Flushes a process that has all slots, or one core. That must not touch the slots of other nodes.
 pub async fn flush(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
-    let is_whole = world.setup.shape == Shape::Single && dice.chance(25);
-    let node = if is_whole { Node::ingress(step.machine) } else { dice.pick(&world.cores_of(step.machine)) };
+    let (machine, is_whole) = (world.writable(step.machine), world.setup.is_standalone() && dice.chance(25));
+    let node = if is_whole { Node::ingress(machine) } else { dice.pick(&world.cores_of(machine)) };
     let mut connection = Connection::open(world, node, 0).await?;
     let sent = Sent { connection: connection.id, at: world.stamp() };
     let records = world.books.borrow().select(|_| true);

@@ -9,6 +9,13 @@ use std::time::Duration;
 use super::dice::Dice;
 use super::setup::{Setup, Shape};
 
+/// All seeds from this one on have followers, so that a run can have only that shape.
+const FIRST_FOLLOWED_SEED: u64 = 1_000_000_000;
+
+/// Sets the dice that give followers to some of the other seeds. With this number, they spare the seeds that have found
+/// a fault in another shape.
+const FOLLOWED_SALT: u64 = 10_345 << 32;
+
 /// What a step does. `play` names the function for each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
@@ -18,6 +25,7 @@ pub enum Action {
     Cache,
     Census,
     Consumer,
+    ReadFollower,
 
     Subscribers,
     Save,
@@ -32,6 +40,8 @@ pub enum Action {
     RefuseWrites,
     Pause,
     Failover,
+    Promote,
+    SwitchRoles,
     Flush,
     KillScript,
     Shutdown,
@@ -78,31 +88,34 @@ pub struct Plan {
 fn weights(setup: &Setup) -> Vec<(Action, usize)> {
     let only = |fits: bool, weight: usize| if fits { weight } else { 0 };
     let (is_single, has_replicas) = (setup.shape == Shape::Single, setup.has_replicas());
-    let has_masters = setup.cores > 1 || setup.shape == Shape::Masters;
+    let (is_standalone, has_followers) = (setup.is_standalone(), setup.has_followers());
+    let has_masters = setup.cores > 1 || setup.shape == Shape::Masters || has_followers;
     vec![
         (Action::Workers, 10),
         (Action::SlowScript, 12),
         (Action::Cache, 4),
-        (Action::Census, only(is_single, 8)),
-        (Action::Consumer, only(is_single, 4)),
+        (Action::Census, only(is_standalone, 8)),
+        (Action::Consumer, only(is_standalone, 4)),
         (Action::Subscribers, 3),
         (Action::Save, 5),
         (Action::BackgroundSave, if setup.appendonly { 4 } else { 16 }),
         (Action::Rewrite, if setup.appendonly { 12 } else { 1 }),
         (Action::SwitchAof, 3),
-        (Action::Resync, only(has_replicas, 25)),
+        (Action::Resync, only(has_replicas || has_followers, 25)),
         (Action::MoveSlots, only(has_masters, if setup.shape == Shape::Masters { 45 } else { 25 })),
         (Action::MigrateKeys, only(has_masters, 7)),
-        (Action::Balance, only(is_single && has_masters, 2)),
+        (Action::Balance, only(is_standalone && has_masters, 2)),
         (Action::LimitMemory, 7),
         (Action::RefuseWrites, 4),
         (Action::Pause, 7),
         (Action::Failover, only(has_replicas, 25)),
+        (Action::Promote, only(has_followers, 30)),
+        (Action::SwitchRoles, only(has_followers, 25)),
         (Action::Flush, 6),
         (Action::KillScript, 1),
         (Action::Shutdown, 18),
         (Action::AbortShutdown, 3),
-        (Action::ChangeCores, only(is_single, 5)),
+        (Action::ChangeCores, only(is_standalone, 5)),
         (Action::Kill, if setup.shape == Shape::Replicated { 30 } else { 14 }),
         (Action::KillWhileForming, only(matches!(setup.shape, Shape::Masters | Shape::Replicated), 5)),
         (Action::PowerCut, 7),
@@ -122,7 +135,7 @@ impl Action {
     /// For how many microseconds a client of this kind works, at least and at most. It is `None` for other steps.
     fn client_length(self) -> Option<(usize, usize)> {
         match self {
-            Action::Client | Action::Workers | Action::Cache => Some((2000, 300_000)),
+            Action::Client | Action::Workers | Action::Cache | Action::ReadFollower => Some((2000, 300_000)),
             Action::SlowScript => Some((12_000, 500_000)),
             Action::Census | Action::Consumer | Action::Subscribers => Some((2000, 60_000)),
             _ => None,
@@ -152,7 +165,8 @@ impl Plan {
     /// The plan of a seed.
     pub fn draw(seed: u64) -> Plan {
         let dice = &mut Dice::new(seed);
-        let setup = Setup::draw(dice);
+        let is_followed = seed >= FIRST_FOLLOWED_SEED || Dice::new(seed + FOLLOWED_SALT).chance(17);
+        let setup = Setup::draw(dice, is_followed);
         let mut actions = draw_actions(&setup, dice);
         // The clients are placed last, so that they are at work when something else happens.
         actions.sort_by_key(|action| action.client_length().is_some());
@@ -166,7 +180,10 @@ impl Plan {
             let longest = if dice.chance(30) { 2 * setup.node_timeout.as_micros() as usize } else { 300_000 };
             let (least, most) = action.client_length().unwrap_or((longest / 100, longest));
             let (length, is_client) = (dice.micros(least, most), action.client_length().is_some());
-            let others: Vec<&Step> = steps.iter().filter(|step| step.action != Action::Client).collect();
+            let others: Vec<&Step> = steps
+                .iter()
+                .filter(|step| !matches!(step.action, Action::Client | Action::ReadFollower))
+                .collect();
             let other = (!others.is_empty()).then(|| *dice.pick(&others));
             let part = |dice: &mut Dice, of: Duration, percent| of * dice.below(percent) as u32 / 100;
             let at = match (other, dice.below(10)) {
@@ -217,6 +234,9 @@ fn draw_actions(setup: &Setup, dice: &mut Dice) -> Vec<Action> {
         actions.push(dice.pick(&crashes));
     }
     actions.extend(vec![Action::Client; dice.between(4, 10)]);
+    if setup.has_followers() {
+        actions.extend(vec![Action::ReadFollower; dice.between(3, 6)]);
+    }
     actions
 }
 

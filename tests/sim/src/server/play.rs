@@ -13,7 +13,7 @@ use super::requests::{Operation, Request, library};
 use super::rest::{self, answer, eventually, healed};
 use super::setup::{Shape, address};
 use super::world::World;
-use super::{faults, moves, observers, operator};
+use super::{faults, followers, handovers, moves, observers, operator};
 
 /// Plays a plan. A broken promise ends the run by `kernel::fail`.
 pub async fn play(plan: Plan) {
@@ -70,13 +70,15 @@ async fn fill(world: &'static World) {
         let mut client = Client::new(world, 0, false, world.books.borrow().records[record].database);
         let mut requests = vec![Request { record, operation: Operation::Fill, padding: dice.scale(1, 300) }];
         let patience = Duration::from_secs(10);
-        requests.extend(setup.has_replicas().then(|| Request::new(record, Operation::Wait(patience))));
+        let wait = Operation::Wait { replicas: 1, time: patience };
+        requests.extend(setup.has_replicas().then(|| Request::new(record, wait)));
         requests.extend(setup.appendonly.then(|| Request::new(record, Operation::WaitAof(patience))));
         tasks.push(kernel::spawn(async move { client.send(&requests).await }));
     }
     for task in tasks {
         checks::require(HEALS, task.await, || "the new cluster does not take its first data");
     }
+    eventually(async || followers::compare(world).await).await;
     for machine in
         (0..setup.machines).filter(|_| !setup.appendonly && (setup.has_save_points || dice.chance(50)))
     {
@@ -118,20 +120,23 @@ async fn act(world: &'static World, step: Step, dice: &mut Dice) {
         Action::Cache => _ = observers::cache(world, step, dice).await,
         Action::Census => _ = observers::census(world, step, dice).await,
         Action::Consumer => _ = observers::consumer(world, step, dice).await,
+        Action::ReadFollower => _ = followers::reader(world, step, dice).await,
         Action::Subscribers => _ = observers::subscribers(world, step, dice).await,
         Action::Save => _ = operator::save(world, port).await,
         Action::BackgroundSave if dice.chance(10) => _ = world.order(port, "BGSAVE CANCEL").await,
         Action::BackgroundSave => _ = world.order(port, dice.pick(&["BGSAVE", "BGSAVE SCHEDULE"])).await,
         Action::Rewrite => _ = world.order(port, "BGREWRITEAOF").await,
         Action::SwitchAof => _ = operator::switch_aof(world, step).await,
+        Action::Resync if world.setup.has_followers() => followers::resync(world, step, dice).await,
         Action::Resync => _ = operator::resync(world, step, dice).await,
-        Action::MoveSlots => _ = moves::move_slots(world, dice).await,
-        Action::MigrateKeys => _ = moves::migrate_keys(world, dice).await,
+        Action::MoveSlots => _ = moves::move_slots(world, step, dice).await,
+        Action::MigrateKeys => _ = moves::migrate_keys(world, step, dice).await,
         Action::Balance => moves::balance(world, step).await,
         Action::LimitMemory => operator::limit_memory(world, step, dice).await,
         Action::RefuseWrites => operator::refuse_writes(world, step).await,
         Action::Pause => _ = operator::pause(world, step, dice).await,
         Action::Failover => operator::fail_over(world, dice).await,
+        Action::Promote | Action::SwitchRoles => handovers::hand_over(world, step, dice).await,
         Action::Flush => _ = operator::flush(world, step, dice).await,
         Action::KillScript => _ = world.order(port, dice.pick(&["SCRIPT KILL", "FUNCTION KILL"])).await,
         Action::Shutdown => _ = operator::restart(world, step, dice).await,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::books::{Books, Effect, Kind, Outcome, Reading, Record, Sent, Source};
+use super::books::{Books, Effect, Kind, Outcome, Reading, Record, Sent, Source, Stamp};
 use super::checks::{self, Judge};
 use super::connection::{Command, Connection, Node, Value};
 use super::world::World;
@@ -56,7 +56,10 @@ pub enum Operation {
         source: Source,
     },
     Echo,
-    Wait(Duration),
+    Wait {
+        replicas: usize,
+        time: Duration,
+    },
     WaitAof(Duration),
 }
 
@@ -112,7 +115,8 @@ fn eval(script: &str, arguments: &str) -> Command {
     arguments.split(' ').fold(Command::from("EVAL").with(script), Command::with)
 }
 
-fn reading(record: &Record, side: usize) -> String {
+/// The command that reads one key of a record, or all keys of ballast.
+pub fn reading(record: &Record, side: usize) -> String {
     let key = &record.keys[side];
     match record.kind {
         Kind::String => format!("GET {key}"),
@@ -154,6 +158,32 @@ fn elements(kind: Kind, reply: &Value) -> Option<Vec<&str>> {
     }
 }
 
+/// What the `replies` to [`reading`] show, of one `side` or of both. Returns `None` if they cannot be such replies.
+pub fn parse_reading(
+    judge: &Judge<'_>,
+    record: usize,
+    side: Option<usize>,
+    sent: Sent,
+    source: Source,
+    replies: &[Value],
+) -> Option<Reading> {
+    let kind = judge.books.records[record].kind;
+    let numbers = |reply: &Value| -> Option<Vec<usize>> {
+        Some(elements(kind, reply)?.iter().map(|element| judge.origin(record, element)).collect())
+    };
+    let mut reading = Reading { record, sent, sides: [None, None], waiting: Vec::new(), source };
+    match (side, replies) {
+        (Some(side), [reply]) => reading.sides[side] = Some(numbers(reply)?),
+        (None, [first, second]) if kind == Kind::Queue => {
+            reading.waiting = numbers(second)?;
+            reading.sides[0] = Some([numbers(first)?, reading.waiting.clone()].concat());
+        }
+        (None, [first, second]) => reading.sides = [Some(numbers(first)?), Some(numbers(second)?)],
+        _ => return None,
+    }
+    Some(reading)
+}
+
 impl Operation {
     /// What it does to which keys, if it is a write.
     fn effect(self) -> Option<(Effect, [bool; 2])> {
@@ -168,7 +198,7 @@ impl Operation {
             Operation::Push | Operation::SlowPush { .. } | Operation::Fill => (Effect::Add, first),
             Operation::Pop { .. } => (Effect::Pop(None), first),
             Operation::Advance { .. } => (Effect::Advance(None), first),
-            Operation::Read { .. } | Operation::Echo | Operation::Wait(_) | Operation::WaitAof(_) => {
+            Operation::Read { .. } | Operation::Echo | Operation::Wait { .. } | Operation::WaitAof(_) => {
                 return None;
             }
         })
@@ -213,7 +243,7 @@ impl Operation {
                 return transaction([0, 1].map(|side| reading(record, side).into()).into());
             }
             Operation::Echo => format!("ECHO {}", sent.at.tick),
-            Operation::Wait(time) => format!("WAIT 1 {}", time.as_millis()),
+            Operation::Wait { replicas, time } => format!("WAIT {replicas} {}", time.as_millis()),
             Operation::WaitAof(time) => format!("WAITAOF 1 0 {}", time.as_millis()),
         };
         vec![line.into()]
@@ -238,7 +268,7 @@ impl Request {
         let write = self.operation.effect().map(|(effect, sides)| {
             let write = books.enter(self.record, effect, sides, sent);
             write.padding = self.padding;
-            write.is_to_ingress = connection.node.is_ingress();
+            (write.is_to_ingress, write.machine) = (connection.node.is_ingress(), connection.node.machine);
             let may_split = world.setup.splits_commands && write.is_to_ingress;
             write.is_split = may_split && matches!(effect, Effect::Replace | Effect::Clear);
             write.number
@@ -316,7 +346,7 @@ impl Pending {
             checks::reply_fits(command, reply, fits);
         }
         let command = &self.commands[earlier.len().min(1)];
-        let is_wait = matches!(self.request.operation, Operation::Wait(_) | Operation::WaitAof(_));
+        let is_wait = matches!(self.request.operation, Operation::Wait { .. } | Operation::WaitAof(_));
         // As in Redis, a script without flags is not known to write before it does. So it can be refused within EXEC.
         let is_script = matches!(self.request.operation, Operation::Script { .. });
         let reply =
@@ -325,12 +355,16 @@ impl Pending {
         let outcome = match error {
             // These are errors on a replica, and without an AOF.
             Some(_) if is_wait => return Answer::Refused,
+            // A former master may have started again without its files.
+            Some("ERR Function not found") if !world.is_master_since(node.machine, self.sent.at) => {
+                Outcome::Refused
+            }
             Some(error) => {
                 checks::reply_fits(command, reply, reply.error().is_some());
                 judge(world, |judge| judge.error(command, error))
             }
             None => {
-                let outcome = self.accept(world, reply);
+                let outcome = self.accept(world, node, reply);
                 checks::reply_fits(command, reply, outcome.is_some());
                 outcome.unwrap_or(Outcome::Unknown)
             }
@@ -353,7 +387,7 @@ impl Pending {
     }
 
     /// Takes in a reply that is no error. Returns `None` if it cannot be the reply to this request.
-    fn accept(&self, world: &World, reply: &Value) -> Option<Outcome> {
+    fn accept(&self, world: &World, node: Node, reply: &Value) -> Option<Outcome> {
         let Request { record, operation, .. } = self.request;
         let is_added = |reply: &Value| matches!(reply, Value::Integer(1..) | Value::Text(_));
         let fits = match (operation, reply) {
@@ -378,11 +412,17 @@ impl Pending {
             (Operation::Pop { .. } | Operation::Advance { .. }, Value::Text(_) | Value::Array(_)) => {
                 self.enter_job(world, reply.items().last().unwrap_or(reply).text()).is_some()
             }
-            (Operation::Read { side, source }, _) => self.enter_reading(world, side, source, reply).is_some(),
+            (Operation::Read { side, source }, _) if world.is_master_since(node.machine, self.sent.at) => {
+                self.enter_reading(world, side, source, reply).is_some()
+            }
+            (Operation::Read { side, .. }, _) => {
+                let source = Source::Follower { machine: node.machine, latest: 0 };
+                self.enter_reading(world, side, source, reply).is_some()
+            }
             (Operation::Echo, _) => reply.text() == self.sent.at.tick.to_string(),
-            (Operation::Wait(_), Value::Integer(_)) | (Operation::WaitAof(_), Value::Array(_)) => {
-                if matches!(reply.items().first().unwrap_or(reply), Value::Integer(1..)) {
-                    self.enter_wait(world);
+            (Operation::Wait { .. }, Value::Integer(_)) | (Operation::WaitAof(_), Value::Array(_)) => {
+                if let Value::Integer(count @ 1..) = reply.items().first().unwrap_or(reply) {
+                    self.enter_wait(world, *count as usize);
                 }
                 true
             }
@@ -406,23 +446,9 @@ impl Pending {
     }
 
     fn enter_reading(&self, world: &World, side: Option<usize>, source: Source, reply: &Value) -> Option<()> {
-        let record = self.request.record;
+        let replies = if side.is_some() { std::slice::from_ref(reply) } else { reply.items() };
         let reading = judge(world, |judge| {
-            let kind = judge.books.records[record].kind;
-            let numbers = |reply: &Value| -> Option<Vec<usize>> {
-                Some(elements(kind, reply)?.iter().map(|element| judge.origin(record, element)).collect())
-            };
-            let mut reading =
-                Reading { record, sent: self.sent, sides: [None, None], waiting: Vec::new(), source };
-            match (side, reply.items()) {
-                (Some(side), _) => reading.sides[side] = Some(numbers(reply)?),
-                (None, [first, second]) if kind == Kind::Queue => {
-                    reading.waiting = numbers(second)?;
-                    reading.sides[0] = Some([numbers(first)?, reading.waiting.clone()].concat());
-                }
-                (None, [first, second]) => reading.sides = [Some(numbers(first)?), Some(numbers(second)?)],
-                _ => return None,
-            }
+            let reading = parse_reading(judge, self.request.record, side, self.sent, source, replies)?;
             judge.reading(&reading);
             Some(reading)
         })?;
@@ -431,13 +457,28 @@ impl Pending {
     }
 
     /// Notes that WAIT or WAITAOF has counted the earlier writes of its connection.
-    fn enter_wait(&self, world: &World) {
+    fn enter_wait(&self, world: &World, count: usize) {
+        let (followers, history) = (world.followers(), world.history.borrow());
         for write in &mut world.books.borrow_mut().writes {
             let is_earlier =
                 write.sent.connection == self.sent.connection && write.sent.at.tick < self.sent.at.tick;
             match self.request.operation {
                 _ if !is_earlier || write.outcome != Outcome::Applied => {}
-                Operation::Wait(_) => _ = write.replicated.get_or_insert(world.stamp()),
+                Operation::Wait { .. } => {
+                    let now = world.stamp();
+                    if write.replicated.is_none() {
+                        (write.replicated, write.replicas) = (Some(now), count);
+                    }
+                    // If it has counted all followers, it is clear which. A process that has ended may count as well.
+                    let Stamp { tick, time } = write.sent.at;
+                    let has_ended = |machine: &usize| history.has_ended_since(*machine, time);
+                    if count >= followers.len()
+                        && !followers.iter().any(has_ended)
+                        && !history.has_handover_since(tick)
+                    {
+                        followers.iter().for_each(|machine| _ = write.reached[*machine].get_or_insert(now));
+                    }
+                }
                 _ => write.is_synced = true,
             }
         }

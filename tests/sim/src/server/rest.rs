@@ -9,6 +9,7 @@ use super::checks::{self, FILES_EQUAL, HEALS, MEMORY, ONE_OWNER, PATIENCE, REPLI
 use super::clients::Client;
 use super::connection::{Command, Connection, Node, Value};
 use super::dice::Dice;
+use super::followers;
 use super::moves::is_migrating;
 use super::requests::Request;
 use super::topology::{View, survey};
@@ -40,10 +41,24 @@ pub async fn answer(world: &'static World, node: Node, command: impl Into<Comman
     }
 }
 
-/// The views of all cores, if they agree and have no work left.
+/// The views of all cores, if they agree and have no work left. The same goes for followers, whose views are left out.
 pub async fn healed(world: &'static World) -> Result<Vec<View>, Unmet> {
-    let views = survey(world).await;
-    if let Some(node) = world.cores().iter().find(|node| views.iter().all(|view| view.node != **node)) {
+    for machine in world.followers() {
+        count_keys(world, &healed_cluster(world, machine).await?).await?;
+    }
+    let views = healed_cluster(world, world.master.get()).await?;
+    for slot in world.books.borrow().records.iter().flat_map(|record| record.slots) {
+        let owner = views.iter().find(|view| view.owns(slot)).expect("each slot has an owner");
+        world.routes.borrow_mut().insert(slot, owner.node);
+    }
+    Ok(views)
+}
+
+async fn healed_cluster(world: &'static World, machine: usize) -> Result<Vec<View>, Unmet> {
+    let views = survey(world, machine).await;
+    if let Some(node) =
+        world.cluster_of(machine).iter().find(|node| views.iter().all(|view| view.node != **node))
+    {
         return Err((HEALS, format!("{node} does not answer")));
     }
     checks::nodes_agree(&views)?;
@@ -54,10 +69,6 @@ pub async fn healed(world: &'static World) -> Result<Vec<View>, Unmet> {
             return Err((HEALS, format!("{node} is still migrating slots")));
         }
     }
-    for slot in world.books.borrow().records.iter().flat_map(|record| record.slots) {
-        let owner = views.iter().find(|view| view.owns(slot)).expect("each slot has an owner");
-        world.routes.borrow_mut().insert(slot, owner.node);
-    }
     Ok(views)
 }
 
@@ -67,6 +78,8 @@ pub async fn check(world: &'static World) {
     kernel::note("all steps have ended");
     // A failover or a failure report that is still under way can disturb any of these once more.
     eventually(async || {
+        // A full sync gives a follower new work, so this comes first.
+        followers::compare(world).await?;
         let views = healed(world).await?;
         read_all_records(world).await?;
         compare_replicas(world, &views).await?;
@@ -95,8 +108,8 @@ async fn read_all_records(world: &'static World) -> Result<(), Unmet> {
     Ok(())
 }
 
-/// A hash of the keys of a core, with the number of its function libraries.
-async fn digest(world: &'static World, node: Node) -> Result<String, Unmet> {
+/// A hash of the keys behind a port, with the number of its function libraries.
+pub async fn digest(world: &'static World, node: Node) -> Result<String, Unmet> {
     let libraries = answer(world, node, "FUNCTION LIST").await?.items().len();
     let (keys, digest) = (answer(world, node, "DBSIZE").await?, answer(world, node, "DEBUG DIGEST").await?);
     Ok(format!("{libraries} libraries, and {keys} keys in database 0, with the digest {digest}"))
@@ -184,7 +197,7 @@ async fn compare_files(world: &'static World, index: usize) {
 
 async fn flush_and_measure(world: &'static World, machine: usize) {
     eventually(async || {
-        for view in survey(world).await.iter().filter(|view| view.is_master()) {
+        for view in survey(world, world.master.get()).await.iter().filter(|view| view.is_master()) {
             // After a failed save, the server takes no writes until one has succeeded.
             answer(world, view.node, "CONFIG SET stop-writes-on-bgsave-error no").await?;
             answer(world, view.node, "FLUSHALL SYNC").await?;
@@ -192,6 +205,7 @@ async fn flush_and_measure(world: &'static World, machine: usize) {
         Ok(())
     })
     .await;
+    eventually(async || followers::compare(world).await).await;
     eventually(async || {
         let mut infos = Vec::new();
         for node in world.cores_of(machine) {

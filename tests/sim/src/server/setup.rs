@@ -10,6 +10,7 @@ use super::dice::Dice;
 pub const FIRST_PORT: u16 = 7000;
 pub const INGRESS_PORT: u16 = 6000;
 pub const MOST_CORES: usize = 4;
+pub const MOST_MACHINES: usize = 3;
 
 /// How the processes belong together. Each has a machine of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,6 +23,9 @@ pub enum Shape {
     Masters,
     /// Three processes, each with a master and the replica of another.
     Replicated,
+    /// Processes that each have all slots. One is the master, and the others are its *followers*: replicas as a whole,
+    /// by REPLICAOF on the ingress.
+    Followed,
 }
 
 /// What a run begins with.
@@ -29,6 +33,8 @@ pub struct Setup {
     pub shape: Shape,
     pub machines: usize,
     pub cores: usize,
+    /// For each follower: its number of cores, and the machine that it follows.
+    followers: Vec<(usize, usize)>,
     pub databases: usize,
     pub appendonly: bool,
     /// `appendfsync` is `always`, and not `everysec`.
@@ -79,15 +85,22 @@ pub fn address(machine: usize) -> Ipv4Addr {
 }
 
 impl Setup {
-    pub fn draw(dice: &mut Dice) -> Setup {
+    pub fn draw(dice: &mut Dice, is_followed: bool) -> Setup {
         let shapes = [(Shape::Single, 62), (Shape::Pair, 14), (Shape::Masters, 12), (Shape::Replicated, 12)];
-        let shape = dice.weighted(&shapes);
+        let shape = if is_followed { Shape::Followed } else { dice.weighted(&shapes) };
         let (machines, cores) = match shape {
             Shape::Single => (1, dice.pick(&[1, 2, 2, 2, 2, 3, 3, MOST_CORES])),
             Shape::Pair => (2, dice.between(1, 2)),
             Shape::Masters => (dice.between(2, 3), dice.between(1, 2)),
             Shape::Replicated => (3, 2),
+            Shape::Followed => (dice.between(2, MOST_MACHINES), dice.pick(&[1, 2, 2, 2, 3, 3, MOST_CORES])),
         };
+        let followers = (1..machines)
+            .filter(|_| is_followed)
+            .map(|machine| {
+                (dice.pick(&[1, 2, 2, 3, MOST_CORES]), if dice.chance(35) { machine - 1 } else { 0 })
+            })
+            .collect();
         let (appendonly, has_save_points) = (dice.chance(50), dice.chance(75));
         let mut tuning = vec![
             ("save", if has_save_points { dice.pick(&["3600 1", "3600 1", "1 1"]) } else { "" }),
@@ -106,6 +119,7 @@ impl Setup {
             shape,
             machines,
             cores,
+            followers,
             databases: if dice.chance(15) { 2 } else { 1 },
             appendonly,
             syncs_always: dice.chance(45),
@@ -116,7 +130,7 @@ impl Setup {
             drops_replicas: dice.chance(10),
             fsync_delay: delay(
                 dice,
-                if matches!(shape, Shape::Single | Shape::Masters) { 150_000 } else { 20_000 },
+                if matches!(shape, Shape::Pair | Shape::Replicated) { 20_000 } else { 150_000 },
             ),
             link_delay: if machines > 1 { delay(dice, 40_000) } else { Duration::ZERO },
             seed: dice.seed(),
@@ -124,8 +138,24 @@ impl Setup {
         }
     }
 
+    /// Whether cores have replicas, which take over by themselves.
     pub fn has_replicas(&self) -> bool {
         matches!(self.shape, Shape::Pair | Shape::Replicated)
+    }
+
+    pub fn has_followers(&self) -> bool {
+        self.shape == Shape::Followed
+    }
+
+    /// Whether each process is a cluster of its own, so that its ingress takes any keys together.
+    pub fn is_standalone(&self) -> bool {
+        matches!(self.shape, Shape::Single | Shape::Followed)
+    }
+
+    /// The cores of a machine at its first start, and the machine that it follows then.
+    pub fn first_start(&self, machine: usize) -> (usize, Option<usize>) {
+        let follower = machine.checked_sub(1).and_then(|index| self.followers.get(index));
+        follower.map_or((self.cores, None), |(cores, master)| (*cores, Some(*master)))
     }
 
     /// Whether `busy-reply-threshold` is so high that no script of the workload is suspended.
@@ -150,7 +180,13 @@ impl Setup {
     }
 
     /// The arguments of the server on a machine.
-    pub fn arguments(&self, machine: usize, cores: usize, appendonly: bool) -> Vec<String> {
+    pub fn arguments(
+        &self,
+        machine: usize,
+        cores: usize,
+        appendonly: bool,
+        follows: Option<usize>,
+    ) -> Vec<String> {
         let mut line = format!(
             "--port {FIRST_PORT} --ingress-port {INGRESS_PORT} --bind {} --dir /data --cores {cores} --appendonly {} \
              --protected-mode no --enable-debug-command yes --cluster-allow-replica-migration no --storage-io buffered",
@@ -159,6 +195,10 @@ impl Setup {
         );
         match self.shape {
             Shape::Single | Shape::Pair if machine == 0 => line += " --bootstrap yes",
+            Shape::Followed if machine < self.machines => match follows {
+                Some(master) => line += &format!(" --replicaof {} {INGRESS_PORT}", address(master)),
+                None => line += " --bootstrap yes",
+            },
             Shape::Masters | Shape::Replicated if machine < self.machines => {
                 line += &format!(" --cluster-replicas {} --cluster-seeds", u8::from(self.has_replicas()));
                 line.extend((0..self.machines).map(|seed| format!(" {}", address(seed))));
@@ -179,6 +219,9 @@ pub fn yes_or_no(is_yes: bool) -> &'static str {
 impl fmt::Display for Setup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "shape {:?}, machines {}, cores {}", self.shape, self.machines, self.cores)?;
+        for (index, (cores, master)) in self.followers.iter().enumerate() {
+            writeln!(f, "machine {} follows machine {master}, cores {cores}", index + 1)?;
+        }
         writeln!(f, "delay of fsyncs {:?}, of links {:?}", self.fsync_delay, self.link_delay)?;
         write!(f, "appendonly {}", yes_or_no(self.appendonly))?;
         for (index, (name, value)) in self.directives().iter().enumerate() {

@@ -75,9 +75,10 @@ impl View {
     }
 }
 
-/// The views of all cores that answer.
-pub async fn survey(world: &'static World) -> Vec<View> {
-    let tasks: Vec<_> = world.cores().into_iter().map(|node| kernel::spawn(View::of(world, node))).collect();
+/// The views of all cores that answer, in the cluster of a machine.
+pub async fn survey(world: &'static World, machine: usize) -> Vec<View> {
+    let tasks: Vec<_> =
+        world.cluster_of(machine).into_iter().map(|node| kernel::spawn(View::of(world, node))).collect();
     let mut views = Vec::new();
     for task in tasks {
         views.extend(task.await);

@@ -9,7 +9,7 @@ use kernel::Host;
 use super::books::{Books, Stamp};
 use super::connection::{Command, Connection, Node, Value};
 use super::dice::Dice;
-use super::history::History;
+use super::history::{Handover, History};
 use super::machine::Machine;
 use super::setup::Setup;
 
@@ -26,6 +26,10 @@ pub struct World {
     pub routes: RefCell<BTreeMap<u16, Node>>,
     /// The operator is moving a slot key by key, or changing the number of cores. These are done one at a time.
     pub is_resharding: Cell<bool>,
+    /// The machine that the clients write to, if the others are followers.
+    pub master: Cell<usize>,
+    /// The operator is changing the master. That is done one at a time as well.
+    pub is_handing_over: Cell<bool>,
     ticks: Cell<u64>,
 }
 
@@ -39,6 +43,8 @@ impl World {
             history: RefCell::default(),
             routes: RefCell::default(),
             is_resharding: Cell::new(false),
+            master: Cell::new(0),
+            is_handing_over: Cell::new(false),
             ticks: Cell::new(0),
             setup,
         }))
@@ -57,6 +63,28 @@ impl World {
     /// The cores of all machines but the spare one.
     pub fn cores(&self) -> Vec<Node> {
         (0..self.setup.machines).flat_map(|machine| self.cores_of(machine)).collect()
+    }
+
+    /// The cores that form a cluster with those of a machine.
+    pub fn cluster_of(&self, machine: usize) -> Vec<Node> {
+        if self.setup.has_followers() { self.cores_of(machine) } else { self.cores() }
+    }
+
+    /// The machine that takes the writes which a step would send to `machine`.
+    pub fn writable(&self, machine: usize) -> usize {
+        if self.setup.has_followers() { self.master.get() } else { machine }
+    }
+
+    /// The machines that follow the master, directly or in a chain.
+    pub fn followers(&self) -> Vec<usize> {
+        (0..self.setup.machines).filter(|machine| self.writable(*machine) != *machine).collect()
+    }
+
+    /// Whether a machine has been a master ever since a request was sent.
+    pub fn is_master_since(&self, machine: usize, sent: Stamp) -> bool {
+        let is_later = |handover: &Handover| handover.over.is_some_and(|over| over.tick > sent.tick);
+        let is_master = self.writable(machine) == machine && self.machines[machine].follows.get().is_none();
+        is_master && !self.history.borrow().handovers.iter().any(is_later)
     }
 
     /// The ingress or a core of a machine.
