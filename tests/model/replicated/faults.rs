@@ -28,8 +28,8 @@ fn owner(core: &mut Client, slot: i64) -> (u16, i64) {
     found.unwrap_or_default()
 }
 
-/// Moves slots that have keys to other cores, in both ways.
-pub fn move_slots(master: &Server, mut random: Random, progress: &Progress) {
+/// Moves slots that have keys to other cores: with MIGRATESLOTS, and also with MIGRATE if `migrates`.
+pub fn move_slots(master: &Server, migrates: bool, mut random: Random, progress: &Progress) {
     let first_port = master.process.port;
     let mut cores: Vec<Client> = (0..CORES).map(|core| Client::connect(first_port + core)).collect();
     for _ in 0..MOVES {
@@ -42,9 +42,9 @@ pub fn move_slots(master: &Server, mut random: Random, progress: &Progress) {
         });
         let (from, last) = owners[0];
         let to = first_port + (from - first_port + 1 + random.below(u64::from(CORES) - 1) as u16) % CORES;
-        let moved = match random.below(2) {
-            0 => move_range(from, to, slot, last.min(slot + random.below(RANGE) as i64)),
-            _ => move_keys(from, to, slot, progress),
+        let moved = match migrates && random.below(2) == 0 {
+            true => move_keys(from, to, slot, progress),
+            false => move_range(from, to, slot, last.min(slot + random.below(RANGE) as i64)),
         };
         if moved {
             wait_until("the cores know the owner", || cores.iter_mut().all(|core| owner(core, slot).0 == to));

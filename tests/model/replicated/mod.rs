@@ -3,7 +3,8 @@
 //!
 //! Several clients write at once (`writes`), while slots move between the cores and links are cut (`faults`). The
 //! replicas are compared with the master after each round (`contents`), because a full sync would repair a difference.
-//! So only every third round has a backlog that is small enough for full syncs. In the others, none may happen.
+//! So only every third round has a backlog that is small enough for full syncs. In the others, none may happen, except
+//! with MIGRATE: a client may find a key expired while it is being sent.
 //!
 //! ```bash
 //! tests/run one model replicated                                       # a short run with fixed seeds
@@ -100,6 +101,7 @@ fn disturbed_writes(
     writes: &Writes,
     seed: u64,
     overflows: bool,
+    migrates: bool,
 ) -> u64 {
     let (progress, mut seeds) = (&Progress::default(), Random::new(seed));
     let mut random = || Random::new(seeds.next_u64());
@@ -110,7 +112,7 @@ fn disturbed_writes(
         }
         let (of_moves, of_cuts) = (random(), random());
         let faults = [
-            scope.spawn(move || faults::move_slots(master, of_moves, progress)),
+            scope.spawn(move || faults::move_slots(master, migrates, of_moves, progress)),
             scope.spawn(move || faults::cut_links(master, replicas, overflows, of_cuts, progress)),
             scope.spawn(|| (0..10).for_each(|_| progress.wait_for(ROUND / 10))),
         ];
@@ -133,7 +135,7 @@ fn replicate(peers: &[&'static str], has_field_expiry: bool) {
     // A run has both kinds of rounds, unless it repeats a single one.
     while commands < wanted || (wanted >= BRIEF && seed < first + 3) {
         println!("MODEL_SEED={seed}, after {commands} commands");
-        let overflows = seed.is_multiple_of(3);
+        let (overflows, migrates) = (seed.is_multiple_of(3), seed % 3 != 1);
         run(
             &mut client,
             &format!("CONFIG SET repl-backlog-size {}", if overflows { "16kb" } else { "256mb" }),
@@ -145,10 +147,13 @@ fn replicate(peers: &[&'static str], has_field_expiry: bool) {
         }
         run(&mut client, "FLUSHALL");
         let before: u64 = client.info_number("sync_full");
-        commands += disturbed_writes(&master, &replicas, &writes, seed, overflows);
+        commands += disturbed_writes(&master, &replicas, &writes, seed, overflows, migrates);
         contents::compare(&master, &replicas, has_field_expiry);
         let full_syncs = client.info_number::<u64>("sync_full") - before;
-        assert_eq!(full_syncs > 0, overflows, "{full_syncs} full syncs");
+        assert!(
+            if overflows { full_syncs > 0 } else { full_syncs == 0 || migrates },
+            "{full_syncs} full syncs"
+        );
         seed += 1;
     }
     let [full, partial] = ["sync_full", "sync_partial_ok"].map(|field| client.info(field));
