@@ -129,7 +129,11 @@ fn a_key_that_is_over_is_gone() {
     client.line("PEXPIRE bar 1");
     let ask = Value::Error(format!("ASK {BAR} 127.0.0.1:{}", server.port + 1));
     wait_until("its time is over", || client.line("GET bar") == ask);
-    assert_eq!(client.line("DBSIZE"), Value::Integer(1), "nothing deleted it");
+    assert_eq!(
+        client.line("DBSIZE"),
+        Value::Integer(0),
+        "it must be deleted before a sibling creates it again"
+    );
 }
 
 /// When the cluster goes down, blocked clients must get an error instead of waiting forever.

@@ -273,7 +273,7 @@ pub(super) const METRICS: &[Metric] = &[
     ),
     gauge(
         "replication_link_up",
-        "On a replica, 1 if the link to its master is up",
+        "On a replica core, and in a process that is a replica, 1 if the link to its master is up",
         Read::Many(|core| flag(core.replication.is_link_up())),
     ),
     gauge(

@@ -123,7 +123,7 @@ fn slots_behind_a_full_queue_are_known_to_be_on_their_way() {
 fn a_sibling_that_records_its_writes_returns_the_tables_and_gets_a_copy() {
     let mut pair = Pair::new();
     pair.source.request(0, "SET {b}1 v");
-    pair.target.data.set_recording(true);
+    pair.target.propagation.set_own_targets(true);
     assert_eq!(pair.migrate_slot(), "+OK");
     pass_handover(&mut pair.source, &mut pair.target);
     assert!(!pair.target.cluster.serves(SLOT));
@@ -136,7 +136,7 @@ fn a_sibling_that_records_its_writes_returns_the_tables_and_gets_a_copy() {
 fn no_aof_and_no_replica_begins_while_slots_may_come_back() {
     let mut pair = Pair::new();
     pair.source.request(0, "SET {b}1 v");
-    pair.target.data.set_recording(true);
+    pair.target.propagation.set_own_targets(true);
     assert_eq!(pair.migrate_slot(), "+OK");
     assert_eq!(pair.source.request(0, "CONFIG SET appendonly yes repl-diskless-sync-delay 0"), "+OK");
     let replica = pair.source.connect();
