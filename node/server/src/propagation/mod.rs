@@ -139,7 +139,8 @@ impl BatchWriter<'_> {
             journal.break_history();
         }
         let was_muted = journal.is_muted;
-        journal.is_muted |= is_move || is_flush && env.index() != 0;
+        // A replica that got the flush of one core would lose the keys of all cores.
+        journal.is_muted |= is_move || is_flush && (env.index() != 0 || !journal.in_transaction);
         // The expired keys that SCAN or RANDOMKEY found are unrelated, so they need no transaction.
         let is_unrelated = !effects.expired.is_empty() && command.keys.is_empty();
         propagation.batch.note_unrelated(is_unrelated);
