@@ -25,8 +25,8 @@ listen main
   tcp-check send QUIT\r\n
   tcp-check expect string +OK
   timeout check 3s
-  # A connection must succeed within the interval, which a busy machine can miss once.
-  default-server check inter 100ms rise 1 fall 2
+  # The interval is also the time in which a check must connect, on a busy machine too.
+  default-server check inter 300ms rise 1 fall 1
 ";
 
 /// Number of checks that the master must pass in a row. Each has a new connection, which any core may accept.
