@@ -25,7 +25,6 @@ listen main
   tcp-check send QUIT\r\n
   tcp-check expect string +OK
   timeout check 3s
-  # The interval is also the time in which a check must connect, on a busy machine too.
   default-server check inter 300ms rise 1 fall 1
 ";
 
@@ -60,7 +59,7 @@ impl Haproxy {
         (up.collect(), rows[1..].iter().map(|row| row[downs].parse::<u64>().unwrap()).sum())
     }
 
-    /// Waits until only the master is up. Then nothing may change, and every connection must be able to write.
+    /// Waits until only the master is up, and stays so. Then every connection must be able to write.
     pub fn assert_steady(&self, group: &Group) {
         let mut master = group.master().client();
         // Only a check that has seen `role:master` goes on to QUIT.
@@ -69,16 +68,17 @@ impl Haproxy {
             let calls = stats.split_once("cmdstat_quit:calls=").and_then(|(_, rest)| rest.split_once(','));
             calls.map_or(0, |(calls, _)| calls.parse::<u64>().unwrap())
         };
-        let mut found = self.state();
-        wait_until("HAProxy finds the master", || {
-            found = self.state();
-            found.0 == [group.master().port]
+        // A failover may still fail one check, for example by CLIENT KILL. A role that flaps never passes so many.
+        let (mut found, mut before) = (self.state(), passed());
+        wait_until("HAProxy finds only the master, many times in a row", || {
+            let state = self.state();
+            if state != found || state.0 != [group.master().port] {
+                (found, before) = (state, passed());
+            }
+            passed() >= before + CHECKS
         });
-        let before = passed();
-        wait_until("HAProxy checks the master", || passed() >= before + CHECKS);
         for _ in 0..CHECKS {
             assert_eq!(Client::connect(self.process.port).line("SET through-haproxy 1"), Value::ok());
         }
-        assert_eq!(self.state(), found, "the servers that are up, and the times that one went down");
     }
 }
