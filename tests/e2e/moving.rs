@@ -70,6 +70,8 @@ fn by_redis_cli(first: &Process, second: &Process) {
 fn clients_notice_nothing() {
     let (first, second) = (ringmaster(2, &["--bootstrap", "yes"]), ringmaster(1, &[]));
     add(&first, second.port, &first);
+    // redis-py knows only nodes with slots, and fails if ASK names another one.
+    migrate(first.port, second.port, 8191, 8191);
     let writer = Writer::start(&first);
     let programs = ["redis_py_moving.py", "glide_moving.py", "ioredis_moving.mjs"]
         .map(|name| Program::start(name, first.port));
