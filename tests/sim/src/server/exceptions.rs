@@ -73,7 +73,10 @@ impl Judge<'_> {
         let is_later = |later: &&Write| write.over.is_some_and(|over| over.tick < later.sent.at.tick);
         let mut later = self.books.writes.iter().filter(is_later);
         kernel::count("a write that is lost has no later one that is kept");
+        // A promoted follower has the later write from the stream, and not from these files.
+        let is_promoted_since = |handover: &Handover| handover.over.is_none_or(|over| over.time >= crash);
         self.setup.is_standalone()
+            && !self.history.handovers.iter().any(is_promoted_since)
             && later.any(|later| later.sent.at.time < crash && later.confirmed > crash && is_promised(later))
     }
 
