@@ -8,7 +8,6 @@ use base::Slot;
 use bytes::Bytes;
 use cluster::SlotSet;
 use commands::{Class, free_entry};
-use runtime::allocator;
 use runtime::log::notice;
 use store::{DbIndex, SlotTable};
 
@@ -99,15 +98,6 @@ pub fn remove_slots(host: &mut impl ChangeKeys, slots: &SlotSet) -> Vec<(DbIndex
     taken.retain(|(_, _, table)| !table.is_empty());
     data.dirty += taken.iter().map(|(_, _, table)| table.len() as u64).sum::<u64>();
     taken
-}
-
-/// The memory of tables that go to another core, in bytes. With many keys it is an estimate.
-pub fn memory_of_tables(tables: &Vec<(DbIndex, Slot, SlotTable)>) -> isize {
-    const MEASURED_KEYS: usize = 16 * 1024;
-    let count: usize = tables.iter().map(|(_, _, table)| table.len()).sum();
-    let samples = |table: &SlotTable| (table.len() * MEASURED_KEYS).div_ceil(count);
-    let keys: usize = tables.iter().map(|(_, _, table)| table.memory_usage(samples(table))).sum();
-    allocator::bytes_of(tables) + keys as isize
 }
 
 /// Deletes the keys of `slots`, which another node serves.

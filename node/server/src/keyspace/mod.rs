@@ -27,9 +27,7 @@ pub mod watch;
 use cluster::{Cluster, SlotSet};
 pub use data::Data;
 pub use databases::{change_databases, flush_all, in_database, prepare_other_database, with_expired_keys};
-pub use deletion::{
-    delete_migrated, delete_slots, delete_unowned_keys, evict_key, key_exists, memory_of_tables, remove_slots,
-};
+pub use deletion::{delete_migrated, delete_slots, delete_unowned_keys, evict_key, key_exists, remove_slots};
 use watch::Watch;
 pub use watch::{end_watches, watch_key};
 

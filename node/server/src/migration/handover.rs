@@ -199,7 +199,7 @@ impl SlotGiver<'_> {
         waits: &[(SessionId, Blocked)],
         to: u16,
     ) {
-        let moved = keyspace::memory_of_tables(&tables);
+        let moved = memory_of_tables(&tables);
         let epoch = self.cluster.current_epoch();
         let (mut handover, allocated) = allocator::measure_allocation(|| {
             let blocked = waits.iter().map(|(session, wait)| (*session, wait.copied())).collect();
@@ -314,4 +314,13 @@ pub fn collect_moving_slots(host: &mut (impl HandoverHost + Coordinate), cores: 
             return;
         }
     }
+}
+
+/// The memory of tables that go to another core, in bytes. With many keys it is an estimate.
+fn memory_of_tables(tables: &Vec<(DbIndex, Slot, SlotTable)>) -> isize {
+    const MEASURED_KEYS: usize = 16 * 1024;
+    let count: usize = tables.iter().map(|(_, _, table)| table.len()).sum();
+    let samples = |table: &SlotTable| (table.len() * MEASURED_KEYS).div_ceil(count);
+    let keys: usize = tables.iter().map(|(_, _, table)| table.memory_usage(samples(table))).sum();
+    allocator::bytes_of(tables) + keys as isize
 }
