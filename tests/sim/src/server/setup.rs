@@ -106,8 +106,6 @@ impl Setup {
             ("save", if has_save_points { dice.pick(&["3600 1", "3600 1", "1 1"]) } else { "" }),
             ("busy-reply-threshold", dice.pick(&["1", "1", "1", "5", "5000"])),
             ("repl-diskless-sync-delay", "0"),
-            // Only this timeout ends a handshake with a machine that has lost power.
-            ("repl-timeout", "15"),
         ];
         for (name, values) in TUNING {
             if dice.chance(33) {

@@ -260,6 +260,12 @@ impl Kernel {
                 self.sockets[id].state = State::Closed;
                 self.sockets[id].backlog.clear();
                 self.lose_segments(id);
+                // TCP had acknowledged what was not read, so the peer can send again, and get a reset.
+                let unread = take(&mut self.sockets[id].received).len();
+                if let Some(peer) = self.sockets[id].peer.filter(|_| unread > 0) {
+                    self.sockets[peer].unread_bytes -= unread;
+                    self.notify(peer);
+                }
             }
         }
     }
@@ -267,7 +273,8 @@ impl Kernel {
     /// Drops what a socket has sent and what has not arrived. A peer whose handshake is lost with it tries again.
     fn lose_segments(&mut self, id: usize) {
         let lost = take(&mut self.sockets[id].on_the_way);
-        if let (Some((_, Segment::Accept)), Some(peer)) = (lost.front(), self.sockets[id].peer)
+        if let (Some((_, Segment::Accept | Segment::Reset)), Some(peer)) =
+            (lost.front(), self.sockets[id].peer)
             && self.sockets[peer].is_connecting()
         {
             self.sockets[peer].peer = None;
