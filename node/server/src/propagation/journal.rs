@@ -204,11 +204,15 @@ impl Journal {
         self.commands.complete > 0 || self.is_broken
     }
 
-    /// Calls `feed` with the complete batches, and removes them. Returns whether the history is broken.
-    pub fn publish(&mut self, feed: impl FnOnce(&[Segment<'_>], DatabaseSpan)) -> bool {
+    /// Whether the history has broken since the last call.
+    pub fn take_break(&mut self) -> bool {
+        std::mem::take(&mut self.is_broken)
+    }
+
+    /// Calls `feed` with the complete batches, and removes them.
+    pub fn publish(&mut self, feed: impl FnOnce(&[Segment<'_>], DatabaseSpan)) {
         self.commands.read(feed);
         self.commands.remove_complete();
-        std::mem::take(&mut self.is_broken)
     }
 }
 

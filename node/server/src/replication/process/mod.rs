@@ -375,9 +375,11 @@ impl Replication {
 
     /// Adds what this core has collected to the stream of the process.
     pub fn publish_journal(&mut self, journal: &mut Journal) {
-        if journal.publish(|parts, span| self.change_process(|shared| shared.feed(parts, span))) {
+        // First, or a replica could get the writes that came after the break.
+        if journal.take_break() {
             self.break_process_history();
         }
+        journal.publish(|parts, span| self.change_process(|shared| shared.feed(parts, span)));
     }
 
     /// The same for a cross-core transaction.
