@@ -25,10 +25,15 @@ impl Cluster {
 
     /// Updates the role of `sender` from its packet.
     pub(crate) fn update_role(&mut self, sender: NodeIndex, header: &Header) {
+        self.siblings.unknown_masters.remove(&header.sender);
         let Some(master_id) = header.master else {
-            return self.set_as_master(sender);
+            self.set_as_master(sender);
+            return self.attach_waiting_siblings(sender);
         };
         let master = self.nodes.find(master_id).filter(|master| *master != sender);
+        if master.is_none() && self.nodes[sender].sibling {
+            self.siblings.unknown_masters.insert(header.sender, master_id);
+        }
         if self.is_stale_role(sender, master, header) {
             let (label, epoch) = (self.nodes[sender].label(), header.config_epoch);
             let current = self.nodes[sender].config_epoch;
@@ -47,18 +52,35 @@ impl Cluster {
             self.todo.update_state = true;
         }
         if let Some(master) = master.filter(|master| self.nodes[sender].master != Some(*master)) {
-            self.log_notice(format!(
-                "Node {} is now a replica of node {} in shard {}",
-                self.nodes[sender].label(),
-                self.nodes[master].label(),
-                self.nodes[master].shard_id
-            ));
-            self.set_master_of(sender, Some(master));
-            self.follow_head_of_chain();
-            let shard = self.nodes[master].shard_id;
-            self.set_shard(sender, shard);
-            // After a power cut, a master waits only for the replicas in its file (`restart`).
-            self.save_later(master == self.me);
+            self.attach_replica(sender, master);
+        }
+    }
+
+    fn attach_replica(&mut self, replica: NodeIndex, master: NodeIndex) {
+        self.log_notice(format!(
+            "Node {} is now a replica of node {} in shard {}",
+            self.nodes[replica].label(),
+            self.nodes[master].label(),
+            self.nodes[master].shard_id
+        ));
+        self.set_master_of(replica, Some(master));
+        self.follow_head_of_chain();
+        let shard = self.nodes[master].shard_id;
+        self.set_shard(replica, shard);
+        // After a power cut, a master waits only for the replicas in its file (`restart`).
+        self.save_later(master == self.me);
+    }
+
+    /// Attaches the siblings that have named `master` before it was known here. Until their next heartbeat, the ingress
+    /// would redirect the reads that they can serve.
+    fn attach_waiting_siblings(&mut self, master: NodeIndex) {
+        let id = self.nodes[master].id;
+        let waiting = self.siblings.unknown_masters.extract_if(.., |_, awaited| *awaited == id);
+        let waiting: Vec<NodeIndex> = waiting.filter_map(|(sibling, _)| self.nodes.find(sibling)).collect();
+        for sibling in waiting {
+            if sibling != master && self.nodes[sibling].is_replica() {
+                self.attach_replica(sibling, master);
+            }
         }
     }
 

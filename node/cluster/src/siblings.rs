@@ -59,6 +59,8 @@ pub(crate) struct Siblings {
     /// Pongs received since the last tick.
     pub(crate) heard: Vec<(NodeId, u64)>,
     pub(crate) watch: SiblingWatch,
+    /// The siblings that follow a master which this node does not know yet, with that master.
+    pub(crate) unknown_masters: BTreeMap<NodeId, NodeId>,
     /// Packets to forward to the siblings at the end of the event.
     pub(crate) relays: Vec<Bytes>,
     /// The state of this node last sent to the siblings.

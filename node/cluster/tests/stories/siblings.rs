@@ -320,3 +320,26 @@ fn idle_cores_send_few_messages_and_still_find_those_that_stall() {
         assert_quiet(&mut net);
     }
 }
+
+#[test]
+fn a_core_learns_the_master_of_a_sibling_as_soon_as_it_knows_that_master() {
+    let mut nodes: Vec<Cluster> =
+        (0..3).map(|i| Cluster::new(config(i), Random::from_number(i as u64 + 1), NOW)).collect();
+    let [first, second, _] = &mut nodes[..] else { unreachable!() };
+    cluster::join_siblings(second, first, NOW);
+    let ids = [first.my_id(), second.my_id()];
+    nodes[..2].iter_mut().for_each(|core| core.set_siblings(ids, NOW));
+    let mut net = Net::of(nodes, NOW);
+    net.ok(2, "addslotsrange 0 16383");
+    net.ok(0, "meet 127.0.0.1 7002");
+    let master = net.id(2);
+    while net.nodes[0].find_node(master).is_none_or(|node| node.slots.is_empty()) {
+        net.advance(50);
+    }
+    assert!(net.nodes[1].find_node(master).is_none(), "the sibling is the first to know");
+    net.ok(0, &format!("replicate {master}"));
+    while net.nodes[1].find_node(master).is_none_or(|node| node.slots.is_empty()) {
+        net.advance(50);
+    }
+    assert!(net.nodes[1].find_node(net.id(0)).unwrap().master.is_some());
+}
