@@ -74,6 +74,16 @@ marks! {
     /// A cross-core transaction makes a core take slots ahead of its other messages.
     SlotIsTakenEarly,
 
+    // Synchronous replication
+    /// A replica does not stand for election, because it may lack acknowledged writes.
+    ReplicaIsOutOfSync,
+    /// A voter refuses a candidate that does not know of its removal from the in-sync set.
+    VoterRefusesReplicaOutOfSync,
+    /// A voter does not accept an in-sync set, because it has voted to replace its master.
+    InSyncSetMeetsVote,
+    /// Clients are closed, because their replies cannot be confirmed.
+    UnconfirmedRepliesAreDropped,
+
     // Blocked clients
     /// A blocked client arrives at a sibling with the table of its slot.
     BlockedClientMovesWithSlot,

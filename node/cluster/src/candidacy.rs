@@ -51,6 +51,10 @@ impl Cluster {
     fn check_goal(&mut self) {
         if let Some((_, at)) = self.progress.goal.take_if(|(offset, _)| *offset <= self.replication.offset) {
             self.progress.complete_at = Some(at);
+            // That offset is from after this node's start, so it includes whatever a restart has lost.
+            if self.nodes[self.my_master()].offset_received != 0 {
+                self.in_sync.is_whole = Some(true);
+            }
         }
     }
 

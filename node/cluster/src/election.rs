@@ -20,7 +20,7 @@ use base::probe::{self, Mark};
 use crate::census::Count;
 use crate::node::{Flags, Node, NodeIndex};
 use crate::state::Cluster;
-use crate::wire::{Body, Header, HeartbeatKind, message_flag};
+use crate::wire::{Body, Header, HeartbeatKind, message_flag, own_flag};
 
 /// The delay of a replica that does not know that it is the best, ms. Up to the same again is added at random, and
 /// twice as much for each rank.
@@ -48,6 +48,7 @@ enum Obstacle {
     DataAge,
     Empty,
     OutOfStep,
+    OutOfSync,
     WaitingDelay,
     Expired,
     WaitingVotes,
@@ -97,6 +98,11 @@ impl Election {
     pub(crate) fn is_scheduled(&self) -> bool {
         self.scheduled != 0
     }
+
+    /// Whether votes that were given may still count.
+    pub(crate) fn has_ballots(&self) -> bool {
+        !self.ballots.is_empty()
+    }
 }
 
 impl Cluster {
@@ -110,14 +116,20 @@ impl Cluster {
         let manual = self.manual.can_start(now);
         let is_due = |master: &NodeIndex| manual || (self.is_willing() && self.nodes[*master].is_failed());
         let Some(master) = self.myself().master.filter(is_due) else { return self.election.forget() };
-        if !manual && self.is_data_too_old(now) {
+        // A member of the in-sync set has every acknowledged write, however long ago it heard its master.
+        let may_lag = !manual && !self.is_in_sync();
+        if self.is_out_of_sync() && !self.manual.is_forced {
+            probe::mark(Mark::ReplicaIsOutOfSync);
+            self.ask_for_newer_set(now);
+            return self.stand_back(Obstacle::OutOfSync, now);
+        }
+        if may_lag && self.is_data_too_old(now) {
             return self.log_obstacle(Obstacle::DataAge, now);
         }
-        if !manual && (self.is_held_as_empty() || self.awaits_return(master, now)) {
+        if may_lag && (self.is_held_as_empty() || self.awaits_return(master, now)) {
             probe::mark(Mark::ReplicaAwaitsMaster);
-            self.election = Election { obstacle: self.election.obstacle, ..Election::default() };
             let obstacle = if self.is_held_as_empty() { Obstacle::Empty } else { Obstacle::OutOfStep };
-            return self.log_obstacle(obstacle, now);
+            return self.stand_back(obstacle, now);
         }
         let timeout = (self.config.node_timeout * 2).max(MIN_ELECTION_MS);
         if let Some(started) = self.election.started.filter(|started| now > started + timeout) {
@@ -145,6 +157,11 @@ impl Cluster {
         } else {
             self.log_obstacle(Obstacle::WaitingVotes, now);
         }
+    }
+
+    fn stand_back(&mut self, obstacle: Obstacle, now: u64) {
+        self.election = Election { obstacle: self.election.obstacle, ..Election::default() };
+        self.log_obstacle(obstacle, now);
     }
 
     /// Checks `cluster-replica-validity-factor`: a replica that was disconnected from its master for too long must not
@@ -195,7 +212,11 @@ impl Cluster {
     /// The replicas of `master` that can stand for election.
     pub(crate) fn candidates(&self, master: NodeIndex) -> impl Iterator<Item = NodeIndex> {
         let stands = |node: &Node| !node.is_unreachable() && !node.flags.has(Flags::NOFAILOVER);
-        self.nodes[master].replicas.iter().copied().filter(move |replica| stands(&self.nodes[*replica]))
+        self.nodes[master]
+            .replicas
+            .iter()
+            .copied()
+            .filter(move |replica| stands(&self.nodes[*replica]) && !self.is_excluded(*replica, master))
     }
 
     /// The other candidates of this shard.
@@ -273,7 +294,9 @@ impl Cluster {
             if self.is_still_lost(master) {
                 self.send_fail(master);
             }
-            let bytes = self.packet(if manual { message_flag::FORCE_ACK } else { 0 }, Body::AuthRequest);
+            let forced = if self.manual.is_forced && self.is_out_of_sync() { own_flag::FORCED } else { 0 };
+            let flags = if manual { message_flag::FORCE_ACK } else { 0 };
+            let bytes = self.packet_with(flags, Body::AuthRequest, |header| header.own_flags |= forced);
             self.broadcast(&bytes);
         }
     }
@@ -323,6 +346,9 @@ impl Cluster {
             }
             Obstacle::OutOfStep => {
                 "I may be missing writes from my primary. Waiting up to the node timeout for it to come back."
+            }
+            Obstacle::OutOfSync => {
+                "I'm not an in-sync replica, so I may be missing acknowledged writes. CLUSTER FAILOVER FORCE accepts that."
             }
             Obstacle::WaitingDelay => "Waiting the delay before I can start a new failover.",
             Obstacle::Expired => "Failover attempt expired.",

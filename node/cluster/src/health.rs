@@ -35,6 +35,8 @@ pub enum DownReason {
     Minority,
     /// It can reach a majority again and waits for configuration changes before it serves.
     Rejoining,
+    /// With `synchronous-replication`: it can neither reach an in-sync replica nor have that replica removed from the set.
+    Unconfirmed,
 }
 
 /// The value of `cluster_state`.
@@ -108,6 +110,9 @@ impl Cluster {
             if master && self.may_be_stale() { State::Fail(DownReason::Starting) } else { State::Ok };
         if self.config.require_full_coverage && !self.all_slots_covered(now) {
             state = State::Fail(DownReason::SlotsUncovered);
+        }
+        if self.in_sync.is_cut_off {
+            state = State::Fail(DownReason::Unconfirmed);
         }
         // Only answers end a minority. The late news of a promotion clears a node's flags, though it may be dead by now.
         let was_in_minority = self.health.state == State::Fail(DownReason::Minority);

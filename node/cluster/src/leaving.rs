@@ -159,7 +159,7 @@ impl Cluster {
 
     /// Whether this replica may start a manual failover that no operator has ordered.
     pub(crate) fn can_take_over(&self) -> bool {
-        self.replication.link_up && self.is_willing()
+        self.replication.link_up && self.is_willing() && !self.is_out_of_sync()
     }
 
     pub(crate) fn decline(&mut self, master: NodeIndex, now: u64) {

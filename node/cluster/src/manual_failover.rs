@@ -43,6 +43,8 @@ pub(crate) struct ManualFailover {
     /// On the replica: whether it may start the election, because it has processed the stream up to that offset or
     /// FORCE was given.
     ready: bool,
+    /// On the replica: whether the operator has given FORCE.
+    pub(crate) is_forced: bool,
 }
 
 impl ManualFailover {
@@ -73,6 +75,13 @@ impl Cluster {
         match mode {
             FailoverMode::Takeover => {
                 self.log_notice(format!("Taking over the primary (user request from '{client}')."));
+                if self.has_in_sync_set() {
+                    self.log_warning(
+                        "CLUSTER FAILOVER TAKEOVER asks no voter. If the primary is still running, it may \
+                         acknowledge writes that are then lost."
+                            .into(),
+                    );
+                }
                 self.bump_epoch();
                 self.take_over_from_master(now);
             }
@@ -81,6 +90,7 @@ impl Cluster {
                     "Forced failover user request accepted (user request from '{client}')."
                 ));
                 self.start_forced_failover(now);
+                self.manual.is_forced = true;
             }
             FailoverMode::Graceful => {
                 self.log_notice(format!(
@@ -152,6 +162,17 @@ impl Cluster {
         self.set_replication(replication);
         self.todo.manual_failover = !self.manual.ready;
         self.finish(now);
+    }
+
+    /// The offset at which the predecessor of this master had paused for the failover, if it had.
+    pub fn predecessor_paused_at(&self) -> Option<i64> {
+        self.predecessor_paused_at
+    }
+
+    /// Ends the manual failover of a replica that takes over.
+    pub(crate) fn complete_manual_failover(&mut self) {
+        self.predecessor_paused_at = self.manual.master_offset;
+        self.reset_manual_failover();
     }
 
     /// Stores the offset at which the master paused its clients.

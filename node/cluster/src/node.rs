@@ -178,6 +178,8 @@ pub struct Node {
     pub(crate) has_sent_packet: bool,
     /// Whether its last packet had [`crate::wire::own_flag::UNREADY`].
     pub(crate) is_unready: bool,
+    /// Whether a packet has come from it, and the last one lacked [`crate::wire::own_flag::KEEPS_SETS`].
+    pub(crate) lacks_sets: bool,
     /// Plain port announced to clients; 0 means the real one (Valkey 9).
     pub client_tcp_port: u16,
     /// TLS port announced to clients; 0 means the real one (Valkey 9).
@@ -222,6 +224,7 @@ impl Node {
             process: None,
             has_sent_packet: false,
             is_unready: false,
+            lacks_sets: false,
             reports: Vec::new(),
             probe: crate::fast_failure::Probe::default(),
         }

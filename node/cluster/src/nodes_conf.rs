@@ -14,6 +14,7 @@ use base::{NODE_ID_LEN, NodeId, Slot};
 
 use crate::announced::accepted_text;
 use crate::config::Config;
+use crate::in_sync::InSync;
 use crate::node::{FLAG_NAMES, Flags, Node, NodeIndex};
 use crate::random::Random;
 use crate::slot_set::{SlotSet, without};
@@ -69,6 +70,7 @@ struct Parsed {
     epochs: (u64, u64),
     plan: u64,
     in_doubt: SlotSet,
+    in_sync: InSync,
 }
 
 impl Cluster {
@@ -119,8 +121,7 @@ impl Cluster {
         for (i, (first, last)) in in_doubt.ranges().into_iter().enumerate() {
             let _ = write!(text, "{}{first}-{last}", if i == 0 { " slotsInDoubt " } else { "," });
         }
-        text.push('\n');
-        text
+        text + &self.in_sync.variables() + "\n"
     }
 
     /// The slots of a node as written to the file, without those it stopped claiming or `granted`. Otherwise this node would
@@ -210,7 +211,10 @@ impl Parsed {
                     }
                     continue;
                 }
-                _ => continue,
+                _ => match self.in_sync.read_variable(pair[0], pair[1]) {
+                    Some(()) => continue,
+                    None => return Err(format!("the value of {} is malformed", pair[0])),
+                },
             };
             *target = number(pair[1], pair[0])?;
         }
@@ -321,6 +325,7 @@ impl Parsed {
             moves.insert(moved.slot, other);
         }
         cluster.formation.digest = self.plan;
+        cluster.in_sync = self.in_sync;
         cluster.last_vote_epoch = self.epochs.1;
         cluster.current_epoch = self.epochs.0;
         cluster.current_epoch = cluster.max_epoch();

@@ -218,6 +218,7 @@ impl Cluster {
         let exceeded = self.stats.buffer_limit_exceeded;
         let _ = write!(text, "total_cluster_links_buffer_limit_exceeded:{exceeded}\r\n");
         self.write_sibling_info(&mut text);
+        self.write_in_sync_info(&mut text);
         text
     }
 }

@@ -3,6 +3,7 @@
 use base::NodeId;
 
 use crate::effects::{Effect, Save};
+use crate::in_sync;
 use crate::links::LinkId;
 use crate::node::{Flags, NodeIndex};
 use crate::state::Cluster;
@@ -68,6 +69,9 @@ impl Cluster {
             (Body::AuthAck, Some(sender)) => self.vote_received(sender, &header),
             (Body::MfStart, Some(sender)) => self.manual_failover_requested(sender, &header, now),
             (Body::Update { epoch, id, slots }, _) => self.update_received(id, epoch, slots),
+            (Body::Module { module: in_sync::MODULE, kind, payload }, Some(sender)) => {
+                self.in_sync_received(sender, &header, kind, payload);
+            }
             (Body::Module { module, kind, payload }, Some(sender)) => {
                 let (from, payload) = (self.nodes[sender].id, payload.to_vec());
                 self.effects.push_back(Effect::Module { from, module, kind, payload });
@@ -165,11 +169,13 @@ impl Cluster {
             node.is_unready = header.own_flags & own_flag::UNREADY != 0;
         }
         node.is_ringmaster = header.own_flags & own_flag::RINGMASTER != 0;
+        node.lacks_sets = header.own_flags & own_flag::KEEPS_SETS == 0;
         self.current_epoch = self.current_epoch.max(header.current_epoch);
         if claims_master && header.config_epoch > node.config_epoch {
             node.config_epoch = header.config_epoch;
             self.todo.request_save(Save::Durable);
         }
+        self.close_votes(header);
         // The offset of another replica of the shard may be all that an election waits for.
         self.todo.failover |=
             self.election.is_scheduled() && self.nodes[sender].master == self.myself().master;

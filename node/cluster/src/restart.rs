@@ -3,6 +3,9 @@
 //! A supervisor can bring a killed process back before it is replaced. Without a log it then has an old snapshot or
 //! nothing, and its replicas would copy that. So it serves neither clients nor replicas until it has heard their offsets.
 //! If one is ahead, it asks that one to stand for election as with CLUSTER FAILOVER FORCE.
+//!
+//! With `synchronous-replication`, the members of its in-sync set have every acknowledged write. So it waits for them
+//! without a time limit, until one takes over or all have said that they have lost their data too.
 
 use std::collections::BTreeSet;
 
@@ -15,6 +18,8 @@ use crate::wire::own_flag;
 
 /// Time between requests to take over, ms.
 const ASK_MS: u64 = 200;
+/// Time between warnings about an in-sync replica that does not answer, ms.
+const WARN_MS: u64 = 10_000;
 
 /// The state of a master whose data may be stale.
 #[derive(Debug)]
@@ -24,15 +29,33 @@ pub(crate) struct Restart {
     /// Since when an election could be won.
     since: u64,
     next_request: u64,
+    next_warning: u64,
     pub(crate) declined: BTreeSet<NodeId>,
 }
 
 impl Cluster {
     /// Called at a start, when data were loaded that may lack the last writes. `offset` is their replication offset.
     pub fn snapshot_loaded(&mut self, offset: i64, now: u64) {
-        self.restart = Some(Restart { offset, since: now, next_request: now, declined: BTreeSet::new() });
+        self.in_sync.is_whole = Some(false);
+        self.restart = Some(Restart {
+            offset,
+            since: now,
+            next_request: now,
+            next_warning: now + WRITABLE_DELAY_MS,
+            declined: BTreeSet::new(),
+        });
         self.todo.update_state = true;
         self.finish(now);
+    }
+
+    /// Called at a start, when a current append-only file was loaded. It `is_synced` if each write was on disk before it
+    /// was acknowledged.
+    pub fn log_loaded(&mut self, is_synced: bool, now: u64) {
+        self.in_sync.is_whole = Some(is_synced);
+        if !is_synced && self.holders_of_own_writes().iter().any(|holders| !holders.is_empty()) {
+            // Any other replica may lack writes that the file has.
+            self.snapshot_loaded(i64::MAX, now);
+        }
     }
 
     /// Whether a replica may have newer data than this master, and must not synchronize with it yet.
@@ -56,6 +79,15 @@ impl Cluster {
     }
 
     fn awaits_replica(&mut self, restart: &mut Restart, now: u64) -> bool {
+        for holders in self.holders_of_own_writes() {
+            let left = holders.difference(&restart.declined).filter_map(|id| self.nodes.find(*id));
+            let left: Vec<NodeIndex> = left.filter(|holder| self.same_shard(*holder, self.me)).collect();
+            if !left.is_empty() {
+                restart.since = now;
+                self.ask_holder(&left, restart, now);
+                return true;
+            }
+        }
         let replicas = || self.myself().replicas.iter().map(|replica| (*replica, &self.nodes[*replica]));
         let is_early = now < self.myself().created + WRITABLE_DELAY_MS;
         if is_early && replicas().any(|(_, node)| !node.sibling && node.offset_received == 0) {
@@ -76,11 +108,38 @@ impl Cluster {
             self.log_warning("No replica has taken over. Continuing as a primary with older data.".into());
             return false;
         }
-        if now >= restart.next_request {
-            restart.next_request = now + ASK_MS;
-            self.send_flagged_pong(&[best], own_flag::STALE, &[], now);
-        }
+        self.ask_to_take_over(best, restart, now);
         true
+    }
+
+    /// Asks the best of the replicas that have all acknowledged writes, if one answers.
+    fn ask_holder(&mut self, holders: &[NodeIndex], restart: &mut Restart, now: u64) {
+        let answers =
+            |holder: &NodeIndex| now <= self.nodes[*holder].data_received + self.config.node_timeout;
+        match holders.iter().copied().filter(answers).max_by_key(|holder| self.nodes[*holder].offset) {
+            Some(best) => self.ask_to_take_over(best, restart, now),
+            None if now >= restart.next_warning => {
+                restart.next_warning = now + WARN_MS;
+                self.log_warning(format!(
+                    "Waiting for the in-sync replica {}, which may have acknowledged writes that were lost here. If it is \
+                     gone for good, CLUSTER FORGET it.",
+                    self.nodes[holders[0]].label()
+                ));
+            }
+            None => {}
+        }
+    }
+
+    fn ask_to_take_over(&mut self, replica: NodeIndex, restart: &mut Restart, now: u64) {
+        if now < restart.next_request {
+            return;
+        }
+        restart.next_request = now + ASK_MS;
+        if self.is_excluded(replica, self.me) {
+            // No member has anything better.
+            self.propose(Some([self.nodes[replica].id].into()), now);
+        }
+        self.send_flagged_pong(&[replica], own_flag::STALE, &[], now);
     }
 
     /// Handles the request of `master`, which has restarted with older data.
@@ -93,6 +152,13 @@ impl Cluster {
         let has_data = self.replication.master_last_seen != 0
             && self.replication.offset > 0
             && !self.is_data_too_old(now);
+        let has_data = match self.in_sync.is_whole {
+            _ if !self.has_in_sync_set() => has_data,
+            Some(false) => false,
+            Some(true) if self.is_willing() => true,
+            // To decline would let the master overwrite acknowledged writes.
+            Some(true) | None => return,
+        };
         if has_data && self.is_willing() {
             self.log_notice("Starting a failover because my primary has restarted with older data.".into());
             self.start_forced_failover(now);

@@ -199,6 +199,7 @@ impl Cluster {
         self.todo.announce |= !full_sync;
         if full_sync {
             self.replication.offset = 0; // The offset refers to another replication history.
+            self.in_sync.is_whole = Some(false);
         }
         self.follow_master();
         self.reset_manual_failover();
@@ -231,6 +232,11 @@ impl Cluster {
     /// new config epoch.
     pub(crate) fn take_over_from_master(&mut self, now: u64) {
         let Some(old_master) = self.nodes[self.me].master else { return };
+        if self.is_out_of_sync() {
+            self.log_warning(
+                "Taking over by force, although I'm not in sync. Acknowledged writes may be lost.".into(),
+            );
+        }
         self.set_as_master(self.me);
         // The old master may have cast this shard's vote in any epoch so far.
         self.used_epochs = UsedEpochs::up_to(self.current_epoch.max(self.last_vote_epoch));
@@ -244,7 +250,7 @@ impl Cluster {
             self.slots.rebind(&mut self.nodes, slot, self.me);
         }
         self.slots.recent_imports = taken_over;
-        self.reset_manual_failover();
+        self.complete_manual_failover();
         self.election.forget();
         self.update_state(now);
         self.save_later(true);

@@ -41,14 +41,16 @@ impl Cluster {
             message_flags: message_flags | paused,
             process: self.process,
             plan: self.formation.digest,
-            own_flags: match () {
-                () if self.config.standard_elections => 0,
-                () if myself.is_replica() && !self.can_take_over() => {
-                    own_flag::RINGMASTER | own_flag::UNREADY
-                }
-                () => own_flag::RINGMASTER,
-            },
+            own_flags: if self.config.standard_elections { 0 } else { self.own_flags() },
         }
+    }
+
+    fn own_flags(&self) -> u8 {
+        let is_unready = self.myself().is_replica() && !self.can_take_over();
+        own_flag::RINGMASTER
+            | own_flag::KEEPS_SETS
+            | (u8::from(is_unready) * own_flag::UNREADY)
+            | (u8::from(self.election.has_ballots()) * own_flag::STANDS)
     }
 
     /// Encodes a packet with the full header.

@@ -17,6 +17,7 @@ use crate::fast_failure::Suspicions;
 use crate::formation::Formation;
 use crate::health::Health;
 use crate::heartbeat::FULL_HEARTBEATS;
+use crate::in_sync::InSync;
 use crate::leaving::Leaving;
 use crate::links::{LinkId, Links};
 use crate::manual_failover::ManualFailover;
@@ -96,8 +97,10 @@ pub struct Cluster {
     pub(crate) needs_full_sync: bool,
     pub(crate) health: Health,
     pub(crate) election: Election,
+    pub(crate) in_sync: InSync,
     pub(crate) suspicions: Suspicions,
     pub(crate) manual: ManualFailover,
+    pub(crate) predecessor_paused_at: Option<i64>,
     /// Set while the process is ending.
     pub(crate) leaving: Option<Leaving>,
     /// Set while a replica may have newer data than this master has loaded.
@@ -160,8 +163,10 @@ impl Cluster {
             needs_full_sync: false,
             health: Health::default(),
             election: Election::default(),
+            in_sync: InSync::default(),
             suspicions: Suspicions::default(),
             manual: ManualFailover::default(),
+            predecessor_paused_at: None,
             leaving: None,
             restart: None,
             formation: Formation::default(),
@@ -392,6 +397,7 @@ impl Cluster {
         if std::mem::take(&mut self.todo.announce) {
             self.broadcast_pong(now);
         }
+        self.follow_role_with_set(now);
         self.update_process_role();
         self.notify_siblings(now);
         self.hasten_tick(now);

@@ -67,11 +67,13 @@ impl Cluster {
             self.check_placement();
             self.call_lost_nodes(now);
             self.migrate_replica(now);
+            self.forget_old_sets();
         }
         let next_ping = self.check_peers(self.ping_interval(place as u64), now);
         self.report_late_master(now);
         self.share_successors(&siblings, now);
         self.check_successor(now);
+        self.send_proposal(now);
         self.follow_master();
         self.end_formation();
         self.finish_missed_imports(now);
@@ -133,6 +135,7 @@ impl Cluster {
     fn is_idle(&self) -> bool {
         self.is_ok()
             && !self.manual.in_progress()
+            && !self.awaits_acceptance()
             && self.siblings.heard.is_empty()
             && !self.siblings.has_pending_news
             && self.config.node_timeout >= MIN_IDLE_TICKS * IDLE_TICK_MS

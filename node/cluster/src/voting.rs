@@ -11,10 +11,11 @@
 use std::collections::BTreeSet;
 
 use base::NodeId;
+use base::probe::{self, Mark};
 
 use crate::node::NodeIndex;
 use crate::state::Cluster;
-use crate::wire::{Body, Header, message_flag};
+use crate::wire::{Body, Header, message_flag, own_flag};
 
 /// How long a voter does not vote for another replica of the same master, in node timeouts.
 const VOTE_PAUSE: u64 = 2;
@@ -62,6 +63,7 @@ impl Cluster {
         }
         let label = self.nodes[candidate].label();
         if let Some(reason) = self.reason_to_deny(candidate, request, now) {
+            self.tell_of_exclusion(candidate);
             return self.log_warning(format!("Failover auth denied to {label} {reason}"));
         }
         if let Some((slot, owner)) = self.outdated_claim(candidate, request) {
@@ -75,6 +77,7 @@ impl Cluster {
         self.last_vote_epoch = self.last_vote_epoch.max(epoch);
         if let Some(master) = self.nodes[candidate].master {
             self.nodes[master].vote = Some(Box::new(Vote { candidate: request.sender, epoch, at: now }));
+            self.note_vote(candidate, master, epoch);
         }
         self.save_later(true);
         // With a newer epoch in the header, the candidate could take this for a vote in a later ballot.
@@ -99,6 +102,12 @@ impl Cluster {
         let manual = request.message_flags & message_flag::FORCE_ACK != 0;
         if !self.nodes[master].is_failed() && !manual {
             return Some(format!("for epoch {asked}: its primary is up"));
+        }
+        // The manual failovers of other servers cannot be told from FORCE.
+        let is_forced = request.own_flags & own_flag::FORCED != 0 || manual && node.lacks_sets;
+        if self.is_excluded(candidate, master) && !is_forced {
+            probe::mark(Mark::VoterRefusesReplicaOutOfSync);
+            return Some(format!("for epoch {asked}: it is not an in-sync replica of its primary"));
         }
         if !manual && !standard && self.is_too_early(candidate, master, now) {
             return Some(format!(

@@ -28,8 +28,8 @@ use crate::mesh::Mesh;
 use crate::metrics::{probes, serve};
 use crate::process::listeners::Listeners;
 use crate::process::{
-    CoreLocation, Process, configure_log, descriptors, fatal, host_warnings, listen, random_u64, supervisor,
-    users,
+    CoreLocation, Process, configure_log, descriptors, fatal, host_warnings, listen, random_u64, settings,
+    supervisor, users,
 };
 use crate::propagation::Propagate;
 use crate::storage::folders::{self, cluster_state, resize};
@@ -285,8 +285,10 @@ async fn load_and_serve(core: Rc<RefCell<Core>>) {
             core.loading.end()
         }
         // A current AOF may hold writes that no replica has got.
-        if !imports && !loaded.is_current {
-            let (offset, now) = (core.replication.facts().offset, core.env.bus_now());
+        let (offset, now) = (core.replication.facts().offset, core.env.bus_now());
+        if loaded.is_current {
+            core.cluster.log_loaded(settings::syncs_every_write(core.env.config()), now);
+        } else if !imports {
             core.cluster.snapshot_loaded(offset, now);
         }
         core.settle_loaded_aof();

@@ -100,6 +100,13 @@ pub mod own_flag {
     pub const STALE: u8 = 16;
     /// The sender is a replica that would decline if its master asked it to take over now.
     pub const UNREADY: u8 = 32;
+    /// The sender stores the in-sync sets of `synchronous-replication`, and follows them as a voter and as a replica.
+    pub const KEEPS_SETS: u8 = 64;
+    /// The sender is a replica that has asked for votes, and still counts them.
+    pub const STANDS: u8 = 128;
+    /// Vote request: the operator has ordered FORCE, so the in-sync set does not matter. It shares a bit that only a PONG
+    /// uses otherwise.
+    pub const FORCED: u8 = MASTER_LATE;
 }
 
 /// The packet header, which describes the sender.

@@ -52,6 +52,10 @@ group! {
     /// `auto` promotes replicas until all hosts have about the same number of masters. `advise` only logs these
     /// failovers.
     cluster_role_balance: SlotBalance = one_of("cluster-role-balance", SlotBalance::WORDS, "advise");
+    /// Reply only when all in-sync replicas have the write, and elect only those replicas.
+    synchronous_replication: bool = yes_no("synchronous-replication", "no");
+    /// Milliseconds that a master waits for an in-sync replica before it has that replica removed from the set.
+    synchronous_replication_timeout: u64 = number("synchronous-replication-timeout", 100, 3_600_000, "1000");
     /// Fail over to replicas in other processes before a graceful shutdown.
     shutdown_failover: bool = yes_no("shutdown-failover", "yes");
     /// Flag a peer as PFAIL as soon as it has closed its connections and refuses new ones, without waiting for

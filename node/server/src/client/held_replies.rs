@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use resp::{Proto, Reply};
 
+use crate::client::reply_queue::to_bytes;
 use crate::mesh::Mesh;
 use crate::mesh::sized_message::SizedMessage;
 
@@ -25,11 +26,13 @@ pub enum Source {
     SiblingAofs,
     /// The saves of `nodes.conf`; see `cluster_node::nodes_file`.
     NodesConf,
+    /// The rounds that the in-sync replicas have confirmed; see `replication::synchronous`.
+    Replicas,
 }
 
 /// A mark for each [`Source`]. Mark 0 is passed from the start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Marks([u64; 3]);
+pub(super) struct Marks([u64; 4]);
 
 impl Marks {
     /// These marks, with that of `source` at least at `mark`.
@@ -155,6 +158,16 @@ impl HeldReplies {
             }
             !batches.is_empty()
         });
+    }
+
+    /// Calls `each` with the frames of each sibling that wait for `source`.
+    pub(super) fn each_of_siblings(&self, source: Source, mut each: impl FnMut(u16, &[u8])) {
+        for (recipient, batches) in &self.batches {
+            let Recipient::Sibling(core) = *recipient else { continue };
+            let waiting =
+                batches.iter().filter(|(needed, _)| needed.0[source as usize] > self.passed(source));
+            waiting.for_each(|(_, replies)| each(core, &to_bytes(replies)));
+        }
     }
 
     /// Removes all batches of a client that is closed.

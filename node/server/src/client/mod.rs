@@ -12,7 +12,7 @@
 //!
 //! - `table`, `buffers`, `scheduling`: the connections by index, spare buffers, and when requests run.
 //! - `sockets`: their part of the event loop.
-//! - `held_replies`: replies that wait for the disk.
+//! - `held_replies`: replies that wait for the disk or for replicas.
 //! - `push`: messages that answer no request.
 //! - `permissions`, `subscriber_rules`: which commands a client may run.
 //! - `pause`, `postponed`: pauses, and the work that waits for their end.

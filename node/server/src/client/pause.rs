@@ -16,6 +16,8 @@ pub enum PauseScope {
     /// Commands that may write.
     #[default]
     Writes,
+    /// Those that may read keys too.
+    Keys,
     /// All commands.
     All,
 }
@@ -93,16 +95,22 @@ impl Pause {
         expired
     }
 
-    /// Whether all commands are held back, and not only writes.
-    fn holds_all(&self, now_ms: u64) -> bool {
-        self.periods.iter().any(|period| period.until_ms > now_ms && period.scope == PauseScope::All)
+    /// The widest scope among the pauses in force.
+    fn scope(&self, now_ms: u64) -> PauseScope {
+        let in_force = self.periods.iter().filter(|period| period.until_ms > now_ms);
+        in_force.map(|period| period.scope).max().unwrap_or_default()
     }
 
     /// Whether a pause holds back a command with these flags. A pause of all commands includes CLIENT UNPAUSE, as in
     /// Redis and Valkey.
     #[inline]
     pub fn holds(&self, flags: Flags, now_ms: u64) -> bool {
-        self.until_ms > now_ms && (flags & MAY_WRITE != 0 || self.holds_all(now_ms))
+        self.until_ms > now_ms
+            && match self.scope(now_ms) {
+                PauseScope::Writes => flags & MAY_WRITE != 0,
+                PauseScope::Keys => flags & (MAY_WRITE | table::READONLY) != 0,
+                PauseScope::All => true,
+            }
     }
 }
 
@@ -124,9 +132,9 @@ mod tests {
         let mut pause = Pause::default();
         pause.start(PauseReason::Failover, 100, PauseScope::Writes, 0);
         pause.start(PauseReason::Client, 50, PauseScope::All, 0);
-        assert!(pause.holds_all(49) && !pause.holds_all(50), "the stricter pause is the shorter one");
+        assert!(pause.holds(0, 49) && !pause.holds(0, 50), "the stricter pause is the shorter one");
         pause.stop(PauseReason::Client);
-        assert_eq!((pause.until_ms(0), pause.holds_all(0)), (Some(100), false));
+        assert_eq!((pause.until_ms(0), pause.holds(0, 0)), (Some(100), false));
         assert!(!pause.take_expired(99) && pause.take_expired(100) && !pause.take_expired(101));
         assert_eq!(pause.until_ms(0), None);
     }

@@ -25,7 +25,7 @@ pub enum ReplyEntry {
     /// Several cores will send parts of a report.
     Report(Box<PendingReport>),
     /// No reply. It precedes that of a cross-core transaction, until so many more cores have said that their append-only
-    /// files have it.
+    /// files and in-sync replicas have it.
     Commit(usize),
     /// A complete reply that waits for earlier ones.
     Done(Vec<u8>),

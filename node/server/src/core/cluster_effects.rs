@@ -18,6 +18,7 @@ use crate::mesh::message::Message;
 use crate::process::settings;
 use crate::pubsub::interests::Audience;
 use crate::pubsub::{HasPublisher, Kind};
+use crate::replication::HasConfirmer;
 use crate::{blocking, cluster_node, keyspace, migration, replication, storage};
 
 impl Core {
@@ -114,6 +115,7 @@ impl Core {
             Effect::BecomeMaster => {
                 replication::finish_kept_stream(self);
                 replication::unfollow(self);
+                self.confirmer().await_end_of_lease();
                 self.node.hold_replies_until_saved();
                 self.node.note_promotion(self.env.bus_now());
             }
@@ -147,7 +149,8 @@ impl Core {
         // Pauses count by the wall clock, which may have stepped away from the clock of the bus.
         let now = self.env.bus_now();
         let until = self.env.now_ms() + until.saturating_sub(now);
-        self.pause.start(PauseReason::Failover, until, PauseScope::Writes, self.env.now_ms());
+        let scope = if self.confirmer().give_up_lease() { PauseScope::Keys } else { PauseScope::Writes };
+        self.pause.start(PauseReason::Failover, until, scope, self.env.now_ms());
         self.update_expired_keys_mode();
         let facts = self.replication.facts();
         self.cluster.clients_paused(facts, now);

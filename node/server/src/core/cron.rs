@@ -60,6 +60,7 @@ impl Core {
         !self.has_client_deadline()
             && !self.loading.is_loading()
             && !may_expire
+            && !self.replication.awaits_confirmation()
             && !self.ingress.has_lent_replies()
             && !self.env.process().is_shutdown_requested()
     }

@@ -6,7 +6,7 @@
 //! - takes all completions and runs the requests in them
 //! - handles the messages of sibling cores, and the jobs of their cross-core transactions
 //! - writes the commands of this iteration to the append-only file
-//! - queues the replies, or holds them until the disk has what they tell of
+//! - queues the replies, or holds them until the disk and the replicas have what they tell of
 //! - enters the ring, which sends the replies and waits for more
 //!
 //! Every event that a core can wait for arrives in this ring, so an idle core sleeps there until something happens.
@@ -119,6 +119,7 @@ impl EventLoop {
             core.invalidator().broadcast();
         }
         core.sockets().start_receives(&mut self.ring);
+        replication::confirm_writes(core);
         replication::push_stream(core);
         core.node.commit_nodes_conf(&mut self.ring, &mut core.held_replies);
         let offset = core.replication.offset();

@@ -35,6 +35,13 @@ impl Core {
                 Message::LentReply(session, reply_seq, lent) => {
                     self.ingress.borrow_reply(session, reply_seq, lent)
                 }
+                Message::CloseClients(sessions) => {
+                    for session in sessions {
+                        if self.clients.is_current(session) {
+                            self.clients.close(session.index);
+                        }
+                    }
+                }
                 Message::Config(version, config) => self.adopt_config(version, *config),
                 Message::Cluster(message) => self.on_sibling_message(core, *message),
                 Message::Handover(handover) => migration::take_handover(self, core, handover),

@@ -34,6 +34,8 @@ pub enum Message {
     Replies(Vec<u8>),
     /// A large reply, with its position. The sender keeps the last reference.
     LentReply(SessionId, u32, LentReply),
+    /// The replies to these clients of the receiver must not be sent, because no replica will confirm them.
+    CloseClients(Vec<SessionId>),
     /// The configuration changed: its version and content.
     Config(u64, Box<Config>),
     /// A message from the sender's cluster state machine.

@@ -3,6 +3,8 @@
 //!
 //! A metric that INFO also shows is read from the INFO field, so that both always agree.
 
+use cluster::Protection;
+
 use crate::metrics::sample::Sources;
 use crate::process::REDIS_VERSION;
 use crate::telemetry::cpu::Cpu;
@@ -280,6 +282,21 @@ pub(super) const METRICS: &[Metric] = &[
         "replication_link_silent_seconds",
         "On a replica, time since it last heard from its master; -1 if the link is down",
         Read::Info("master_last_io_seconds_ago"),
+    ),
+    gauge(
+        "replication_protected",
+        "1 if synchronous replication is in force, so that a failover would keep every acknowledged write",
+        Read::One(|core| f64::from(core.cluster.protection() == Protection::Ok)),
+    ),
+    gauge(
+        "replication_synchronous",
+        "1 if synchronous-replication is on for the shard",
+        Read::One(|core| f64::from(core.cluster.protection() != Protection::Off)),
+    ),
+    gauge(
+        "replication_in_sync_replicas",
+        "Replicas in the in-sync set of the shard",
+        Read::One(|core| core.cluster.in_sync_replicas().len() as f64),
     ),
     counter(
         "replication_full_syncs_total",

@@ -112,7 +112,8 @@ pub fn cluster_config(config: &Config, core: usize, location: &CoreLocation) -> 
         ping_interval: c.ping_interval,
         link_sendbuf_limit: c.link_sendbuf_limit as usize,
         require_full_coverage: c.require_full_coverage,
-        allow_reads_when_down: c.allow_reads_when_down,
+        // A master that is down has no lease.
+        allow_reads_when_down: c.allow_reads_when_down && !config.ringmaster.synchronous_replication,
         allow_pubsubshard_when_down: c.allow_pubsubshard_when_down,
         replica_validity_factor: u64::from(c.replica_validity_factor),
         repl_ping_period_s: u64::from(config.replication.repl_ping_replica_period),
@@ -128,6 +129,13 @@ pub fn cluster_config(config: &Config, core: usize, location: &CoreLocation) -> 
         manual_failover_timeout: c.manual_failover_timeout,
         syncs_set_slot: config.persistence.appendonly
             && config.persistence.appendfsync == AppendFsync::Always,
+        synchronous: config.ringmaster.synchronous_replication,
         standard_elections: false,
     }
+}
+
+/// Whether every write is on disk before it is acknowledged.
+pub fn syncs_every_write(config: &Config) -> bool {
+    let files = &config.persistence;
+    files.appendonly && files.appendfsync == AppendFsync::Always && !files.no_appendfsync_on_rewrite
 }

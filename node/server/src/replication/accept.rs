@@ -1,5 +1,6 @@
 //! Answers the handshake of a replica, chooses its stream, and takes its acknowledgements.
 
+use base::NodeId;
 use base::probe::{self, Mark};
 use cluster::Cluster;
 use commands::{CommandResult, Error, error};
@@ -12,7 +13,7 @@ use crate::mesh::Mesh;
 use crate::mesh::message::Message;
 use crate::process::env::Env;
 use crate::replication::process::is_whole;
-use crate::replication::replicas::{Filter, Replica, ReplicaState};
+use crate::replication::replicas::{Filter, NODE_CAPABILITY, Replica, ReplicaState};
 use crate::replication::{Replication, Scope, Stream, replica_output_limit};
 
 /// Replicas up to this version do not execute a SETSLOT that their master sends.
@@ -144,7 +145,7 @@ impl SyncAcceptor<'_> {
     }
 
     /// REPLCONF ACK: the replica has applied its stream up to `acked`, and fsynced it up to `synced`.
-    pub(super) fn acknowledge(&mut self, client: &Client, acked: u64, synced: u64) {
+    pub(super) fn acknowledge(&mut self, client: &Client, acked: u64, synced: Option<u64>) {
         let (core, index, now_ms) = (self.env.index(), client.index(), self.env.now_ms());
         let scope = self.replication.scope_of(index);
         let has_loaded = self.replication.change(scope, |stream| {
@@ -257,6 +258,9 @@ fn configure(replica: &mut Replica, option: &[u8], value: &[u8]) -> Result<(), E
         b"ip-address" => replica.ip = String::from_utf8_lossy(value).into_owned(),
         b"capa" if value.eq_ignore_ascii_case(b"eof") => replica.supports_eof_marker = true,
         b"capa" if value.eq_ignore_ascii_case(b"psync2") => replica.supports_new_id = true,
+        b"capa" if let Some(id) = value.strip_prefix(NODE_CAPABILITY.as_bytes()) => {
+            replica.node = NodeId::from_bytes(id).ok();
+        }
         // This master does not use other capabilities.
         b"capa" => {}
         b"rdb-only" => replica.snapshot_only = flag(value)?,

@@ -21,6 +21,7 @@ use crate::process::env::{Env, HasEnv};
 use crate::process::settings;
 use crate::replication::apply::{ApplyHost, Inbound, receive_stream};
 use crate::replication::load_snapshot::receive_snapshot;
+use crate::replication::replicas::NODE_CAPABILITY;
 use crate::replication::role::{RoleHost, role_changed};
 use crate::replication::upstream::{Link, LinkError, READ_BYTES};
 use crate::replication::{HasReplication, Replication, random_id};
@@ -171,6 +172,10 @@ async fn link(host: Rc<RefCell<impl LinkHost>>, attempt: u64) {
 /// Connects, does the handshake and synchronizes. On success the connection has become a client.
 async fn try_link(host: &RefCell<impl LinkHost>, attempt: u64) -> Result<(), LinkError> {
     let greeting = host.borrow().replication().replica_info(host.borrow().env());
+    let greeting = ReplicaInfo {
+        capability: format!("{NODE_CAPABILITY}{}", host.borrow().cluster().my_id()),
+        ..greeting
+    };
     let mut stream = connect(host, attempt).await?;
     let (answer, rest) = shake_hands(host, attempt, &mut stream, greeting).await?;
     match answer {

@@ -162,7 +162,10 @@ impl Replication {
     /// The replicas that have this core's writes, as they were last counted.
     #[inline]
     pub(super) fn good_replicas(&self) -> u32 {
-        self.replicas().good() + self.process.good_replicas()
+        match &self.synchronous {
+            Some(synchronous) => synchronous.members(),
+            None => self.replicas().good() + self.process.good_replicas(),
+        }
     }
 }
 

@@ -137,7 +137,7 @@ pub fn replconf(host: &mut (impl HasSyncAcceptor + WaitHost), call: &mut Call<'_
             b"ack" => {
                 if let Some(acked) = offset(at + 1).filter(|_| call.client.is_replica()) {
                     let synced = offset(at + 3).filter(|_| args.is(at + 2, "fack"));
-                    host.sync_acceptor().acknowledge(call.client, acked, synced.unwrap_or(0));
+                    host.sync_acceptor().acknowledge(call.client, acked, synced);
                     answer_waits(host);
                 }
                 return Ok(());

@@ -92,6 +92,7 @@ fn install_snapshot(host: &mut impl LinkHost, staged: StagedLoad) -> Result<(), 
     let stream_db = staged.stream_db();
     staged.install(host, ExistingKeys::Replaced).map_err(failed)?;
     host.replication_mut().set_stream_db(stream_db);
+    host.cluster_mut().snapshot_received();
     restart_aof(host);
     Ok(())
 }

@@ -8,6 +8,7 @@
 //! - `accept`: answers the handshake of a replica.
 //! - `replicas`: the replicas of a stream and their progress. `feed` sends them the stream.
 //! - `full_sync`: sends a snapshot to replicas that cannot resume.
+//! - `synchronous`: makes every reply wait for the in-sync replicas.
 //! - `waits`: clients that wait for replicas, as in WAIT and WAITAOF.
 //!
 //! On a replica, a task connects to the master. The connection then becomes a client too, whose requests are the
@@ -36,12 +37,14 @@ pub mod process;
 mod replicas;
 mod role;
 mod stream;
+mod synchronous;
 #[cfg(test)]
 mod tests;
 mod upstream;
 mod waits;
 
 use std::sync::Arc;
+use std::time::Instant;
 
 pub use apply::{ApplyHost, apply_kept_stream, finish_kept_stream, is_not_understood, receive_stream};
 pub use connect::{LinkHost, forget_client, reconnect};
@@ -50,6 +53,7 @@ pub use feed::{HasReplicaFeed, push_stream, replica_output_limit};
 use replication::Id;
 pub use role::{follow, unfollow};
 pub use stream::Stream;
+pub use synchronous::{HasConfirmer, confirm_writes};
 pub use upstream::{Link, MasterReport};
 pub use waits::{Wait, WaitHost, WaitKind, answer_all_waits, answer_wait, answer_waits, refuse_wait};
 
@@ -59,6 +63,7 @@ use crate::replication::apply::Inbound;
 use crate::replication::full_sync::FullSyncs;
 use crate::replication::process::ProcessReplication;
 use crate::replication::replicas::Replicas;
+use crate::replication::synchronous::Synchronous;
 use crate::replication::upstream::Upstream;
 use crate::replication::waits::Waits;
 
@@ -100,6 +105,14 @@ pub struct Replication {
     inbound: Inbound,
     /// Clients blocked by WAIT, WAITAOF or a replicated SETSLOT.
     waits: Waits,
+    /// Set while this master replicates synchronously.
+    synchronous: Option<Box<Synchronous>>,
+    /// Commands were written to the stream since the replicas were last asked to confirm it.
+    has_new_writes: bool,
+    /// When this node has last stopped acknowledging the stream of a master. A restart does that too.
+    stream_ended: Instant,
+    /// Until when a former master of this node may have a lease, on the clock of the cluster bus.
+    silent_until_ms: u64,
     /// When a failing disk was last logged; Unix time in ms.
     disk_warned_ms: u64,
     /// Number of runs of the replication cron, one per second.
@@ -133,6 +146,10 @@ impl Replication {
             last_attempt: 0,
             inbound: Inbound::default(),
             waits: Waits::default(),
+            synchronous: None,
+            has_new_writes: false,
+            stream_ended: Instant::now(),
+            silent_until_ms: 0,
             disk_warned_ms: 0,
             seconds: 0,
         }

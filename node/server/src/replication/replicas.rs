@@ -1,6 +1,11 @@
 //! The replicas that follow a stream, and the progress of each.
 
+use base::NodeId;
+
 use crate::client::connection::Client;
+
+/// A replica tells its node ID after this prefix, as a capability, which other servers ignore.
+pub const NODE_CAPABILITY: &str = "node:";
 
 /// The state of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +46,8 @@ pub struct Replica {
     id: u64,
     /// Its state.
     pub(super) stage: ReplicaState,
+    /// The node ID that it announced.
+    pub(super) node: Option<NodeId>,
     /// The port it announced; 0 if none.
     pub(super) port: u16,
     /// The address it announced, or that of its socket.
@@ -65,6 +72,8 @@ pub struct Replica {
     acked: u64,
     /// The offset up to which it has fsynced.
     synced: u64,
+    /// Its last acknowledgement had such an offset, so its append-only file is on.
+    pub(super) has_aof: bool,
     /// When it last acknowledged or took bytes of a snapshot; Unix time in ms.
     last_seen_ms: u64,
 }
@@ -77,6 +86,7 @@ impl Replica {
             index: client.index(),
             id: client.id(),
             stage: ReplicaState::Handshake,
+            node: None,
             port: 0,
             ip: ip.trim_matches(['[', ']']).to_owned(),
             supports_eof_marker: false,
@@ -89,6 +99,7 @@ impl Replica {
             cursor: 0,
             acked: 0,
             synced: 0,
+            has_aof: false,
             last_seen_ms: now_ms,
         }
     }
@@ -116,9 +127,9 @@ impl Replica {
 
     /// Notes that it has applied the stream up to `acked` and fsynced it up to `synced`. Returns whether it can take
     /// the stream from now on, because it has loaded its snapshot.
-    pub fn acknowledge(&mut self, acked: u64, synced: u64, now_ms: u64) -> bool {
+    pub fn acknowledge(&mut self, acked: u64, synced: Option<u64>, now_ms: u64) -> bool {
         self.acked = self.acked.max(acked);
-        self.synced = self.synced.max(synced);
+        (self.synced, self.has_aof) = (self.synced.max(synced.unwrap_or(0)), synced.is_some());
         self.last_seen_ms = now_ms;
         let loaded = self.stage == ReplicaState::Loading;
         if loaded {
@@ -209,6 +220,11 @@ impl Replicas {
     /// The replica whose client has this index on `core`.
     pub fn find(&self, core: u16, index: u32) -> Option<&Replica> {
         self.all.iter().find(|replica| (replica.core, replica.index) == (core, index))
+    }
+
+    /// The newest connection of a cluster node.
+    pub(super) fn of_node(&self, id: NodeId) -> Option<&Replica> {
+        self.iter().filter(|replica| replica.node == Some(id)).last()
     }
 
     /// See [`Replicas::find`].

@@ -224,6 +224,7 @@ impl Replication {
             return;
         }
         self.stream.feed(parts, span);
+        self.has_new_writes = true;
         if self.stream.backlog.is_none() {
             return;
         }

@@ -1,5 +1,7 @@
 //! The state of the link to the master that this node follows. `connect` opens the link.
 
+use std::time::Instant;
+
 use replication::Id;
 use runtime::executor::Stream;
 use runtime::log::warning;
@@ -193,6 +195,7 @@ impl Replication {
             // A loss may be noticed late, so the age of the data counts from the last bytes received.
             upstream.down_since_ms = upstream.heard_ms;
             clients.close(session.index);
+            self.stream_ended = Instant::now();
         }
         self.inbound = Default::default();
     }

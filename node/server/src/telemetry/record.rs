@@ -36,6 +36,11 @@ impl Telemetry {
         self.stats.commands
     }
 
+    /// The number of keys that were looked up since then.
+    pub fn lookups(&self) -> u64 {
+        self.stats.hits + self.stats.misses
+    }
+
     /// Counts a run in the statistics, the latency monitor and the slow log.
     #[inline(always)]
     pub fn count_command(&mut self, env: &Env, run: CommandRun<'_>) {

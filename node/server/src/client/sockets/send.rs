@@ -1,14 +1,19 @@
 //! Sends the replies of an iteration of the event loop, or holds them, and frees closed clients.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use base::probe::{self, Mark};
 use runtime::clock::TscInstant;
 use runtime::ring::{ClientRing, Completion, Op, Token};
 
 use crate::client::connection::{Client, Closing};
+use crate::client::held_replies::Source;
 use crate::client::limits::{check_output, count_client};
 use crate::client::sockets::{ServeClients, Sockets, put_back};
+use crate::mesh::frame;
+use crate::mesh::message::Message;
+use crate::process::session::SessionId;
 
 /// Maximum time that a reply waits for replies of siblings to the same pipeline, in nanoseconds.
 const DELAY_NS: u64 = 1_000_000;
@@ -172,6 +177,30 @@ impl Sockets<'_> {
     fn flush_mesh(&mut self, ring: &mut ClientRing) {
         self.held_replies.hold_for_siblings(self.mesh);
         self.mesh.flush(|sleeper| ring.wake(sleeper));
+    }
+
+    /// Closes the clients whose replies may tell of something that the replicas will not confirm.
+    pub fn drop_unconfirmed_replies(&mut self) {
+        probe::mark(Mark::UnconfirmedRepliesAreDropped);
+        let may_tell = |client: &&Client| {
+            (client.unsent() > 0 || client.has_reply_queue()) && !client.is_replica() && !client.is_master()
+        };
+        let own: Vec<u32> = self.clients.iter().filter(may_tell).map(Client::index).collect();
+        own.into_iter().for_each(|index| self.clients.close(index));
+        let mut others: BTreeMap<u16, Vec<SessionId>> = BTreeMap::new();
+        let mut collect = |core: u16, mut frames: &[u8]| {
+            while !frames.is_empty() {
+                let (index, generation, _) = frame::read_reply(&mut frames);
+                others.entry(core).or_default().push(SessionId { core, index, generation });
+            }
+        };
+        self.held_replies.each_of_siblings(Source::Replicas, &mut collect);
+        self.mesh.for_each_replies(|core, frames| collect(core, frames));
+        // The frames follow as usual, and find their clients closed.
+        for (core, sessions) in others {
+            self.mesh.send(core, || Message::CloseClients(sessions.clone()));
+        }
+        self.held_replies.pass_all(Source::Replicas);
     }
 
     /// Tells TLS clients that the end of their connections is intended, at the end of the process.

@@ -17,6 +17,7 @@ use crate::coordinator::distinct;
 use crate::ingress::cross_core::RunAcrossCores;
 use crate::ingress::cross_core::keys::{Request, copies, run_data_across_cores};
 use crate::ingress::cross_core::locate::{admit_across_cores, locate};
+use crate::ingress::cross_core::replies_wait_for_siblings;
 use crate::mesh::frame::Words;
 use crate::mesh::sized_message::Parcel;
 use crate::process::session::SessionId;
@@ -88,10 +89,9 @@ pub fn rerun_cross_core_wait(host: &mut (impl RunAcrossCores + Authorize + Unblo
     }
 }
 
-/// Gives the client its reply, behind the append-only files of the cores that took part.
+/// Gives the client its reply, behind the append-only files and the replicas of the cores that took part.
 fn finish_wait(host: &mut (impl RunAcrossCores + Unblock), session: SessionId, resp: &[u8], end: WaitResult) {
-    let commits =
-        if host.env().config().persistence.appendonly { host.coordinator().held_count() } else { 0 };
+    let commits = if replies_wait_for_siblings(host.env()) { host.coordinator().held_count() } else { 0 };
     let commit = host.on_core(session.core, |home| {
         let reserve = || home.clients_mut().reserve_reply_of(session, ReplyEntry::Commit(commits));
         let commit = (commits > 0).then(reserve).flatten();

@@ -36,6 +36,7 @@ use crate::ingress::cross_core::keys::keys_of;
 use crate::ingress::fan_out::plan_of;
 use crate::ingress::{Next, RunRequests};
 use crate::keyspace::{ChangeKeys, end_watches};
+use crate::process::env::Env;
 use crate::scripts::{HasScripts, set_siblings_busy};
 use crate::telemetry::HasTelemetry;
 use crate::tracking::HasTracking;
@@ -91,12 +92,17 @@ pub(super) fn begin(
         host.end_cross_core(true);
         return Next::TurnAway(obstacle);
     }
-    // The reply follows what the siblings have to write to their files, and the invalidations that they send.
+    // The reply also follows the invalidations that the siblings send.
     let siblings_follow =
-        host.env().config().persistence.appendonly || host.tracking().of(client.index()).is_some();
+        replies_wait_for_siblings(host.env()) || host.tracking().of(client.index()).is_some();
     let waits = host.coordinator().has_lock() && siblings_follow && !client.is_muted();
     let commit = waits.then(|| host.clients_mut().reserve_reply(client, ReplyEntry::Commit(0)));
     Next::RunCrossCore(OpenRequest { commit })
+}
+
+/// Whether the reply to a transaction must wait until the files or the replicas of its other cores have it.
+fn replies_wait_for_siblings(env: &Env) -> bool {
+    env.config().persistence.appendonly || env.config().ringmaster.synchronous_replication
 }
 
 /// Ends the transaction of a request that has run. If its script is suspended, the transaction is suspended too.

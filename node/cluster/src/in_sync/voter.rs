@@ -1,0 +1,150 @@
+//! How a node stores the sets of other masters, and when it accepts one as a voter.
+//!
+//! Storing a newer set is always safe, because a master lists only replicas that have everything. Accepting one lets its
+//! master go on, so it must not cross an election. A voter that has voted for a replica therefore accepts nothing from
+//! that replica's master while the vote is *open*: until the candidate says that it has given up.
+//!
+//! The voters themselves can be replaced. So each vote comes with all that the voter knows, and a new voter begins with
+//! the knowledge of a majority. A replaced voter may still accept sets, but those who replaced it report their votes, and
+//! then it is not counted.
+
+use std::collections::BTreeSet;
+
+use base::NodeId;
+use base::probe::{self, Mark};
+
+use super::set::{self, InSyncSet, OpenVote};
+use super::{InSync, kind};
+use crate::effects::Save;
+use crate::node::NodeIndex;
+use crate::state::Cluster;
+use crate::wire::{Header, own_flag};
+
+impl Cluster {
+    /// Stores `set`, unless this node has a newer one. Later packets wait until it is on disk.
+    pub(super) fn store_set(&mut self, set: InSyncSet) {
+        if self.in_sync.sets.get(&set.shard).is_none_or(|known| known.version < set.version) {
+            self.in_sync.sets.insert(set.shard, set);
+            self.save_later(true);
+            self.todo.failover = true;
+        }
+    }
+
+    /// The masters that this node has voted to replace.
+    pub(super) fn doubted_masters(&self) -> BTreeSet<NodeId> {
+        // With a newer epoch, the master wins against that candidate anyway.
+        let is_open = |(vote, epoch): &(&OpenVote, &u64)| {
+            self.find_node(vote.master).is_some_and(|master| master.config_epoch <= **epoch)
+        };
+        self.in_sync.open_votes.iter().filter(is_open).map(|(vote, _)| vote.master).collect()
+    }
+
+    pub(super) fn proposal_received(&mut self, sender: NodeIndex, header: &Header, text: &str) -> Option<()> {
+        let set = InSyncSet::parse(text).filter(|set| set.master == header.sender)?;
+        let (shard, version) = (set.shard, set.version);
+        if self.nodes[sender].is_master() {
+            self.set_shard(sender, shard);
+        }
+        self.store_set(set);
+        let known = &self.in_sync.sets[&shard];
+        if known.version != version {
+            let news = set::news([known], []);
+            self.send_in_sync(&[sender], kind::NEWS, &news);
+            return None;
+        }
+        let doubted = self.doubted_masters();
+        if doubted.contains(&header.sender) {
+            probe::mark(Mark::InSyncSetMeetsVote);
+        }
+        let is_current = !doubted.contains(&header.sender) && self.outdated_claim(sender, header).is_none();
+        match self.myself().is_voter() && is_current {
+            true => self.send_in_sync(
+                &[sender],
+                kind::ACCEPTED,
+                &format!("{version} {}", set::join(doubted, ",")),
+            ),
+            false => self.send_in_sync(&[sender], kind::STORED, &format!("{version} ")),
+        }
+        Some(())
+    }
+
+    /// Takes what is new, and answers with the sets of which this node has newer versions.
+    pub(super) fn news_received(&mut self, sender: NodeIndex, text: &str) -> Option<()> {
+        let InSync { sets, open_votes, .. } = InSync::parse(text)?;
+        let known = sets
+            .values()
+            .filter_map(|set| self.in_sync.sets.get(&set.shard).filter(|known| known.version > set.version));
+        let newer = set::news(known, []);
+        if !newer.is_empty() {
+            self.send_in_sync(&[sender], kind::NEWS, &newer);
+        }
+        sets.into_values().for_each(|set| self.store_set(set));
+        for (vote, epoch) in open_votes {
+            // A candidate knows best whether it stands.
+            if vote.candidate != self.my_id() {
+                self.open_vote(vote, epoch);
+            }
+        }
+        Some(())
+    }
+
+    fn open_vote(&mut self, vote: OpenVote, epoch: u64) {
+        if self.in_sync.open_votes.get(&vote).is_none_or(|known| *known < epoch) {
+            self.in_sync.open_votes.insert(vote, epoch);
+            self.save_later(true);
+        }
+    }
+
+    /// Called before the vote for `candidate` in `epoch` is sent. What it sends arrives first, on the same link.
+    pub(crate) fn note_vote(&mut self, candidate: NodeIndex, master: NodeIndex, epoch: u64) {
+        if !self.in_sync.sets.is_empty() {
+            let news = set::news(self.in_sync.sets.values(), &self.in_sync.open_votes);
+            self.send_in_sync(&[candidate], kind::NEWS, &news);
+        }
+        self.open_vote(
+            OpenVote { master: self.nodes[master].id, candidate: self.nodes[candidate].id },
+            epoch,
+        );
+    }
+
+    /// Sends `candidate` the set of its shard, if that rules it out.
+    pub(crate) fn tell_of_exclusion(&mut self, candidate: NodeIndex) {
+        if let Some(master) =
+            self.nodes[candidate].master.filter(|master| self.is_excluded(candidate, *master))
+        {
+            self.send_in_sync(&[candidate], kind::NEWS, &set::news(self.set_of(master), []));
+        }
+    }
+
+    /// Closes the votes for the sender of a packet, if that shows that it can no longer win by them.
+    pub(crate) fn close_votes(&mut self, header: &Header) {
+        let stands = header.own_flags & own_flag::STANDS != 0;
+        let Some(master) = header.master.filter(|_| !stands && !self.in_sync.open_votes.is_empty()) else {
+            return;
+        };
+        // A packet with an older epoch is from before the election.
+        let vote = OpenVote { master, candidate: header.sender };
+        if self.in_sync.open_votes.get(&vote).is_some_and(|epoch| *epoch <= header.current_epoch) {
+            self.in_sync.open_votes.remove(&vote);
+            if !self.in_sync.sets.is_empty() {
+                self.todo.request_save(Save::Soon);
+            }
+        }
+    }
+
+    /// Once a second: removes the votes and the sets that can no longer matter.
+    pub(crate) fn forget_old_sets(&mut self) {
+        let nodes = &self.nodes;
+        let find = |id| nodes.find(id).map(|node| &nodes[node]);
+        self.in_sync.open_votes.retain(|vote, epoch| {
+            find(vote.master).zip(find(vote.candidate)).is_some_and(|(master, candidate)| {
+                let has_left = candidate.is_replica() && candidate.shard_id != master.shard_id;
+                master.config_epoch <= *epoch && !has_left
+            })
+        });
+        if !self.in_sync.sets.is_empty() {
+            let shards: BTreeSet<NodeId> = nodes.iter().map(|(_, node)| node.shard_id).collect();
+            self.in_sync.sets.retain(|shard, set| shards.contains(shard) || find(set.master).is_some());
+        }
+    }
+}

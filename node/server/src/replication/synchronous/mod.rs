@@ -1,0 +1,290 @@
+//! `synchronous-replication`: a reply leaves when all in-sync replicas have the writes that it may tell of, and no successor
+//! can have begun to serve.
+//!
+//! Commands run as usual. At the end of an iteration, the master asks its replicas to confirm the stream (`rounds`), and the
+//! replies wait in [`HeldReplies`] for that round. A replica that is late leaves the set (`members`).
+//!
+//! A reply that cannot be confirmed must not leave at all, so its client is closed. That happens when the master is
+//! replaced, and when it is *cut off*: it has waited twice the timeout, because the voters have not accepted the removal
+//! either. It then refuses commands on keys, so other replies, such as that to INFO, need not wait any more.
+
+mod members;
+mod rounds;
+
+use base::NodeId;
+use cluster::Cluster;
+use runtime::log::warning;
+
+use self::members::{Joining, Review};
+use self::rounds::{Rounds, SILENCE_MS};
+use crate::client::held_replies::{HeldReplies, Source};
+use crate::client::pause::Pause;
+use crate::client::sockets::HasSockets;
+use crate::cluster_node::ClusterEvents;
+use crate::keyspace::Data;
+use crate::process::env::Env;
+use crate::process::settings;
+use crate::replication::stream::GET_ACK;
+use crate::replication::{Replication, Scope};
+use crate::scripts::Scripting;
+use crate::storage::LoadState;
+use crate::telemetry::Telemetry;
+
+/// Time between two reviews of the members, ms.
+const REVIEW_MS: u64 = 20;
+
+/// The state of a master that replicates synchronously.
+pub struct Synchronous {
+    rounds: Rounds,
+    joining: Joining,
+    /// The number of replicas in the set.
+    members: u32,
+    /// The voters have accepted that no replica can replace this master.
+    is_alone: bool,
+    next_review_ms: u64,
+    /// The shard of which this node is the master.
+    shard: NodeId,
+    /// The mark that replies wait for.
+    required: u64,
+    /// At the end of the last iteration: the counters of [`Confirmer::activity`], if commands on keys could not begin.
+    when_shut: Option<(u64, u64)>,
+    is_cut_off: bool,
+}
+
+impl Synchronous {
+    /// The number of in-sync replicas.
+    pub(super) fn members(&self) -> u32 {
+        self.members
+    }
+}
+
+impl Replication {
+    /// Whether this master waits for its replicas to confirm something.
+    pub fn awaits_confirmation(&self) -> bool {
+        self.synchronous.as_ref().is_some_and(|state| state.rounds.is_pending())
+    }
+}
+
+view! {
+    /// Tells the held replies what the replicas have confirmed.
+    pub struct Confirmer<'a> {
+        env: &'a Env,
+        telemetry: &'a Telemetry,
+        held_replies: &'a mut HeldReplies,
+        pause: &'a Pause,
+        cluster: &'a mut Cluster,
+        data: &'a Data,
+        scripting: &'a Scripting,
+        loading: &'a LoadState,
+        replication: &'a mut Replication,
+    }
+    pub trait HasConfirmer { fn confirmer(&mut self); }
+}
+
+/// Called once per iteration, after its commands and before its replies are sent.
+#[inline]
+pub fn confirm_writes(host: &mut (impl HasConfirmer + HasSockets + ClusterEvents)) {
+    let Confirmer { env, replication, .. } = host.confirmer();
+    if !env.config().ringmaster.synchronous_replication && replication.synchronous.is_none() {
+        return;
+    }
+    if host.confirmer().run() == Replies::Lost {
+        host.sockets().drop_unconfirmed_replies();
+    }
+    if host.confirmer().cluster.has_effects() {
+        host.cluster_changed();
+    }
+}
+
+/// What becomes of the replies that have not left.
+#[derive(PartialEq, Eq)]
+enum Replies {
+    Kept,
+    Lost,
+}
+
+impl Confirmer<'_> {
+    /// Whether this core has keys that it must protect. An empty node that is about to join or to become a replica has none.
+    fn must_confirm(&self) -> bool {
+        let (cluster, myself) = (&*self.cluster, self.cluster.myself());
+        self.env.config().ringmaster.synchronous_replication
+            && myself.is_master()
+            && (myself.is_voter() || cluster.has_replicas() || cluster.has_open_slots())
+    }
+
+    fn timeout_ms(&self) -> u64 {
+        self.env.config().ringmaster.synchronous_replication_timeout
+    }
+
+    fn is_paused(&self) -> bool {
+        self.pause.is_for_failover(self.env.now_ms())
+    }
+
+    /// Counters that change when a command uses keys.
+    fn activity(&self) -> (u64, u64) {
+        (self.data.dirty(), self.telemetry.lookups())
+    }
+
+    /// See [`Synchronous::when_shut`].
+    fn when_shut(&self) -> Option<(u64, u64)> {
+        let is_shut = (self.is_paused() || !self.cluster.is_ok()) && !self.scripting.is_busy();
+        is_shut.then(|| self.activity())
+    }
+
+    fn run(&mut self) -> Replies {
+        // Read after the commands: a process that was stopped in between has lost its lease.
+        let now = self.env.bus_now();
+        let mut state = match self.replication.synchronous.take() {
+            Some(state) => state,
+            // A master that may have lost writes must not remove the replicas that have them.
+            None if self.must_confirm() && !self.loading.is_loading() && !self.cluster.may_be_stale() => {
+                self.begin(now)
+            }
+            None => return Replies::Kept,
+        };
+        state.rounds.set_time(now);
+        // The rest of a request that was admitted earlier may still run on a core that is shut.
+        let was_shut = std::mem::replace(&mut state.when_shut, self.when_shut());
+        let tells_of_keys = was_shut.is_none() || was_shut != state.when_shut;
+        if !self.must_confirm() || state.shard != self.cluster.myself().shard_id {
+            return self.end(&state, tells_of_keys, now);
+        }
+        self.ask(&mut state, tells_of_keys);
+        let has_too_few = now >= state.next_review_ms && self.review(&mut state, now);
+        self.take_acknowledgements(&mut state, now);
+        let is_cut_off = state.rounds.overdue(2 * self.timeout_ms().max(SILENCE_MS)).is_some();
+        if std::mem::replace(&mut state.is_cut_off, is_cut_off) != is_cut_off {
+            if is_cut_off {
+                warning!(
+                    "Neither the in-sync replicas nor a majority of the primaries answer. Refusing commands on keys."
+                );
+            }
+            self.cluster.set_cut_off(is_cut_off, now);
+            state.when_shut = self.when_shut();
+        }
+        let is_lost =
+            (is_cut_off || has_too_few) && state.required > self.held_replies.passed(Source::Replicas);
+        if is_lost {
+            // The marks so far are passed without a confirmation, so later replies need a new round.
+            state.required = 0;
+            state.rounds.give_up_lease();
+        }
+        self.held_replies.require(Source::Replicas, state.required);
+        self.replication.synchronous = Some(state);
+        if is_lost { Replies::Lost } else { Replies::Kept }
+    }
+
+    fn begin(&mut self, now: u64) -> Box<Synchronous> {
+        // Whatever this node has now, a replica may lack.
+        self.replication.has_new_writes = true;
+        Box::new(Synchronous {
+            rounds: Rounds::new(self.held_replies.passed(Source::Replicas), now),
+            joining: Joining::default(),
+            members: 0,
+            is_alone: false,
+            next_review_ms: now,
+            shard: self.cluster.myself().shard_id,
+            required: 0,
+            when_shut: self.when_shut(),
+            is_cut_off: false,
+        })
+    }
+
+    /// Called when the mode is turned off, and when this node is no longer the master of its keys.
+    fn end(&mut self, state: &Synchronous, tells_of_keys: bool, now: u64) -> Replies {
+        if state.is_cut_off {
+            self.cluster.set_cut_off(false, now);
+        }
+        let passed = self.held_replies.passed(Source::Replicas);
+        let is_unsure = self.replication.has_new_writes
+            || !state.rounds.had_lease_within(0)
+            || state.rounds.needed() > passed;
+        let has_unconfirmed = state.required > passed || tells_of_keys && is_unsure;
+        // Keys that have moved away have taken their writes with them, unless another master had the slots by then.
+        let myself = self.cluster.myself();
+        let was_undisputed = state.is_alone || state.rounds.had_lease_within(self.timeout_ms());
+        let is_replaced = myself.is_replica() && myself.shard_id == state.shard || !was_undisputed;
+        self.held_replies.require(Source::Replicas, 0);
+        if has_unconfirmed && is_replaced && self.env.config().ringmaster.synchronous_replication {
+            return Replies::Lost;
+        }
+        self.held_replies.pass_all(Source::Replicas);
+        Replies::Kept
+    }
+
+    /// Begins a round if one is needed, and finds the mark for the replies of this iteration.
+    fn ask(&mut self, state: &mut Synchronous, tells_of_keys: bool) {
+        // A failover compares offsets, so the stream must not grow during its pause.
+        let may_ask = tells_of_keys || !state.rounds.is_pending() && !self.is_paused();
+        if may_ask && (self.replication.has_new_writes || state.rounds.is_renewal_due()) {
+            self.replication.begin_round(&mut state.rounds);
+        }
+        if tells_of_keys {
+            state.required = state.required.max(state.rounds.needed());
+        }
+    }
+
+    /// Updates the set. Returns whether it has just become smaller than `min-replicas-to-write`.
+    fn review(&mut self, state: &mut Synchronous, now: u64) -> bool {
+        let review = Review {
+            cluster: self.cluster,
+            replicas: self.replication.replicas(),
+            offset: self.replication.offset(),
+            overdue: state.rounds.overdue(self.timeout_ms()),
+            needs_aof: settings::syncs_every_write(self.env.config()),
+        };
+        let members = state.joining.review(&review, self.timeout_ms() / 2, now);
+        let before = std::mem::replace(&mut state.members, members.len() as u32);
+        state.next_review_ms = now + REVIEW_MS;
+        self.cluster.keep_in_sync(members, now);
+        state.members < before.min(self.env.config().replication.min_replicas_to_write)
+    }
+
+    fn take_acknowledgements(&mut self, state: &mut Synchronous, now: u64) {
+        let Some(awaited) = self.cluster.awaited_replicas() else { return };
+        state.is_alone = awaited.is_empty();
+        let acked = |id: &NodeId| {
+            self.replication
+                .replicas()
+                .of_node(*id)
+                .filter(|replica| replica.is_online())
+                .map(|replica| replica.acked())
+        };
+        let least = awaited.iter().chain(state.joining.replicas()).map(acked).min().unwrap_or(Some(u64::MAX));
+        if let Some(offset) = least.filter(|_| now >= self.replication.silent_until_ms)
+            && let Some(mark) = state.rounds.confirm(offset)
+        {
+            self.held_replies.pass(Source::Replicas, mark);
+        }
+    }
+
+    /// Called before a master pauses for a manual failover. Its successor need not wait for the end of its lease then.
+    /// Returns whether it had one to give up, in which case reads must pause too.
+    pub fn give_up_lease(&mut self) -> bool {
+        let Some(mut state) = self.replication.synchronous.take() else { return false };
+        if !self.is_paused() {
+            self.replication.begin_round(&mut state.rounds);
+            state.rounds.give_up_lease();
+            (state.required, state.when_shut) = (state.rounds.needed(), Some(self.activity()));
+        }
+        self.replication.synchronous = Some(state);
+        true
+    }
+
+    /// Called after a promotion: the lease of the former master must end before this one replies.
+    pub fn await_end_of_lease(&mut self) {
+        let replication = &mut *self.replication;
+        let was_given_up = self.cluster.predecessor_paused_at() == Some(replication.offset() as i64);
+        let left = SILENCE_MS.saturating_sub(replication.stream_ended.elapsed().as_millis() as u64);
+        replication.silent_until_ms = if was_given_up { 0 } else { self.env.bus_now() + left };
+    }
+}
+
+impl Replication {
+    fn begin_round(&mut self, rounds: &mut Rounds) {
+        if self.replicas().len() > 0 {
+            self.feed_control(Scope::Core, GET_ACK);
+        }
+        rounds.begin(self.offset(), std::mem::take(&mut self.has_new_writes));
+    }
+}
