@@ -294,6 +294,7 @@ impl Cluster {
             if self.is_still_lost(master) {
                 self.send_fail(master);
             }
+            // A replica that believes itself in sync lets the voters check that, so that it knows what it risks.
             let forced = if self.manual.is_forced && self.is_out_of_sync() { own_flag::FORCED } else { 0 };
             let flags = if manual { message_flag::FORCE_ACK } else { 0 };
             let bytes = self.packet_with(flags, Body::AuthRequest, |header| header.own_flags |= forced);

@@ -89,6 +89,10 @@ impl OnReplicas {
             return OnReplicas::AsUsual;
         }
         let (flags, is_standalone) = (flags(), env.is_standalone_for(is_ingress));
+        // A client that is still here after a failover has not asked for data that may be stale.
+        if cluster.config().synchronous && !is_standalone {
+            return OnReplicas::AsUsual;
+        }
         // A script that declares nothing may write. A client that knows redirections is better off at the master.
         let may_write = flags & (table::MAY_REPLICATE | table::READONLY) == table::MAY_REPLICATE;
         match () {

@@ -104,6 +104,7 @@ impl Core {
             }
             Effect::BecomeReplicaOf { ip, port, full_sync, .. } => {
                 self.node.forget_promotion();
+                self.confirmer().stop_confirming();
                 // What a suspended script has written is in no stream, so the offset does not describe the data.
                 let has_diverged = self.scripting.is_busy() && self.propagation.batch().has_commands();
                 if !self.replication.is_replica() {

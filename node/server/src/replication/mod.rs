@@ -109,6 +109,8 @@ pub struct Replication {
     synchronous: Option<Box<Synchronous>>,
     /// Commands were written to the stream since the replicas were last asked to confirm it.
     has_new_writes: bool,
+    /// The replies that have not left can no longer be confirmed.
+    has_lost_replies: bool,
     /// When this node has last stopped acknowledging the stream of a master. A restart does that too.
     stream_ended: Instant,
     /// Until when a former master of this node may have a lease, on the clock of the cluster bus.
@@ -148,6 +150,7 @@ impl Replication {
             waits: Waits::default(),
             synchronous: None,
             has_new_writes: false,
+            has_lost_replies: false,
             stream_ended: Instant::now(),
             silent_until_ms: 0,
             disk_warned_ms: 0,

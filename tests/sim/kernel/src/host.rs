@@ -152,6 +152,19 @@ impl Host {
         self.with(|machine| machine.disk.install(path, bytes)).expect("the file can be written");
     }
 
+    /// Removes the files whose paths are `lost`, and the directories that are empty then. No process may be running.
+    pub fn lose_files(self, is_lost: impl Fn(&str) -> bool) {
+        self.with(|machine| {
+            for (path, _) in machine.disk.all_files().into_iter().filter(|(path, _)| is_lost(path)) {
+                machine.disk.remove(&path, false).expect("the file is there");
+                _ = path.rsplit_once('/').map(|(directory, _)| machine.disk.remove(directory, true));
+            }
+            let faults = machine.disk.faults;
+            machine.disk = machine.disk.copy();
+            machine.disk.faults = faults;
+        });
+    }
+
     /// Replaces the files of `other` by those that this machine has now.
     pub fn copy_disk_to(self, other: Host) {
         let copy = self.with(|machine| machine.disk.copy());

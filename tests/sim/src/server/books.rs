@@ -41,6 +41,8 @@ pub struct Record {
     pub slots: [u16; 2],
     /// The numbers of its writes.
     pub writes: Vec<usize>,
+    /// The elements of each key when a master last showed it.
+    pub last_read: [Vec<usize>; 2],
 }
 
 impl Record {
@@ -242,7 +244,14 @@ impl Books {
         let mut add = |kind, database, tags: [usize; 2]| {
             let keys = [0, 1].map(|side| format!("{{{}}}{}{}", tags[side], records.len(), ["a", "b"][side]));
             let slots = [0, 1].map(|side| base::key_slot(keys[side].as_bytes()).number());
-            records.push(Record { kind, database, keys, slots, writes: Vec::new() });
+            records.push(Record {
+                kind,
+                database,
+                keys,
+                slots,
+                writes: Vec::new(),
+                last_read: Default::default(),
+            });
         };
         let most_ballast = dice.pick(&[4, 30, 100]);
         for tag in &tags {
@@ -316,6 +325,9 @@ impl Books {
 
     /// Notes the writes that a master has shown in all their keys. They count as acknowledged from now on.
     pub fn confirm(&mut self, reading: &Reading, now: Stamp) {
+        for (last, found) in self.records[reading.record].last_read.iter_mut().zip(&reading.sides) {
+            found.iter().filter(|_| reading.source.is_master()).for_each(|found| last.clone_from(found));
+        }
         for number in reading.sides.iter().flatten().flatten() {
             let write = &mut self.writes[*number];
             let has = |side: usize| reading.sides[side].as_ref().is_some_and(|found| found.contains(number));

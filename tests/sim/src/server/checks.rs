@@ -24,6 +24,7 @@ pub const ONCE: &str = "a write is applied at most once, and never if it was ref
 pub const REFUSES: &str = "writes are refused when a directive says so";
 pub const WHOLE: &str = "transactions are whole";
 pub const IN_ORDER: &str = "requests are run and answered in order";
+pub const ONE_ORDER: &str = "all reads of a key show its writes in the same order";
 pub const ENDS: &str = "every request ends";
 pub const KEYS_COUNT_ONCE: &str = "each key is counted once";
 pub const ONE_OWNER: &str = "each slot has one owner";
@@ -57,6 +58,9 @@ pub const AOF_HOLE: Exception = Exception("exception: a power cut after a failed
 pub const AOF_SWITCH: Exception = Exception("exception: an end while appendonly is being switched");
 pub const EVICTED: Exception = Exception("exception: eviction by an allkeys policy");
 pub const NOT_FOLLOWED: Exception = Exception("exception: REPLICAOF NO ONE loses what the follower lacks");
+pub const NO_MEMBER_SURVIVES: Exception =
+    Exception("exception: all in-sync nodes of a shard have lost their data");
+pub const FORCED: Exception = Exception("exception: FORCE promotes a replica that is not in sync");
 pub const SPLIT: Exception = Exception("exception: a command that runs for each key or core separately");
 
 // These are promises that the server does not keep yet. The change that keeps one removes its line.
@@ -127,6 +131,7 @@ impl Judge<'_> {
         for (side, found) in reading.sides.iter().enumerate() {
             if let Some(found) = found {
                 self.elements_are_once_and_in_order(reading.record, found);
+                self.order_is_as_before(reading, side, found);
                 self.writes_are_there(reading, side, found);
                 self.deleted_elements_are_gone(reading, found);
             }
@@ -165,6 +170,22 @@ impl Judge<'_> {
                     self.broken(IN_ORDER, record, None, format_args!("{write} stands after {later}"));
                 }
             }
+        }
+    }
+
+    /// With the checks of order and of presence, this makes the history of a key linearizable.
+    fn order_is_as_before(&self, reading: &Reading, side: usize, found: &[usize]) {
+        let record = &self.books.records[reading.record];
+        if !self.setup.is_synchronous || !reading.source.is_master() || !record.keeps_order() {
+            return;
+        }
+        count(ONE_ORDER);
+        let before = &record.last_read[side];
+        let common = |one: &[usize], other: &[usize]| {
+            Vec::from_iter(one.iter().copied().filter(|n| other.contains(n)))
+        };
+        if common(before, found) != common(found, before) {
+            self.broken(ONE_ORDER, reading.record, None, format_args!("{before:?} has become {found:?}"));
         }
     }
 
@@ -367,8 +388,10 @@ pub fn request_ends(node: Node, request: &Command, waited: Duration) {
 }
 
 /// Checks a connection that a running server has closed. `is_ending`: the process has been asked to end.
-pub fn connection_may_end(history: &History, node: Node, request: &Command, is_ending: bool) {
-    let has_reason = is_ending || history.has_resets || history.has_disk_errors;
+pub fn connection_may_end(setup: &Setup, history: &History, node: Node, request: &Command, is_ending: bool) {
+    let has_faults = !history.outages.is_empty() || !history.ends.is_empty() || history.has_demanded_replicas;
+    let is_unconfirmed = setup.is_synchronous && has_faults;
+    let has_reason = is_ending || history.has_resets || history.has_disk_errors || is_unconfirmed;
     require(ENDS, has_reason, || format!("{node} has closed the connection instead of answering {request}"));
 }
 

@@ -210,7 +210,8 @@ impl Connection {
                 Some(_) => {
                     let machine = &self.world.machines[self.node.machine];
                     let is_ending = machine.life.get() != self.life || machine.is_asked_to_end();
-                    checks::connection_may_end(&self.world.history.borrow(), self.node, request, is_ending);
+                    let history = self.world.history.borrow();
+                    checks::connection_may_end(&self.world.setup, &history, self.node, request, is_ending);
                     return None;
                 }
             }

@@ -22,6 +22,9 @@ impl Judge<'_> {
     /// Why an acknowledged write may be gone.
     pub fn loss(&self, write: &Write) -> Option<Exception> {
         let mut ends = self.history.ends.iter();
+        if self.setup.is_synchronous {
+            return self.loss_in_sync(write);
+        }
         if !self.setup.has_replicas() {
             return ends
                 .filter(|end| !end.is_of_follower && write.confirmed <= end.down.from)
@@ -49,10 +52,11 @@ impl Judge<'_> {
     }
 
     /// Why the files that a process has left may lack a write.
-    fn not_on_disk(&self, end: &End, write: &Write) -> Option<Exception> {
+    pub fn not_on_disk(&self, end: &End, write: &Write) -> Option<Exception> {
         let Files { aof, saved_at, unsynced_since, failing_since } = end.files;
         let is_near = |time: Duration| write.acknowledged() >= time.saturating_sub(SYNC_LAG);
         match (aof, end.how) {
+            (_, Ending::LostDisk) => Some(NOT_SAVED),
             (Aof::Switching, _) | (Aof::Starting, Ending::Crash | Ending::PowerCut) => Some(AOF_SWITCH),
             (Aof::Off, Ending::Shutdown) if self.setup.has_save_points => None,
             _ if self.has_kept_later_write(end, write) => None,
@@ -118,7 +122,7 @@ impl Judge<'_> {
 
     fn has_stored_all(&self, end: &End) -> bool {
         match (end.how, end.files.aof) {
-            (Ending::Crash | Ending::PowerCut, _) | (_, Aof::Switching) => false,
+            (Ending::Crash | Ending::PowerCut | Ending::LostDisk, _) | (_, Aof::Switching) => false,
             (how, Aof::Off) => how == Ending::Shutdown && self.setup.has_save_points,
             _ => true,
         }
@@ -194,7 +198,8 @@ impl Judge<'_> {
         let lag = self.history.outage() + Duration::from_secs(1);
         let is_fresh = write.acknowledged().saturating_add(lag) >= reading.sent.at.time;
         let has_new_owner = self.history.has_handovers || self.setup.has_replicas() && self.has_long_outage();
-        let may_be_stale = reading.source == Source::Master && has_new_owner && is_fresh;
+        let may_be_stale =
+            reading.source == Source::Master && has_new_owner && is_fresh && !self.setup.is_synchronous;
         self.loss(write).or(may_be_stale.then_some(STALE_READ))
     }
 

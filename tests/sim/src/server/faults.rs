@@ -19,7 +19,7 @@ pub fn crash(world: &World, index: usize, how: Ending, downtime: Duration) -> Op
     machine.expect_end(Restart::after(how, downtime));
     world.history.borrow_mut().has_handovers |= world.setup.has_replicas();
     match how {
-        Ending::PowerCut => machine.host.power_cut(),
+        Ending::PowerCut | Ending::LostDisk => machine.host.power_cut(),
         _ => process.signal(Signal::Kill),
     }
     Some(())

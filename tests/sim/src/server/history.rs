@@ -5,6 +5,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use kernel::Process;
+
 use super::books::Stamp;
 
 /// A stretch of time. It ends at [`Span::OPEN`] while its end is not known.
@@ -30,6 +32,8 @@ pub enum Ending {
     /// It was killed, or has exited because of a disk error.
     Crash,
     PowerCut,
+    /// A power cut after which all files but `nodes.conf` are gone.
+    LostDisk,
 }
 
 /// The state of the append-only files of a process.
@@ -64,6 +68,10 @@ pub struct End {
     /// From the end to the next start.
     pub down: Span,
     pub files: Files,
+    /// One of its masters had no replica in sync.
+    pub has_lone_master: bool,
+    /// [`History::recovered_ends`] at that time.
+    pub recovered_ends: usize,
 }
 
 /// An attempt to move slots.
@@ -90,6 +98,10 @@ pub struct Handover {
 #[derive(Default)]
 pub struct History {
     pub ends: Vec<End>,
+    /// After so many of the ends, all replicas were in sync again.
+    pub recovered_ends: usize,
+    /// All processes that have run, for their logs.
+    pub processes: Vec<Process>,
     /// When some node could not be reached in time.
     pub outages: Vec<Span>,
     pub moves: Vec<Move>,
@@ -102,6 +114,8 @@ pub struct History {
     pub has_resyncs: bool,
     pub has_resets: bool,
     pub has_disk_errors: bool,
+    /// `min-replicas-to-write` has been set.
+    pub has_demanded_replicas: bool,
     pub has_clock_steps: bool,
     /// There may be keys that are not in the books, and that expire.
     pub has_other_keys: bool,

@@ -9,7 +9,7 @@ use super::books::Stamp;
 use super::history::{Aof, End, Ending, Files, Span};
 use super::setup::{FIRST_PORT, Setup, address};
 use super::world::World;
-use super::{checks, followers};
+use super::{checks, followers, synchronous};
 
 /// How long a server stays down after an end that no step has asked for.
 const USUAL_DOWNTIME: Duration = Duration::from_millis(300);
@@ -125,6 +125,7 @@ impl Machine {
         let mut most_cores = self.cores.get();
         loop {
             let process = self.start(&world.setup);
+            world.history.borrow_mut().processes.push(process);
             if self.follows.get().is_some() && self.life.get() > 1 {
                 kernel::spawn(followers::read_after_start(world, self.index, process));
             }
@@ -149,10 +150,13 @@ impl Machine {
             }
             checks::exit_has_a_reason(self.index, code, asked.is_some(), self.files.get());
             let mut restart = asked.unwrap_or(Restart::after(Ending::Crash, USUAL_DOWNTIME));
-            if code != Some(0) && restart.how != Ending::PowerCut {
+            if code != Some(0) && !matches!(restart.how, Ending::PowerCut | Ending::LostDisk) {
                 restart = Restart::after(Ending::Crash, restart.downtime);
             }
-            self.enter_end(world, restart);
+            self.enter_end(world, process, restart);
+            if restart.how == Ending::LostDisk {
+                self.host.lose_files(|path| !path.contains("nodes.conf"));
+            }
             if let Some(core) = restart.loses_nodes_file {
                 self.lose_nodes_file(core);
             }
@@ -172,16 +176,22 @@ impl Machine {
         }
     }
 
-    fn enter_end(&self, world: &World, Restart { how, downtime, .. }: Restart) {
+    fn enter_end(&self, world: &'static World, process: Process, Restart { how, downtime, .. }: Restart) {
         kernel::note(format_args!("the server of machine {} has ended: {how:?}", self.index));
         let (machine, is_of_follower) = (self.index, self.follows.get().is_some());
-        let end =
-            End { machine, is_of_follower, how, down: Span::from_now(downtime), files: self.files.get() };
+        let (down, files, recovered_ends) =
+            (Span::from_now(downtime), self.files.get(), world.history.borrow().recovered_ends);
+        let has_lone_master = synchronous::has_lone_master(process, self.cores.get());
+        let end = End { machine, is_of_follower, how, down, files, has_lone_master, recovered_ends };
         world.history.borrow_mut().ends.push(end);
+        if world.setup.is_synchronous {
+            kernel::spawn(synchronous::watch_recovery(world));
+        }
         world.books.borrow_mut().writes.iter_mut().for_each(|write| write.reached[machine] = None);
         self.change_files(|files| match how {
             Ending::Shutdown if world.setup.has_save_points => files.saved_at = kernel::now(),
             Ending::Crash => files.unsynced_since = files.unsynced_since.min(kernel::now()),
+            Ending::LostDisk => files.saved_at = Duration::ZERO,
             _ => {}
         });
     }

@@ -6,6 +6,7 @@
 //! - A run: `play`, from the first start to the last step; `rest`, the checks after that
 //! - The steps: `clients` and their `requests`; `observers`, the other clients; `operator`; `moves` of slots; `faults`
 //! - The steps where whole processes are replicas: reads of these `followers`, and `handovers` to them
+//! - `synchronous`: what differs with `synchronous-replication`
 //! - What the checks go by: `books`, all writes with their outcomes; `history`, what has happened to the servers
 //! - What the steps use: `world`, `machine`, `connection`, `topology`
 //! - `seed`: one run; `runner`: many seeds on all CPUs; `shrink`, `report`: what is shown of a failure
@@ -33,6 +34,7 @@ mod runner;
 mod seed;
 mod setup;
 mod shrink;
+mod synchronous;
 mod topology;
 mod world;
 

@@ -94,8 +94,10 @@ pub async fn refuse_writes(world: &'static World, step: Step) {
     if machine.demands_replicas.replace(true) {
         return;
     }
+    world.history.borrow_mut().has_demanded_replicas = true;
     let life = machine.life.get();
-    let too_many = 2.max(world.followers().len() + 1);
+    let too_many =
+        if world.setup.is_synchronous { world.cores().len() } else { 2.max(world.followers().len() + 1) };
     let reply = world.order(node, format!("CONFIG SET min-replicas-to-write {too_many}")).await;
     if reply.is_some_and(|reply| reply.is_ok()) && machine.life.get() == life {
         machine.refuses_since.set(Some(world.stamp()));

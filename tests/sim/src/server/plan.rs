@@ -12,6 +12,9 @@ use super::setup::{Setup, Shape};
 /// All seeds from this one on have followers, so that a run can have only that shape.
 const FIRST_FOLLOWED_SEED: u64 = 1_000_000_000;
 
+/// From this one on they have `synchronous-replication` instead.
+const FIRST_SYNCHRONOUS_SEED: u64 = 2_000_000_000;
+
 /// Sets the dice that give followers to some of the other seeds. With this number, they spare the seeds that have found
 /// a fault in another shape.
 const FOLLOWED_SALT: u64 = 10_345 << 32;
@@ -50,6 +53,7 @@ pub enum Action {
     Kill,
     KillWhileForming,
     PowerCut,
+    LoseDisk,
     FullDisk,
     FailingDisk,
     SlowDisk,
@@ -100,7 +104,8 @@ fn weights(setup: &Setup) -> Vec<(Action, usize)> {
         (Action::Save, 5),
         (Action::BackgroundSave, if setup.appendonly { 4 } else { 16 }),
         (Action::Rewrite, if setup.appendonly { 12 } else { 1 }),
-        (Action::SwitchAof, 3),
+        // A replica without an AOF never joins a master that has `appendfsync always`.
+        (Action::SwitchAof, only(!setup.is_synchronous || !setup.syncs_always, 3)),
         (Action::Resync, only(has_replicas || has_followers, 25)),
         (Action::MoveSlots, only(has_masters, if setup.shape == Shape::Masters { 45 } else { 25 })),
         (Action::MigrateKeys, only(has_masters, 7)),
@@ -119,14 +124,24 @@ fn weights(setup: &Setup) -> Vec<(Action, usize)> {
         (Action::Kill, if setup.shape == Shape::Replicated { 30 } else { 14 }),
         (Action::KillWhileForming, only(matches!(setup.shape, Shape::Masters | Shape::Replicated), 5)),
         (Action::PowerCut, 7),
+        (Action::LoseDisk, only(setup.is_synchronous, 20)),
         (Action::FullDisk, 5),
         (Action::FailingDisk, 3),
         (Action::SlowDisk, 7),
-        (Action::Cut, only(!is_single, 10)),
+        (Action::Cut, only(!is_single, if setup.is_synchronous { 60 } else { 10 })),
         (Action::Delay, only(!is_single, 10)),
         (Action::Reset, if is_single { 2 } else { 5 }),
         (Action::Stall, 7),
-        (Action::Stop, if is_single { 1 } else { 4 }),
+        (
+            Action::Stop,
+            if is_single {
+                1
+            } else if setup.is_synchronous {
+                25
+            } else {
+                4
+            },
+        ),
         (Action::StepClock, 2),
     ]
 }
@@ -154,7 +169,8 @@ impl Action {
     fn most(self) -> usize {
         match self {
             Action::Balance | Action::KillWhileForming | Action::Subscribers => 1,
-            Action::Kill | Action::PowerCut | Action::ChangeCores | Action::Flush | Action::Resync => 2,
+            Action::Kill | Action::PowerCut | Action::LoseDisk | Action::ChangeCores => 2,
+            Action::Flush | Action::Resync => 2,
             Action::MoveSlots | Action::BackgroundSave => 4,
             _ => 3,
         }
@@ -166,7 +182,8 @@ impl Plan {
     pub fn draw(seed: u64) -> Plan {
         let dice = &mut Dice::new(seed);
         let is_followed = seed >= FIRST_FOLLOWED_SEED || Dice::new(seed + FOLLOWED_SALT).chance(17);
-        let setup = Setup::draw(dice, is_followed);
+        let is_synchronous = seed >= FIRST_SYNCHRONOUS_SEED;
+        let setup = Setup::draw(dice, is_followed && !is_synchronous, is_synchronous);
         let mut actions = draw_actions(&setup, dice);
         // The clients are placed last, so that they are at work when something else happens.
         actions.sort_by_key(|action| action.client_length().is_some());
@@ -178,7 +195,17 @@ impl Plan {
         let mut steps: Vec<Step> = Vec::new();
         for action in actions {
             let longest = if dice.chance(30) { 2 * setup.node_timeout.as_micros() as usize } else { 300_000 };
-            let (least, most) = action.client_length().unwrap_or((longest / 100, longest));
+            let (least, most) = match action.client_length() {
+                // Clients must still be at work when a replica is removed or elected.
+                Some(_) if setup.is_synchronous && action == Action::Client && dice.chance(50) => {
+                    (500_000, 6_000_000)
+                }
+                Some(range) => range,
+                None if setup.is_synchronous && matches!(action, Action::Cut | Action::Stop) => {
+                    (200_000, 2 * setup.node_timeout.as_micros() as usize)
+                }
+                None => (longest / 100, longest),
+            };
             let (length, is_client) = (dice.micros(least, most), action.client_length().is_some());
             let others: Vec<&Step> = steps
                 .iter()

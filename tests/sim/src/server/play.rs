@@ -26,7 +26,8 @@ pub async fn play(plan: Plan) {
     form(world).await;
     fill(world).await;
     // The first data is safe only now, so nothing before can excuse its loss.
-    world.history.replace(History::default());
+    let processes = world.history.take().processes;
+    world.history.replace(History { processes, ..History::default() });
     faults::slow_down(world);
     kernel::note("the cluster is ready, and the steps begin");
     take_all(world, steps).await;
@@ -46,7 +47,7 @@ async fn form(world: &'static World) {
                 .await;
         }
     }
-    let wanted = if world.setup.has_replicas() { world.cores().len() / 2 } else { 0 };
+    let wanted = world.cores().len() / (1 + world.setup.replicas()) * world.setup.replicas();
     eventually(async || match healed(world).await?.iter().filter(|view| !view.is_master()).count() {
         replicas if replicas == wanted => Ok(()),
         replicas => Err((HEALS, format!("the new cluster has {replicas} replicas instead of {wanted}"))),
@@ -145,6 +146,7 @@ async fn act(world: &'static World, step: Step, dice: &mut Dice) {
         Action::Kill => _ = faults::crash(world, machine, Ending::Crash, step.length),
         Action::KillWhileForming => faults::kill_while_forming(world, step, dice).await,
         Action::PowerCut => _ = faults::crash(world, machine, Ending::PowerCut, step.length),
+        Action::LoseDisk => _ = faults::crash(world, machine, Ending::LostDisk, step.length),
         Action::FullDisk | Action::FailingDisk | Action::SlowDisk => faults::disk(world, step, dice).await,
         Action::Cut | Action::Delay => faults::network(world, step, dice).await,
         Action::Reset => faults::reset(world, step, dice),

@@ -9,11 +9,11 @@ use super::checks::{self, FILES_EQUAL, HEALS, MEMORY, ONE_OWNER, PATIENCE, REPLI
 use super::clients::Client;
 use super::connection::{Command, Connection, Node, Value};
 use super::dice::Dice;
-use super::followers;
 use super::moves::is_migrating;
 use super::requests::Request;
 use super::topology::{View, survey};
 use super::world::World;
+use super::{followers, synchronous};
 
 /// Tries until there is no unmet promise, less and less often. Ends the run if that takes too long.
 pub async fn eventually<T>(mut attempt: impl AsyncFnMut() -> Result<T, Unmet>) -> T {
@@ -47,6 +47,9 @@ pub async fn healed(world: &'static World) -> Result<Vec<View>, Unmet> {
         count_keys(world, &healed_cluster(world, machine).await?).await?;
     }
     let views = healed_cluster(world, world.master.get()).await?;
+    if world.setup.is_synchronous {
+        synchronous::all_are_in_sync(world, &views).await?;
+    }
     for slot in world.books.borrow().records.iter().flat_map(|record| record.slots) {
         let owner = views.iter().find(|view| view.owns(slot)).expect("each slot has an owner");
         world.routes.borrow_mut().insert(slot, owner.node);

@@ -21,7 +21,7 @@ pub enum Shape {
     Pair,
     /// A cluster of masters.
     Masters,
-    /// Three processes, each with a master and the replica of another.
+    /// Three processes, each with a master and the replicas of one or both others.
     Replicated,
     /// Processes that each have all slots. One is the master, and the others are its *followers*: replicas as a whole,
     /// by REPLICAOF on the ingress.
@@ -35,6 +35,8 @@ pub struct Setup {
     pub cores: usize,
     /// For each follower: its number of cores, and the machine that it follows.
     followers: Vec<(usize, usize)>,
+    /// `synchronous-replication`.
+    pub is_synchronous: bool,
     pub databases: usize,
     pub appendonly: bool,
     /// `appendfsync` is `always`, and not `everysec`.
@@ -85,13 +87,18 @@ pub fn address(machine: usize) -> Ipv4Addr {
 }
 
 impl Setup {
-    pub fn draw(dice: &mut Dice, is_followed: bool) -> Setup {
+    pub fn draw(dice: &mut Dice, is_followed: bool, is_synchronous: bool) -> Setup {
         let shapes = [(Shape::Single, 62), (Shape::Pair, 14), (Shape::Masters, 12), (Shape::Replicated, 12)];
-        let shape = if is_followed { Shape::Followed } else { dice.weighted(&shapes) };
+        let shape = match () {
+            () if is_synchronous => dice.weighted(&[(Shape::Pair, 15), (Shape::Replicated, 85)]),
+            () if is_followed => Shape::Followed,
+            () => dice.weighted(&shapes),
+        };
         let (machines, cores) = match shape {
             Shape::Single => (1, dice.pick(&[1, 2, 2, 2, 2, 3, 3, MOST_CORES])),
             Shape::Pair => (2, dice.between(1, 2)),
             Shape::Masters => (dice.between(2, 3), dice.between(1, 2)),
+            Shape::Replicated if is_synchronous && dice.chance(25) => (3, 3),
             Shape::Replicated => (3, 2),
             Shape::Followed => (dice.between(2, MOST_MACHINES), dice.pick(&[1, 2, 2, 2, 3, 3, MOST_CORES])),
         };
@@ -112,6 +119,10 @@ impl Setup {
                 tuning.push((name, dice.pick(values)));
             }
         }
+        if is_synchronous {
+            tuning.push(("synchronous-replication", "yes"));
+            tuning.push(("synchronous-replication-timeout", dice.pick(&["100", "300", "1000"])));
+        }
         let delay = |dice: &mut Dice, most| {
             if dice.chance(35) { dice.micros(most / 10, most) } else { Duration::ZERO }
         };
@@ -120,6 +131,7 @@ impl Setup {
             machines,
             cores,
             followers,
+            is_synchronous,
             databases: if dice.chance(15) { 2 } else { 1 },
             appendonly,
             syncs_always: dice.chance(45),
@@ -141,6 +153,11 @@ impl Setup {
     /// Whether cores have replicas, which take over by themselves.
     pub fn has_replicas(&self) -> bool {
         matches!(self.shape, Shape::Pair | Shape::Replicated)
+    }
+
+    /// The number of replicas that each master begins with.
+    pub fn replicas(&self) -> usize {
+        if self.shape == Shape::Replicated { self.cores - 1 } else { usize::from(self.has_replicas()) }
     }
 
     pub fn has_followers(&self) -> bool {
@@ -200,7 +217,7 @@ impl Setup {
                 None => line += " --bootstrap yes",
             },
             Shape::Masters | Shape::Replicated if machine < self.machines => {
-                line += &format!(" --cluster-replicas {} --cluster-seeds", u8::from(self.has_replicas()));
+                line += &format!(" --cluster-replicas {} --cluster-seeds", self.replicas());
                 line.extend((0..self.machines).map(|seed| format!(" {}", address(seed))));
             }
             _ => {}

@@ -85,22 +85,19 @@ view! {
 #[inline]
 pub fn confirm_writes(host: &mut (impl HasConfirmer + HasSockets + ClusterEvents)) {
     let Confirmer { env, replication, .. } = host.confirmer();
-    if !env.config().ringmaster.synchronous_replication && replication.synchronous.is_none() {
+    if !env.config().ringmaster.synchronous_replication
+        && replication.synchronous.is_none()
+        && !replication.has_lost_replies
+    {
         return;
     }
-    if host.confirmer().run() == Replies::Lost {
+    host.confirmer().run();
+    if std::mem::take(&mut host.confirmer().replication.has_lost_replies) {
         host.sockets().drop_unconfirmed_replies();
     }
     if host.confirmer().cluster.has_effects() {
         host.cluster_changed();
     }
-}
-
-/// What becomes of the replies that have not left.
-#[derive(PartialEq, Eq)]
-enum Replies {
-    Kept,
-    Lost,
 }
 
 impl Confirmer<'_> {
@@ -131,24 +128,22 @@ impl Confirmer<'_> {
         is_shut.then(|| self.activity())
     }
 
-    fn run(&mut self) -> Replies {
+    fn run(&mut self) {
+        if !self.must_confirm() {
+            return self.stop_confirming();
+        }
         // Read after the commands: a process that was stopped in between has lost its lease.
         let now = self.env.bus_now();
         let mut state = match self.replication.synchronous.take() {
             Some(state) => state,
             // A master that may have lost writes must not remove the replicas that have them.
-            None if self.must_confirm() && !self.loading.is_loading() && !self.cluster.may_be_stale() => {
-                self.begin(now)
-            }
-            None => return Replies::Kept,
+            None if self.loading.is_loading() || self.cluster.may_be_stale() => return,
+            None => self.begin(now),
         };
         state.rounds.set_time(now);
         // The rest of a request that was admitted earlier may still run on a core that is shut.
         let was_shut = std::mem::replace(&mut state.when_shut, self.when_shut());
         let tells_of_keys = was_shut.is_none() || was_shut != state.when_shut;
-        if !self.must_confirm() || state.shard != self.cluster.myself().shard_id {
-            return self.end(&state, tells_of_keys, now);
-        }
         self.ask(&mut state, tells_of_keys);
         let has_too_few = now >= state.next_review_ms && self.review(&mut state, now);
         self.take_acknowledgements(&mut state, now);
@@ -162,16 +157,13 @@ impl Confirmer<'_> {
             self.cluster.set_cut_off(is_cut_off, now);
             state.when_shut = self.when_shut();
         }
-        let is_lost =
-            (is_cut_off || has_too_few) && state.required > self.held_replies.passed(Source::Replicas);
-        if is_lost {
+        if (is_cut_off || has_too_few) && state.required > self.held_replies.passed(Source::Replicas) {
             // The marks so far are passed without a confirmation, so later replies need a new round.
-            state.required = 0;
             state.rounds.give_up_lease();
+            (state.required, self.replication.has_lost_replies) = (0, true);
         }
         self.held_replies.require(Source::Replicas, state.required);
         self.replication.synchronous = Some(state);
-        if is_lost { Replies::Lost } else { Replies::Kept }
     }
 
     fn begin(&mut self, now: u64) -> Box<Synchronous> {
@@ -191,25 +183,28 @@ impl Confirmer<'_> {
     }
 
     /// Called when the mode is turned off, and when this node is no longer the master of its keys.
-    fn end(&mut self, state: &Synchronous, tells_of_keys: bool, now: u64) -> Replies {
-        if state.is_cut_off {
-            self.cluster.set_cut_off(false, now);
-        }
-        let passed = self.held_replies.passed(Source::Replicas);
-        let is_unsure = self.replication.has_new_writes
-            || !state.rounds.had_lease_within(0)
-            || state.rounds.needed() > passed;
-        let has_unconfirmed = state.required > passed || tells_of_keys && is_unsure;
+    pub fn stop_confirming(&mut self) {
+        let Some(mut state) = self.replication.synchronous.take() else { return };
+        let (now, passed) = (self.env.bus_now(), self.held_replies.passed(Source::Replicas));
+        state.rounds.set_time(now);
+        let is_confirmed = !self.replication.has_new_writes
+            && state.rounds.had_lease_within(0)
+            && state.rounds.needed() <= passed;
+        let has_unconfirmed =
+            state.required > passed || state.when_shut != Some(self.activity()) && !is_confirmed;
         // Keys that have moved away have taken their writes with them, unless another master had the slots by then.
         let myself = self.cluster.myself();
         let was_undisputed = state.is_alone || state.rounds.had_lease_within(self.timeout_ms());
         let is_replaced = myself.is_replica() && myself.shard_id == state.shard || !was_undisputed;
         self.held_replies.require(Source::Replicas, 0);
         if has_unconfirmed && is_replaced && self.env.config().ringmaster.synchronous_replication {
-            return Replies::Lost;
+            self.replication.has_lost_replies = true;
+        } else {
+            self.held_replies.pass_all(Source::Replicas);
         }
-        self.held_replies.pass_all(Source::Replicas);
-        Replies::Kept
+        if state.is_cut_off {
+            self.cluster.set_cut_off(false, now);
+        }
     }
 
     /// Begins a round if one is needed, and finds the mark for the replies of this iteration.

@@ -1,0 +1,87 @@
+//! Runs with `synchronous-replication`: when its guarantee is in force, and what it promises then.
+//!
+//! A write may be lost only if no member of the in-sync set has survived with it. A member survives if its process keeps
+//! running, or if it has `appendfsync always` and keeps its disk.
+
+use kernel::Process;
+
+use super::books::Write;
+use super::checks::{Exception, FORCED, HEALS, Judge, NO_MEMBER_SURVIVES, Unmet};
+use super::history::{Aof, End, Ending};
+use super::operator::POLL;
+use super::rest::answer;
+use super::topology::{View, survey};
+use super::world::World;
+
+/// Whether the log of a process ends with a master that has no replica in sync.
+pub fn has_lone_master(process: Process, cores: usize) -> bool {
+    let log = process.log();
+    (0..cores).any(|core| {
+        let lines = log.iter().filter(|line| line.contains(&format!("[core {core}]")));
+        let changes = ["No replica is in sync", "The in-sync replicas are now", "Connecting to PRIMARY"];
+        lines.filter_map(|line| changes.iter().position(|change| line.contains(change))).next_back()
+            == Some(0)
+    })
+}
+
+/// Checks that all replicas are in the sets of their masters, and know it.
+pub async fn all_are_in_sync(world: &'static World, views: &[View]) -> Result<(), Unmet> {
+    for view in views {
+        let master = view.myself.master.as_ref().unwrap_or(&view.myself.id);
+        let replicas = views.iter().filter(|other| other.myself.master.as_ref() == Some(master)).count();
+        let info = answer(world, view.node, "CLUSTER INFO").await?;
+        let found = (info.field("cluster_synchronous_replication"), info.number("cluster_in_sync_replicas"));
+        if replicas > 0 && found != ("ok", replicas as i64) {
+            return Err((
+                HEALS,
+                format!("{} reports {found:?} for a shard with {replicas} replicas", view.node),
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// After the end of a process: notes when every shard has all its copies again.
+pub async fn watch_recovery(world: &'static World) {
+    let ends = world.history.borrow().ends.len();
+    while world.history.borrow().ends.len() == ends {
+        kernel::sleep(4 * POLL).await;
+        let views = survey(world, 0).await;
+        if views.len() == world.cores().len() && all_are_in_sync(world, &views).await.is_ok() {
+            let history = &mut *world.history.borrow_mut();
+            history.recovered_ends = history.recovered_ends.max(ends);
+            return;
+        }
+    }
+}
+
+impl Judge<'_> {
+    /// Whether a process has lost its place in the in-sync sets by its end.
+    pub fn loses_membership(&self, end: &End) -> bool {
+        let is_synced =
+            end.files.aof == Aof::On && self.setup.syncs_always && end.files.failing_since.is_none();
+        !is_synced || end.how == Ending::LostDisk
+    }
+
+    /// Why a write may be gone although it was replicated synchronously.
+    pub fn loss_in_sync(&self, write: &Write) -> Option<Exception> {
+        let is_forced =
+            |process: &Process| process.log().iter().any(|line| line.contains("Taking over by force"));
+        if self.history.processes.iter().any(is_forced) {
+            return Some(FORCED);
+        }
+        let ends = &self.history.ends;
+        let takes_last_copy = |(index, end): (usize, &End)| {
+            let overlapping = ends[end.recovered_ends..index].iter();
+            let others = overlapping.filter(|other| self.loses_membership(other));
+            let together = || others.clone().chain([end]);
+            // With two replicas, this asks for less than the manual promises.
+            let is_last = end.has_lone_master || others.clone().any(|other| other.machine != end.machine);
+            is_last
+                && self.loses_membership(end)
+                && write.confirmed <= end.down.until
+                && together().any(|end| self.not_on_disk(end, write).is_some())
+        };
+        ends.iter().enumerate().any(takes_last_copy).then_some(NO_MEMBER_SURVIVES)
+    }
+}
