@@ -200,6 +200,16 @@ fn a_slot_in_a_replaced_file() {
     }
 }
 
+/// `nodes.conf` with in-sync sets. The second core is the replica of the first.
+#[test]
+fn in_sync_sets() {
+    let server = open(ringmaster(2, &[]), "unreleased/in-sync", &["--synchronous-replication", "yes"]);
+    wait_until("the master serves", || Client::connect(server.port).line("GET a").text() == "saved");
+    let sets =
+        fs::read_to_string(server.folder.join(format!("{}/nodes.conf", server.port))).expect("it is there");
+    assert!(sets.contains("inSyncSets 638d7f0478822b26f051fa79d3e4e45973ec17ed:1:"), "{sets}");
+}
+
 /// A kill during an LMOVE from `a` to `b` of which only the first core had written its share. The RDB files are of a save
 /// after which the slot of `c` has moved.
 #[test]

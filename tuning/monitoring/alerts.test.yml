@@ -17,6 +17,12 @@ tests:
       - { series: 'ringmaster_replication_link_up{instance="ill",core="0"}', values: 0+0x30 }
       - { series: 'ringmaster_replication_replica_lag_seconds{instance="well",core="0"}', values: 1+0x30 }
       - { series: 'ringmaster_replication_replica_lag_seconds{instance="ill",core="0"}', values: 0+60x30 }
+      - { series: 'ringmaster_replication_protected{instance="well",core="0"}', values: 0+0x30 }
+      - { series: 'ringmaster_replication_protected{instance="ill",core="0"}', values: 0+0x30 }
+      - { series: 'ringmaster_replication_synchronous{instance="well",core="0"}', values: 0+0x30 }
+      - { series: 'ringmaster_replication_synchronous{instance="ill",core="0"}', values: 1+0x30 }
+      - { series: 'ringmaster_cluster_slots_owned{instance="well",core="0"}', values: 9+0x30 }
+      - { series: 'ringmaster_cluster_slots_owned{instance="ill",core="0"}', values: 9+0x30 }
       - { series: 'ringmaster_rdb_last_save_ok{instance="well",core="0"}', values: 1+0x30 }
       - { series: 'ringmaster_rdb_last_save_ok{instance="ill",core="0"}', values: 0+0x30 }
       - { series: 'ringmaster_aof_write_ok{instance="well",core="0"}', values: 1+0x30 }
@@ -32,4 +38,4 @@ tests:
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertstate="firing"})
         eval_time: 25m
-        exp_samples: [{ labels: '{instance="ill"}', value: 11 }]
+        exp_samples: [{ labels: '{instance="ill"}', value: 12 }]

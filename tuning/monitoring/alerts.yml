@@ -32,6 +32,11 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations: { summary: "Replica {{ $labels.replica }} has not acknowledged the replication stream for over 10 seconds" }
+      - alert: RingmasterWritesUnprotected
+        expr: ringmaster_replication_protected == 0 and ringmaster_replication_synchronous == 1 and ringmaster_cluster_slots_owned > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations: { summary: "Synchronous replication is not in force on core {{ $labels.core }} of {{ $labels.instance }}" }
       - alert: RingmasterSaveFails
         expr: ringmaster_rdb_last_save_ok == 0
         for: 1m

@@ -4,6 +4,7 @@ mod notifications;
 mod orders;
 mod placement;
 mod restart;
+mod synchronous;
 
 use std::path::Path;
 use std::process::Command;

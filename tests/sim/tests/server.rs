@@ -51,6 +51,11 @@ fn the_first_seeds_pass() {
 }
 
 #[test]
+fn the_first_seeds_with_synchronous_replication_pass() {
+    digest(&mut Command::new(SIM), "--seeds 2000000000 2000000059");
+}
+
+#[test]
 fn seeds_that_once_failed_pass() {
     let lines = include_str!("failed_seeds.txt").lines().filter(|line| !line.starts_with('#'));
     let seeds: BTreeSet<&str> = lines.filter_map(|line| line.split_whitespace().next()).collect();

@@ -34,7 +34,7 @@ pub enum Protection {
     Ok,
     /// The voters have not accepted the newest set yet.
     Pending,
-    /// The set has no replica.
+    /// The set has no replica in another process.
     NoReplica,
     /// Too few voters keep in-sync sets, so the others can elect any replica.
     MixedVoters,
@@ -178,15 +178,24 @@ impl Cluster {
         capable < self.quorum() && capable < self.size()
     }
 
+    /// A sibling does not count, because it fails with its master.
+    fn has_outside_member(&self, replicas: &BTreeSet<NodeId>) -> bool {
+        replicas.iter().any(|id| self.find_node(*id).is_some_and(|node| !node.sibling))
+    }
+
     fn count_acceptances(&mut self) {
         let Some(proposal) = self.in_sync.proposal.as_ref().filter(|proposal| !proposal.is_accepted) else {
             return;
         };
-        let accepted = proposal.answers.iter().filter_map(|(id, doubted)| Some((*id, doubted.as_ref()?)));
+        // Only these are asked again, so the doubts of others could last for ever.
+        let is_asked =
+            |id: &NodeId| self.find_node(*id).is_some_and(|node| node.is_voter() && !node.is_unreachable());
+        let answers = proposal.answers.iter().filter(|(id, _)| is_asked(id));
+        let accepted = answers.filter_map(|(id, doubted)| Some((*id, doubted.as_ref()?)));
         let mut doubted = self.doubted_masters();
         doubted.extend(accepted.clone().flat_map(|(_, doubted)| doubted));
-        let counts = |id: &NodeId| !doubted.contains(id) && self.find_node(*id).is_some_and(Node::is_voter);
-        let votes = accepted.map(|(id, _)| id).chain([self.my_id()]).filter(counts).count();
+        let voters = accepted.map(|(id, _)| id).chain(Some(self.my_id()).filter(is_asked));
+        let votes = voters.filter(|id| !doubted.contains(id)).count();
         let needed = match self.capable_voters() {
             0 => 0,
             capable if self.has_mixed_voters() => capable / 2 + 1,
@@ -196,13 +205,13 @@ impl Cluster {
         else {
             return;
         };
-        let (replicas, before) = (set.replicas.clone(), proposal.awaited.clone());
+        let replicas = set.replicas.clone();
         match &replicas {
-            Some(replicas) if replicas.is_empty() && before.is_none_or(|before| !before.is_empty()) => self.log_warning(
-                "No replica is in sync. Acknowledged writes exist only on this node, and no replica can replace it.".into(),
-            ),
-            Some(replicas) if replicas.is_empty() => {}
-            Some(replicas) => self.log_notice(format!("The in-sync replicas are now {}.", set::join(replicas, ", "))),
+            Some(replicas) if self.has_outside_member(replicas) => {
+                self.log_notice(format!("The in-sync replicas are now {}.", set::join(replicas, ", ")));
+            }
+            Some(_) => self
+                .log_warning("No replica is in sync. Acknowledged writes exist only in this process.".into()),
             None => {}
         }
         if let Some(proposal) = &mut self.in_sync.proposal {
@@ -227,7 +236,7 @@ impl Cluster {
             () if self.has_mixed_voters() => Protection::MixedVoters,
             () if !is_master && self.is_out_of_sync() => Protection::OutOfSync,
             () if is_master && (self.awaits_acceptance() || self.in_sync.is_cut_off) => Protection::Pending,
-            () if self.in_sync_replicas().is_empty() => Protection::NoReplica,
+            () if is_master && !self.has_outside_member(&self.in_sync_replicas()) => Protection::NoReplica,
             () if is_master && self.awaited_replicas().is_none() => Protection::Pending,
             () => Protection::Ok,
         }

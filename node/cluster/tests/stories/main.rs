@@ -7,6 +7,7 @@ mod candidacy;
 mod commands;
 mod failover;
 mod formation;
+mod in_sync;
 mod kit;
 mod moves;
 mod orders;

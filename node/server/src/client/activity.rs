@@ -1,6 +1,6 @@
 //! What a client has done so far, for CLIENT LIST, `timeout` and WAIT.
 
-use commands::table::CommandRef;
+use commands::table::{self, CommandRef, Flags};
 
 use crate::client::connection::Client;
 
@@ -13,6 +13,8 @@ pub(super) struct Activity {
     active_ms: u64,
     /// The row of its last command in the command table.
     last_row: Option<u16>,
+    /// The flags of all its commands so far.
+    flags: Flags,
     /// Bytes received.
     pub(super) bytes_in: u64,
     /// Bytes sent.
@@ -64,6 +66,13 @@ impl Client {
     #[inline]
     pub fn set_last_command(&mut self, command: Option<CommandRef>) {
         self.activity.last_row = command.map(|command| command.id);
+        self.activity.flags |= command.map_or(0, |command| command.flags);
+    }
+
+    /// Whether its replies may tell of keys. Those of a monitoring tool, or of a replica in its handshake, do not.
+    #[inline]
+    pub(super) fn has_used_keys(&self) -> bool {
+        self.activity.flags & (table::WRITE | table::READONLY | table::MAY_REPLICATE | table::PUBSUB) != 0
     }
 
     /// The replication offset after its last command. WAIT waits until replicas have reached it.

@@ -42,6 +42,13 @@ impl Marks {
         self
     }
 
+    /// These marks, with that of `source` passed.
+    #[inline]
+    pub(super) fn without(mut self, source: Source) -> Marks {
+        self.0[source as usize] = 0;
+        self
+    }
+
     #[inline]
     fn covers(&self, needed: &Marks) -> bool {
         self.0.iter().zip(needed.0).all(|(passed, needed)| *passed >= needed)

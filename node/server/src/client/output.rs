@@ -94,6 +94,7 @@ impl Client {
         let needed = if self.is_replica() { Marks::default() } else { held.required() };
         let (needed, recipient) =
             (needed.raised(Source::NodesConf, self.awaited_save()), Recipient::Client(self.index()));
+        let needed = if self.has_used_keys() { needed } else { needed.without(Source::Replicas) };
         if held.must_hold(recipient, needed) && !self.ready().is_empty() && !self.is_closed() {
             self.held.get_or_insert_default().waiting += self.ready().len();
             held.hold(recipient, needed, self.ready_mut());

@@ -28,10 +28,12 @@ pub fn has_lone_master(process: Process, cores: usize) -> bool {
 pub async fn all_are_in_sync(world: &'static World, views: &[View]) -> Result<(), Unmet> {
     for view in views {
         let master = view.myself.master.as_ref().unwrap_or(&view.myself.id);
-        let replicas = views.iter().filter(|other| other.myself.master.as_ref() == Some(master)).count();
-        let info = answer(world, view.node, "CLUSTER INFO").await?;
+        let replicas = views.iter().filter(|other| other.myself.master.as_ref() == Some(master));
+        let is_spread =
+            !view.is_master() || replicas.clone().any(|other| other.node.machine != view.node.machine);
+        let (info, replicas) = (answer(world, view.node, "CLUSTER INFO").await?, replicas.count());
         let found = (info.field("cluster_synchronous_replication"), info.number("cluster_in_sync_replicas"));
-        if replicas > 0 && found != ("ok", replicas as i64) {
+        if replicas > 0 && found != (if is_spread { "ok" } else { "no-replica" }, replicas as i64) {
             return Err((
                 HEALS,
                 format!("{} reports {found:?} for a shard with {replicas} replicas", view.node),

@@ -183,7 +183,10 @@ impl Sockets<'_> {
     pub fn drop_unconfirmed_replies(&mut self) {
         probe::mark(Mark::UnconfirmedRepliesAreDropped);
         let may_tell = |client: &&Client| {
-            (client.unsent() > 0 || client.has_reply_queue()) && !client.is_replica() && !client.is_master()
+            (client.unsent() > 0 || client.has_reply_queue())
+                && client.has_used_keys()
+                && !client.is_replica()
+                && !client.is_master()
         };
         let own: Vec<u32> = self.clients.iter().filter(may_tell).map(Client::index).collect();
         own.into_iter().for_each(|index| self.clients.close(index));

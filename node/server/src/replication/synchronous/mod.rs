@@ -6,7 +6,7 @@
 //!
 //! A reply that cannot be confirmed must not leave at all, so its client is closed. That happens when the master is
 //! replaced, and when it is *cut off*: it has waited twice the timeout, because the voters have not accepted the removal
-//! either. It then refuses commands on keys, so other replies, such as that to INFO, need not wait any more.
+//! either. It then refuses commands on keys, and these refusals need not wait.
 
 mod members;
 mod rounds;

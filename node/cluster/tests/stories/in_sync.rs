@@ -1,0 +1,190 @@
+//! The in-sync set of `synchronous-replication`: who is elected, and when a master may go on without a replica.
+
+use cluster::{Config, Protection};
+
+use crate::kit::{Net, config};
+
+/// Three masters, 0 to 2, with synchronous replication. Replica `i` follows master `i % 3`. The set of master 0 has
+/// `members`.
+fn cluster(replicas: usize, members: &[usize]) -> Net {
+    let mut net = Net::cluster(3, replicas);
+    for i in 0..3 + replicas {
+        net.with(i, |node, now| node.set_config(Config { synchronous: true, ..config(i) }, now));
+    }
+    keep(&mut net, members);
+    assert_eq!(awaited(&net), members.len());
+    net
+}
+
+fn keep(net: &mut Net, members: &[usize]) {
+    let members = members.iter().map(|i| net.id(*i)).collect();
+    net.with(0, |node, now| node.keep_in_sync(members, now));
+}
+
+/// The number of replicas for which master 0 waits.
+fn awaited(net: &Net) -> usize {
+    net.nodes[0].awaited_replicas().expect("a set was accepted").len()
+}
+
+fn is_master(net: &Net, i: usize) -> bool {
+    net.nodes[i].myself().is_master()
+}
+
+/// Starts a killed node again without its data, or from an AOF that has every write.
+fn restart(net: &mut Net, i: usize, has_data: bool) {
+    net.restart(i);
+    net.with(i, |node, now| if has_data { node.log_loaded(true, now) } else { node.snapshot_loaded(0, now) });
+}
+
+#[test]
+fn a_member_is_elected_although_another_replica_has_a_greater_offset() {
+    let mut net = cluster(4, &[6]);
+    assert_eq!(
+        [0, 3, 6].map(|i| net.nodes[i].protection()),
+        [Protection::Ok, Protection::OutOfSync, Protection::Ok]
+    );
+    net.offsets.insert(3, 1000);
+    net.advance(1000);
+    net.kill(0);
+    net.advance(500);
+    assert!(is_master(&net, 6) && !is_master(&net, 3));
+    assert!(net.nodes[6].awaited_replicas().is_none(), "it must not reply before its own set is accepted");
+}
+
+#[test]
+fn a_replica_that_has_missed_its_removal_is_promoted_only_by_force() {
+    let mut net = cluster(3, &[3]);
+    net.silent.insert(3);
+    keep(&mut net, &[]);
+    assert_eq!((awaited(&net), net.nodes[0].protection()), (0, Protection::NoReplica));
+    net.kill(0);
+    net.silent.clear();
+    net.advance(20_000);
+    assert!(!is_master(&net, 3) && net.logged(3, "I'm not an in-sync replica"));
+    net.ok(3, "failover force");
+    assert!(is_master(&net, 3) && net.logged(3, "Acknowledged writes may be lost"));
+}
+
+#[test]
+fn a_replica_that_has_missed_its_admission_hears_of_it_from_the_voters() {
+    let mut net = cluster(3, &[]);
+    net.silent.insert(3);
+    keep(&mut net, &[3]);
+    net.kill(0);
+    net.silent.clear();
+    net.advance(10_000);
+    assert!(is_master(&net, 3));
+}
+
+#[test]
+fn a_master_waits_for_a_removed_replica_until_a_majority_agrees() {
+    let mut net = cluster(3, &[3]);
+    net.silent.extend([1, 2]);
+    keep(&mut net, &[]);
+    net.advance(500);
+    assert_eq!((awaited(&net), net.nodes[0].protection()), (1, Protection::Pending));
+    net.silent.remove(&1);
+    net.advance(500);
+    assert_eq!(awaited(&net), 0);
+}
+
+#[test]
+fn a_voter_does_not_let_a_master_drop_the_replica_that_it_has_voted_for() {
+    let mut net = cluster(3, &[3]);
+    net.silent.extend([0, 2]);
+    net.ok(3, "failover force");
+    assert!(net.logged(1, "Failover auth granted") && !is_master(&net, 3));
+    // For all that node 1 knows, node 2 has voted too. It remembers that over a restart.
+    net.silent = [2, 3].into();
+    net.kill(1);
+    restart(&mut net, 1, true);
+    keep(&mut net, &[]);
+    net.advance(10_000);
+    assert_eq!(awaited(&net), 1);
+    net.silent.remove(&3);
+    net.advance(10_000);
+    assert_eq!((awaited(&net), is_master(&net, 3)), (0, false), "the candidate has given up");
+}
+
+#[test]
+fn a_new_voter_knows_the_sets_that_its_predecessor_has_accepted() {
+    let mut net = cluster(3, &[3]);
+    net.silent.extend([2, 3, 4, 5]);
+    keep(&mut net, &[]);
+    assert_eq!(awaited(&net), 0);
+    net.kill(0);
+    net.silent = [3].into();
+    net.ok(4, "failover force");
+    assert!(is_master(&net, 4));
+    net.kill(1);
+    net.silent.clear();
+    net.advance(20_000);
+    assert!(!is_master(&net, 3) && net.logged(4, "it is not an in-sync replica"));
+}
+
+#[test]
+fn a_member_that_has_restarted_is_elected_only_with_its_data() {
+    for has_data in [false, true] {
+        let mut net = cluster(3, &[3]);
+        net.kill(0);
+        net.kill(3);
+        net.left_behind.insert(3);
+        restart(&mut net, 3, has_data);
+        net.advance(20_000);
+        assert_eq!(is_master(&net, 3), has_data);
+    }
+}
+
+#[test]
+fn a_master_without_its_data_waits_for_a_member_however_long_that_is_silent() {
+    for was_leaving in [false, true] {
+        let mut net = cluster(3, &[3]);
+        net.silent.extend([1, 2, 3]);
+        keep(&mut net, if was_leaving { &[] } else { &[3] });
+        net.kill(0);
+        net.left_behind.insert(3);
+        restart(&mut net, 0, false);
+        net.silent = [3].into();
+        net.advance(60_000);
+        assert!(net.nodes[0].may_be_stale() && net.logged(0, "Waiting for the in-sync replica"));
+        net.silent.clear();
+        net.advance(10_000);
+        assert!(is_master(&net, 3) && !is_master(&net, 0));
+    }
+}
+
+#[test]
+fn a_master_goes_on_when_its_members_have_lost_their_data_too() {
+    let mut net = cluster(3, &[3]);
+    net.left_behind.insert(3);
+    for i in [0, 3] {
+        net.kill(i);
+        restart(&mut net, i, false);
+    }
+    net.advance(10_000);
+    assert!(is_master(&net, 0) && net.nodes[0].is_ok());
+}
+
+#[test]
+fn any_replica_is_elected_again_once_the_mode_is_off() {
+    let mut net = cluster(3, &[]);
+    net.with(0, |node, now| node.set_config(config(0), now));
+    assert_eq!([0, 3].map(|i| net.nodes[i].protection()), [Protection::Off; 2]);
+    net.kill(0);
+    net.advance(3000);
+    assert!(is_master(&net, 3));
+}
+
+#[test]
+fn a_master_does_not_wait_for_voters_that_keep_no_sets() {
+    let mut net = cluster(3, &[3]);
+    for (other, protection) in [(1, Protection::Ok), (2, Protection::MixedVoters)] {
+        net.with(other, |node, now| {
+            node.set_config(Config { standard_elections: true, ..config(other) }, now)
+        });
+        net.advance(3000);
+        assert_eq!(net.nodes[0].protection(), protection);
+    }
+    keep(&mut net, &[]);
+    assert_eq!(awaited(&net), 0);
+}
