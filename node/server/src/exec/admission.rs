@@ -16,7 +16,7 @@ use crate::client::pause::Pause;
 use crate::client::permissions;
 use crate::client::permissions::Authorize;
 use crate::client::subscriber_rules::subscriber_forbids;
-use crate::cluster_node::route::READ_ONLY;
+use crate::cluster_node::route::{DOWN, READ_ONLY};
 use crate::command::{Demand, OUT_OF_MEMORY, Obstacle};
 use crate::coordinator::Coordinator;
 use crate::eviction::Eviction;
@@ -38,6 +38,7 @@ view! {
     pub struct Admission<'a> {
         env: &'a Env,
         pause: &'a Pause,
+        cluster: &'a Cluster,
         data: &'a Data,
         coordinator: &'a Coordinator,
         scripting: &'a Scripting,
@@ -124,6 +125,10 @@ impl Admission<'_> {
             }
             if let Some(error) = self.aof.refusal() {
                 return Some(error);
+            }
+            // Routing does not stop FLUSHALL, and the replica that is about to take over would undo it.
+            if self.cluster.may_be_stale() && self.cluster.config().synchronous && flags & table::WRITE != 0 {
+                return Some(DOWN);
             }
         }
         let follows_source = self.data.is_imported() && !self.data.is_replaying();
