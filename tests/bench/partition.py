@@ -8,66 +8,13 @@ replicas' host only; `flapping`; `bus`, but not replication; or it is ended by `
 Ends with 1 if Ringmaster loses a write that WAIT 1 confirmed, has two masters of a shard for longer than the node
 timeout, or refuses a write at a shard of the other hosts. Needs iproute2, and root or user namespaces.
 """
-import argparse, contextlib, os, shlex, subprocess, sys, tempfile, time
+import argparse, tempfile, time
 
+from hosts import PORT, Host, become_router, cut_off
 from servers import median, ours, peer, wait_until
 from shards import Writer, ask, create, is_master, longest_gap, lost, stop, wait_for_writes, wait_until_whole
 
 CUTS = ["whole", "one-way", "middle", "flapping", "bus", "kill"]
-PORT = 7000
-
-
-def run(line):
-    subprocess.run(shlex.split(line), check=True)
-
-
-def namespace(pid):
-    return os.readlink(f"/proc/{pid}/ns/net")
-
-
-def spawn(line, **options):
-    """A process that does not outlive this one."""
-    return subprocess.Popen(shlex.split(f"setpriv --pdeathsig KILL {line}"), **options)
-
-
-class Host:
-    def __init__(self, number):
-        self.ip, self.processes, holder = f"10.0.{number}.2", [], spawn("unshare --net sleep infinity")
-        wait_until("the host has its namespace", lambda: namespace(holder.pid) != namespace("self"))
-        self.inside = f"nsenter --net --target {holder.pid}"
-        run(f"ip link add host{number} up type veth peer name eth0 netns {holder.pid}")
-        run(f"ip address add 10.0.{number}.1/24 dev host{number}")
-        for words in ["link set lo up", "link set eth0 up", f"address add {self.ip}/24 dev eth0", f"route add default via 10.0.{number}.1"]:
-            run(f"{self.inside} ip {words}")
-
-    def start(self, server, top, options):
-        nodes = 2 * options.masters
-        for port, template in enumerate([ours(cores=nodes)] if server == "ours" else [peer(server)] * nodes, PORT):
-            folder = os.path.join(top, f"{self.ip}-{port}")
-            os.makedirs(folder, exist_ok=True)
-            line = (f"{self.inside} {template.format(port=port, dir=folder)} --protected-mode no "
-                    f"--repl-diskless-sync-delay 0 --cluster-node-timeout {options.timeout}")
-            self.processes.append(spawn(line, stdout=open(os.path.join(folder, "log"), "ab")))
-
-    def kill(self):
-        for process in self.processes:
-            process.kill()
-        while self.processes:
-            self.processes.pop().wait()
-
-
-@contextlib.contextmanager
-def cut_off(cut, victim, *others):
-    ways = [(victim, other) for other in others[:1 if cut == "middle" else 2]]
-    ways += [] if cut == "one-way" else [way[::-1] for way in ways]
-    ports = [f"ipproto 6 {end} {PORT + 10000}-{PORT + 10999}" for end in ("sport", "dport")] if cut == "bus" else [""]
-    rules = [f"from {source.ip} to {target.ip} {port} blackhole" for source, target in ways for port in ports]
-
-    def change(verb):
-        subprocess.run(["ip", "-batch", "-"], input="".join(f"rule {verb} {rule}\n" for rule in rules), text=True, check=True)
-    change("add")
-    yield
-    change("del")
 
 
 def one_round(cut, hosts, shards, keys, restart, timeout):
@@ -109,7 +56,8 @@ def one_round(cut, hosts, shards, keys, restart, timeout):
 
 def measure(server, hosts, top, options):
     def start(host):
-        host.start(server, top, options)
+        nodes = 2 * options.masters
+        host.start([ours(cores=nodes)] if server == "ours" else [peer(server)] * nodes, top, f"--cluster-node-timeout {options.timeout}")
     for host in hosts:
         start(host)
     shards = [((hosts[i].ip, PORT + core), (hosts[(i + 1) % 3].ip, PORT + options.masters + core))
@@ -133,11 +81,7 @@ def main():
     parser.add_argument("--masters", type=int, default=1, help="on each host")
     parser.add_argument("--timeout", type=int, default=2000, help="cluster-node-timeout, ms")
     options = parser.parse_args()
-    if os.environ.setdefault("PARTITION_STARTED_IN", namespace("self")) == namespace("self"):
-        os.environ["PATH"] += ":/usr/sbin:/sbin"
-        os.execvp("unshare", ["unshare", "--net", *(["--map-root-user"] if os.getuid() else []), sys.executable, *sys.argv])
-    with open("/proc/sys/net/ipv4/ip_forward", "w") as forwarding:  # Of the router's namespace alone.
-        forwarding.write("1")
+    become_router()
     hosts, good = [Host(number) for number in range(3)], True
     for server in options.servers:
         with tempfile.TemporaryDirectory(prefix="bench-") as top:

@@ -1,4 +1,4 @@
-"""What orders.py and partition.py share: shards of a master and a replica, and writers that note what was acknowledged."""
+"""What the programs about failovers share: shards of a master and a replica, and writers that note what was acknowledged."""
 import binascii, itertools, socket, threading, time
 
 from servers import Client, wait_until
@@ -7,8 +7,8 @@ from servers import Client, wait_until
 class Connection(Client):
     """A client of any address."""
 
-    def __init__(self, address):
-        self.socket = socket.create_connection(address, timeout=30)
+    def __init__(self, address, timeout=30):
+        self.socket = socket.create_connection(address, timeout=timeout)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.file = self.socket.makefile("rb")
 
@@ -25,12 +25,12 @@ def is_master(address):
     return b"role:master" in ask(address, "INFO", "replication")
 
 
-def wait_until_whole(shards):
+def wait_until_whole(shards, seconds=120):
     def is_whole(node):
         info, nodes = ask(node, "INFO", "replication"), ask(node, "CLUSTER", "NODES")
         return ((b"link_status:up" in info or b"state=online" in info) and b"fail" not in nodes and b"disconnected" not in nodes
                 and nodes.count(b"slave") == len(shards) and b"cluster_state:ok" in ask(node, "CLUSTER", "INFO"))
-    wait_until("the cluster is whole", lambda: all(is_whole(node) for shard in shards for node in shard))
+    wait_until("the cluster is whole", lambda: all(is_whole(node) for shard in shards for node in shard), seconds)
 
 
 def create(shards):
