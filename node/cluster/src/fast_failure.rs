@@ -88,6 +88,7 @@ pub(crate) struct Suspicions {
     pub(crate) verdicts: Vec<base::NodeId>,
     /// The time of the last ping to this node's master that was reported as late (module `master_watch`).
     pub(crate) late_ping: u64,
+    pub(crate) poll: crate::master_watch::Poll,
 }
 
 impl Cluster {

@@ -112,7 +112,8 @@ impl Cluster {
         // Only answers end a minority. The late news of a promotion clears a node's flags, though it may be dead by now.
         let was_in_minority = self.health.state == State::Fail(DownReason::Minority);
         let answers = |node: &Node| node.ping_sent == 0 || now <= node.ping_sent + self.config.node_timeout;
-        if !self.reaches_majority() || (was_in_minority && !self.most_masters(answers)) {
+        let is_cut_off = !self.reaches_majority() || self.suspicions.poll.has_failed;
+        if is_cut_off || (was_in_minority && !self.most_masters(answers)) {
             state = State::Fail(DownReason::Minority);
             self.health.last_in_minority = Some(now);
         }
@@ -146,7 +147,7 @@ impl Cluster {
     }
 
     /// Whether the masters of most shards are reachable and pass `test`.
-    fn most_masters(&self, test: impl Fn(&Node) -> bool) -> bool {
+    pub(crate) fn most_masters(&self, test: impl Fn(&Node) -> bool) -> bool {
         let (mut shards, mut reached) = (0, 0);
         for owner in self.nodes().filter(|node| !node.slots.is_empty()) {
             let master: &Node = owner.master.map_or(owner, |master| &self.nodes[master]);

@@ -9,7 +9,7 @@ use crate::state::Cluster;
 use crate::wire::HeartbeatKind;
 
 /// Time between ticks, ms.
-const TICK_MS: u64 = 100;
+pub(crate) const TICK_MS: u64 = 100;
 /// The longest time between ticks, used when there is nothing to do, ms.
 const IDLE_TICK_MS: u64 = 500;
 /// Time between random pings, ms.
@@ -38,7 +38,7 @@ impl Cluster {
     pub fn tick(&mut self, now: u64) {
         if now >= self.next_tick {
             let next_ping = self.run_tick(now);
-            self.next_tick = now + self.next_tick_delay(next_ping, now);
+            self.next_tick = self.poll_deadline(now).min(now + self.next_tick_delay(next_ping, now));
         } else {
             self.todo.failover = true;
         }
@@ -46,7 +46,7 @@ impl Cluster {
         self.finish(now);
     }
 
-    /// Returns when the next ping is due.
+    /// Returns when the next ping is due, from this node or from one of its replicas.
     fn run_tick(&mut self, now: u64) -> u64 {
         self.full_heartbeats_left = FULL_HEARTBEATS;
         self.bans.expire(now);
@@ -69,6 +69,7 @@ impl Cluster {
             self.migrate_replica(now);
         }
         let next_ping = self.check_peers(self.ping_interval(place as u64), now);
+        let next_ping = next_ping.min(self.watch_replicas(now));
         self.report_late_master(now);
         self.share_successors(&siblings, now);
         self.check_successor(now);

@@ -36,6 +36,8 @@ pub struct Net {
     pub lingering: usize,
     /// Nodes that cannot send or receive.
     pub silent: BTreeSet<usize>,
+    /// Nodes that receive, but whose packets are lost.
+    pub mute: BTreeSet<usize>,
     /// Replication offsets by node.
     pub offsets: BTreeMap<usize, i64>,
     /// Replicas that wait for a full synchronization.
@@ -75,6 +77,7 @@ impl Net {
             dead: BTreeSet::new(),
             lingering: 0,
             silent: BTreeSet::new(),
+            mute: BTreeSet::new(),
             offsets: BTreeMap::new(),
             left_behind: BTreeSet::new(),
             last_sent: BTreeMap::new(),
@@ -219,7 +222,7 @@ impl Net {
         match effect {
             Effect::Connect { link, port, .. } => {
                 let to = usize::from(port - 17000);
-                let cut = self.silent.contains(&i) || self.silent.contains(&to);
+                let cut = [i, to].iter().any(|end| self.silent.contains(end) || self.mute.contains(end));
                 if self.dead.contains(&to) && !cut && self.lingering > 0 {
                     self.lingering -= 1;
                     self.nodes[i].link_connected(link, "127.0.0.1", self.now);
@@ -240,6 +243,7 @@ impl Net {
                 if let Some(&(to, other)) = self.pipes.get(&(i, link))
                     && !self.silent.contains(&i)
                     && !self.silent.contains(&to)
+                    && !self.mute.contains(&i)
                 {
                     self.nodes[to].handle_data(other, &bytes, self.now);
                 }

@@ -5,6 +5,7 @@ mod addresses;
 mod announced;
 mod candidacy;
 mod commands;
+mod cut_off;
 mod failover;
 mod formation;
 mod kit;

@@ -1,0 +1,80 @@
+//! A master that is cut off stops serving before it can be replaced, and no other master stops with it.
+
+use cluster::Config;
+
+use crate::failover::until;
+use crate::kit::{Net, config};
+
+const TIMEOUTS: [u64; 3] = [1000, 2000, 15_000];
+
+/// Three shards, of which node 0 has the replicas 3 and 6. `phase` shifts what follows against the pings.
+fn shards(node_timeout: u64, phase: u64) -> Net {
+    let mut net = Net::cluster(3, 4);
+    for i in 0..7 {
+        net.with(i, |node, now| node.set_config(Config { node_timeout, ..config(i) }, now));
+    }
+    net.advance(node_timeout + phase);
+    net
+}
+
+fn each_case(story: impl Fn(Net, u64, &str)) {
+    for timeout in TIMEOUTS {
+        for phase in (0..1000).step_by(50) {
+            story(shards(timeout, phase), timeout, &format!("timeout {timeout}, phase {phase}"));
+        }
+    }
+}
+
+fn stops_before_it_is_flagged(cut: impl Fn(&mut Net)) {
+    each_case(|mut net, timeout, case| {
+        let master = net.id(0);
+        cut(&mut net);
+        let is_flagged = |net: &Net| net.nodes[1..3].iter().any(|v| v.find_node(master).unwrap().is_failed());
+        let took = until(&mut net, "FAIL", 2 * timeout, is_flagged);
+        assert!(!net.nodes[0].is_ok(), "{case}");
+        assert!(took <= timeout + 600, "{case}: {took} ms");
+    });
+}
+
+#[test]
+fn a_master_that_is_cut_off_stops_before_it_is_flagged() {
+    stops_before_it_is_flagged(|net| net.silent.extend([0]));
+}
+
+#[test]
+fn a_master_that_hears_but_is_not_heard_stops_before_it_is_flagged() {
+    stops_before_it_is_flagged(|net| net.mute.extend([0]));
+}
+
+#[test]
+fn a_master_serves_on_without_a_replica_and_a_minority_of_the_voters() {
+    each_case(|mut net, timeout, case| {
+        net.silent.extend([1, 3]);
+        net.advance(2 * timeout);
+        assert!(!net.logged(0, "Cluster state changed: fail"), "{case}");
+    });
+}
+
+#[test]
+fn a_master_serves_on_through_a_short_partition() {
+    each_case(|mut net, timeout, case| {
+        net.silent.insert(0);
+        net.advance(timeout / 5);
+        net.silent.clear();
+        net.advance(timeout / 2);
+        assert!(!net.logged(0, "Cluster state changed: fail"), "{case}");
+    });
+}
+
+/// The silence of its replicas was its own doing, and the voters' answers may be waiting in its sockets.
+#[test]
+fn a_master_that_has_stalled_gives_the_voters_time_to_answer() {
+    each_case(|mut net, timeout, case| {
+        net.silent.insert(0);
+        for stall in [timeout - 100, timeout - 100] {
+            net.now += stall;
+            net.with(0, |node, now| node.tick(now));
+        }
+        assert!(!net.logged(0, "No answer from a majority"), "{case}");
+    });
+}
