@@ -2,11 +2,12 @@
 
 The program itself runs on the router and reaches every host at all times. Needs iproute2, and root or user namespaces.
 """
-import contextlib, os, shlex, subprocess, sys
+import contextlib, itertools, os, shlex, subprocess, sys
 
 from servers import wait_until
 
 PORT = int(os.environ.get("BASE_PORT", "7000"))
+_priorities = itertools.cycle(range(1, 1000))
 
 
 def run(line):
@@ -67,7 +68,8 @@ def cut_off(cut, victim, *others):
     ways = [(victim, other) for other in others[:1 if cut == "middle" else 2]]
     ways += [] if cut == "one-way" else [way[::-1] for way in ways]
     ports = [f"ipproto 6 {end} {PORT + 10000}-{PORT + 10999}" for end in ("sport", "dport")] if cut == "bus" else [""]
-    rules = [f"from {source.ip} to {target.ip} {port} blackhole" for source, target in ways for port in ports]
+    priority = next(_priorities)  # Or `ip` might delete a similar rule of a cut that overlaps this one.
+    rules = [f"priority {priority} from {source.ip} to {target.ip} {port} blackhole" for source, target in ways for port in ports]
 
     def change(verb):
         subprocess.run(["ip", "-batch", "-"], input="".join(f"rule {verb} {rule}\n" for rule in rules), text=True, check=True)

@@ -27,10 +27,18 @@ def is_master(address):
 
 def wait_until_whole(shards, seconds=120):
     def is_whole(node):
-        info, nodes = ask(node, "INFO", "replication"), ask(node, "CLUSTER", "NODES")
-        return ((b"link_status:up" in info or b"state=online" in info) and b"fail" not in nodes and b"disconnected" not in nodes
-                and nodes.count(b"slave") == len(shards) and b"cluster_state:ok" in ask(node, "CLUSTER", "INFO"))
-    wait_until("the cluster is whole", lambda: all(is_whole(node) for shard in shards for node in shard), seconds)
+        info, view = ask(node, "INFO", "replication"), ask(node, "CLUSTER", "NODES")
+        return ((b"link_status:up" in info or b"state=online" in info) and b"fail" not in view and b"disconnected" not in view
+                and view.count(b"slave") == len(shards) and b"cluster_state:ok" in ask(node, "CLUSTER", "INFO"))
+    nodes = [node for shard in shards for node in shard]
+
+    def are_whole():
+        for _ in nodes:  # The node that failed last is asked first, which spares the others.
+            if not is_whole(nodes[0]):
+                return False
+            nodes.append(nodes.pop(0))
+        return True
+    wait_until("the cluster is whole", are_whole, seconds)
 
 
 def create(shards):
