@@ -87,7 +87,7 @@ impl Core {
             return;
         }
         let holds = self.pause.until_ms(self.env.now_ms()).is_some() || self.migration.may_hold_writes();
-        let refuses = self.admission().owner_refuses_commands(&self.cluster);
+        let refuses = self.admission().owner_refuses_commands();
         self.coordinator.publish_obstacles(self.env.process(), holds, refuses);
     }
 

@@ -138,20 +138,20 @@ impl Admission<'_> {
     }
 
     /// Whether there is any command that the state of this core forbids.
-    pub fn refuses_commands(&self, cluster: &Cluster) -> bool {
-        !cluster.is_ok() || self.state_forbids(table::WRITE | table::DENYOOM, true).is_some()
+    pub fn refuses_commands(&self) -> bool {
+        !self.cluster.is_ok() || self.state_forbids(table::WRITE | table::DENYOOM, true).is_some()
     }
 
     /// Whether that may be so for any core whose keys the ingress serves. If not, a client's core admits a command for its
     /// siblings without asking them.
-    pub fn process_refuses_commands(&self, cluster: &Cluster) -> bool {
+    pub fn process_refuses_commands(&self) -> bool {
         self.env.process().any_core_refuses()
-            || self.owner_refuses_commands(cluster)
-            || cluster.is_process_of_replicas()
+            || self.owner_refuses_commands()
+            || self.cluster.is_process_of_replicas()
     }
 
     /// Whether this core has slots and forbids some commands.
-    pub fn owner_refuses_commands(&self, cluster: &Cluster) -> bool {
-        self.refuses_commands(cluster) && cluster.myself().is_voter()
+    pub fn owner_refuses_commands(&self) -> bool {
+        self.refuses_commands() && self.cluster.myself().is_voter()
     }
 }

@@ -281,12 +281,12 @@ impl Admit for Core {
     }
 
     fn refuses_commands(&self) -> bool {
-        self.admission().refuses_commands(&self.cluster)
+        self.admission().refuses_commands()
     }
 
     #[inline]
     fn process_refuses_commands(&self) -> bool {
-        self.admission().process_refuses_commands(&self.cluster)
+        self.admission().process_refuses_commands()
     }
 
     #[inline]
