@@ -98,6 +98,8 @@ fn a_target_that_dies_leaves_all_as_it_was() {
     let mut nodes = three();
     create(&nodes.each_ref());
     let mut client = Client::connect(nodes[0].port);
+    // The keys are read while the target is dead, which may be noticed before the last one.
+    assert_eq!(ask(&nodes[0], "CONFIG SET cluster-require-full-coverage no"), "OK");
     // Slot 12182 belongs to the last third, and {6} and similar keys to the first.
     let value = "x".repeat(1_000_000);
     let mut keys = Vec::new();
