@@ -191,6 +191,10 @@ marks! {
     ImportIsSaved,
     /// A node takes a new epoch while it has granted a slot.
     EpochSparesGrantedSlot,
+    /// A replica is promoted while its master has granted a slot.
+    SuccessorDoubtsGrant,
+    /// A promoted replica takes a slot whose claim it had not heard from its master.
+    SuccessorTakesOffer,
     /// `slot-balance` moves slots.
     BalanceMovesSlots,
 

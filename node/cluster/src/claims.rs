@@ -55,7 +55,8 @@ impl Cluster {
         for slot in slots_of(&without(&expected.bits(), claimed)) {
             self.handle_missing_claim(claimer, epoch, slot);
         }
-        if taken.contested {
+        // The new epoch of a master that has been replaced would take all slots from its successor.
+        if taken.contested && !self.may_be_replaced() {
             self.bump_epoch();
             self.broadcast_pong(self.clock);
         }
@@ -72,7 +73,10 @@ impl Cluster {
     ) {
         let owner = self.slots.owner(slot);
         if owner == Some(claimer) {
-            self.slots.not_claimed.remove(slot);
+            // A master that this node has replaced does not know how its move has ended either.
+            if !(self.myself().is_master() && self.is_in_doubt(slot) && epoch < self.myself().config_epoch) {
+                self.slots.not_claimed.remove(slot);
+            }
             return;
         }
         let wins = match owner {
@@ -90,8 +94,8 @@ impl Cluster {
         if !wins {
             return;
         }
-        let kept_keys =
-            self.myself().is_master() && self.is_in_doubt(slot) && self.importing_from(slot).is_none();
+        let is_arriving = self.importing_from(slot).is_some() || self.slots.offers.contains_key(&slot);
+        let kept_keys = self.myself().is_master() && self.is_in_doubt(slot) && !is_arriving;
         if owner == Some(self.me) || kept_keys {
             taken.from_me.push(slot);
         }
@@ -126,7 +130,11 @@ impl Cluster {
         if !self.slots.recent_imports.is_empty()
             && let Some(heard) = self.oldest_contact()
         {
+            let before = self.slots.recent_imports.len();
             self.slots.recent_imports.retain(|_, (_, since)| *since >= heard);
+            if self.slots.recent_imports.len() < before {
+                self.save_later(false);
+            }
         }
     }
 
@@ -226,7 +234,7 @@ impl Cluster {
     pub(crate) fn awaits_contact_with_all(&self) -> bool {
         !self.slots.recent_imports.is_empty()
             || !self.slots.abandoned_imports.is_empty()
-            || self.slots.in_doubt_since.is_some()
+            || self.slots.in_contact_since.is_some()
     }
 
     /// The oldest last-heard time of all other nodes, without failed replicas. `None` while a failed master has not
@@ -235,12 +243,14 @@ impl Cluster {
         let others = self.nodes.iter().filter(|(i, node)| *i != self.me && !node.in_handshake());
         let (gone, here): (Vec<_>, Vec<_>) = others.map(|(_, node)| node).partition(|node| node.is_failed());
         // A master that was replaced keeps the slots that it had stopped claiming.
-        let has_successor = |old: &Node| {
-            let mut masters = here.iter().copied().chain([self.myself()]).filter(|node| node.is_master());
-            masters.any(|node| node.shard_id == old.shard_id && node.config_epoch > old.config_epoch)
-        };
-        let replaced = gone.iter().all(|node| !node.is_voter() || has_successor(node));
+        let replaced = gone.iter().all(|node| !node.is_voter() || self.has_successor(node));
         replaced.then(|| here.iter().map(|node| node.data_received).min().unwrap_or(u64::MAX))
+    }
+
+    /// Whether a working master has replaced `old`.
+    pub(crate) fn has_successor(&self, old: &Node) -> bool {
+        let mut masters = self.nodes().filter(|node| node.is_master() && !node.is_failed());
+        masters.any(|node| node.shard_id == old.shard_id && node.config_epoch > old.config_epoch)
     }
 
     /// Handles lost slots: this node may have to follow the claimer if its shard has no slots left, or delete keys of
@@ -254,6 +264,9 @@ impl Cluster {
         taken: Taken,
     ) {
         let same_shard = self.same_shard(claimer, self.me);
+        if same_shard && !taken.from_me.is_empty() {
+            self.leave_granted_slots();
+        }
         let claimed_count = slots_of(claimed).count();
         let emptied = taken.from_my_master > 0 && self.nodes[my_master].slots.is_empty()
             || self.is_overtaken(claimer, epoch);

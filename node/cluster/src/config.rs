@@ -96,6 +96,8 @@ pub struct Config {
     pub manual_failover_timeout: u64,
     /// Whether SETSLOT waits for the fsync of `nodes.conf`, as writes do with `appendfsync always`.
     pub syncs_set_slot: bool,
+    /// Whether this node restarts from an append-only file, instead of letting a replica with newer data take over.
+    pub has_aof: bool,
     /// Elect and vote by the rules of the specification alone. No directive sets it: such nodes stand for Redis in the
     /// simulator.
     pub standard_elections: bool,
@@ -136,6 +138,7 @@ impl Default for Config {
             fast_failure_detection: true,
             manual_failover_timeout: 5_000,
             syncs_set_slot: false,
+            has_aof: false,
             standard_elections: false,
         }
     }

@@ -8,20 +8,24 @@
 //! - The target answers a newer claim of the source with a newer one of its own (`Slots::recent_imports`). The claim
 //!   may be older than the grant, or come from a Valkey node, or from a replica that has replaced the source.
 //!
-//! As long as its epoch stays, the source goes on claiming the slots: if both nodes fail, its replica must take them.
+//! If the claim does not come, the source cannot know whether the target's shard serves the slots. It stops claiming
+//! them, which lets a successor of the target take them (see `offers`), and holds their commands until the grant lapses
+//! (see `lapse`). Only with a sibling, which answers or hangs up, and with a Valkey node does the server end the grant.
 //!
-//! A source that has stopped claiming them may fail before it can end the grant. Neither its replica nor the source
-//! after a restart knows whether the target took the slots. They are *in doubt*: the master of the shard keeps their
-//! keys, and claims the slots when it is clear that no other node does.
+//! The replicas of the source and its `nodes.conf` learn of a grant before the target does. For a successor, and for the
+//! source after a restart, the slots are *in doubt*: it keeps their keys, and claims them when the doubt lapses.
 
 use base::probe::{self, Mark};
 use base::{NodeId, Slot};
 
 use crate::handover::slot_count_text;
-use crate::node::NodeIndex;
+use crate::node::{Node, NodeIndex};
 use crate::slot_set::SlotSet;
 use crate::slots::Owner;
 use crate::state::Cluster;
+
+/// How long a source waits for the target's claim before it stops claiming the slots itself, ms.
+const CLAIM_WAIT_MS: u64 = 500;
 
 /// Slots that another node may claim at any moment.
 #[derive(Debug)]
@@ -30,47 +34,124 @@ pub(crate) struct Grant {
     to: NodeId,
     /// This node's config epoch when it granted them.
     epoch: u64,
+    since: u64,
+    /// Whether it lasts until it lapses, instead of until the server ends it.
+    must_lapse: bool,
+}
+
+impl Grant {
+    /// Whether it covers any of `slots`.
+    pub(crate) fn is_of(&self, slots: &SlotSet) -> bool {
+        slots.iter().any(|slot| self.slots.contains(slot))
+    }
 }
 
 impl Cluster {
-    /// Grants `slots` to the node `to`, which has their keys. Writes must be paused until [`Cluster::end_grant`].
-    pub fn grant_slots(&mut self, slots: &[Slot], to: NodeId, now: u64) {
-        for slot in slots {
-            self.slots.recent_imports.remove(slot);
-        }
-        let (slots, epoch) = (slots.iter().copied().collect(), self.myself().config_epoch);
-        self.slots.grants.push(Grant { slots, to, epoch });
-        self.save_later(false);
+    /// Grants `slots` to the node `to`, which has their keys. Writes must be paused until [`Cluster::end_grant`]. Returns
+    /// whether that must wait for the target's claim, or until the slots are no longer [granted](Cluster::is_granted).
+    pub fn grant_slots(&mut self, slots: &[Slot], to: NodeId, now: u64) -> bool {
+        let must_lapse = self.find_node(to).is_some_and(|node| node.is_ringmaster && !node.sibling);
+        self.add_grant(slots.iter().copied().collect(), to, must_lapse, now);
+        self.save_later(must_lapse);
         self.finish(now);
+        must_lapse
+    }
+
+    /// Notes that the replicas are being told of a grant of `slots`.
+    pub fn note_announced_grant(&mut self, slots: &SlotSet) {
+        slots.iter().for_each(|slot| _ = self.slots.once_granted.insert(slot));
+    }
+
+    /// Called when a replica has replaced this master. It does not claim the slots that are in doubt for it, and this node
+    /// must not go on serving them.
+    pub(crate) fn leave_granted_slots(&mut self) {
+        for slot in std::mem::take(&mut self.slots.once_granted).iter() {
+            self.slots.unbind(&mut self.nodes, slot);
+            self.slots.not_claimed.insert(slot);
+        }
+    }
+
+    /// Records a grant of this node or of its master.
+    pub(crate) fn add_grant(&mut self, slots: SlotSet, to: NodeId, must_lapse: bool, now: u64) {
+        self.slots.recent_imports.retain(|slot, _| !slots.contains(*slot));
+        self.forget_offers(&slots);
+        let epoch = self.myself().config_epoch;
+        self.slots.grants.push(Grant { slots, to, epoch, since: now, must_lapse });
+    }
+
+    /// Whether another node may still take `slot`.
+    pub fn is_granted(&self, slot: Slot) -> bool {
+        self.slots.grants.iter().any(|grant| grant.slots.contains(slot))
     }
 
     /// The slots that this node still claims, but must not serve after a restart: the target may have taken them, and be
-    /// down before it could say so. Siblings settle that when they start, and with replicas a failover does.
+    /// down before it could say so. Siblings settle that when they start, unless a replica has taken over meanwhile.
     pub(crate) fn slots_to_doubt_after_restart(&self) -> SlotSet {
-        let is_sibling = |grant: &&Grant| self.find_node(grant.to).is_some_and(|node| node.sibling);
-        let grants = self.slots.grants.iter().filter(|grant| !is_sibling(grant) && !self.has_replicas());
+        let is_settled = |grant: &&Grant| {
+            self.find_node(grant.to).is_some_and(|node| node.sibling && node.replicas.is_empty())
+                && !self.has_replicas()
+        };
+        let grants = self.slots.grants.iter().filter(|grant| !is_settled(grant));
         grants
             .flat_map(|grant| grant.slots.iter())
             .filter(|slot| self.myself().slots.contains(*slot))
             .collect()
     }
 
+    /// Called at a promotion: the slots that `old_master` has granted are in doubt.
+    pub(crate) fn doubt_grants_of(&mut self, old_master: NodeIndex) {
+        for grant in std::mem::take(&mut self.slots.grants) {
+            for slot in grant.slots.iter().filter(|slot| self.nodes[old_master].slots.contains(*slot)) {
+                probe::mark(Mark::SuccessorDoubtsGrant);
+                self.slots.not_claimed.insert(slot);
+            }
+        }
+    }
+
+    /// Stops claiming the slots whose target is late, and ends the grants that have lapsed.
+    pub(crate) fn settle_grants(&mut self, now: u64) {
+        for grant in std::mem::take(&mut self.slots.grants) {
+            let is_ours = |slot| self.slots.owner(slot).is_some_and(|owner| self.same_shard(owner, self.me));
+            // A target without slots is no voter, so `lapse` does not wait for it.
+            let is_missing = |to: &Node| to.is_failed() && to.is_master() && !self.has_successor(to);
+            let has_lapsed =
+                self.has_lapsed(grant.since) && !self.find_node(grant.to).is_some_and(is_missing);
+            if grant.must_lapse
+                && (has_lapsed || self.myself().is_replica() && !grant.slots.iter().any(is_ours))
+            {
+                self.claim_again(grant.slots.iter());
+                continue;
+            }
+            if grant.must_lapse && now > grant.since + CLAIM_WAIT_MS {
+                for slot in grant.slots.iter().filter(|slot| self.nodes[self.me].slots.contains(*slot)) {
+                    self.todo.announce |= self.slots.not_claimed.insert(slot);
+                }
+            }
+            self.slots.grants.push(grant);
+        }
+    }
+
     /// Ends the grant of `slots`, if there is one. This node keeps those that nobody has claimed.
     pub fn end_grant(&mut self, slots: &[Slot], now: u64) {
         self.slots.grants.retain(|grant| !slots.iter().any(|slot| grant.slots.contains(*slot)));
         self.save_later(false);
-        for &slot in slots {
+        self.claim_again(slots.iter().copied());
+        self.finish(now);
+    }
+
+    fn claim_again(&mut self, slots: impl Iterator<Item = Slot>) {
+        for slot in slots {
             if self.owner(slot) == Owner::Me && self.slots.not_claimed.remove(slot) {
                 self.save_later(true);
                 self.todo.announce = true;
             }
         }
-        self.finish(now);
     }
 
     /// Whether a sibling may already serve slots whose keys this node still has.
     pub fn has_granted_to_sibling(&self) -> bool {
-        self.slots.grants.iter().any(|grant| self.find_node(grant.to).is_some_and(|node| node.sibling))
+        let is_to_sibling = |grant: &Grant| self.find_node(grant.to).is_some_and(|node| node.sibling);
+        self.myself().is_master() && self.slots.grants.iter().any(is_to_sibling)
     }
 
     /// Takes ownership of `slots`, which the node `from` has granted.
@@ -110,26 +191,33 @@ impl Cluster {
         count
     }
 
-    /// Claims the slots that a predecessor or an earlier run of this master left in doubt, if no other node wants them.
-    ///
-    /// A target may take granted slots, or hold back its own claim to them, for as long as a pause lasts. So all nodes
-    /// must have been heard after that time. It starts again while a master is missing, which may be the target.
-    pub(crate) fn settle_slots_in_doubt(&mut self, now: u64) {
-        let since = self.slots.in_doubt_since.take().unwrap_or(now);
+    /// The slots that a predecessor or an earlier run of this master has left in doubt.
+    pub fn slots_in_doubt(&self) -> Vec<Slot> {
         if self.slots.not_claimed.is_empty() || !self.myself().is_master() {
-            return;
+            return Vec::new();
         }
         let is_left = |slot: &Slot| self.is_in_doubt(*slot) && self.owner(*slot) != Owner::Me;
-        let slots: Vec<Slot> = self.slots.not_claimed.iter().filter(is_left).collect();
-        let Some(heard) = self.oldest_contact().filter(|_| !slots.is_empty()) else { return };
-        if heard.min(now) <= since + self.config.manual_failover_timeout {
-            self.slots.in_doubt_since = Some(since);
+        self.slots.not_claimed.iter().filter(is_left).collect()
+    }
+
+    /// Claims these slots if no other node wants them.
+    pub(crate) fn settle_slots_in_doubt(&mut self) {
+        let slots = self.slots_in_doubt();
+        if slots.is_empty() || !self.has_lapsed(0) {
             return;
         }
         for &slot in &slots {
             self.slots.rebind(&mut self.nodes, slot, self.me);
         }
-        self.log_notice(format!("Reclaimed {} that no other node has claimed", slot_count_text(&slots)));
+        self.announce_new_slots(format!(
+            "Reclaimed {} that no other node has claimed",
+            slot_count_text(&slots)
+        ));
+    }
+
+    /// Claims the slots that this node has just assigned to itself with a new epoch, and logs `text`.
+    pub(crate) fn announce_new_slots(&mut self, text: String) {
+        self.log_notice(text);
         self.bump_epoch();
         self.todo.update_state = true;
         self.todo.announce = true;

@@ -6,7 +6,7 @@
 //! writes the text atomically (temporary file, rename) and syncs it when the effect requires that.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fmt::Write as _;
 
@@ -69,6 +69,7 @@ struct Parsed {
     epochs: (u64, u64),
     plan: u64,
     in_doubt: SlotSet,
+    recent_imports: Vec<(NodeId, SlotSet)>,
 }
 
 impl Cluster {
@@ -116,8 +117,15 @@ impl Cluster {
             .filter(|slot| self.is_in_doubt(*slot))
             .chain(granted.iter())
             .collect();
-        for (i, (first, last)) in in_doubt.ranges().into_iter().enumerate() {
-            let _ = write!(text, "{}{first}-{last}", if i == 0 { " slotsInDoubt " } else { "," });
+        if !in_doubt.is_empty() {
+            let _ = write!(text, " slotsInDoubt {}", slot_list(&in_doubt));
+        }
+        let mut imports: BTreeMap<NodeIndex, SlotSet> = BTreeMap::new();
+        for (slot, (giver, _)) in &self.slots.recent_imports {
+            imports.entry(*giver).or_default().insert(*slot);
+        }
+        for (giver, slots) in imports {
+            let _ = write!(text, " recentImport {}:{}", self.nodes[giver].id, slot_list(&slots));
         }
         text.push('\n');
         text
@@ -163,6 +171,21 @@ impl Cluster {
     }
 }
 
+/// `slots` as one word, such as `1-5,9-9`.
+pub(crate) fn slot_list(slots: &SlotSet) -> String {
+    slots.ranges().iter().map(|(first, last)| format!("{first}-{last}")).collect::<Vec<_>>().join(",")
+}
+
+/// Parses what [`slot_list`] writes.
+pub(crate) fn read_slot_list(word: &str) -> Result<SlotSet, String> {
+    let mut slots = SlotSet::default();
+    for range in word.split(',') {
+        let (first, last) = slot_range(range)?;
+        slots.extend(first, last);
+    }
+    Ok(slots)
+}
+
 /// Writes the auxiliary fields after the host name, in the same order as Redis and Valkey. The port that is already in
 /// the address is left out.
 fn write_aux_fields(text: &mut String, node: &Node, tls: bool) {
@@ -204,10 +227,12 @@ impl Parsed {
                 "lastvoteepoch" => &mut self.epochs.1,
                 "formationplan" => &mut self.plan,
                 "slotsindoubt" => {
-                    for range in pair[1].split(',') {
-                        let (first, last) = slot_range(range)?;
-                        self.in_doubt.extend(first, last);
-                    }
+                    self.in_doubt = read_slot_list(pair[1])?;
+                    continue;
+                }
+                "recentimport" => {
+                    let (giver, slots) = pair[1].split_once(':').ok_or("an import has no source")?;
+                    self.recent_imports.push((node_id(giver)?, read_slot_list(slots)?));
                     continue;
                 }
                 _ => continue,
@@ -319,6 +344,10 @@ impl Parsed {
             let moves =
                 if moved.migrating { &mut cluster.slots.migrating } else { &mut cluster.slots.importing };
             moves.insert(moved.slot, other);
+        }
+        for (giver, slots) in self.recent_imports {
+            let Some(giver) = cluster.nodes.find(giver) else { continue };
+            cluster.slots.recent_imports.extend(slots.iter().map(|slot| (slot, (giver, now))));
         }
         cluster.formation.digest = self.plan;
         cluster.last_vote_epoch = self.epochs.1;

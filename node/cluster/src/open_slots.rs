@@ -48,7 +48,7 @@ impl Cluster {
     }
 
     /// Adds a node of which only the ID is known. Its address follows by gossip.
-    fn add_unknown_node(&mut self, id: NodeId, now: u64) -> Option<NodeIndex> {
+    pub(crate) fn add_unknown_node(&mut self, id: NodeId, now: u64) -> Option<NodeIndex> {
         let shard = self.random.node_id();
         self.nodes.insert(Node::new(id, shard, Flags::NOADDR, now))
     }

@@ -214,6 +214,7 @@ impl Cluster {
         self.used_epochs = UsedEpochs::up_to(self.current_epoch.max(self.last_vote_epoch));
         self.following = None;
         self.effects.push_back(Effect::BecomeMaster);
+        self.doubt_grants_of(old_master);
         let given_up = &self.slots.not_claimed;
         let slots = self.nodes[old_master].slots.iter().filter(|slot| !given_up.contains(*slot));
         let slots: Vec<_> = slots.collect();
@@ -222,6 +223,7 @@ impl Cluster {
             self.slots.rebind(&mut self.nodes, slot, self.me);
         }
         self.slots.recent_imports = taken_over;
+        self.take_final_offers(now);
         self.reset_manual_failover();
         self.election.forget();
         self.update_state(now);

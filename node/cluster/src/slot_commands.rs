@@ -149,6 +149,9 @@ impl Cluster {
         now: u64,
     ) -> Result<(), CommandError> {
         self.check_set_slot(slot, action, keys_in_slot, from_master)?;
+        if !matches!(action, SetSlot::Node(id) if id == self.nodes[self.my_master()].id) {
+            self.drop_offer(slot);
+        }
         let find = |cluster: &Cluster, id| cluster.nodes.find(id).expect("checked above");
         match action {
             SetSlot::Migrating(id) => {
@@ -175,7 +178,9 @@ impl Cluster {
         // Keys leave a migrating slot, so a node that forgot the migration could not find them. But resharding sends
         // thousands of SETSLOT commands, and waiting for fsync on each would be too slow. As in Redis, only a crash of
         // the machine can lose one, unless the configuration says that it must lose nothing.
-        self.save_later(self.config.syncs_set_slot);
+        // A master would also make its replicas forget it.
+        let opens = matches!(action, SetSlot::Migrating(_) | SetSlot::Importing(_));
+        self.save_later(self.config.syncs_set_slot || opens && self.config.has_aof && self.has_replicas());
         self.slots_changed(now);
         Ok(())
     }
@@ -210,6 +215,7 @@ impl Cluster {
         if owner == self.my_master() && self.slots.importing.remove(&slot).is_some() {
             if let Some(giver) = giver {
                 self.slots.recent_imports.insert(slot, (giver, now));
+                self.note_offer(slot, giver, true, now);
                 // The source is told next. If this node forgot the slot then, each would redirect to the other for ever.
                 // Siblings settle that when they start.
                 self.save_later(!self.nodes[giver].sibling);

@@ -6,12 +6,14 @@
 //! file changes the [`SlotSet`] of a node.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use base::{SLOT_COUNT, Slot};
 
 use crate::grants::Grant;
 use crate::node::{Flags, NodeIndex};
 use crate::nodes::Nodes;
+use crate::offers::Offer;
 use crate::slot_set::SlotSet;
 
 const NO_OWNER: NodeIndex = NodeIndex(u16::MAX);
@@ -39,15 +41,21 @@ pub(crate) struct Slots {
     /// get redirections instead of errors, but an UPDATE must not announce them. Those of this node's shard are
     /// also kept when they become unassigned (see `grants`).
     pub(crate) not_claimed: SlotSet,
-    /// Since when this master has waited for another node to claim the slots that are in doubt (see `grants`).
-    pub(crate) in_doubt_since: Option<u64>,
+    /// Since when no node has been missing, while the end of a move is unknown (see `lapse`).
+    pub(crate) in_contact_since: Option<u64>,
+    /// From then until the oldest time at which a node was last heard, as of this tick.
+    pub(crate) contact: Option<Range<u64>>,
     /// Slots this node imports that their sources stopped claiming, with the time it learned that.
     pub(crate) abandoned_imports: BTreeMap<Slot, u64>,
     /// Slots that this node or its master imported and that some nodes may not know about yet, with the source and the
     /// time.
     pub(crate) recent_imports: BTreeMap<Slot, (NodeIndex, u64)>,
-    /// Slots of this node that the target of a migration may claim at any moment.
+    /// Slots that this node's master was about to claim.
+    pub(crate) offers: BTreeMap<Slot, Offer>,
+    /// Slots of this node or its master that the target of a migration may claim at any moment.
     pub(crate) grants: Vec<Grant>,
+    /// Slots of this node of which its replicas were told that it grants them. They may have missed that it kept them.
+    pub(crate) once_granted: SlotSet,
     /// Slots unassigned since the last report, with their previous owners.
     pub(crate) released: Vec<(Slot, NodeIndex)>,
 }
@@ -59,10 +67,13 @@ impl Slots {
             migrating: BTreeMap::new(),
             importing: BTreeMap::new(),
             not_claimed: SlotSet::default(),
-            in_doubt_since: None,
+            in_contact_since: None,
+            contact: None,
+            offers: BTreeMap::new(),
             abandoned_imports: BTreeMap::new(),
             recent_imports: BTreeMap::new(),
             grants: Vec::new(),
+            once_granted: SlotSet::default(),
             released: Vec::new(),
         }
     }
@@ -100,6 +111,7 @@ impl Slots {
         nodes[owner].slots.remove(slot);
         self.owners[slot.index()] = NO_OWNER;
         self.not_claimed.remove(slot);
+        self.once_granted.remove(slot);
         self.recent_imports.remove(&slot);
         self.released.push((slot, owner));
         Some(owner)
@@ -124,6 +136,7 @@ impl Slots {
     pub(crate) fn close_all(&mut self) {
         self.migrating.clear();
         self.importing.clear();
+        self.offers.clear();
     }
 
     /// The slots of a node plus all migrating and importing slots. For these it matters if the node does not claim
@@ -141,6 +154,7 @@ impl Slots {
     pub(crate) fn forget(&mut self, node: NodeIndex) {
         self.migrating.retain(|_, to| *to != node);
         self.importing.retain(|_, from| *from != node);
+        self.offers.retain(|_, offer| offer.from != node);
         self.recent_imports.retain(|_, (from, _)| *from != node);
     }
 }

@@ -59,7 +59,8 @@ impl Cluster {
             let Owner::Node(owner) = self.owner(slot) else { continue };
             let owner = &self.nodes[owner];
             let heard = owner.sibling || owner.data_received > since;
-            if heard && !owner.is_unreachable() && !self.slots.not_claimed.contains(slot) {
+            let is_open = self.slots.not_claimed.contains(slot) || self.slots.offers.contains_key(&slot);
+            if heard && !owner.is_unreachable() && !is_open {
                 strays.confirmed.push(slot);
             } else {
                 strays.has_unconfirmed = true;

@@ -299,6 +299,7 @@ impl Cluster {
         if self.nodes[index].is_master() {
             return;
         }
+        self.slots.in_contact_since = None;
         let had_master = self.nodes[index].master.is_some();
         self.set_master_of(index, None);
         let myself = index == self.me;

@@ -75,7 +75,7 @@ impl Cluster {
         self.follow_master();
         self.end_formation();
         self.finish_missed_imports(now);
-        self.settle_slots_in_doubt(now);
+        self.settle_moves(now);
         self.expire_recent_imports();
         self.expire_manual_failover(now);
         if self.myself().is_replica() {
@@ -133,6 +133,7 @@ impl Cluster {
     fn is_idle(&self) -> bool {
         self.is_ok()
             && !self.manual.in_progress()
+            && (self.slots.in_contact_since.is_none() || self.myself().is_replica())
             && self.siblings.heard.is_empty()
             && !self.siblings.has_pending_news
             && self.config.node_timeout >= MIN_IDLE_TICKS * IDLE_TICK_MS

@@ -92,3 +92,19 @@ fn the_network_stalls_at_each_step() {
         keys.check(&row, &stage.nodes.iter().collect::<Vec<_>>());
     }
 }
+
+/// The target may already have acknowledged a write.
+#[test]
+fn a_source_answers_no_read_after_it_has_granted_the_slot() {
+    let stage = Stage::new();
+    for node in &stage.nodes {
+        assert_eq!(ask(node, "CONFIG SET cluster-manual-failover-timeout 120000"), "OK");
+    }
+    let (mut keys, mut reader) = (Keys::of(&stage.nodes[SOURCE]), stage.client(SOURCE));
+    keys.fill(stage.nodes[OTHER].port);
+    stopped_at(&stage, &mut keys, STEPS[STEPS.len() - 1]);
+    reader.send(&kit::encode(&["GET", &keys.name("a")]));
+    wait_until("it waits", || stage.nodes[SOURCE].info("blocked_clients") == "1");
+    stage.gate.release();
+    assert!(reader.read().is_some_and(|reply| reply.text().starts_with("MOVED")));
+}

@@ -76,6 +76,12 @@ fn a_grant_that_is_not_taken_leaves_no_slot_without_an_owner() {
     }
 }
 
+/// With `--small`. A replica joined a shard that had a slot in doubt, and was promoted.
+#[test]
+fn a_new_replica_inherits_the_doubts_of_its_shard() {
+    check_moves(56, Options { masters: 3, replicas: 1, ..Options::of_seed(56) });
+}
+
 #[test]
 fn equal_seeds_make_equal_worlds() {
     let run =

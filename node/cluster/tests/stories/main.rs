@@ -9,5 +9,6 @@ mod failover;
 mod formation;
 mod kit;
 mod moves;
+mod moves_and_failovers;
 mod orders;
 mod siblings;

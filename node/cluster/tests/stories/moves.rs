@@ -72,7 +72,7 @@ fn a_master_emptied_by_a_failover_and_a_move_follows_its_successor() {
 }
 
 /// Whether node `i` sees itself as the owner of `slot` and all other nodes agree.
-fn is_served_by(net: &Net, slot: Slot, i: usize) -> bool {
+pub fn is_served_by(net: &Net, slot: Slot, i: usize) -> bool {
     let id = net.id(i);
     net.nodes.iter().all(|node| node.find_node(id).is_some_and(|owner| owner.slots.contains(slot)))
 }
@@ -173,18 +173,18 @@ fn a_replica_is_not_left_with_a_slot() {
 }
 
 /// The first slot of node `i`.
-fn first_slot(net: &Net, i: usize) -> [Slot; 1] {
+pub fn first_slot(net: &Net, i: usize) -> [Slot; 1] {
     [net.nodes[i].myself().slots.iter().next().unwrap()]
 }
 
 /// Node `from` grants `slots` to node `to`, which claims them.
-fn grant_and_take(net: &mut Net, slots: &[Slot], from: usize, to: usize) {
+pub fn grant_and_take(net: &mut Net, slots: &[Slot], from: usize, to: usize) {
     let (giver, taker) = (net.id(from), net.id(to));
-    net.with(from, |node, now| node.grant_slots(slots, taker, now));
+    net.with(from, |node, now| _ = node.grant_slots(slots, taker, now));
     net.with(to, |node, now| node.take_granted_slots(slots, giver, now));
 }
 
-fn has_deleted(net: &Net, i: usize, slot: Slot) -> bool {
+pub fn has_deleted(net: &Net, i: usize, slot: Slot) -> bool {
     let deletes = |effect: &Effect| matches!(effect, Effect::DeleteKeys(slots) if slots.contains(&slot));
     net.seen.iter().any(|(node, effect)| *node == i && deletes(effect))
 }
@@ -216,7 +216,7 @@ fn a_new_epoch_does_not_cover_a_granted_slot() {
     let mut net = Net::cluster(3, 0);
     let (slot, a, c) = (first_slot(&net, 0), net.id(0), net.id(2));
     net.silent.insert(0);
-    net.with(0, |node, now| node.grant_slots(&slot, c, now));
+    net.with(0, |node, now| _ = node.grant_slots(&slot, c, now));
     net.with(2, |node, now| node.take_slots(&slot, a, now));
     net.command(0, "bumpepoch").unwrap();
     let saved =
@@ -271,7 +271,7 @@ fn a_slot_goes_back_at_once() {
 fn a_granted_slot_that_nobody_takes_is_claimed_again() {
     let mut net = Net::cluster(3, 3);
     let (slot, c) = (first_slot(&net, 0), net.id(2));
-    net.with(0, |node, now| node.grant_slots(&slot, c, now));
+    net.with(0, |node, now| _ = node.grant_slots(&slot, c, now));
     net.command(0, "bumpepoch").unwrap();
     net.advance(1500);
     net.with(0, |node, now| node.end_grant(&slot, now));
@@ -284,7 +284,7 @@ fn a_granted_slot_that_nobody_takes_is_claimed_again() {
 fn source_dies_after_a_grant(replicas: usize) -> (Net, [Slot; 1]) {
     let mut net = Net::cluster(3, replicas);
     let (slot, c) = (first_slot(&net, 0), net.id(2));
-    net.with(0, |node, now| node.grant_slots(&slot, c, now));
+    net.with(0, |node, now| _ = node.grant_slots(&slot, c, now));
     net.command(0, "bumpepoch").unwrap();
     net.advance(1500);
     net.kill(0);
@@ -367,7 +367,7 @@ fn the_end_of_an_import_is_synced_even_without_a_new_epoch() {
 fn a_source_that_restarts_during_a_grant_serves_the_slot_only_when_it_has_heard_the_target() {
     let mut net = Net::cluster(3, 0);
     let (slot, c) = (first_slot(&net, 0), net.id(2));
-    net.with(0, |node, now| node.grant_slots(&slot, c, now));
+    net.with(0, |node, now| _ = node.grant_slots(&slot, c, now));
     net.kill(0);
     net.silent.insert(2);
     restart_with_keys(&mut net, &slot);

@@ -4,7 +4,7 @@
 //! core's clients, slots and siblings: see [`ClusterEvents::cluster_changed`].
 
 use base::{NodeId, Slot, key_slot};
-use cluster::{Cluster, Keys, Owner};
+use cluster::{Cluster, Keys, Owner, SetSlot};
 use commands::table::{CrossCore, Run, ServerCommand};
 use commands::{CommandResult, Error, error};
 use resp::{Reply, parse_integer};
@@ -208,24 +208,37 @@ impl ClusterAdmin<'_> {
     /// Sends SETSLOT to the replicas first, so that the change is not lost if this master fails right after it. Returns
     /// whether the client now waits for their acknowledgements.
     fn replicate_set_slot(&mut self, call: &mut Call<'_>, words: &[&str]) -> Result<bool, Error> {
-        if self.cluster.myself().is_replica() || !self.replication.streams_set_slot() {
+        let is_streamed = self.replication.streams_set_slot();
+        let is_unconnected = self.cluster.has_replicas() && self.replication.replicas().len() == 0;
+        if self.cluster.myself().is_replica() || !is_streamed && !is_unconnected {
             return Ok(false);
         }
         let refused = |e: cluster::CommandError| Error::text(e.to_string());
         let (slot, action) = self.cluster.read_set_slot(&words[1..], false).map_err(refused)?;
         let keys = self.data.keys().total_in_slot(slot) as u64;
         self.cluster.check_set_slot(slot, action, keys, false).map_err(refused)?;
-        let mut command = Vec::new();
-        resp::write_command(&mut command, call.args.iter().copied());
-        self.replication.feed(&[resp::Segment::Bytes(&command)], DatabaseSpan::default());
+        if is_streamed {
+            let mut command = Vec::new();
+            resp::write_command(&mut command, call.args.iter().copied());
+            self.replication.feed(&[resp::Segment::Bytes(&command)], DatabaseSpan::default());
+        }
         let replicas = self.replication.replicas().applying_set_slot();
+        let is_party = self.cluster.serves(slot)
+            || self.cluster.importing_from(slot).is_some()
+            || matches!(action, SetSlot::Importing(_));
+        let is_online = !is_party || self.replication.electable_replicas_have(self.cluster, 0);
         // A transaction cannot wait.
-        if replicas == 0 || !call.may_block {
+        if replicas == 0 && is_online || !call.may_block {
             return Ok(false);
         }
+        // A replica that must synchronize first needs longer.
+        let usual_ms = if is_online {
+            SET_SLOT_TIMEOUT_MS
+        } else {
+            u64::from(self.env.config().replication.repl_timeout) * 1000
+        };
         let timeout = words.iter().position(|word| word.eq_ignore_ascii_case("timeout"));
-        let timeout_ms =
-            timeout.and_then(|at| words.get(at + 1)?.parse().ok()).unwrap_or(SET_SLOT_TIMEOUT_MS);
+        let timeout_ms = timeout.and_then(|at| words.get(at + 1)?.parse().ok()).unwrap_or(usual_ms);
         let wait = Wait {
             session: call.client.session(),
             reply_seq: None,
@@ -233,7 +246,10 @@ impl ClusterAdmin<'_> {
             process_offset: None,
             replicas,
             deadline_ms: Some(self.env.now_ms().saturating_add(timeout_ms)),
-            kind: WaitKind::SetSlot(words.iter().map(|word| (*word).to_owned()).collect()),
+            kind: WaitKind::SetSlot {
+                words: words.iter().map(|word| (*word).to_owned()).collect(),
+                is_party,
+            },
         };
         self.replication.begin_wait(wait);
         call.client.block();

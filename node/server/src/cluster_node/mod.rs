@@ -57,6 +57,16 @@ impl ClusterNode {
         self.bus.close(link);
     }
 
+    /// The number of the last save of `nodes.conf` that something waits for.
+    pub fn last_save(&self) -> u64 {
+        self.nodes_file.save_to_await()
+    }
+
+    /// Whether the save with this number is on disk.
+    pub fn has_saved(&self, number: u64) -> bool {
+        self.nodes_file.has_saved(number)
+    }
+
     /// When this node was promoted, in bus time (ms), as long as it may have keys of imports that its master began.
     pub fn promoted_at(&self) -> Option<u64> {
         self.promoted_at

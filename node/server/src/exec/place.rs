@@ -94,6 +94,8 @@ impl Router<'_> {
             route_flags,
         ) {
             Route::Here => {}
+            // It waits here until the replicas know that its key has left.
+            Route::Ask(_) if self.migration.holds_command(Some(slot), command, args, flags) => {}
             elsewhere => match self.sibling_of(client, &elsewhere) {
                 Some(_) if stays => {}
                 Some(core) => {
@@ -167,7 +169,8 @@ impl Router<'_> {
             if let Some(core) = sibling {
                 return Ok(Some((core, slot)));
             }
-            is_migrating = transaction.has_writes() && self.migration.holds_writes_in(slot);
+            is_migrating = transaction.has_writes() && self.migration.holds_writes_in(slot)
+                || self.migration.holds_reads_in(slot);
         }
         let check = |queued: &Queued| {
             let is_migrating = is_migrating || self.migration.holds_flush(queued.command);
@@ -195,6 +198,9 @@ impl Router<'_> {
         let presence = || self.present_keys(client.db(), transaction, slot);
         match route::route(self.cluster, sample.command, slot, route_flags, presence) {
             Route::Here => Ok(None),
+            Route::Ask(_) if transaction.has_writes() && self.migration.holds_writes_in(slot) => {
+                Err(Obstacle::Later)
+            }
             elsewhere => self.sibling_of(client, &elsewhere).map(Some).ok_or_else(|| {
                 Obstacle::Route(route::refusal(elsewhere, self.cluster, slot, route_flags.transport))
             }),

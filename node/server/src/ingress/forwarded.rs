@@ -231,7 +231,10 @@ fn admit_frame(host: &impl RunForwarded, header: &Header, args: &Args<'_>) -> Re
     let on_replicas = OnReplicas::of(host.env(), host.cluster(), true, || flags);
     let route_flags = RouteFlags { on_replicas, ..route_flags_of(header) };
     let route = host.key_reader().route(command, args, header.db, header.slot, route_flags);
-    if route != Route::Here {
+    // It waits here until the replicas know that its key has left.
+    let is_leaving = matches!(route, Route::Ask(_))
+        && host.migration().holds_command(Some(header.slot), command, args, || flags);
+    if route != Route::Here && !is_leaving {
         return next_hop_of(host.cluster(), header, route).map(Some);
     }
     let demand = Demand { may_refuse: !header.is_admitted, ..Demand::request(command, flags) };

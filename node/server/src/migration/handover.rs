@@ -26,9 +26,7 @@ use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
 use crate::mesh::{HasMesh, Mesh};
 use crate::migration::Migration;
-use crate::migration::atomic::{
-    ExportHost, MANUAL_MIGRATION, begin_export, check_not_replaced, may_be_replaced,
-};
+use crate::migration::atomic::{ExportHost, MANUAL_MIGRATION, begin_export, check_not_replaced};
 use crate::migration::log::{Direction, MigrationJob, random_name};
 use crate::process::env::Env;
 use crate::process::session::SessionId;
@@ -117,11 +115,16 @@ pub trait HandoverHost:
 /// The slots cannot be moved now. Nothing has changed.
 pub fn move_slots(host: &mut impl HandoverHost, slots: SlotSet, target: NodeId) -> Result<(), Error> {
     // A cross-core transaction counts on its slots staying until it ends, which they do while a copy is made.
-    let must_copy = host.propagation().has_own_targets() || host.coordinator().in_transaction();
+    let must_copy = is_recorded(host.propagation(), host.cluster()) || host.coordinator().in_transaction();
     match host.mesh().core_of(target).filter(|_| !must_copy) {
         Some(core) => hand_over(host, &slots.iter().collect::<Vec<Slot>>(), core),
         None => copy_slots(host, slots, target),
     }
+}
+
+/// Whether replicas or an append-only file would miss a table that moves. A replica that is not connected counts too.
+fn is_recorded(propagation: &Propagation, cluster: &Cluster) -> bool {
+    propagation.has_own_targets() || cluster.has_replicas()
 }
 
 fn copy_slots(host: &mut (impl GiveSlots + ExportHost), slots: SlotSet, target: NodeId) -> Result<(), Error> {
@@ -174,10 +177,9 @@ impl SlotGiver<'_> {
         {
             return Err(MANUAL_MIGRATION);
         }
-        if self.propagation.has_own_targets() {
+        if is_recorded(self.propagation, self.cluster) {
             return Err(RECORDED);
         }
-        check_not_replaced(self.cluster)?;
         self.cluster.check_handover(slots, self.mesh.node_id(to)).map_err(refusal)
     }
 
@@ -266,12 +268,12 @@ pub fn take_handover(host: &mut impl HandoverHost, from: u16, handover: Box<Hand
 impl SlotTaker<'_> {
     /// Sends the slots back if this core cannot take them. Its own slots it always takes back.
     fn accept_or_return(&mut self, from: u16, mut handover: Box<Handover>) -> Option<Box<Handover>> {
-        let is_master = self.cluster.myself().is_master() && !may_be_replaced(self.cluster);
+        let is_master = self.cluster.myself().is_master();
         if handover.returned {
             self.data.close_handover();
             return Some(handover);
         }
-        if is_master && !self.propagation.has_own_targets() && !self.loading.is_loading() {
+        if is_master && !is_recorded(self.propagation, self.cluster) && !self.loading.is_loading() {
             return Some(handover);
         }
         handover.returned = true;

@@ -7,8 +7,8 @@
 //! - `handover`: between two cores of a process, the tables of the slots move as they are. `barrier` keeps the commands
 //!   of ingress clients in order meanwhile, and `balance` begins such moves when the load of the cores differs.
 //!
-//! `log` remembers slot migrations, `wire` talks to the other server, `handlers` has the commands, and `info` the INFO
-//! field.
+//! `log` remembers slot migrations, `wire` talks to the other server, `replicas` waits for those of this node, `handlers`
+//! has the commands, and `info` the INFO field.
 //!
 //! The rest of the server asks [`Migration`] whether a key or a slot is on its way, and reports changed keys to it.
 //! This subject borrows the keys, the cluster state and the mesh. It calls upwards only to run the commands of an
@@ -22,6 +22,7 @@ mod handover;
 pub mod info;
 mod log;
 mod migrate;
+mod replicas;
 #[cfg(test)]
 mod tests;
 mod wire;
@@ -74,6 +75,12 @@ impl Migration {
     #[inline]
     pub fn holds_writes_in(&self, slot: Slot) -> bool {
         self.migrate.migrating_keys.holds_slot(slot)
+    }
+
+    /// Whether reads of `slot` must wait too, because the target of its export may be taking writes.
+    #[inline]
+    pub fn holds_reads_in(&self, slot: Slot) -> bool {
+        self.holds_writes_in(slot) && self.migrate.migrating_keys.holds_reads(slot)
     }
 
     /// Whether [`Migration::holds_writes_in`] is true of any slot.

@@ -128,6 +128,7 @@ pub fn cluster_config(config: &Config, core: usize, location: &CoreLocation) -> 
         manual_failover_timeout: c.manual_failover_timeout,
         syncs_set_slot: config.persistence.appendonly
             && config.persistence.appendfsync == AppendFsync::Always,
+        has_aof: config.persistence.appendonly,
         standard_elections: false,
     }
 }

@@ -32,6 +32,7 @@ use crate::process::fatal;
 use crate::propagation::Propagate;
 use crate::propagation::batch::is_empty_hdel;
 use crate::replication::Replication;
+use crate::replication::moves::apply_move_note;
 use crate::replication::upstream::Link;
 use crate::scheduler::Scheduler;
 use crate::scripts::HasScripts;
@@ -210,7 +211,11 @@ fn apply_command(host: &mut impl ApplyHost, client: &mut Client, inbound: &mut I
         // A master tells its replicas how its imports go on. Their keys come, and go again, by other commands.
         (Run::Server(ServerCommand::ClusterSyncslots), _) => {}
         (_, Some(queue)) => queue.push(Queued::new(command, command.flags, args)),
-        (Run::Server(ServerCommand::Replconf), None) => inbound.ack_asked |= args.is(1, "getack"),
+        (Run::Server(ServerCommand::Replconf), None) => {
+            inbound.ack_asked |= args.is(1, "getack");
+            let StreamReader { env, cluster, .. } = host.stream_reader();
+            apply_move_note(cluster, args, env.bus_now());
+        }
         (Run::Server(ServerCommand::Ping), None) => {}
         (_, None) => apply_one(host, client, command, args),
     }

@@ -8,7 +8,7 @@
 //! - `accept`: answers the handshake of a replica.
 //! - `replicas`: the replicas of a stream and their progress. `feed` sends them the stream.
 //! - `full_sync`: sends a snapshot to replicas that cannot resume.
-//! - `waits`: clients that wait for replicas, as in WAIT and WAITAOF.
+//! - `waits`: clients that wait for replicas, as in WAIT and WAITAOF. `moves`: the same for slots that move.
 //!
 //! On a replica, a task connects to the master. The connection then becomes a client too, whose requests are the
 //! master's commands. The replica forwards the same bytes to its own replicas.
@@ -32,6 +32,7 @@ mod full_sync;
 pub mod handlers;
 pub mod info;
 mod load_snapshot;
+mod moves;
 pub mod process;
 mod replicas;
 mod role;

@@ -2,6 +2,7 @@
 
 use std::iter;
 
+use cluster::Cluster;
 use commands::{CommandResult, Error, Origin};
 use resp::{Reply, Segment};
 
@@ -26,7 +27,13 @@ pub enum WaitKind {
         local: bool,
     },
     /// CLUSTER SETSLOT: this node runs it, with these arguments, if enough replicas have applied it.
-    SetSlot(Vec<String>),
+    SetSlot {
+        words: Vec<String>,
+        /// Whether this node is the source or the target of the slot.
+        is_party: bool,
+    },
+    /// CLUSTER SYNCSLOTS REPLICATED: the reply is OK if the replicas and the append-only file have the keys that MIGRATE has brought.
+    MovedKeys,
 }
 
 /// A client that waits.
@@ -52,12 +59,15 @@ pub struct Wait {
 pub struct WaitProgress {
     local: bool,
     replicas: usize,
+    /// It is a step of a move, and a failure of this node could still undo it.
+    is_unsafe: bool,
 }
 
 impl WaitProgress {
     /// Whether this is enough for `wait`.
     pub fn satisfies(&self, wait: &Wait) -> bool {
         self.replicas >= wait.replicas
+            && !self.is_unsafe
             && (self.local || !matches!(wait.kind, WaitKind::Synced { local: true }))
     }
 
@@ -104,7 +114,7 @@ impl Waits {
 
     /// Whether `session` waits for replicas to apply a SETSLOT.
     pub fn sets_slot(&self, session: SessionId) -> bool {
-        self.iter().any(|wait| wait.session == session && matches!(wait.kind, WaitKind::SetSlot(_)))
+        self.iter().any(|wait| wait.session == session && matches!(wait.kind, WaitKind::SetSlot { .. }))
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Wait> {
@@ -128,7 +138,7 @@ impl Replication {
     pub(super) fn repeat_waiting_set_slots(&mut self) {
         let mut commands = Vec::new();
         for wait in self.waits.iter() {
-            if let WaitKind::SetSlot(words) = &wait.kind {
+            if let WaitKind::SetSlot { words, .. } = &wait.kind {
                 let words: Vec<&str> =
                     iter::once("CLUSTER").chain(words.iter().map(String::as_str)).collect();
                 resp::write_command(&mut commands, words.iter().map(|word| word.as_bytes()));
@@ -141,7 +151,7 @@ impl Replication {
 
     /// How many nodes have the write that `wait` is about. `synced` is the offset up to which this node's append-only
     /// file is fsynced.
-    pub(super) fn progress(&self, wait: &Wait, synced: Option<u64>) -> WaitProgress {
+    pub(super) fn progress(&self, cluster: &Cluster, wait: &Wait, synced: Option<u64>) -> WaitProgress {
         let needs_fsync = matches!(wait.kind, WaitKind::Synced { .. });
         let count = |replicas: &Replicas, offset| {
             if needs_fsync { replicas.count_synced(offset) } else { replicas.acked(offset) }
@@ -152,16 +162,25 @@ impl Replication {
                 count(&shared.stream.replicas, offset)
             })
         });
+        let is_replicated =
+            || cluster.myself().is_master() && self.electable_replicas_have(cluster, wait.offset);
         WaitProgress {
             local: needs_fsync && synced.is_some_and(|offset| offset >= wait.offset),
             replicas: count(self.replicas(), wait.offset) + of_process,
+            is_unsafe: match wait.kind {
+                WaitKind::SetSlot { is_party, .. } => is_party && !is_replicated(),
+                // After a power cut, a master resumes with its file even if its replicas have more.
+                WaitKind::MovedKeys => !is_replicated() || synced.is_some_and(|offset| offset < wait.offset),
+                WaitKind::Acked | WaitKind::Synced { .. } => false,
+            },
         }
     }
 
     /// The sessions whose waits are satisfied or timed out, oldest first.
-    fn finished_waits(&self, synced: Option<u64>, now_ms: u64) -> Vec<SessionId> {
+    fn finished_waits(&self, cluster: &Cluster, synced: Option<u64>, now_ms: u64) -> Vec<SessionId> {
         let is_over = |wait: &&Wait| {
-            self.progress(wait, synced).satisfies(wait) || wait.deadline_ms.is_some_and(|at| at <= now_ms)
+            self.progress(cluster, wait, synced).satisfies(wait)
+                || wait.deadline_ms.is_some_and(|at| at <= now_ms)
         };
         self.waits.iter().filter(is_over).map(|wait| wait.session).collect()
     }
@@ -173,6 +192,7 @@ view! {
         env: &'a Env,
         telemetry: &'a mut Telemetry,
         clients: &'a mut Clients,
+        cluster: &'a Cluster,
         aof: &'a Aof,
         replication: &'a mut Replication,
     }
@@ -214,7 +234,7 @@ impl Waiter<'_> {
         let deadline_ms = (timeout_ms > 0).then(|| self.env.now_ms().saturating_add(timeout_ms));
         let process_offset = Some(self.replication.process.end_of_writes());
         let wait = Wait { session, reply_seq, offset, process_offset, replicas, deadline_ms, kind };
-        let progress = self.replication.progress(&wait, self.synced_offset());
+        let progress = self.replication.progress(self.cluster, &wait, self.synced_offset());
         if progress.satisfies(&wait) || !may_block {
             return progress.write(&wait.kind, call.client.reply_mut());
         }
@@ -231,7 +251,9 @@ pub fn answer_waits(host: &mut impl WaitHost) {
     if waiter.replication.waits.is_empty() {
         return;
     }
-    for session in waiter.replication.finished_waits(waiter.synced_offset(), waiter.env.now_ms()) {
+    for session in
+        waiter.replication.finished_waits(waiter.cluster, waiter.synced_offset(), waiter.env.now_ms())
+    {
         answer_wait(host, session);
     }
 }
@@ -246,11 +268,11 @@ pub fn answer_all_waits(host: &mut impl WaitHost) {
 pub fn answer_wait(host: &mut impl WaitHost, session: SessionId) -> bool {
     let waiter = host.replica_waiter();
     let Some(wait) = waiter.replication.waits.remove(session) else { return false };
-    let progress = waiter.replication.progress(&wait, waiter.synced_offset());
+    let progress = waiter.replication.progress(waiter.cluster, &wait, waiter.synced_offset());
     let answer = match &wait.kind {
-        WaitKind::SetSlot(_) if progress.replicas < wait.replicas => Err(NO_REPLICAS),
-        WaitKind::SetSlot(words) => host.finish_set_slot(words, session),
-        WaitKind::Acked | WaitKind::Synced { .. } => Ok(()),
+        WaitKind::SetSlot { .. } | WaitKind::MovedKeys if !progress.satisfies(&wait) => Err(NO_REPLICAS),
+        WaitKind::SetSlot { words, .. } => host.finish_set_slot(words, session),
+        WaitKind::Acked | WaitKind::Synced { .. } | WaitKind::MovedKeys => Ok(()),
     };
     end_wait(host, &wait, answer.map(|()| progress));
     true
@@ -266,7 +288,7 @@ fn end_wait(host: &mut impl WaitHost, wait: &Wait, answer: Result<WaitProgress, 
     let (waiter, mut reply) = (host.replica_waiter(), Reply::default());
     match (answer, &wait.kind) {
         (Err(error), _) => waiter.telemetry.reply_error(&mut reply, &error),
-        (Ok(_), WaitKind::SetSlot(_)) => reply.ok(),
+        (Ok(_), WaitKind::SetSlot { .. } | WaitKind::MovedKeys) => reply.ok(),
         (Ok(progress), kind) => progress.write(kind, &mut reply),
     }
     match wait.reply_seq {

@@ -11,7 +11,7 @@
 //! - `disk`: files that are saved asynchronously, as in the server;
 //! - `setup`, `world`, `links`: the initial state, the event queue, and the effect of each event;
 //! - `faults`: the faults and when they occur;
-//! - `moves`, `fix`: slot migrations during faults (optional), and the repair afterwards;
+//! - `moves`, `move_replicas`, `fix`: slot migrations during faults (optional), and the repair afterwards;
 //! - `checks`: the invariants, checked after every event, and convergence after all faults have ended;
 //! - `lost_machines`: the time to recover from the loss of a third of the masters;
 //! - `mass_join`: a thousand nodes that join at the same time, and then lose a hundred at once.
@@ -23,6 +23,7 @@ mod fix;
 mod links;
 pub mod lost_machines;
 pub mod mass_join;
+mod move_replicas;
 pub mod moves;
 pub mod network;
 pub mod node;

@@ -7,16 +7,16 @@
 //!
 //! Each slot in a migration has two keys, so that it can be half moved. MIGRATE, a change of owner and replication
 //! determine which nodes have them. At the end, the owner of the slot must have both (after the repair by `fix`, as the
-//! tool would do it). Losses due to asynchronous replication are not checked: if a replica takes over without its
-//! master's last keys, the affected slots are excluded. Slots that move between cores are excluded as well, because
-//! their keys are not transferred.
+//! tool would do it). A slot is not checked if a replica takes over for which its move has not waited, if a power cut
+//! undoes a SETSLOT for it, if MIGRATE meets a shard with two masters, or if it moves between cores, whose keys are not
+//! transferred here.
 //!
 //! Migrations have their own random generator, so that they do not change the course of a seed otherwise.
 
 use std::collections::BTreeSet;
 
 use base::{NodeId, Slot};
-use cluster::{Cluster, Owner, Random, SetSlot, SlotSet};
+use cluster::{Cluster, MoveNote, Owner, Random, SetSlot, SlotSet};
 
 use crate::world::{Event, World};
 
@@ -36,7 +36,9 @@ pub struct Moves {
     /// The keys of these slots, by node.
     pub(crate) keys: Vec<BTreeSet<(Slot, u8)>>,
     /// For each node: the master whose open slots it knows as a replica, and since when.
-    informed: Vec<Option<(NodeId, u64)>>,
+    pub(crate) informed: Vec<Option<(NodeId, u64)>>,
+    /// For each node: the slots that moved into or out of its shard without waiting for it, since it was last in sync.
+    pub(crate) missed: Vec<SlotSet>,
     /// Slots in an unfinished migration. No other migration may use them. With the standard protocol, two tools at once
     /// can lose a slot: a late SETSLOT NODE of one may reach the node to which the other has moved the empty slot.
     busy: SlotSet,
@@ -47,7 +49,7 @@ impl Moves {
     pub(crate) fn new(random: Random, nodes: usize) -> Moves {
         let [touched, untracked, busy] = std::array::from_fn(|_| SlotSet::default());
         let (keys, informed) = (vec![BTreeSet::new(); nodes], vec![None; nodes]);
-        Moves { random, touched, untracked, keys, informed, busy }
+        Moves { random, touched, untracked, keys, informed, missed: vec![SlotSet::default(); nodes], busy }
     }
 
     /// Whether a migration is unfinished.
@@ -61,6 +63,13 @@ impl Moves {
         self.busy.iter().for_each(|slot| {
             self.untracked.insert(slot);
         });
+    }
+
+    /// Node `i` has become a replica in another shard, and has none of its keys yet.
+    pub(crate) fn join_shard(&mut self, i: usize) {
+        if let Some(missed) = self.missed.get_mut(i) {
+            *missed = self.touched.clone();
+        }
     }
 
     /// The number of keys of `slot` on node `i`.
@@ -157,7 +166,13 @@ impl World {
                 return;
             }
             Move::ByHand { slot, source, target, step } => self.by_hand(slot, source, target, step),
-            Move::Whole(transfer, stage) => self.as_a_whole(transfer, stage),
+            Move::Whole(transfer, stage) => {
+                let next = self.as_a_whole(transfer.clone(), stage);
+                if next.is_none() && matches!(stage, TransferStep::Requested(..) | TransferStep::Granted(_)) {
+                    self.drop_import(&transfer);
+                }
+                next
+            }
             Move::AwaitClaim(transfer, until) => self.await_claim(transfer, until),
             Move::Cores(transfer, passage) => self.between_cores(transfer, passage),
         };
@@ -239,6 +254,11 @@ impl World {
             for i in up.chain(down.iter().copied()) {
                 self.moves.keys[i].extend(KEYS.map(|key| (slot, key)));
             }
+            for (keys, missed) in self.moves.keys.iter().zip(&mut self.moves.missed) {
+                if !keys.contains(&(slot, KEYS[0])) {
+                    missed.insert(slot);
+                }
+            }
         }
         self.checks.moved = self.moves.touched.bits();
     }
@@ -285,7 +305,7 @@ impl World {
     pub(crate) fn set_slot(&mut self, i: usize, slot: Slot, action: SetSlot) -> bool {
         let keys = self.moves.count(i, slot);
         let allowed = |brain: &Cluster| brain.check_set_slot(slot, action, keys, false).is_ok();
-        if !self.nodes[i].cluster.as_ref().is_some_and(allowed) {
+        if !self.nodes[i].cluster.as_ref().is_some_and(allowed) || !self.replicas_follow(i, &[slot]) {
             return false;
         }
         for j in self.attached_to(i) {
@@ -320,6 +340,9 @@ impl World {
         if !talk || !can(source, &here) || !can(target, &takes) {
             return false;
         }
+        if !self.replicas_follow(target, &[slot]) || !self.replicas_follow(source, &[slot]) {
+            return false;
+        }
         if [source, target].into_iter().any(|i| self.has_competing_master(i)) {
             self.moves.untracked.insert(slot);
         }
@@ -332,9 +355,8 @@ impl World {
         true
     }
 
-    /// Whether another node considers itself the master of the same shard as master `i`. One of them is the successor
-    /// of the other and this is not known everywhere yet. Writes may then be lost, as with any asynchronous
-    /// replication.
+    /// Whether another node considers itself the master of the same shard as master `i`. A claim between the two counts as
+    /// a failover, and not as the end of a move.
     fn has_competing_master(&self, i: usize) -> bool {
         let shard = |i: usize| {
             let myself = self.nodes[i].cluster.as_ref()?.myself();
@@ -364,7 +386,7 @@ impl World {
         let hears =
             if matches!(stage, TransferStep::Pause | TransferStep::Requested(..)) { source } else { target };
         let talk = self.net.connected(self.nodes[source].process, self.nodes[target].process);
-        if !talk || !self.nodes[hears].runs() {
+        if !talk || !self.nodes[hears].runs() || self.nodes[hears].cluster.as_ref()?.may_be_replaced() {
             return Some((self.now + 50, Move::Whole(transfer, stage)));
         }
         let brain = self.nodes[hears].cluster.as_ref()?;
@@ -380,26 +402,37 @@ impl World {
         let now = self.now;
         let next = match stage {
             TransferStep::Establish if brain.has_open_slots() || self.is_open(source) => return None,
-            TransferStep::Establish => TransferStep::Pause,
+            TransferStep::Establish => {
+                self.with(target, |brain, _| _ = brain.forget_offers(&slots.iter().copied().collect()));
+                TransferStep::Pause
+            }
             TransferStep::Pause => TransferStep::Paused(now),
-            TransferStep::Paused(since) => TransferStep::Requested(since, now),
+            TransferStep::Paused(_) | TransferStep::Requested(..) if !self.replicas_follow(hears, slots) => {
+                return None;
+            }
+            TransferStep::Paused(since) => {
+                self.moves.delete(target, slots);
+                let had = self.moves.keys[source].iter().filter(|(slot, _)| slots.contains(slot));
+                let had: Vec<(Slot, u8)> = had.copied().collect();
+                self.moves.keys[target].extend(had);
+                self.share_keys(target);
+                self.tell_replicas(target, MoveNote::Offered(from), slots);
+                TransferStep::Requested(since, now)
+            }
             TransferStep::Requested(since, _) if now - since > PAUSE_MS / 2 => return None,
             TransferStep::Requested(since, heard) => {
                 let to = self.nodes[target].id;
-                self.with(source, |brain, now| brain.grant_slots(slots, to, now));
-                self.push(now + 1, Event::Move(Move::AwaitClaim(transfer.clone(), since + PAUSE_MS)));
+                self.with(source, |brain, _| brain.note_announced_grant(&slots.iter().copied().collect()));
+                self.tell_replicas(source, MoveNote::Granted(to), slots);
+                let mut must_lapse = false;
+                self.with(source, |brain, now| must_lapse = brain.grant_slots(slots, to, now));
+                self.finish_saves(source);
+                let until = if must_lapse { u64::MAX } else { since + PAUSE_MS };
+                self.push(now + 1, Event::Move(Move::AwaitClaim(transfer.clone(), until)));
                 TransferStep::Granted(heard)
             }
             TransferStep::Granted(heard) if now - heard > PAUSE_MS / 4 => return None,
             TransferStep::Granted(_) => {
-                self.moves.delete(target, slots);
-                for slot in slots.iter().filter(|slot| !self.moves.untracked.contains(**slot)) {
-                    let had = KEYS.map(|key| (*slot, key));
-                    let had = had.into_iter().filter(|key| self.moves.keys[source].contains(key));
-                    let had: Vec<(Slot, u8)> = had.collect();
-                    self.moves.keys[target].extend(had);
-                }
-                self.share_keys(target);
                 self.with(target, |brain, now| brain.take_granted_slots(slots, from, now));
                 self.note_claims(target);
                 return None;
@@ -408,10 +441,24 @@ impl World {
         Some((self.soon(), Move::Whole(transfer, next)))
     }
 
+    /// Deletes the keys that the target has got, unless it serves them.
+    fn drop_import(&mut self, Transfer { slots, target, lives, .. }: &Transfer) {
+        let node = &self.nodes[*target];
+        let is_left = |brain: &Cluster| brain.myself().is_master() && !brain.serves(slots[0]);
+        if node.life == lives.1 && node.cluster.as_ref().is_some_and(is_left) {
+            self.tell_replicas(*target, MoveNote::Dropped, slots);
+            self.moves.delete(*target, slots);
+            self.share_keys(*target);
+        }
+    }
+
     fn await_claim(&mut self, transfer: Transfer, until: u64) -> Option<(u64, Move)> {
         let node = &self.nodes[transfer.source];
         let brain = node.cluster.as_ref().filter(|_| node.life == transfer.lives.0)?;
-        if node.stopped || self.now < until && transfer.slots.iter().any(|slot| brain.serves(*slot)) {
+        if node.stopped
+            || self.now < until
+                && transfer.slots.iter().any(|slot| brain.serves(*slot) && brain.is_granted(*slot))
+        {
             return Some((self.now + 5, Move::AwaitClaim(transfer, until)));
         }
         self.with(transfer.source, |brain, now| brain.end_grant(&transfer.slots, now));
@@ -465,64 +512,5 @@ impl World {
     fn both_live(&self, transfer: &Transfer) -> bool {
         let lives = |i: usize, life: u32| self.nodes[i].life == life && self.nodes[i].cluster.is_some();
         lives(transfer.source, transfer.lives.0) && lives(transfer.target, transfer.lives.1)
-    }
-
-    /// The replicas of node `i` that are in sync with it.
-    fn attached_to(&self, i: usize) -> Vec<usize> {
-        let (id, process) = (self.nodes[i].id, self.nodes[i].process);
-        let attached = |j: &usize| {
-            let node = &self.nodes[*j];
-            let synced = node.following.is_some_and(|(master, at)| master == id && at <= self.now);
-            synced && node.runs() && self.net.connected(process, node.process)
-        };
-        (0..self.nodes.len()).filter(attached).collect()
-    }
-
-    /// Copies the keys of node `i` to its replicas.
-    pub(crate) fn share_keys(&mut self, i: usize) {
-        for j in self.attached_to(i) {
-            self.moves.keys[j] = self.moves.keys[i].clone();
-        }
-    }
-
-    /// Updates replica `i`, which is in sync with its master `m` or has lost contact with it.
-    pub(crate) fn follow_moves(&mut self, i: usize, m: usize, in_step: bool) {
-        if self.moves.touched.is_empty() {
-            return;
-        }
-        let following = self.nodes[i].following.filter(|_| in_step);
-        if in_step {
-            self.moves.keys[i] = self.moves.keys[m].clone();
-        }
-        if self.moves.informed[i] != following {
-            self.moves.informed[i] = following;
-            let text = self.nodes[m].cluster.as_ref().filter(|_| in_step).map(Cluster::open_slots_text);
-            if let Some(text) = text {
-                self.with(i, |brain, now| {
-                    brain.load_open_slots(&text, now).expect("a node reads what it wrote");
-                });
-            }
-        }
-    }
-
-    /// Node `i` is no longer a replica of `master`. Keys that it lacks, compared with other masters of its shard, are
-    /// lost due to asynchronous replication and are no longer checked.
-    pub(crate) fn promoted_with_keys(&mut self, i: usize, master: NodeId) {
-        if self.moves.touched.is_empty() {
-            return;
-        }
-        let keys = &self.moves.keys;
-        let mut differ: Vec<Slot> =
-            keys[i].symmetric_difference(&keys[self.by_id[&master]]).map(|(slot, _)| *slot).collect();
-        let brain = self.nodes[i].cluster.as_ref();
-        let shard = |of: NodeId| brain?.find_node(of).map(|node| node.shard_id);
-        for (j, node) in self.nodes.iter().enumerate() {
-            if node.following.is_none() && shard(node.id) == shard(self.nodes[i].id) {
-                differ.extend(keys[j].difference(&keys[i]).map(|(slot, _)| *slot));
-            }
-        }
-        differ.into_iter().for_each(|slot| {
-            self.moves.untracked.insert(slot);
-        });
     }
 }

@@ -301,6 +301,7 @@ impl World {
                 let wait = if full_sync { 100 + self.random.below(400) } else { 5 };
                 if full_sync {
                     self.nodes[i].offset = 0;
+                    self.moves.join_shard(i);
                 }
                 self.nodes[i].following = Some((id, self.now + wait));
             }

@@ -5,7 +5,7 @@
 
 use base::NodeId;
 use base::probe::{self, Mark};
-use cluster::{Cluster, SlotSet};
+use cluster::{Cluster, MoveNote, SlotSet};
 use commands::Error;
 use runtime::log::warning;
 
@@ -17,6 +17,7 @@ use crate::migration::atomic::role_forbids_migration;
 use crate::migration::{HasMigration, Migration};
 use crate::process::env::Env;
 use crate::process::session::SessionId;
+use crate::replication::Replication;
 
 pub const COMMAND_FAILED: &str =
     "Failed to process command during slot migration. Check logs for more information";
@@ -32,6 +33,7 @@ view! {
         clients: &'a mut Clients,
         cluster: &'a Cluster,
         data: &'a mut Data,
+        replication: &'a mut Replication,
         migration: &'a mut Migration,
     }
     pub trait HasImportCleaner { fn import_cleaner(&mut self); }
@@ -114,9 +116,12 @@ fn fail_imports_if(host: &mut impl AbortHost, why: &str, fails: impl Fn(&Cluster
 pub fn drop_import(host: &mut impl AbortHost, import: &Import, why: &str) {
     probe::mark(Mark::ImportIsDropped);
     warning!("Slot migration {} failed: {why}", import.name);
-    let cluster = host.import_cleaner().cluster;
+    let ImportCleaner { cluster, replication, .. } = host.import_cleaner();
     // A replica leaves that to its master, which may be the source.
     if cluster.myself().is_master() {
+        if import.progress.is_complete() {
+            replication.send_move_note(cluster, MoveNote::Dropped, &import.slots);
+        }
         let foreign = import.slots.iter().filter(|slot| !cluster.serves(*slot)).collect();
         keyspace::delete_slots(host, &foreign);
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use base::probe::{self, Mark};
 use base::{NodeId, Random, Slot, key_slot};
 use bytes::Bytes;
-use cluster::{Cluster, Owner, SlotSet};
+use cluster::{Cluster, MoveNote, SlotSet};
 use rdb::dump::Payload;
 use rdb::format::Family;
 use resp::IntegerText;
@@ -23,6 +23,7 @@ use crate::eviction::{self, EvictionHost};
 use crate::keyspace::{Data, HasData};
 use crate::mesh::{HasMesh, Mesh};
 use crate::migration::atomic::exports::{MigrationError, final_state};
+use crate::migration::atomic::grant::Grant;
 use crate::migration::atomic::link::{Link, connect_to};
 use crate::migration::atomic::role_forbids_migration;
 use crate::migration::log::{Direction, MigrationJob, random_name};
@@ -31,6 +32,7 @@ use crate::migration::{HasMigration, Migration};
 use crate::process::env::Env;
 use crate::propagation::Propagate;
 use crate::propagation::journal::Kind;
+use crate::replication::{HasReplication, Replication};
 use crate::scheduler::tasks::Spawn;
 use crate::scheduler::{BACKGROUND_SLICE, HasScheduler};
 use crate::scripts::spawn_between_scripts;
@@ -48,9 +50,6 @@ const PAUSE_BELOW: usize = 64;
 /// Maximum number of batches of changed keys sent before writes are paused anyway.
 const BATCHES_MAX: usize = 20;
 
-/// How often to check whether the target owns the slots. Writes are paused meanwhile.
-const OWNER_POLL: Duration = Duration::from_micros(200);
-
 /// How often to check whether the keys that have left are freed.
 const FREED_POLL: Duration = Duration::from_millis(10);
 
@@ -62,6 +61,7 @@ view! {
         mesh: &'a Mesh,
         cluster: &'a mut Cluster,
         data: &'a Data,
+        replication: &'a mut Replication,
         migration: &'a mut Migration,
     }
     pub trait HasExporter { fn exporter(&mut self); }
@@ -73,6 +73,7 @@ pub trait ExportHost:
     + HasMigration
     + HasCluster
     + HasClusterNode
+    + HasReplication
     + HasMesh
     + HasTls
     + HasScheduler
@@ -167,6 +168,14 @@ impl Exporter<'_> {
         Ok(())
     }
 
+    /// Sends a note to the replicas, and returns the offset at which they have it.
+    pub(super) fn tell_replicas(&mut self, note: MoveNote, slots: &SlotSet) -> u64 {
+        if let MoveNote::Granted(_) = note {
+            self.cluster.note_announced_grant(slots);
+        }
+        self.replication.send_move_note(self.cluster, note, slots)
+    }
+
     /// Collects the keys of `slot` that follow `cursor`, to be sent to `target`.
     fn scan(&mut self, db: DbIndex, slot: Slot, cursor: u64, target: NodeId) -> Batch {
         let to_sibling = self.mesh.core_of(target).is_some();
@@ -206,6 +215,7 @@ struct Task<H> {
 
 impl<H: ExportHost> Task<H> {
     async fn run(&self) -> Result<(), MigrationError> {
+        self.grant().await_replicas().await?;
         let mut link = self.connect().await?;
         self.enter("snapshotting")?;
         let databases = self.host.borrow().data().keys().in_use();
@@ -239,52 +249,42 @@ impl<H: ExportHost> Task<H> {
             }
             Duration::from_millis(host.env().config().cluster.manual_failover_timeout)
         };
+        let outcome = self.finish(&mut link, limit).await;
+        if outcome.is_err() {
+            self.grant().withdraw();
+        }
+        outcome
+    }
+
+    /// Sends the last changes and grants the slots, while writes are paused.
+    ///
+    /// The slots are granted in the first half of `limit`. The target takes them soon after that or not at all (see
+    /// `import`). Otherwise it could take them after the pause, when this node has acknowledged new writes.
+    async fn finish(&self, link: &mut Link, limit: Duration) -> Result<(), MigrationError> {
         let deadline = Instant::now() + limit;
         let unpaused = || {
             probe::mark(Mark::ExportIsNotClaimed);
             warning!("Slot migration {} failed: the target did not claim the slots in time.", self.name);
             MigrationError::Failed("Unpaused before migration completed".into())
         };
-        let grant = self.grant_slots(&mut link, deadline - limit / 2);
-        let shard = executor::with_timeout(limit, grant).await.ok_or_else(unpaused)??;
-        let mut patience = deadline.saturating_duration_since(Instant::now());
-        // A write that fails may have arrived all the same, so writes stay paused.
-        let _ = executor::with_deadline(patience, link.send_word("FAILOVER-GRANTED")).await;
-        patience = deadline.saturating_duration_since(Instant::now());
-        while executor::with_timeout(patience, self.wait_for_claim(shard)).await.is_none() {
-            // A sibling announces its claim when that is on disk, however long it takes. If it gives up, it hangs up.
-            let is_sibling = self.host.borrow().mesh().core_of(self.target).is_some();
-            if !is_sibling || link.is_closed().await {
-                return Err(unpaused());
-            }
-            patience = limit;
-        }
-        Ok(())
-    }
-
-    /// Sends the last changes and grants the slots while writes are paused. Returns the shard that they leave. For a
-    /// target in another process, the pause lasts at most as long as a manual failover.
-    ///
-    /// The slots are granted no later than `latest`. The target takes them soon after that or not at all (see
-    /// `import`). Otherwise it could take them after the pause, when this node has acknowledged
-    /// new writes.
-    async fn grant_slots(&self, link: &mut Link, latest: Instant) -> Result<NodeId, MigrationError> {
-        self.send_keys(link, self.take_dirty()?).await?;
-        link.send_word("PAUSED").await?;
-        link.expect_word("REQUEST-FAILOVER").await?;
+        let last_changes = async {
+            self.send_keys(link, self.take_dirty()?).await?;
+            link.send_word("PAUSED").await?;
+            Ok::<(), MigrationError>(link.expect_word("REQUEST-FAILOVER").await?)
+        };
+        executor::with_timeout(limit, last_changes).await.ok_or_else(unpaused)??;
+        let latest = deadline - limit / 2;
         if Instant::now() > latest {
             return Err(MigrationError::Failed("Target asked for the slots too late".into()));
         }
+        self.enter("failover-paused")?;
+        self.grant().tell_replicas(latest).await?;
         self.enter("failover-granted")?;
-        let host = &mut *self.host.borrow_mut();
-        let now = host.env().bus_now();
-        host.cluster_mut().grant_slots(&self.slots, self.target, now);
-        // The grant must be written before the target hears of it.
-        host.apply_cluster_effects();
-        if host.node().cannot_save() {
-            return Err(MigrationError::Failed("Errors writing the cluster config file".into()));
-        }
-        Ok(host.cluster().my_shard_id())
+        if self.grant().make(link, deadline).await? { Ok(()) } else { Err(unpaused()) }
+    }
+
+    fn grant(&self) -> Grant<'_, H> {
+        Grant { host: &self.host, name: self.name, slots: &self.slots, target: self.target }
     }
 
     /// Checks that the export may continue, and records its new state.
@@ -386,27 +386,6 @@ impl<H: ExportHost> Task<H> {
             executor::sleep(FREED_POLL).await;
         }
         self.host.borrow_mut().migration_mut().exports.duplicated_bytes -= self.duplicated_bytes.get();
-    }
-
-    /// Waits until the slots have left `shard`: the target's claim has arrived over the bus, or that of a node to which
-    /// it has passed them on.
-    async fn wait_for_claim(&self, shard: NodeId) {
-        loop {
-            {
-                let host = self.host.borrow();
-                let theirs = |slot: &Slot| match host.cluster().owner(*slot) {
-                    Owner::Node(node) => host
-                        .cluster()
-                        .node(node)
-                        .is_some_and(|node| node.id == self.target || node.shard_id != shard),
-                    _ => false,
-                };
-                if self.slots.iter().all(theirs) {
-                    return;
-                }
-            }
-            executor::sleep(OWNER_POLL).await;
-        }
     }
 }
 

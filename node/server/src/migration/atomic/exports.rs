@@ -122,6 +122,11 @@ impl Exports {
         export.error.take().map_or(Ok(()), Err)
     }
 
+    /// Whether [`Exports::check`] would fail.
+    pub fn must_stop(&self, name: NodeId) -> bool {
+        self.running.iter().all(|export| export.name != name || export.error.is_some())
+    }
+
     /// The slots of an export.
     pub fn slots(&self, name: NodeId) -> Option<&SlotSet> {
         self.running.iter().find(|export| export.name == name).map(|export| &export.slots)

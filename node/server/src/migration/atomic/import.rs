@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use base::{NodeId, Slot};
-use cluster::{Cluster, SlotSet};
+use cluster::{Cluster, MoveNote, SlotSet};
 use commands::table::{CommandRef, DENYOOM, Run, ServerCommand};
 use commands::{Args, CommandResult, Error, ExpiredKeys};
 use runtime::executor;
@@ -26,14 +26,14 @@ use crate::migration::Migration;
 use crate::migration::atomic::abort::{
     AbortHost, COMMAND_FAILED, fail_hopeless_imports, fail_import, owns_all,
 };
-use crate::migration::atomic::import_file::{
-    ImportFileHost, NOT_LOGGED, begin_saving_import, begin_securing_import,
-};
+use crate::migration::atomic::import_file::{ImportFileHost, NOT_LOGGED, begin_storing_import};
+use crate::migration::atomic::import_replicas::begin_replicating_import;
 use crate::migration::atomic::imports::{Import, Progress, send_word};
 use crate::migration::atomic::{MANUAL_MIGRATION, NOT_A_MASTER, role_forbids_migration};
 use crate::migration::log::{Direction, MigrationJob};
 use crate::process::env::Env;
 use crate::process::session::SessionId;
+use crate::replication::{HasReplication, Replication};
 use crate::scheduler::tasks::Spawn;
 use crate::scheduler::{BACKGROUND_SLICE, HasScheduler};
 use crate::scripts::{HasScripts, spawn_between_scripts};
@@ -54,6 +54,7 @@ view! {
         env: &'a Env,
         cluster: &'a mut Cluster,
         data: &'a mut Data,
+        replication: &'a mut Replication,
         migration: &'a mut Migration,
     }
     pub trait HasImporter { fn importer(&mut self); }
@@ -77,6 +78,7 @@ pub trait SyncSlotsHost:
     + ImportFileHost
     + HasSlotFiles
     + HasClusterNode
+    + HasReplication
     + ClusterEvents
     + HasScripts
     + Spawn
@@ -127,6 +129,18 @@ impl Importer<'_> {
         self.migration.imports.hide_keys(self.data);
     }
 
+    /// Asks the replicas to acknowledge the keys that `sender` has sent, and tells them when these are all. Returns the
+    /// offset that they must reach, unless there are no replicas.
+    pub(super) fn ask_replicas(&mut self, sender: SessionId) -> Option<u64> {
+        let import = self.migration.imports.of(sender).filter(|_| self.cluster.has_replicas())?;
+        Some(match import.progress.is_complete() {
+            true => {
+                self.replication.send_move_note(self.cluster, MoveNote::Offered(import.source), &import.slots)
+            }
+            false => self.replication.ask_for_offset(),
+        })
+    }
+
     /// Records that `sender` has sent `word`. `None` if its import has ended.
     fn advance(&mut self, sender: SessionId, word: &str) -> Option<Step> {
         let (Import { name, progress, .. }, now_ms) =
@@ -159,6 +173,10 @@ pub fn begin_import(
     if client.is_importing() {
         return Err(BUSY);
     }
+    let Importer { cluster, replication, .. } = host.importer();
+    if cluster.forget_offers(&slots) {
+        replication.send_move_note(cluster, MoveNote::Dropped, &slots);
+    }
     keyspace::delete_slots(host, &slots);
     host.importer().begin(client.session(), name, source, slots);
     client.begin_import();
@@ -173,12 +191,10 @@ pub fn advance_import(host: &mut impl SyncSlotsHost, client: &mut Client, word: 
         Some(Step::Fail(why)) => fail_import(host, client, why),
         Some(Step::Claim) => claim_import(host, client),
         Some(Step::Respond(response)) => {
-            let is_deferred = match word {
-                "snapshot-eof" => begin_saving_import(host, client.session(), response),
-                "paused" => begin_securing_import(host, client.session(), response),
-                _ => false,
-            };
-            if !is_deferred {
+            let sender = client.session();
+            if !begin_replicating_import(host, sender, response)
+                && !begin_storing_import(host, sender, response)
+            {
                 send_word(client, response);
             }
         }

@@ -39,13 +39,22 @@ pub trait ImportFileHost:
 {
 }
 
-/// Begins to save the import of `sender`, and has `response` sent to it afterwards. False if that is not needed: the
-/// core keeps no snapshots, its append-only file has the keys, or the file of a sibling does.
-pub fn begin_saving_import(
+/// Has `response` sent to `sender` when the files have the keys that it has sent. False if nothing needs to be waited for.
+pub fn begin_storing_import(
     host: &mut impl ImportFileHost,
     sender: SessionId,
     response: &'static str,
 ) -> bool {
+    match response {
+        "REQUEST-PAUSE" => begin_saving_import(host, sender, response),
+        "REQUEST-FAILOVER" => begin_securing_import(host, sender, response),
+        _ => false,
+    }
+}
+
+/// Begins to save the import of `sender`, and has `response` sent to it afterwards. False if that is not needed: the
+/// core keeps no snapshots, its append-only file has the keys, or the file of a sibling does.
+fn begin_saving_import(host: &mut impl ImportFileHost, sender: SessionId, response: &'static str) -> bool {
     let has_only_snapshots =
         !host.env().config().persistence.save.is_empty() && host.aof().state() != AofState::On;
     let import =
@@ -75,11 +84,7 @@ pub fn begin_saving_import(
 
 /// Has `response` sent to `sender` when no crash can take the keys that it has sent out of the append-only file. False if
 /// the fsync before the claim is enough for that: there are no siblings, or there is no such file.
-pub fn begin_securing_import<H: ImportFileHost>(
-    host: &mut H,
-    sender: SessionId,
-    response: &'static str,
-) -> bool {
+fn begin_securing_import<H: ImportFileHost>(host: &mut H, sender: SessionId, response: &'static str) -> bool {
     let is_needed = host.aof().is_recording() && host.env().process().core_count() > 1;
     if is_needed {
         host.spawn(move |host| async move {
@@ -104,13 +109,13 @@ pub fn begin_securing_import<H: ImportFileHost>(
     is_needed
 }
 
-fn fail_unsaved_import(host: &mut impl AbortHost, sender: SessionId, why: &'static str) {
+pub fn fail_unsaved_import(host: &mut impl AbortHost, sender: SessionId, why: &'static str) {
     if let Some(import) = host.migration_mut().imports.take_of(sender) {
         drop_import(host, &import, why);
     }
 }
 
-fn tell_source(host: &mut (impl HasMigration + HasClients), sender: SessionId, word: &str) {
+pub fn tell_source(host: &mut (impl HasMigration + HasClients), sender: SessionId, word: &str) {
     let Some(import) = host.migration_mut().imports.of_mut(sender) else { return };
     import.progress.excuse_silence();
     if let Some(client) = host.clients_mut().get_mut(sender.index) {

@@ -44,9 +44,14 @@ pub struct Progress {
 }
 
 impl Progress {
+    /// Whether the source has sent all keys.
+    pub fn is_complete(&self) -> bool {
+        self.stage == Stage::Requested
+    }
+
     /// Whether the source grants the slots with `word`, after it was asked for them.
     pub fn is_granted_by(&self, word: &str) -> bool {
-        self.stage == Stage::Requested && word == "failover-granted"
+        self.is_complete() && word == "failover-granted"
     }
 
     /// Enters the stage that follows `word` of the source. Returns the new state of the migration, if it has changed,

@@ -18,20 +18,22 @@
 //! present values, repeatedly, until few are left. So commands on several keys need no special handling, and a key that
 //! is written a thousand times is sent only a few times.
 //!
-//! - The source: `exports` is its state, `export` its task, and `link` its connection.
-//! - The target: `imports` is its state, and `import` its steps. `import_file` saves the keys before they are claimed,
-//!   `abort` ends an import that fails, and `request` asks a source to begin.
+//! - The source: `exports` is its state, `export` its task, `grant` its last step, and `link` its connection.
+//! - The target: `imports` is its state, and `import` its steps. `import_replicas` and `import_file` make the keys safe
+//!   before they are claimed, `abort` ends an import that fails, and `request` asks a source to begin.
 
 mod abort;
 mod export;
 mod exports;
+mod grant;
 mod import;
 mod import_file;
+mod import_replicas;
 mod imports;
 mod link;
 mod request;
 
-use cluster::{Cluster, DownReason, State};
+use cluster::Cluster;
 use commands::Error;
 
 pub use self::abort::{
@@ -49,18 +51,17 @@ pub const NOT_A_MASTER: Error = Error::new("ERR Slot migration can only be used 
 
 pub const MANUAL_MIGRATION: Error = Error::new("ERR Slots are being manually migrated");
 
+const REPLICAS_LAG: &str = "A replica of this node did not catch up in time";
+
 const MAY_BE_REPLACED: &str = "A replica may have replaced this node, which has just started or was cut off";
 
-/// Whether this master cannot rule out that a replica has taken its place. Its keys may be outdated then, and the new
-/// epoch of a migration would take slots from that replica, or lose the keys when the replica claims them.
-pub fn may_be_replaced(cluster: &Cluster) -> bool {
-    let is_unsure = !matches!(cluster.state(), State::Ok | State::Fail(DownReason::SlotsUncovered));
-    cluster.has_replicas() && (is_unsure || cluster.may_be_stale())
-}
-
-/// Fails if [`may_be_replaced`] keeps this master from giving slots away.
+/// Fails if [`Cluster::may_be_replaced`] keeps this master from giving slots away.
 pub fn check_not_replaced(cluster: &Cluster) -> Result<(), Error> {
-    if may_be_replaced(cluster) { Err(Error::text(format!("CLUSTERDOWN {MAY_BE_REPLACED}"))) } else { Ok(()) }
+    if cluster.may_be_replaced() {
+        Err(Error::text(format!("CLUSTERDOWN {MAY_BE_REPLACED}")))
+    } else {
+        Ok(())
+    }
 }
 
 /// Why this node can neither send nor receive slots. The replica that takes over in a manual failover would not know
@@ -69,7 +70,7 @@ fn role_forbids_migration(cluster: &Cluster) -> Option<&'static str> {
     if !cluster.myself().is_master() {
         return Some("I was demoted to a replica");
     }
-    if may_be_replaced(cluster) {
+    if cluster.may_be_replaced() {
         return Some(MAY_BE_REPLACED);
     }
     cluster.is_failing_over().then_some("A manual failover is in progress")

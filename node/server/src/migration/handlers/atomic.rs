@@ -16,6 +16,7 @@ use crate::migration::HasMigration;
 use crate::migration::atomic::{MANUAL_MIGRATION, NOT_A_MASTER, SyncSlotsHost, advance_import, begin_import};
 use crate::migration::handover::{HandoverHost, move_slots};
 use crate::migration::log::Direction;
+use crate::replication::{Wait, WaitKind};
 
 const NO_RANGES: Error = Error::new("ERR No slot ranges specified");
 
@@ -161,11 +162,13 @@ pub fn cancel_slot_migrations(host: &mut impl HasMigration, call: &mut Call<'_>)
 }
 
 /// CLUSTER SYNCSLOTS: the protocol between source and target. `ESTABLISH SOURCE id NAME name SLOTSRANGE first last ...`
-/// starts a migration, `CAPA ...` announces capabilities, the other words advance the migration.
+/// starts a migration, `CAPA ...` announces capabilities, the other words advance the migration. `REPLICATED ms`
+/// belongs to MIGRATE instead.
 pub fn sync_slots(host: &mut impl SyncSlotsHost, call: &mut Call<'_>) -> CommandResult {
     let word = String::from_utf8_lossy(call.args[2]).to_ascii_lowercase();
     match word.as_str() {
         "establish" => establish(host, call),
+        "replicated" if call.args.len() == 4 => await_replicas(host, call),
         "capa" => {
             call.client.reply_mut().ok();
             Ok(())
@@ -182,6 +185,27 @@ pub fn sync_slots(host: &mut impl SyncSlotsHost, call: &mut Call<'_>) -> Command
         }
         _ => Err(error::SYNTAX),
     }
+}
+
+/// Replies when the replicas and the append-only file have the keys that MIGRATE has sent, or with NOREPLICAS after a timeout.
+fn await_replicas(host: &mut impl SyncSlotsHost, call: &mut Call<'_>) -> CommandResult {
+    let timeout_ms = u64::try_from(call.args.integer(3)?).map_err(|_| error::SYNTAX)?;
+    if !call.may_block {
+        return Err(error::SYNTAX);
+    }
+    let wait = Wait {
+        session: call.client.session(),
+        reply_seq: None,
+        offset: host.replication().offset(),
+        process_offset: None,
+        replicas: 0,
+        deadline_ms: Some(host.env().now_ms().saturating_add(timeout_ms)),
+        kind: WaitKind::MovedKeys,
+    };
+    host.aof_mut().hurry();
+    host.replication_mut().begin_wait(wait);
+    call.client.block();
+    Ok(())
 }
 
 fn establish(host: &mut impl SyncSlotsHost, call: &mut Call<'_>) -> CommandResult {

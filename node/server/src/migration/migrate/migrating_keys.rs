@@ -25,6 +25,8 @@ pub struct MigratingKeys {
     slots: HashMap<Slot, usize>,
     /// Slots in which no key may be written, and for how many reasons.
     blocked_slots: HashMap<Slot, usize>,
+    /// Those of them in which no key may be read either.
+    unreadable_slots: HashSet<Slot>,
 }
 
 impl MigratingKeys {
@@ -58,6 +60,20 @@ impl MigratingKeys {
         }
     }
 
+    /// Blocks or allows reads of `slot`, whose writes are blocked.
+    pub fn block_reads(&mut self, slot: Slot, is_blocked: bool) {
+        if is_blocked {
+            self.unreadable_slots.insert(slot);
+        } else {
+            self.unreadable_slots.remove(&slot);
+        }
+    }
+
+    /// Whether reads of `slot` are blocked.
+    pub fn holds_reads(&self, slot: Slot) -> bool {
+        self.unreadable_slots.contains(&slot)
+    }
+
     /// Whether writes to `slot` are blocked, or it has keys that are being sent.
     #[inline]
     pub fn holds_slot(&self, slot: Slot) -> bool {
@@ -80,7 +96,7 @@ impl MigratingKeys {
     /// Whether a command must wait. `slot` is the slot of its keys, for which [`MigratingKeys::holds_slot`] is true.
     pub fn holds(&self, slot: Slot, command: CommandRef, flags: Flags, args: &Args<'_>) -> bool {
         if flags & MAY_WRITE == 0 {
-            return false;
+            return self.holds_reads(slot);
         }
         // A script may write keys that it does not declare.
         let mut holds = command.has(table::NO_MANDATORY_KEYS) || self.blocked_slots.contains_key(&slot);

@@ -7,6 +7,8 @@
 //! - A value must not change while it is sent. Commands that would write such a key are held until the transfer is over
 //!   (`migrating_keys`). Then they run here or are redirected. Reads are still answered here, because no other node
 //!   serves the key before it is deleted here.
+//! - A failover of either node must not lose a key or bring it back. So a key is deleted only when the replicas of a
+//!   Ringmaster target have it, and writes to it are redirected only when the replicas of this node have the deletion.
 //! - Large values are encoded in time slices and kept in chunks until they are sent.
 //! - MIGRATE is refused in transactions and scripts, which cannot wait.
 //!
@@ -18,7 +20,11 @@ mod migrating_keys;
 mod reshard_tools;
 mod transfer;
 
+use std::cell::RefCell;
+use std::time::Instant;
+
 use bytes::Bytes;
+use cluster::{Cluster, Node};
 use resp::{Proto, Reply};
 
 pub use self::args::MigrateArgs;
@@ -35,7 +41,9 @@ use crate::migration::migrate::idle_connections::IdleConnections;
 use crate::migration::migrate::migrating_keys::MigratingKeys;
 use crate::migration::migrate::reshard_tools::ListedKeys;
 use crate::migration::migrate::transfer::{Outcome, transfer};
+use crate::migration::replicas::replicas_reach;
 use crate::propagation::HasPropagation;
+use crate::replication::HasReplication;
 use crate::scheduler::tasks::Spawn;
 use crate::scripts::{HasScripts, spawn_between_scripts};
 use crate::storage::HasAof;
@@ -57,6 +65,7 @@ pub trait MigrateHost:
     + HasAof
     + HasCluster
     + HasPropagation
+    + HasReplication
     + HasTelemetry
     + HasScripts
     + Spawn
@@ -74,6 +83,8 @@ struct Job {
     named: usize,
     context: ExecContext,
     proto: Proto,
+    /// Whether the target is asked to wait for its replicas.
+    awaits_replicas: bool,
 }
 
 /// Starts sending the keys of `args`, all of which exist, together with the `extra` keys. The client of `context` gets
@@ -88,15 +99,46 @@ pub fn begin_migrate(
     let named = args.keys.len();
     args.keys.extend(extra);
     host.migration_mut().migrate.migrating_keys.add(args.slot, &args.keys);
-    let job = Job { args, named, context, proto };
+    let awaits_replicas = !args.copy && has_target_with_replicas(host.cluster(), &args);
+    let job = Job { args, named, context, proto, awaits_replicas };
     spawn_between_scripts(host, move |host| async move {
         let outcome = transfer(&host, &job).await;
+        let has_replicas = host.borrow().cluster().has_replicas();
+        delete_arrived(&mut *host.borrow_mut(), &job, &outcome);
+        if has_replicas && !job.args.copy && !outcome.arrived.is_empty() {
+            await_deletion(&host, &job).await;
+        }
         end_migrate(&mut *host.borrow_mut(), &job, outcome);
     });
 }
 
-/// Deletes the keys that have arrived, replies to the client and resumes held commands.
-fn end_migrate(host: &mut impl MigrateHost, job: &Job, outcome: Outcome) {
+/// Whether the keys go to a Ringmaster node that has replicas.
+fn has_target_with_replicas(cluster: &Cluster, args: &MigrateArgs) -> bool {
+    let named = || {
+        cluster.nodes().find(|node| {
+            node.address.ip == args.host
+                && [node.address.ports.tcp, node.address.ports.tls].contains(&args.port)
+        })
+    };
+    // The client may know the node by another address.
+    let target = cluster.migrating_to(args.slot).and_then(|node| cluster.node(node)).or_else(named);
+    target.is_some_and(Node::is_ringmaster_with_replicas)
+}
+
+/// Holds the keys until the replicas have deleted them too. A successor that still had one would serve its old value.
+async fn await_deletion(host: &RefCell<impl MigrateHost>, job: &Job) {
+    let offset = {
+        let host = &mut *host.borrow_mut();
+        host.migration_mut().migrate.migrating_keys.add(job.args.slot, &job.args.keys);
+        host.replication_mut().ask_for_offset()
+    };
+    let deadline = Instant::now() + job.args.timeout;
+    replicas_reach(host, offset, |_| Instant::now() < deadline).await;
+    host.borrow_mut().migration_mut().migrate.migrating_keys.remove(job.args.slot, &job.args.keys);
+}
+
+/// Deletes the keys that have arrived.
+fn delete_arrived(host: &mut impl MigrateHost, job: &Job, outcome: &Outcome) {
     let MigrateArgs { slot, keys, copy, .. } = &job.args;
     if !copy && !outcome.arrived.is_empty() {
         // If the target is a sibling, a power failure must not keep the deletion without the copy.
@@ -115,6 +157,10 @@ fn end_migrate(host: &mut impl MigrateHost, job: &Job, outcome: Outcome) {
             host.propagation_mut().journal_mut().break_history();
         }
     }
+}
+
+/// Replies to the client and resumes held commands.
+fn end_migrate(host: &mut impl MigrateHost, job: &Job, outcome: Outcome) {
     let mut reply = Reply::new(job.proto);
     match outcome.error {
         Some(error) => host.telemetry_mut().reply_error(&mut reply, &error),

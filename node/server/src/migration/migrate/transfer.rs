@@ -158,6 +158,11 @@ impl Attempt {
             }
             sent.push((key.clone(), *named));
         }
+        if job.awaits_replicas {
+            let timeout_ms = job.args.timeout.as_millis().to_string();
+            let words = ["CLUSTER", "SYNCSLOTS", "REPLICATED", &timeout_ms];
+            resp::write_command(&mut out, words.iter().map(|word| word.as_bytes()));
+        }
         write(stream, &mut out, job.args.timeout).await?;
         Ok(sent)
     }
@@ -180,8 +185,10 @@ impl Attempt {
         }
         // If AUTH or SELECT failed, the keys may be in the wrong database, so they do not count as arrived.
         let is_accepted = self.error_reply.is_none();
+        let mut unreplicated = Vec::new();
         for (key, named) in sent {
             match replies.read(stream, job.args.timeout, status).await? {
+                Ok(()) if is_accepted && job.awaits_replicas => unreplicated.push(key),
                 Ok(()) if is_accepted => self.arrived.push(key),
                 Err(text) if is_accepted && may_repeat && text == WRONG_VERSION => again.push((key, named)),
                 Err(text) if named => {
@@ -189,6 +196,15 @@ impl Attempt {
                 }
                 // A key that was only sent along stays here after an error, without telling the client.
                 Ok(()) | Err(_) => {}
+            }
+        }
+        if job.awaits_replicas {
+            match replies.read(stream, job.args.timeout, status).await? {
+                Err(text) if text.starts_with("NOREPLICAS") || text.starts_with("UNBLOCKED") => {
+                    _ = self.error_reply.get_or_insert(text)
+                }
+                // Another error means that the target does not know the command, or does not allow it to this user.
+                _ => self.arrived.append(&mut unreplicated),
             }
         }
         Ok(again)

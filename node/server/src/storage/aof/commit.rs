@@ -149,8 +149,12 @@ impl Committer<'_> {
     /// Begins a round if one is due. Returns the position that a round wants synced here.
     fn wanted_by_round(&self, policy: AppendFsync) -> u64 {
         let (process, syncs) = (self.env.process(), policy != AppendFsync::No);
-        let Some(links) = &self.aof.links else { return 0 };
-        if syncs && links.begin_due_round(|| process.clock().uptime_ms()) {
+        let Some(links) = &self.aof.links else { return self.aof.hurried };
+        let now_ms = || process.clock().uptime_ms();
+        let is_hurried = self.aof.hurried > self.aof.durable && process.aof_progress().error().is_none();
+        if is_hurried && process.aof_progress().begin_round(now_ms(), true)
+            || syncs && links.begin_due_round(now_ms)
+        {
             process.wake_cores();
         }
         links.wanted(syncs)

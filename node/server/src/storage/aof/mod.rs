@@ -95,6 +95,8 @@ pub struct Aof {
     sync_point_ms: u64,
     /// No crash can take away what is before this position.
     durable: u64,
+    /// The position that must become durable without waiting for the fsync policy.
+    hurried: u64,
     /// The same as a replication offset.
     synced_offset: u64,
     /// The database that the current file has selected.
@@ -118,6 +120,7 @@ impl Aof {
             links: Links::new(env.process().aof_progress(), env.index()),
             shares_errors: env.process().has_ingress(),
             durable: 0,
+            hurried: 0,
             manifest: Manifest::default(),
             is_outdated: false,
             author: None,
@@ -432,6 +435,11 @@ impl Aof {
         }
         let all = self.durable >= writer.appended();
         Some(if all { offset } else { self.synced_offset })
+    }
+
+    /// Has everything that was appended so far fsynced at once, under any policy.
+    pub fn hurry(&mut self) {
+        self.hurried = self.writer().map_or(0, Writer::appended);
     }
 
     /// Handles the end of fsync `serial` if it is the last one of an AOF that was turned off; false if it is not.

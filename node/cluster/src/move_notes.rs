@@ -1,0 +1,73 @@
+//! What a master tells its replicas about the last step of an atomic slot migration.
+//!
+//! A note travels in the replication stream, so it is in order with the keys, and the master knows when it has arrived.
+//! Its text is a word, a node or `-`, and the slots: `offered NODE 1-5,9-9`.
+
+use base::NodeId;
+
+use crate::nodes_conf::{read_slot_list, slot_list};
+use crate::slot_set::SlotSet;
+use crate::state::Cluster;
+
+/// What has happened to some slots.
+#[derive(Debug, Clone, Copy)]
+pub enum MoveNote {
+    /// All their keys have arrived from this node, and the master is about to ask for the slots (see `offers`).
+    Offered(NodeId),
+    /// The master is about to grant them to this node (see `grants`).
+    Granted(NodeId),
+    /// The master is about to delete the keys that were offered.
+    Dropped,
+    /// The master keeps the slots that it had granted.
+    Kept,
+    /// They are in doubt. A replica that has just joined the shard cannot know that.
+    Doubted,
+}
+
+impl MoveNote {
+    /// The text of this note about `slots`.
+    pub fn text(self, slots: &SlotSet) -> String {
+        let slots = slot_list(slots);
+        match self {
+            MoveNote::Offered(from) => format!("offered {from} {slots}"),
+            MoveNote::Granted(to) => format!("granted {to} {slots}"),
+            MoveNote::Dropped => format!("dropped - {slots}"),
+            MoveNote::Doubted => format!("doubted - {slots}"),
+            MoveNote::Kept => format!("kept - {slots}"),
+        }
+    }
+}
+
+impl Cluster {
+    /// Applies a note of this replica's master. One that it does not understand comes from a later version.
+    pub fn apply_move_note(&mut self, text: &str, now: u64) {
+        let [word, node, slots] = text.split(' ').collect::<Vec<_>>()[..] else { return };
+        let Ok(slots) = read_slot_list(slots) else { return };
+        match (word, node.parse::<NodeId>()) {
+            ("offered", Ok(from)) => {
+                let Some(from) = self.nodes.find(from).or_else(|| self.add_unknown_node(from, now)) else {
+                    return;
+                };
+                slots.iter().for_each(|slot| self.note_offer(slot, from, false, now));
+            }
+            ("granted", Ok(to)) => self.add_grant(slots, to, true, now),
+            ("dropped", _) => _ = self.forget_offers(&slots),
+            ("kept", _) => self.slots.grants.retain(|grant| !grant.is_of(&slots)),
+            ("doubted", _) => {
+                for slot in slots.iter() {
+                    if self.slots.owner(slot).is_none_or(|owner| self.nodes[owner].is_replica()) {
+                        self.slots.not_claimed.insert(slot);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Forgets that `slots` were offered to this shard. Returns whether any of them was.
+    pub fn forget_offers(&mut self, slots: &SlotSet) -> bool {
+        let before = self.slots.offers.len();
+        self.slots.offers.retain(|slot, _| !slots.contains(*slot));
+        self.slots.offers.len() < before
+    }
+}

@@ -1,0 +1,98 @@
+//! Slots that a replica's master is about to claim: they are *offered* to its shard.
+//!
+//! The target of a move may fail when some nodes have heard its claim and its replica has not. The source then deletes
+//! its keys, so the replica must take the slots. It learns of them from the replication stream, after their keys and
+//! before the claim:
+//!
+//! - SETSLOT NODE ends a move by MIGRATE. The keys are on no other shard, so the replica takes the slot when it is
+//!   promoted.
+//! - An atomic migration says which slots it will ask for (`move_notes`). The source may keep them after all. So a
+//!   promoted replica takes them only if it has heard from all nodes, and no other shard claims them.
+//!
+//! An offer is kept apart from the owner of its slot, which heartbeats that were on their way can still change.
+
+use base::Slot;
+use base::probe::{self, Mark};
+
+use crate::effects::Effect;
+use crate::handover::slot_count_text;
+use crate::node::NodeIndex;
+use crate::state::Cluster;
+
+/// A slot whose keys this shard has received.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Offer {
+    pub(crate) from: NodeIndex,
+    since: u64,
+    /// Whether the source has no keys of it left.
+    is_final: bool,
+}
+
+impl Cluster {
+    /// Notes that the master of this replica has all keys of `slot`, which come from the node `from`.
+    pub(crate) fn note_offer(&mut self, slot: Slot, from: NodeIndex, is_final: bool, now: u64) {
+        // Other masters would not say when the slot leaves again.
+        if self.myself().master.is_some_and(|master| self.nodes[master].is_ringmaster) {
+            self.slots.offers.insert(slot, Offer { from, since: now, is_final });
+        }
+    }
+
+    /// Called when an operator begins or ends another move of `slot`. The keys of the offer may be outdated by now.
+    pub(crate) fn drop_offer(&mut self, slot: Slot) {
+        if self.slots.offers.remove(&slot).is_some() && self.myself().is_master() && !self.serves(slot) {
+            self.effects.push_back(Effect::DeleteKeys(vec![slot]));
+        }
+    }
+
+    /// Called at a promotion: takes the offered slots that need no further proof.
+    pub(crate) fn take_final_offers(&mut self, now: u64) {
+        for (slot, offer) in self.slots.offers.clone() {
+            let is_party = |owner| self.same_shard(owner, self.me) || self.same_shard(owner, offer.from);
+            if self.serves(slot) || offer.is_final && self.slots.owner(slot).is_none_or(is_party) {
+                self.take_offer(slot, now);
+            }
+        }
+    }
+
+    /// Takes the offered slots that no other shard claims, and forgets the offers that have lapsed.
+    pub(crate) fn settle_offers(&mut self, now: u64) {
+        if self.myself().is_master() && self.has_heard_all_for(0, 0) {
+            let slots: Vec<Slot> =
+                self.slots.offers.keys().copied().filter(|slot| !self.is_claimed_elsewhere(*slot)).collect();
+            if !slots.is_empty() {
+                probe::mark(Mark::SuccessorTakesOffer);
+                slots.iter().for_each(|slot| self.take_offer(*slot, now));
+                self.announce_new_slots(format!(
+                    "Took over {} that my old primary had imported",
+                    slot_count_text(&slots)
+                ));
+            }
+        }
+        let lapsed = self.slots.offers.iter().filter(|(_, offer)| self.has_lapsed(offer.since));
+        for (slot, offer) in lapsed.map(|(slot, offer)| (*slot, *offer)).collect::<Vec<_>>() {
+            self.slots.offers.remove(&slot);
+            let is_source = |owner| self.same_shard(owner, offer.from) && !self.same_shard(owner, self.me);
+            // The master has not run SETSLOT NODE after all, so it still imports the slot.
+            if offer.is_final && self.slots.owner(slot).is_some_and(is_source) {
+                self.slots.importing.insert(slot, offer.from);
+                self.save_later(false);
+            }
+        }
+    }
+
+    fn take_offer(&mut self, slot: Slot, now: u64) {
+        let Some(offer) = self.slots.offers.remove(&slot) else { return };
+        if !self.serves(slot) {
+            self.slots.rebind(&mut self.nodes, slot, self.me);
+        }
+        self.slots.recent_imports.insert(slot, (offer.from, now));
+    }
+
+    /// Whether a working master of another shard claims `slot`.
+    fn is_claimed_elsewhere(&self, slot: Slot) -> bool {
+        self.slots.owner(slot).is_some_and(|owner| {
+            let is_working = self.nodes[owner].is_master() && !self.nodes[owner].is_failed();
+            is_working && !self.same_shard(owner, self.me) && !self.slots.not_claimed.contains(slot)
+        })
+    }
+}

@@ -1,0 +1,38 @@
+//! What a master knows of the replicas that could replace it. A move of slots must not outrun them.
+
+use crate::health::{DownReason, State};
+use crate::node::{Flags, Node};
+use crate::state::Cluster;
+
+/// Stands in for a `cluster-replica-validity-factor` of 0, with which a lost replica would stop moves for ever.
+const USUAL_VALIDITY_FACTOR: u64 = 10;
+
+impl Cluster {
+    /// Whether this master cannot rule out that a replica has taken its place. Its keys may be outdated then, and the new
+    /// epoch of a migration would take slots from that replica, or lose the keys when the replica claims them.
+    pub fn may_be_replaced(&self) -> bool {
+        let is_unsure = !matches!(self.state(), State::Ok | State::Fail(DownReason::SlotsUncovered));
+        self.has_replicas() && (is_unsure || self.may_be_stale())
+    }
+
+    /// The number of this master's replicas, without those that are unreachable and cannot be elected before they have
+    /// reconnected to it: their process has ended, or they have been away for too long.
+    pub fn electable_replicas(&self) -> usize {
+        let factor = Some(self.config.replica_validity_factor).filter(|factor| *factor != 0);
+        let validity = self.config.repl_ping_period_s * 1000
+            + self.config.node_timeout * (factor.unwrap_or(USUAL_VALIDITY_FACTOR) + 1);
+        let is_out = |node: &Node| {
+            let is_too_old = self.clock > node.data_received.max(node.created) + validity;
+            node.is_unreachable()
+                && (node.probe.gone_since().is_some() || is_too_old || node.flags.has(Flags::NOFAILOVER))
+        };
+        self.myself().replicas.iter().filter(|replica| !is_out(&self.nodes[**replica])).count()
+    }
+}
+
+impl Node {
+    /// Whether this master can be asked to wait for replicas.
+    pub fn is_ringmaster_with_replicas(&self) -> bool {
+        self.is_ringmaster && !self.replicas.is_empty()
+    }
+}

@@ -1,0 +1,195 @@
+//! Failures in the last step of a move between masters with replicas. Node 0 is the source and node 2 the target.
+
+use base::Slot;
+use cluster::{MoveNote, SetSlot};
+
+use crate::kit::Net;
+use crate::moves::{first_slot, grant_and_take, has_deleted, is_served_by};
+
+/// The replicas of the source and of the target.
+const SOURCE_REPLICA: usize = 5;
+const TARGET_REPLICA: usize = 7;
+
+/// Five shards, so that elections need neither the source nor the target.
+fn cluster() -> (Net, Slot) {
+    let net = Net::cluster(5, 5);
+    let [slot] = first_slot(&net, 0);
+    (net, slot)
+}
+
+fn tell(net: &mut Net, replica: usize, note: MoveNote, slot: Slot) {
+    net.with(replica, |node, now| node.apply_move_note(&note.text(&[slot].into_iter().collect()), now));
+}
+
+/// Takes an atomic migration to the point where both replicas know of it.
+fn prepared() -> (Net, Slot) {
+    let (mut net, slot) = cluster();
+    let (source, target) = (net.id(0), net.id(2));
+    tell(&mut net, TARGET_REPLICA, MoveNote::Offered(source), slot);
+    tell(&mut net, SOURCE_REPLICA, MoveNote::Granted(target), slot);
+    (net, slot)
+}
+
+/// Runs SETSLOT on a replica, as its master has sent it.
+fn replicate(net: &mut Net, replica: usize, slot: Slot, action: SetSlot) {
+    net.with(replica, |node, now| node.set_slot(slot, action, 0, true, now).unwrap());
+}
+
+/// Gives the source an epoch that the target has not heard of, and that is greater than its next one.
+fn raise_source_epoch(net: &mut Net) {
+    net.with(0, |node, _| node.raise_current_epoch(100));
+    net.command(0, "bumpepoch").unwrap();
+}
+
+#[test]
+fn the_successor_of_a_target_takes_a_slot_whose_claim_only_the_source_has_heard() {
+    let (mut net, slot) = prepared();
+    net.silent.insert(2);
+    grant_and_take(&mut net, &[slot], 0, 2);
+    let claim = net.last_sent[&2].clone();
+    net.silent = [0].into();
+    net.deliver(2, 0, &claim);
+    assert!(has_deleted(&net, 0, slot));
+    net.kill(2);
+    net.advance(1500);
+    assert!(net.nodes[TARGET_REPLICA].myself().is_master());
+    net.silent.clear();
+    net.advance(4000);
+    assert!(net.nodes[TARGET_REPLICA].serves(slot) && !has_deleted(&net, TARGET_REPLICA, slot));
+}
+
+#[test]
+fn the_successor_of_a_target_leaves_a_slot_that_was_not_granted() {
+    let (mut net, slot) = prepared();
+    net.kill(2);
+    net.advance(15_000);
+    let successor = &net.nodes[TARGET_REPLICA];
+    assert!(successor.myself().is_master() && !successor.serves(slot) && net.nodes[0].serves(slot));
+    assert_eq!(successor.unowned_slots(&[slot].into_iter().collect(), 0).confirmed, [slot]);
+}
+
+#[test]
+fn the_successor_of_a_target_leaves_a_slot_whose_keys_were_dropped() {
+    let (mut net, slot) = prepared();
+    let target = net.id(2);
+    net.with(0, |node, now| assert!(node.grant_slots(&[slot], target, now)));
+    tell(&mut net, TARGET_REPLICA, MoveNote::Dropped, slot);
+    net.kill(2);
+    net.advance(15_000);
+    assert!(net.nodes[0].serves(slot) && !net.nodes[0].is_granted(slot));
+}
+
+#[test]
+fn a_grant_lasts_until_the_target_has_been_heard() {
+    let mut net = Net::cluster(3, 0);
+    let ([slot], target) = (first_slot(&net, 0), net.id(2));
+    net.silent.insert(2);
+    net.with(0, |node, now| assert!(node.grant_slots(&[slot], target, now)));
+    net.advance(20_000);
+    assert!(net.nodes[0].is_granted(slot));
+    net.silent.clear();
+    net.advance(15_000);
+    assert!(!net.nodes[0].is_granted(slot) && is_served_by(&net, slot, 0));
+}
+
+#[test]
+fn the_successor_of_a_source_does_not_serve_a_slot_that_the_target_may_have() {
+    let (mut net, slot) = prepared();
+    net.silent.insert(2);
+    grant_and_take(&mut net, &[slot], 0, 2);
+    net.kill(0);
+    net.advance(1500);
+    assert!(net.nodes[SOURCE_REPLICA].myself().is_master() && !net.nodes[SOURCE_REPLICA].serves(slot));
+    net.silent.clear();
+    net.advance(10_000);
+    assert!(net.nodes[2].serves(slot) && has_deleted(&net, SOURCE_REPLICA, slot));
+}
+
+/// A manual failover begins when only the replica knows of the grant.
+#[test]
+fn a_source_that_is_replaced_does_not_keep_a_slot_in_doubt() {
+    let (mut net, slot) = prepared();
+    net.with(0, |node, _| node.note_announced_grant(&[slot].into_iter().collect()));
+    net.ok(SOURCE_REPLICA, "failover");
+    net.advance(1000);
+    assert!(net.nodes[0].myself().is_replica());
+    net.advance(10_000);
+    assert!(is_served_by(&net, slot, SOURCE_REPLICA));
+}
+
+#[test]
+fn a_granted_slot_has_one_owner_after_both_masters_have_died() {
+    let (mut net, slot) = prepared();
+    net.silent.insert(2);
+    grant_and_take(&mut net, &[slot], 0, 2);
+    net.kill(0);
+    net.kill(2);
+    net.silent.clear();
+    for _ in 0..100 {
+        net.advance(100);
+        assert!(!net.nodes[SOURCE_REPLICA].serves(slot), "the target may have acknowledged writes");
+    }
+    assert!(net.nodes[TARGET_REPLICA].serves(slot));
+}
+
+/// The replica has run SETSLOT NODE, and then heard an older heartbeat of the source.
+#[test]
+fn the_successor_of_a_target_takes_a_slot_whose_keys_migrate_has_brought() {
+    let (mut net, slot) = cluster();
+    let (source, target) = (net.id(0), net.id(2));
+    raise_source_epoch(&mut net);
+    replicate(&mut net, TARGET_REPLICA, slot, SetSlot::Importing(source));
+    replicate(&mut net, TARGET_REPLICA, slot, SetSlot::Node(target));
+    net.advance(1500);
+    net.kill(2);
+    net.advance(4000);
+    assert!(net.nodes[TARGET_REPLICA].serves(slot) && !net.nodes[0].serves(slot));
+}
+
+#[test]
+fn a_replica_imports_again_if_its_master_has_not_ended_the_import() {
+    let (mut net, slot) = cluster();
+    let (source, target) = (net.id(0), net.id(2));
+    replicate(&mut net, TARGET_REPLICA, slot, SetSlot::Importing(source));
+    replicate(&mut net, TARGET_REPLICA, slot, SetSlot::Node(target));
+    net.advance(10_000);
+    assert!(net.nodes[TARGET_REPLICA].importing_from(slot).is_some());
+}
+
+#[test]
+fn a_replica_does_not_import_again_from_a_source_that_has_joined_its_shard() {
+    let (mut net, slot) = cluster();
+    let (source, target) = (net.id(0), net.id(2));
+    replicate(&mut net, TARGET_REPLICA, slot, SetSlot::Importing(source));
+    replicate(&mut net, TARGET_REPLICA, slot, SetSlot::Node(target));
+    let all: Vec<Slot> = net.nodes[0].myself().slots.iter().collect();
+    net.with(2, |node, now| node.take_slots(&all, source, now));
+    net.advance(10_000);
+    assert!(net.nodes[0].myself().is_replica() && !net.nodes[TARGET_REPLICA].has_open_slots());
+}
+
+#[test]
+fn a_target_defends_its_import_after_a_restart() {
+    let mut net = Net::cluster(3, 0);
+    let ([slot], source, target) = (first_slot(&net, 0), net.id(0), net.id(2));
+    net.ok(2, &format!("setslot {slot} importing {source}"));
+    net.silent.insert(2);
+    net.ok(2, &format!("setslot {slot} node {target}"));
+    net.kill(2);
+    raise_source_epoch(&mut net);
+    net.restart(2);
+    net.silent.clear();
+    net.advance(6000);
+    assert!(is_served_by(&net, slot, 2) && !has_deleted(&net, 2, slot));
+}
+
+#[test]
+fn a_move_waits_for_a_silent_replica_but_not_for_a_dead_one() {
+    let (mut net, _) = cluster();
+    net.silent.insert(SOURCE_REPLICA);
+    net.kill(TARGET_REPLICA);
+    net.advance(6000);
+    assert_eq!([0, 2].map(|master| net.nodes[master].electable_replicas()), [1, 0]);
+    net.advance(30_000);
+    assert_eq!(net.nodes[0].electable_replicas(), 0, "its data is too old by now");
+}

@@ -1,0 +1,126 @@
+//! The last step of an export: the source grants its slots, and finds out whether the target has taken them.
+//!
+//! Whoever may serve the slots for this shard after a failure must know of the grant before the target does: the
+//! replicas, and this node after a restart. See `grants` in the crate `cluster` for what they do then.
+
+use std::cell::RefCell;
+use std::time::{Duration, Instant};
+
+use base::{NodeId, Slot};
+use cluster::{Cluster, MoveNote, Owner};
+use runtime::executor;
+
+use crate::migration::atomic::REPLICAS_LAG;
+use crate::migration::atomic::export::ExportHost;
+use crate::migration::atomic::exports::MigrationError;
+use crate::migration::atomic::link::Link;
+use crate::migration::replicas::replicas_reach;
+
+/// How often to check whether the target owns the slots. Writes are paused meanwhile.
+const OWNER_POLL: Duration = Duration::from_micros(200);
+
+/// The same once the target is late.
+const LATE_POLL: Duration = Duration::from_millis(10);
+
+/// The slots of an export and their target.
+pub struct Grant<'a, H> {
+    pub(super) host: &'a RefCell<H>,
+    pub(super) name: NodeId,
+    pub(super) slots: &'a [Slot],
+    pub(super) target: NodeId,
+}
+
+impl<H: ExportHost> Grant<'_, H> {
+    /// Waits until the replicas are connected, so that the pause need not.
+    pub async fn await_replicas(&self) -> Result<(), MigrationError> {
+        let limit =
+            Duration::from_secs(u64::from(self.host.borrow().env().config().replication.repl_timeout));
+        self.replicas_reach(0, Instant::now() + limit).await
+    }
+
+    /// Tells the replicas of the grant, and waits until they have acknowledged that or it is too late.
+    pub async fn tell_replicas(&self, latest: Instant) -> Result<(), MigrationError> {
+        let offset = self.send_note(MoveNote::Granted(self.target));
+        self.replicas_reach(offset, latest).await
+    }
+
+    /// Tells the replicas that the slots stay, so that a successor serves them at once.
+    pub fn withdraw(&self) {
+        // The stream must not grow during the pause of a failover.
+        if !self.host.borrow().cluster().is_failing_over() {
+            self.send_note(MoveNote::Kept);
+        }
+    }
+
+    fn send_note(&self, note: MoveNote) -> u64 {
+        self.host.borrow_mut().exporter().tell_replicas(note, &self.slots.iter().copied().collect())
+    }
+
+    async fn replicas_reach(&self, offset: u64, latest: Instant) -> Result<(), MigrationError> {
+        let is_awaited = |host: &H| !host.migration().exports.must_stop(self.name) && Instant::now() < latest;
+        let is_reached = replicas_reach(self.host, offset, is_awaited).await;
+        self.host.borrow_mut().migration_mut().exports.check(self.name)?;
+        if is_reached { Ok(()) } else { Err(MigrationError::Failed(REPLICAS_LAG.into())) }
+    }
+
+    /// Grants the slots. Returns whether the target has taken them. Only a target of another kind of server is given up
+    /// at the `deadline`.
+    pub async fn make(&self, link: &mut Link, deadline: Instant) -> Result<bool, MigrationError> {
+        let (shard, must_lapse, save) = {
+            let host = &mut *self.host.borrow_mut();
+            let now = host.env().bus_now();
+            let must_lapse = host.cluster_mut().grant_slots(self.slots, self.target, now);
+            host.apply_cluster_effects();
+            (host.cluster().my_shard_id(), must_lapse, host.node().last_save())
+        };
+        while must_lapse
+            && !self.host.borrow().node().has_saved(save)
+            && !self.host.borrow().node().cannot_save()
+        {
+            executor::sleep(OWNER_POLL).await;
+        }
+        if self.host.borrow().node().cannot_save() {
+            return Err(MigrationError::Failed("Errors writing the cluster config file".into()));
+        }
+        // From now on the target may take writes, which a read here would miss.
+        self.hold_reads(must_lapse);
+        // A write that fails may have arrived all the same, so commands stay paused.
+        let patience = deadline.saturating_duration_since(Instant::now());
+        let _ = executor::with_deadline(patience, link.send_word("FAILOVER-GRANTED")).await;
+        let is_sibling = self.host.borrow().mesh().core_of(self.target).is_some();
+        while !self.have_left(shard) {
+            let is_late = Instant::now() >= deadline;
+            let is_over = match () {
+                () if must_lapse => !self.host.borrow().cluster().is_granted(self.slots[0]),
+                // A sibling announces its claim when that is on disk, however long it takes. If it gives up, it hangs up.
+                () if is_sibling => is_late && link.is_closed().await,
+                () => is_late,
+            };
+            if is_over {
+                break;
+            }
+            executor::sleep(if is_late { LATE_POLL } else { OWNER_POLL }).await;
+        }
+        self.hold_reads(false);
+        Ok(self.have_left(shard))
+    }
+
+    fn hold_reads(&self, is_held: bool) {
+        let host = &mut *self.host.borrow_mut();
+        let migrating_keys = &mut host.migration_mut().migrate.migrating_keys;
+        self.slots.iter().for_each(|slot| migrating_keys.block_reads(*slot, is_held));
+    }
+
+    /// Whether the slots have left `shard`: the target's claim has arrived over the bus, or that of a node to which it
+    /// has passed them on.
+    fn have_left(&self, shard: NodeId) -> bool {
+        let host = self.host.borrow();
+        let cluster: &Cluster = host.cluster();
+        self.slots.iter().all(|slot| match cluster.owner(*slot) {
+            Owner::Node(node) => {
+                cluster.node(node).is_some_and(|node| node.id == self.target || node.shard_id != shard)
+            }
+            _ => false,
+        })
+    }
+}

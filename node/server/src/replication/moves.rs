@@ -1,0 +1,52 @@
+//! What a move of slots or keys needs from the replicas of a master.
+
+use cluster::{Cluster, MoveNote, SlotSet};
+use commands::Args;
+
+use crate::replication::{Replication, Scope};
+
+/// A note is a request for an acknowledgement with further arguments, which Redis and Valkey ignore.
+const NOTE: [&str; 4] = ["REPLCONF", "GETACK", "*", "MOVE"];
+
+impl Replication {
+    /// Whether every replica that could be elected has acknowledged the stream up to `offset`.
+    pub fn electable_replicas_have(&self, cluster: &Cluster, offset: u64) -> bool {
+        self.replicas().acked(offset) >= cluster.electable_replicas()
+    }
+
+    /// Asks the replicas to acknowledge all writes so far, and returns their offset.
+    pub fn ask_for_offset(&mut self) -> u64 {
+        self.ask_for_acks();
+        self.offset()
+    }
+
+    /// Tells the replicas what has happened to `slots`. Returns the offset at which they know it.
+    pub fn send_move_note(&mut self, cluster: &Cluster, note: MoveNote, slots: &SlotSet) -> u64 {
+        if cluster.has_replicas() {
+            self.feed_note(note, slots);
+        }
+        self.offset()
+    }
+
+    /// Tells the replicas whose snapshot begins now which slots are in doubt.
+    pub(super) fn repeat_doubts(&mut self, cluster: &Cluster) {
+        let slots: SlotSet = cluster.slots_in_doubt().into_iter().collect();
+        if !slots.is_empty() && !cluster.is_failing_over() {
+            self.feed_note(MoveNote::Doubted, &slots);
+        }
+    }
+
+    fn feed_note(&mut self, note: MoveNote, slots: &SlotSet) {
+        let (text, mut command) = (note.text(slots), Vec::new());
+        let words = [&NOTE[..], &[&text]].concat();
+        resp::write_command(&mut command, words.iter().map(|word| word.as_bytes()));
+        self.feed_control(Scope::Core, &command);
+    }
+}
+
+/// Applies the note in a REPLCONF of the master, if it has one.
+pub(super) fn apply_move_note(cluster: &mut Cluster, args: &Args<'_>, now: u64) {
+    if args.len() == NOTE.len() + 1 && args.is(NOTE.len() - 1, "move") {
+        cluster.apply_move_note(&String::from_utf8_lossy(args[NOTE.len()]), now);
+    }
+}
