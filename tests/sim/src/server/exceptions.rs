@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use super::books::{Outcome, Reading, Record, Source, Write};
 use super::checks::{
-    AOF_SWITCH, DISK_ERROR, EVICTED, Exception, Judge, KEY_BY_KEY, MOVE_AND_FAILOVER, NOT_FOLLOWED,
-    NOT_REPLICATED, NOT_SAVED, NOT_SYNCED, SEVERAL_FAULTS, SPLIT, STALE_READ,
+    AOF_SWITCH, DISK_ERROR, EVICTED, Exception, Judge, KEY_BY_KEY, NOT_FOLLOWED, NOT_REPLICATED, NOT_SAVED,
+    NOT_SYNCED, SEVERAL_FAULTS, SPLIT, STALE_READ,
 };
 use super::history::{Aof, End, Ending, Files, Handover, History, Move};
 use super::topology::contains;
@@ -142,8 +142,12 @@ impl Judge<'_> {
         let ends = history.ends.iter().filter(|end| end.down.until >= moved.span.from);
         let mut faults = ends.clone().filter(|end| !self.is_harmless(end));
 
-        if self.setup.has_replicas() && (faults.clone().next().is_some() || self.has_long_outage()) {
-            return Some(MOVE_AND_FAILOVER);
+        if self.setup.has_replicas() {
+            // Keys that have moved are like a new write: the replicas have them, and a snapshot may not.
+            let is_saved = self.setup.has_save_points && !moved.is_key_by_key;
+            let is_volatile = |end: &End| !self.has_stored_all(end) && end.files.aof != Aof::On && !is_saved;
+            let has_second_fault = ends.clone().count() > 1 || !history.outages.is_empty();
+            return (has_second_fault && ends.clone().any(is_volatile)).then_some(SEVERAL_FAULTS);
         }
         match (moved.is_key_by_key, moved.is_between_processes) {
             (false, false) => None,

@@ -2,7 +2,7 @@
 //!
 //! `checks` has what the manual promises, and the exceptions to it. Read it first. `exceptions` says when they apply.
 //!
-//! - What a seed draws: `setup`, the machines and their configuration; `plan`, the steps; `dice`, the random choices
+//! - What a seed draws: `setup`, the machines and their configuration; `plan` and `move_plan`, the steps; `dice`
 //! - A run: `play`, from the first start to the last step; `rest`, the checks after that
 //! - The steps: `clients` and their `requests`; `observers`, the other clients; `operator`; `moves` of slots; `faults`
 //! - The steps where whole processes are replicas: reads of these `followers`, and `handovers` to them
@@ -21,6 +21,7 @@ mod followers;
 mod handovers;
 mod history;
 mod machine;
+mod move_plan;
 mod moves;
 mod observers;
 mod operator;

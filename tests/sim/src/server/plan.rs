@@ -7,6 +7,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::dice::Dice;
+use super::move_plan;
 use super::setup::{Setup, Shape};
 
 /// All seeds from this one on have followers, so that a run can have only that shape.
@@ -165,6 +166,9 @@ impl Plan {
     /// The plan of a seed.
     pub fn draw(seed: u64) -> Plan {
         let dice = &mut Dice::new(seed);
+        if move_plan::SEEDS.contains(&seed) {
+            return move_plan::draw(dice);
+        }
         let is_followed = seed >= FIRST_FOLLOWED_SEED || Dice::new(seed + FOLLOWED_SALT).chance(17);
         let setup = Setup::draw(dice, is_followed);
         let mut actions = draw_actions(&setup, dice);
