@@ -78,7 +78,7 @@ impl Cluster {
         self.follow_master();
         self.end_formation();
         self.finish_missed_imports(now);
-        self.settle_slots_in_doubt(now);
+        self.settle_moves(now);
         self.expire_recent_imports();
         self.expire_manual_failover(now);
         if self.myself().is_replica() {
@@ -137,6 +137,7 @@ impl Cluster {
         self.is_ok()
             && !self.manual.in_progress()
             && !self.awaits_acceptance()
+            && (self.slots.in_contact_since.is_none() || self.myself().is_replica())
             && self.siblings.heard.is_empty()
             && !self.siblings.has_pending_news
             && self.config.node_timeout >= MIN_IDLE_TICKS * IDLE_TICK_MS

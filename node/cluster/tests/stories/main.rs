@@ -11,5 +11,6 @@ mod formation;
 mod in_sync;
 mod kit;
 mod moves;
+mod moves_and_failovers;
 mod orders;
 mod siblings;

@@ -130,6 +130,7 @@ pub fn cluster_config(config: &Config, core: usize, location: &CoreLocation) -> 
         syncs_set_slot: config.persistence.appendonly
             && config.persistence.appendfsync == AppendFsync::Always,
         synchronous: config.ringmaster.synchronous_replication,
+        has_aof: config.persistence.appendonly,
         standard_elections: false,
     }
 }
