@@ -81,6 +81,8 @@ marks! {
     VoterRefusesReplicaOutOfSync,
     /// A voter does not accept an in-sync set, because it has voted to replace its master.
     InSyncSetMeetsVote,
+    /// A claim to the slots of its own shard is ignored, because the in-sync set is of another master.
+    ClaimLosesToInSyncSet,
     /// Clients are closed, because their replies cannot be confirmed.
     UnconfirmedRepliesAreDropped,
 

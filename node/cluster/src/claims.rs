@@ -22,6 +22,8 @@ struct Taken {
     from_my_master: usize,
     /// Whether the claimer claims slots that this node has imported from it.
     contested: bool,
+    /// Whether the claimer claims slots of its shard, whose in-sync set is of another master.
+    loses_to_set: bool,
 }
 
 impl Cluster {
@@ -55,6 +57,9 @@ impl Cluster {
         for slot in slots_of(&without(&expected.bits(), claimed)) {
             self.handle_missing_claim(claimer, epoch, slot);
         }
+        if taken.loses_to_set {
+            return self.claim_lost_to_set(claimer);
+        }
         // The new epoch of a master that has been replaced would take all slots from its successor.
         if taken.contested && !self.may_be_replaced() {
             self.bump_epoch();
@@ -79,7 +84,10 @@ impl Cluster {
             }
             return;
         }
+        let by_set = owner.and_then(|owner| self.wins_by_set(claimer, owner));
+        taken.loses_to_set |= by_set == Some(false);
         let wins = match owner {
+            _ if let Some(wins) = by_set => wins,
             Some(owner) if owner == self.me => self.yields(slot, claimer, epoch),
             Some(owner) => self.slots.not_claimed.contains(slot) || epoch > self.nodes[owner].config_epoch,
             None => true,
@@ -312,7 +320,8 @@ impl Cluster {
     pub(crate) fn outdated_claim(&self, sender: NodeIndex, header: &Header) -> Option<(Slot, NodeIndex)> {
         slots_of(header.slots).find_map(|slot| {
             let owner = self.slots.owner(slot).filter(|owner| *owner != sender)?;
-            let newer = self.nodes[owner].config_epoch > header.config_epoch;
+            let newer = self.nodes[owner].config_epoch > header.config_epoch
+                && self.wins_by_set(sender, owner) != Some(true);
             (newer && !self.slots.not_claimed.contains(slot)).then_some((slot, owner))
         })
     }

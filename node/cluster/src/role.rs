@@ -93,7 +93,8 @@ impl Cluster {
         let node = &self.nodes[sender];
         let in_shard = master.is_some_and(|master| self.same_shard(master, sender));
         let is_older = header.config_epoch < node.config_epoch && in_shard && !node.slots.is_empty();
-        node.is_master() && (header.current_epoch < node.config_epoch || is_older)
+        let is_replaced = master.is_some_and(|master| in_shard && self.is_master_by_set(master));
+        node.is_master() && !is_replaced && (header.current_epoch < node.config_epoch || is_older)
     }
 
     /// Handles a master that became a replica: after a failover within its shard, or by joining another shard.
@@ -254,6 +255,7 @@ impl Cluster {
         self.take_final_offers(now);
         self.complete_manual_failover();
         self.election.forget();
+        self.begin_own_sets(old_master, now);
         self.update_state(now);
         self.save_later(true);
         self.broadcast_pong(now);

@@ -9,6 +9,7 @@
 //! - `set`: a set and the open votes, with their text in `nodes.conf` and on the bus.
 //! - `proposal`: the master's side. The server decides who belongs to the set.
 //! - `voter`: the side of the other nodes, which store the sets of all shards.
+//! - `succession`: the set also tells which node is the master of its shard.
 //! - This file: the replica's side, and the messages.
 //!
 //! The messages are module messages, which only nodes with [`own_flag::KEEPS_SETS`] get. Kafka's in-sync replicas and
@@ -16,6 +17,7 @@
 
 mod proposal;
 mod set;
+mod succession;
 mod voter;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -81,6 +83,11 @@ impl Cluster {
         self.in_sync.sets.get(&master.shard_id).filter(|set| set.is_on() && !master.lacks_sets)
     }
 
+    /// Whether the set of the shard of `node` is of that node.
+    pub(crate) fn is_master_by_set(&self, node: NodeIndex) -> bool {
+        self.set_of(node).is_some_and(|set| set.master == self.nodes[node].id)
+    }
+
     /// Whether this node's shard replicates synchronously, as far as it knows.
     pub(crate) fn has_in_sync_set(&self) -> bool {
         self.set_of(self.my_master()).is_some()
@@ -107,7 +114,7 @@ impl Cluster {
         self.in_sync.is_whole = Some(true);
     }
 
-    /// Shows the voters the set that keeps this replica from standing. Its master may have ended while it sent a newer one.
+    /// Shows the voters the set of this node's shard, in case they have a newer one.
     pub(crate) fn ask_for_newer_set(&mut self, now: u64) {
         let Some(set) = self.set_of(self.my_master()).filter(|_| now >= self.in_sync.next_question) else {
             return;

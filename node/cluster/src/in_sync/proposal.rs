@@ -81,6 +81,9 @@ impl Cluster {
 
     /// Makes `replicas` the members of this master's set. Those that are new must have all acknowledged writes.
     pub fn keep_in_sync(&mut self, replicas: BTreeSet<NodeId>, now: u64) {
+        if self.own_set().is_none() {
+            self.leave_split_shard();
+        }
         if self.propose(Some(replicas), now) {
             self.finish(now);
         }
@@ -107,7 +110,7 @@ impl Cluster {
         }
         // The time keeps the versions apart even if `nodes.conf` was restored from an older state.
         let version = last.map_or(Version { epoch, serial: now }, |last| Version {
-            epoch: epoch.max(last.version.epoch),
+            epoch: if last.master == master { last.version.epoch } else { epoch },
             serial: now.max(last.version.serial.saturating_add(1)),
         });
         let (before, after) = (self.in_sync_replicas(), replicas.clone().unwrap_or_default());
@@ -193,6 +196,7 @@ impl Cluster {
         let answers = proposal.answers.iter().filter(|(id, _)| is_asked(id));
         let accepted = answers.filter_map(|(id, doubted)| Some((*id, doubted.as_ref()?)));
         let mut doubted = self.doubted_masters();
+        doubted.extend(self.own_set().filter(|set| self.has_vote_against(set)).map(|set| set.master));
         doubted.extend(accepted.clone().flat_map(|(_, doubted)| doubted));
         let voters = accepted.map(|(id, _)| id).chain(Some(self.my_id()).filter(is_asked));
         let votes = voters.filter(|id| !doubted.contains(id)).count();

@@ -11,6 +11,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::ops::RangeInclusive;
 
 use base::NodeId;
 
@@ -21,7 +22,7 @@ const VOTES: &str = "openVotes";
 const LEAVING: &str = "leavingReplicas";
 const OFF: &str = "off";
 
-/// Orders the sets of a shard: by the config epoch of the master, then by a number that grows with each of its sets.
+/// Orders the sets of a shard: by the config epoch that the master had at its first set, then by a number that grows with each of its sets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Version {
     pub(super) epoch: u64,
@@ -41,8 +42,17 @@ pub(super) struct InSyncSet {
 /// A vote for `candidate`, who may have replaced `master` by it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct OpenVote {
-    pub(super) master: NodeId,
     pub(super) candidate: NodeId,
+    pub(super) master: NodeId,
+}
+
+impl OpenVote {
+    /// The range of the votes for `candidate`.
+    pub(super) fn all_for(candidate: NodeId) -> RangeInclusive<OpenVote> {
+        let [first, last] =
+            [0, u8::MAX].map(|byte| OpenVote { candidate, master: NodeId::from_random([byte; _]) });
+        first..=last
+    }
 }
 
 impl InSyncSet {

@@ -23,16 +23,33 @@ use crate::wire::{Header, own_flag};
 impl Cluster {
     /// Stores `set`, unless this node has a newer one. Later packets wait until it is on disk.
     pub(super) fn store_set(&mut self, set: InSyncSet) {
-        if self.in_sync.sets.get(&set.shard).is_none_or(|known| known.version < set.version) {
-            self.in_sync.sets.insert(set.shard, set);
-            self.save_later(true);
-            self.todo.failover = true;
+        let known = self.in_sync.sets.get(&set.shard);
+        if known.is_some_and(|known| known.version >= set.version) {
+            return;
         }
+        let (me, master, epoch) = (self.myself(), set.master, set.version.epoch);
+        let was_mine =
+            known.is_some_and(|known| known.master == me.id && known.is_on()) && me.shard_id == set.shard;
+        let is_replaced = was_mine && me.is_master() && master != me.id;
+        self.in_sync.sets.insert(set.shard, set);
+        self.save_later(true);
+        self.todo.failover = true;
+        if is_replaced {
+            self.give_way_to(master, epoch);
+        }
+    }
+
+    /// Whether this node has voted for a replica that may have won a later election than the master of `set`.
+    pub(super) fn has_vote_against(&self, set: &InSyncSet) -> bool {
+        self.in_sync.open_votes.iter().any(|(vote, epoch)| {
+            let is_of_shard = self.find_node(vote.master).is_some_and(|master| master.shard_id == set.shard);
+            is_of_shard && vote.candidate != set.master && *epoch > set.version.epoch
+        })
     }
 
     /// The masters that this node has voted to replace.
     pub(super) fn doubted_masters(&self) -> BTreeSet<NodeId> {
-        // With a newer epoch, the master wins against that candidate anyway.
+        // With a newer epoch, the master has been elected again.
         let is_open = |(vote, epoch): &(&OpenVote, &u64)| {
             self.find_node(vote.master).is_some_and(|master| master.config_epoch <= **epoch)
         };
@@ -52,11 +69,11 @@ impl Cluster {
             self.send_in_sync(&[sender], kind::NEWS, &news);
             return None;
         }
-        let doubted = self.doubted_masters();
-        if doubted.contains(&header.sender) {
+        let (doubted, is_contested) = (self.doubted_masters(), self.has_vote_against(known));
+        if is_contested {
             probe::mark(Mark::InSyncSetMeetsVote);
         }
-        let is_current = !doubted.contains(&header.sender) && self.outdated_claim(sender, header).is_none();
+        let is_current = !is_contested && self.outdated_claim(sender, header).is_none();
         match self.myself().is_voter() && is_current {
             true => self.send_in_sync(
                 &[sender],
@@ -118,17 +135,19 @@ impl Cluster {
 
     /// Closes the votes for the sender of a packet, if that shows that it can no longer win by them.
     pub(crate) fn close_votes(&mut self, header: &Header) {
-        let stands = header.own_flags & own_flag::STANDS != 0;
-        let Some(master) = header.master.filter(|_| !stands && !self.in_sync.open_votes.is_empty()) else {
+        if header.master.is_none()
+            || header.own_flags & own_flag::STANDS != 0
+            || self.in_sync.open_votes.is_empty()
+        {
             return;
-        };
+        }
         // A packet with an older epoch is from before the election.
-        let vote = OpenVote { master, candidate: header.sender };
-        if self.in_sync.open_votes.get(&vote).is_some_and(|epoch| *epoch <= header.current_epoch) {
-            self.in_sync.open_votes.remove(&vote);
-            if !self.in_sync.sets.is_empty() {
-                self.todo.request_save(Save::Soon);
-            }
+        let votes = self
+            .in_sync
+            .open_votes
+            .extract_if(OpenVote::all_for(header.sender), |_, epoch| *epoch <= header.current_epoch);
+        if votes.count() > 0 && !self.in_sync.sets.is_empty() {
+            self.todo.request_save(Save::Soon);
         }
     }
 
@@ -136,10 +155,11 @@ impl Cluster {
     pub(crate) fn forget_old_sets(&mut self) {
         let nodes = &self.nodes;
         let find = |id| nodes.find(id).map(|node| &nodes[node]);
+        let sets = &self.in_sync.sets;
         self.in_sync.open_votes.retain(|vote, epoch| {
-            find(vote.master).zip(find(vote.candidate)).is_some_and(|(master, candidate)| {
-                let has_left = candidate.is_replica() && candidate.shard_id != master.shard_id;
-                master.config_epoch <= *epoch && !has_left
+            find(vote.master).filter(|_| find(vote.candidate).is_some()).is_some_and(|master| {
+                master.config_epoch <= *epoch
+                    || sets.get(&master.shard_id).is_some_and(|set| set.version.epoch < *epoch)
             })
         });
         if !self.in_sync.sets.is_empty() {

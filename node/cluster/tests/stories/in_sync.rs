@@ -1,6 +1,6 @@
 //! The in-sync set of `synchronous-replication`: who is elected, and when a master may go on without a replica.
 
-use cluster::{Config, Protection};
+use cluster::{Cluster, Config, Protection, Random};
 
 use crate::kit::{Net, config};
 
@@ -48,7 +48,7 @@ fn a_member_is_elected_although_another_replica_has_a_greater_offset() {
     net.kill(0);
     net.advance(500);
     assert!(is_master(&net, 6) && !is_master(&net, 3));
-    assert!(net.nodes[6].awaited_replicas().is_none(), "it must not reply before its own set is accepted");
+    assert_eq!(net.nodes[6].protection(), Protection::NoReplica, "its set has neither node 0 nor node 3");
 }
 
 #[test]
@@ -187,4 +187,51 @@ fn a_master_does_not_wait_for_voters_that_keep_no_sets() {
     }
     keep(&mut net, &[]);
     assert_eq!(awaited(&net), 0);
+}
+
+#[test]
+fn a_replaced_master_wins_nothing_back_with_a_new_epoch() {
+    let mut net = cluster(3, &[3]);
+    net.silent.insert(0);
+    net.ok(3, "failover force");
+    net.with(3, |node, now| node.keep_in_sync([].into(), now));
+    assert_eq!(net.nodes[3].awaited_replicas().map(|awaited| awaited.len()), Some(0));
+    // It has taken a greater epoch meanwhile, as at the end of an import.
+    net.silent = [3].into();
+    let (old, new) = (net.id(0), net.id(3));
+    let mut text = net.nodes[0].nodes_conf();
+    text = text.replace("currentEpoch ", "currentEpoch 1").replace(" 1 connected 0-", " 100 connected 0-");
+    net.kill(0);
+    net.nodes[0] =
+        Cluster::load(&text, net.nodes[0].config().clone(), Random::from_number(7), net.now).unwrap();
+    assert_eq!(net.nodes[0].myself().config_epoch, 100);
+    net.dead.clear();
+    net.advance(1000);
+    net.silent.clear();
+    net.advance(5000);
+    for node in &net.nodes {
+        assert!(node.find_node(old).unwrap().is_replica() && node.is_ok());
+        assert_eq!(node.find_node(new).unwrap().slots.len(), 5461);
+    }
+}
+
+#[test]
+fn two_masters_of_one_shard_each_get_a_set() {
+    let mut net = Net::cluster(3, 0);
+    let [first, second] = [0, 1].map(|i| net.nodes[i].my_shard_id().to_string());
+    for i in 0..3 {
+        net.kill(i);
+    }
+    for i in 0..3 {
+        let (text, config) =
+            (net.nodes[i].nodes_conf().replace(&second, &first), Config { synchronous: true, ..config(i) });
+        net.nodes[i] = Cluster::load(&text, config, Random::from_number(70 + i as u64), net.now).unwrap();
+    }
+    net.dead.clear();
+    net.advance(5000);
+    for i in [0, 1] {
+        net.with(i, |node, now| node.keep_in_sync([].into(), now));
+    }
+    net.advance(5000);
+    assert!([0, 1].iter().all(|i| is_master(&net, *i) && net.nodes[*i].awaited_replicas().is_some()));
 }

@@ -12,6 +12,7 @@ impl Replication {
     /// Whether every replica that could be elected has acknowledged the stream up to `offset`.
     pub fn electable_replicas_have(&self, cluster: &Cluster, offset: u64) -> bool {
         self.replicas().acked(offset) >= cluster.electable_replicas()
+            && self.in_sync_replicas_have(cluster, offset)
     }
 
     /// Asks the replicas to acknowledge all writes so far, and returns their offset.

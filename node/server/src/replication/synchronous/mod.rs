@@ -11,6 +11,8 @@
 mod members;
 mod rounds;
 
+use std::collections::BTreeSet;
+
 use base::NodeId;
 use cluster::Cluster;
 use runtime::log::warning;
@@ -24,6 +26,7 @@ use crate::cluster_node::ClusterEvents;
 use crate::keyspace::Data;
 use crate::process::env::Env;
 use crate::process::settings;
+use crate::replication::replicas::{Replica, Replicas};
 use crate::replication::stream::GET_ACK;
 use crate::replication::{Replication, Scope};
 use crate::scripts::Scripting;
@@ -56,12 +59,31 @@ impl Synchronous {
     pub(super) fn members(&self) -> u32 {
         self.members
     }
+
+    /// The offset that all awaited replicas have. `None` while one is missing, or no set is accepted.
+    fn least_acked(&self, cluster: &Cluster, replicas: &Replicas) -> Option<u64> {
+        let acked =
+            |id: &NodeId| replicas.of_node(*id).filter(|replica| replica.is_online()).map(Replica::acked);
+        cluster
+            .awaited_replicas()?
+            .iter()
+            .chain(self.joining.replicas())
+            .map(acked)
+            .min()
+            .unwrap_or(Some(u64::MAX))
+    }
 }
 
 impl Replication {
     /// Whether this master waits for its replicas to confirm something.
     pub fn awaits_confirmation(&self) -> bool {
         self.synchronous.as_ref().is_some_and(|state| state.rounds.is_pending())
+    }
+
+    /// Whether a reply that needs the stream up to `offset` could leave. That is always so without the mode.
+    pub(super) fn in_sync_replicas_have(&self, cluster: &Cluster, offset: u64) -> bool {
+        let Some(state) = &self.synchronous else { return true };
+        state.rounds.has_had_lease() && state.least_acked(cluster, self.replicas()) >= Some(offset)
     }
 }
 
@@ -141,6 +163,7 @@ impl Confirmer<'_> {
             None => self.begin(now),
         };
         state.rounds.set_time(now);
+        state.shard = self.cluster.myself().shard_id;
         // The rest of a request that was admitted earlier may still run on a core that is shut.
         let was_shut = std::mem::replace(&mut state.when_shut, self.when_shut());
         let tells_of_keys = was_shut.is_none() || was_shut != state.when_shut;
@@ -236,16 +259,8 @@ impl Confirmer<'_> {
     }
 
     fn take_acknowledgements(&mut self, state: &mut Synchronous, now: u64) {
-        let Some(awaited) = self.cluster.awaited_replicas() else { return };
-        state.is_alone = awaited.is_empty();
-        let acked = |id: &NodeId| {
-            self.replication
-                .replicas()
-                .of_node(*id)
-                .filter(|replica| replica.is_online())
-                .map(|replica| replica.acked())
-        };
-        let least = awaited.iter().chain(state.joining.replicas()).map(acked).min().unwrap_or(Some(u64::MAX));
+        state.is_alone = self.cluster.awaited_replicas().is_some_and(BTreeSet::is_empty);
+        let least = state.least_acked(self.cluster, self.replication.replicas());
         if let Some(offset) = least.filter(|_| now >= self.replication.silent_until_ms)
             && let Some(mark) = state.rounds.confirm(offset)
         {

@@ -82,6 +82,11 @@ impl Rounds {
         self.now < self.lease_end + ms
     }
 
+    /// Whether a round has given a lease, so that the predecessor of this master has none.
+    pub(super) fn has_had_lease(&self) -> bool {
+        self.lease_end > 0
+    }
+
     /// Ends the rounds up to `offset`. Returns the mark of the last.
     pub(super) fn confirm(&mut self, offset: u64) -> Option<u64> {
         let count = self.pending.iter().take_while(|round| round.offset <= offset).count();
