@@ -23,7 +23,7 @@ impl Judge<'_> {
     pub fn loss(&self, write: &Write) -> Option<Exception> {
         let mut ends = self.history.ends.iter();
         if self.setup.is_synchronous {
-            return self.loss_in_sync(write);
+            return self.loss_of_last_copy(write.confirmed, |end| self.not_on_disk(end, write).is_some());
         }
         if !self.setup.has_replicas() {
             return ends
@@ -120,7 +120,7 @@ impl Judge<'_> {
         self.has_stored_all(end) && (!self.setup.has_replicas() || !may_lag || self.is_back_in_time(end))
     }
 
-    fn has_stored_all(&self, end: &End) -> bool {
+    pub fn has_stored_all(&self, end: &End) -> bool {
         match (end.how, end.files.aof) {
             (Ending::Crash | Ending::PowerCut | Ending::LostDisk, _) | (_, Aof::Switching) => false,
             (how, Aof::Off) => how == Ending::Shutdown && self.setup.has_save_points,
@@ -149,6 +149,9 @@ impl Judge<'_> {
         let ends = history.ends.iter().filter(|end| end.down.until >= moved.span.from);
         let mut faults = ends.clone().filter(|end| !self.is_harmless(end));
 
+        if self.setup.is_synchronous {
+            return self.loss_of_last_copy(moved.span.from, |end| !self.has_stored_all(end));
+        }
         if self.setup.has_replicas() {
             // Keys that have moved are like a new write: the replicas have them, and a snapshot may not.
             let is_saved = self.setup.has_save_points && !moved.is_key_by_key;

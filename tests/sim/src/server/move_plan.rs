@@ -23,10 +23,10 @@ const FAULTS: [(Action, usize); 7] = [
 ];
 
 /// Draws moves of one kind, one or two faults while they run, and clients.
-pub fn draw(dice: &mut Dice) -> Plan {
-    let mut setup = Setup::draw(dice, false);
+pub fn draw(dice: &mut Dice, is_synchronous: bool) -> Plan {
+    let mut setup = Setup::draw(dice, false, is_synchronous);
     while setup.shape != Shape::Replicated {
-        setup = Setup::draw(dice, false);
+        setup = Setup::draw(dice, false, is_synchronous);
     }
     setup.link_delay = dice.micros(200, 20_000);
     // The replicas are known to be in sync by then.

@@ -182,11 +182,11 @@ impl Plan {
     /// The plan of a seed.
     pub fn draw(seed: u64) -> Plan {
         let dice = &mut Dice::new(seed);
-        if move_plan::SEEDS.contains(&seed) {
-            return move_plan::draw(dice);
+        let is_synchronous = seed >= FIRST_SYNCHRONOUS_SEED;
+        if move_plan::SEEDS.contains(&seed) || is_synchronous && seed.is_multiple_of(4) {
+            return move_plan::draw(dice, is_synchronous);
         }
         let is_followed = seed >= FIRST_FOLLOWED_SEED || Dice::new(seed + FOLLOWED_SALT).chance(17);
-        let is_synchronous = seed >= FIRST_SYNCHRONOUS_SEED;
         let setup = Setup::draw(dice, is_followed && !is_synchronous, is_synchronous);
         let mut actions = draw_actions(&setup, dice);
         // The clients are placed last, so that they are at work when something else happens.

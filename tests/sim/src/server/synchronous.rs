@@ -3,9 +3,10 @@
 //! A write may be lost only if no member of the in-sync set has survived with it. A member survives if its process keeps
 //! running, or if it has `appendfsync always` and keeps its disk.
 
+use std::time::Duration;
+
 use kernel::Process;
 
-use super::books::Write;
 use super::checks::{Exception, FORCED, HEALS, Judge, NO_MEMBER_SURVIVES, Unmet};
 use super::history::{Aof, End, Ending};
 use super::operator::POLL;
@@ -59,14 +60,15 @@ pub async fn watch_recovery(world: &'static World) {
 
 impl Judge<'_> {
     /// Whether a process has lost its place in the in-sync sets by its end.
-    pub fn loses_membership(&self, end: &End) -> bool {
+    fn loses_membership(&self, end: &End) -> bool {
         let is_synced =
             end.files.aof == Aof::On && self.setup.syncs_always && end.files.failing_since.is_none();
         !is_synced || end.how == Ending::LostDisk
     }
 
-    /// Why a write may be gone although it was replicated synchronously.
-    pub fn loss_in_sync(&self, write: &Write) -> Option<Exception> {
+    /// Why data that was replicated synchronously may be gone. It was there at the time `since`, and `lacks` tells whether
+    /// the files of a process may lack it.
+    pub fn loss_of_last_copy(&self, since: Duration, lacks: impl Fn(&End) -> bool) -> Option<Exception> {
         let is_forced =
             |process: &Process| process.log().iter().any(|line| line.contains("Taking over by force"));
         if self.history.processes.iter().any(is_forced) {
@@ -79,10 +81,7 @@ impl Judge<'_> {
             let together = || others.clone().chain([end]);
             // With two replicas, this asks for less than the manual promises.
             let is_last = end.has_lone_master || others.clone().any(|other| other.machine != end.machine);
-            is_last
-                && self.loses_membership(end)
-                && write.confirmed <= end.down.until
-                && together().any(|end| self.not_on_disk(end, write).is_some())
+            is_last && self.loses_membership(end) && since <= end.down.until && together().any(&lacks)
         };
         ends.iter().enumerate().any(takes_last_copy).then_some(NO_MEMBER_SURVIVES)
     }
