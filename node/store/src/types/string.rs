@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use super::int;
+use super::int::{self, IntText};
 use crate::serialize::reader::{Read, Reader, Text};
-use crate::serialize::rewrite::CommandBuilder;
+use crate::serialize::rewrite::{CommandBuilder, bytes_max};
 use crate::serialize::writer::Writer;
 use crate::slab;
 use crate::value::{StrRef, Value};
@@ -52,7 +52,10 @@ pub(crate) fn load(reader: &mut Reader<'_>) -> Read<Value<'static>> {
     })
 }
 
-/// Writes the command that recreates the string at `key`.
-pub(crate) fn rewrite(string: StrRef<'_>, key: &[u8], out: &mut Writer) {
-    CommandBuilder::of("SET").bytes(key).bytes(&string.to_cow()).write(out);
+/// Writes the command for the piece of the string at `key` that begins at `from`. Returns where the next one begins.
+pub(crate) fn rewrite_part(string: StrRef<'_>, key: &[u8], from: usize, out: &mut Writer) -> Option<usize> {
+    let (mut digits, end) = (IntText::default(), string.len().min(from + bytes_max()));
+    let piece = &string.as_bytes(&mut digits)[from..end];
+    CommandBuilder::of(if from == 0 { "SET" } else { "APPEND" }).bytes(key).bytes(piece).write(out);
+    (end < string.len()).then_some(end)
 }

@@ -98,8 +98,8 @@ pub trait ValueType: Payload + Into<Value<'static>> + Clone + Send + 'static {
         context: LoadContext<'_>,
     ) -> Read<Loaded<Self>>;
 
-    /// Writes the next few commands that recreate the value at `key`, for a rewrite of the append-only file. Returns
-    /// `None` after the last ones.
+    /// Writes the next few commands that recreate the value at `key`, for a rewrite of the append-only file and for
+    /// slot migration. Returns `None` after the last ones.
     fn rewrite_part(
         &self,
         key: &[u8],

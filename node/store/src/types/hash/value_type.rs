@@ -10,7 +10,7 @@ use crate::serialize::decode::{LoadContext, Loaded};
 use crate::serialize::digest::Digest;
 use crate::serialize::format::{Family, RdbType, kind};
 use crate::serialize::reader::{Read, Reader};
-use crate::serialize::rewrite::{CommandBuilder, ITEMS_MAX};
+use crate::serialize::rewrite::{CommandBuilder, ElementWriter, items_max};
 use crate::serialize::writer::Writer;
 use crate::table::{Cursor, Prefetch};
 use crate::types::ValueType;
@@ -132,27 +132,22 @@ impl ValueType for Hash {
     }
 
     fn rewrite_part(&self, key: &[u8], from: Option<Cursor>, out: &mut Writer) -> Option<Cursor> {
-        let (mut fields, mut cursor) = (Vec::new(), from.unwrap_or(0));
+        let (mut fields, mut cursor) = (ElementWriter::new("HSET", key, out), from.unwrap_or(0));
+        let mut expiries = Vec::new();
         loop {
             cursor = self.scan(cursor, ALL, |field| {
-                fields.push((field.field.to_vec(), field.value.to_vec(), field.expiry));
+                fields.add(&[field.field, field.value]);
+                if let Some(at_ms) = field.expiry {
+                    let command = CommandBuilder::of("HPEXPIREAT").bytes(key).number(at_ms);
+                    expiries.push(command.text("FIELDS").text("1").item(field.field));
+                }
             });
-            if cursor == 0 || fields.len() >= ITEMS_MAX {
+            if cursor == 0 || fields.count() >= items_max() {
                 break;
             }
         }
-        for some in fields.chunks(ITEMS_MAX) {
-            let command = CommandBuilder::of("HSET").bytes(key);
-            some.iter()
-                .fold(command, |command, (field, value, _)| command.bytes(field).bytes(value))
-                .write(out);
-        }
-        for (field, _, expiry) in &fields {
-            if let Some(at_ms) = expiry {
-                let command = CommandBuilder::of("HPEXPIREAT").bytes(key).number(*at_ms);
-                command.text("FIELDS").text("1").bytes(field).write(out);
-            }
-        }
+        fields.finish();
+        expiries.into_iter().for_each(|command| command.write(out));
         (cursor != 0).then_some(cursor)
     }
 

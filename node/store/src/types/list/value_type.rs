@@ -6,7 +6,7 @@ use crate::serialize::decode::{CollectionLoader, LoadContext, Loaded, listpack};
 use crate::serialize::digest::Digest;
 use crate::serialize::format::{Family, RdbType, container, kind};
 use crate::serialize::reader::{Read, ReadError, Reader};
-use crate::serialize::rewrite::{CommandBuilder, ITEMS_MAX};
+use crate::serialize::rewrite::{ElementWriter, bytes_max, items_max};
 use crate::serialize::writer::Writer;
 use crate::serialize::ziplist;
 use crate::table::Prefetch;
@@ -116,10 +116,14 @@ impl ValueType for List {
 
     fn rewrite_part(&self, key: &[u8], from: Option<usize>, out: &mut Writer) -> Option<usize> {
         let from = from.unwrap_or(0);
-        let mut elements = Vec::new();
-        self.for_each(Side::Front, from, ITEMS_MAX, |item| elements.push(item.to_vec()));
-        CommandBuilder::of("RPUSH").bytes(key).all(elements).write(out);
-        Some(from + ITEMS_MAX).filter(|next| *next < self.len())
+        let (mut elements, mut bytes) = (ElementWriter::new("RPUSH", key, out), 0);
+        // Finding an index passes all nodes before it, so a part has many commands.
+        self.visit(from, |item| {
+            elements.add(&[item]);
+            bytes += item.text_len();
+            bytes < bytes_max() && elements.count() < items_max().pow(2)
+        });
+        Some(from + elements.finish()).filter(|next| *next < self.len())
     }
 
     #[cfg(test)]

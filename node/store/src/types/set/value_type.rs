@@ -5,7 +5,7 @@ use crate::serialize::decode::{CollectionLoader, LoadContext, Loaded, capacity_f
 use crate::serialize::digest::Digest;
 use crate::serialize::format::{Family, RdbType, kind};
 use crate::serialize::reader::{Read, ReadError, Reader, Text};
-use crate::serialize::rewrite::{CommandBuilder, ITEMS_MAX};
+use crate::serialize::rewrite::{ElementWriter, items_max};
 use crate::serialize::writer::Writer;
 use crate::table::{Cursor, Prefetch, Table};
 use crate::types::blob::Blob;
@@ -135,16 +135,14 @@ impl ValueType for Set {
     }
 
     fn rewrite_part(&self, key: &[u8], from: Option<Cursor>, out: &mut Writer) -> Option<Cursor> {
-        let (mut members, mut cursor) = (Vec::new(), from.unwrap_or(0));
+        let (mut members, mut cursor) = (ElementWriter::new("SADD", key, out), from.unwrap_or(0));
         loop {
-            cursor = self.scan(cursor, |member| members.push(member.to_vec()));
-            if cursor == 0 || members.len() >= ITEMS_MAX {
+            cursor = self.scan(cursor, |member| members.add(&[member]));
+            if cursor == 0 || members.count() >= items_max() {
                 break;
             }
         }
-        for some in members.chunks(ITEMS_MAX) {
-            CommandBuilder::of("SADD").bytes(key).all(some.iter().cloned()).write(out);
-        }
+        members.finish();
         (cursor != 0).then_some(cursor)
     }
 

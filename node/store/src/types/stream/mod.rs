@@ -29,6 +29,7 @@ pub use id::{NewId, StreamId};
 pub use log::{AddError, Corrupt, Counters, Log, LogBuilder, SetIdError, Trim};
 pub use node::Entry;
 pub use producers::{Producers, Retention};
+pub(crate) use rewrite::rewrite_producers;
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};

@@ -8,7 +8,7 @@ use crate::serialize::decode::{CollectionLoader, LoadContext, Loaded, capacity_f
 use crate::serialize::digest::Digest;
 use crate::serialize::format::{Family, RdbType, kind};
 use crate::serialize::reader::{Read, ReadError, Reader};
-use crate::serialize::rewrite::{CommandBuilder, ITEMS_MAX};
+use crate::serialize::rewrite::{ElementWriter, items_max};
 use crate::serialize::writer::Writer;
 use crate::serialize::ziplist;
 use crate::table::Prefetch;
@@ -139,14 +139,13 @@ impl ValueType for Zset {
 
     fn rewrite_part(&self, key: &[u8], from: Option<usize>, out: &mut Writer) -> Option<usize> {
         let from = from.unwrap_or(0);
-        let mut command = CommandBuilder::of("ZADD").bytes(key);
-        for (member, score) in self.range(from..from + ITEMS_MAX) {
-            let mut text = Vec::new();
+        let (mut members, mut text) = (ElementWriter::new("ZADD", key, out), Vec::new());
+        for (member, score) in self.range(from..from + items_max()) {
+            text.clear();
             format_double(score, &mut text);
-            command = command.bytes(&text).item(member);
+            members.add(&[Item::Str(&text), member]);
         }
-        command.write(out);
-        Some(from + ITEMS_MAX).filter(|next| *next < self.len())
+        Some(from + members.finish()).filter(|next| *next < self.len())
     }
 
     #[cfg(test)]
