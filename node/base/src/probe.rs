@@ -183,6 +183,10 @@ marks! {
     ExportSendsDeletion,
     /// Writes to a key wait while an export encodes it in slices.
     ExportHoldsKey,
+    /// An export queues a command for a large key that it has sent.
+    ExportSendsChange,
+    /// Those commands outgrow their keys, which are sent again instead.
+    ExportDropsChanges,
     /// The target has not claimed the slots by the end of the pause.
     ExportIsNotClaimed,
     /// An import fails or is cancelled, and its keys are deleted.

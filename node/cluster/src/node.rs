@@ -117,7 +117,7 @@ pub struct Node {
     /// Whether it is another core of this process.
     pub sibling: bool,
     /// Whether its last packet had [`crate::wire::own_flag::RINGMASTER`].
-    pub(crate) is_ringmaster: bool,
+    pub is_ringmaster: bool,
     /// Its master, if it is a replica and the master is known.
     pub master: Option<NodeIndex>,
     /// When the oldest unanswered ping was sent; 0 when no ping is unanswered.

@@ -3,6 +3,7 @@
 mod atomic;
 mod failover;
 mod gate;
+mod large_keys;
 mod standard;
 
 use kit::{Client, Process, Value, ringmaster, wait_until};

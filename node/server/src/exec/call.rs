@@ -44,10 +44,10 @@ impl Core {
         if self.data.is_imported() && dirty > 0 && !self.data.is_replaying() {
             self.propagation.journal_mut().break_history();
         }
-        if is_observed && dirty > 0 {
-            self.migration.command_wrote(context.db, &command, args);
-        }
         self.notify_key_events(Some(context.session));
+        if is_observed {
+            self.migration.command_ran(&self.data, &command, args);
+        }
         let effects = self.data.effects_mut();
         if let Some(change) = effects.databases {
             keyspace::change_databases(self, change);

@@ -26,7 +26,7 @@ mod migrate;
 mod tests;
 mod wire;
 
-use base::{NodeId, Slot};
+use base::{NodeId, Slot, key_slot};
 use bytes::Bytes;
 use commands::Args;
 use commands::table::{Command, CommandRef, Flags, WRITE};
@@ -44,6 +44,7 @@ pub use self::handover::{
     take_handover,
 };
 pub use self::migrate::{HasStepDetector, MigrateHost, TransferHost, note_listed_keys};
+use crate::keyspace::Data;
 use crate::migration::atomic::{Exports, Imports};
 use crate::migration::balance::Balance;
 use crate::migration::barrier::SlotMoveBarrier;
@@ -132,6 +133,11 @@ impl Migration {
         self.imports.contains(slot)
     }
 
+    /// Whether `key` is a copy that an import has brought, and that no client may see yet.
+    pub fn hides_key(&self, key: &[u8]) -> bool {
+        self.imports.slots().next().is_some() && self.is_importing(key_slot(key))
+    }
+
     /// The slots that atomic slot migrations are sending to this node.
     pub fn importing_slots(&self) -> impl Iterator<Item = Slot> {
         self.imports.slots()
@@ -164,21 +170,41 @@ impl Migration {
         self.exports.cancel_all()
     }
 
-    /// The memory of the keys that the process holds twice while they are copied to a sibling, in bytes.
+    /// The memory that exports take for a while, in bytes: the commands that are not sent yet, and the keys that the
+    /// process holds twice while they are copied to a sibling.
     pub fn duplicated_bytes(&self) -> u64 {
-        self.exports.duplicated_bytes
+        self.exports.duplicated_bytes + self.exports.buffered_bytes() as u64
     }
 
-    /// Records that `key` was written or deleted, so that its export sends it again.
+    /// Whether an export needs the commands that replicas would get.
+    pub fn takes_commands(&self) -> bool {
+        self.exports.follows_keys()
+    }
+
+    /// Records that `key` was written or deleted. [`Migration::command_ran`] or [`Migration::deleted`] must follow.
     #[inline]
     pub fn key_changed(&mut self, db: DbIndex, key: &Bytes) {
         self.exports.key_changed(db, key);
     }
 
-    /// Records the keys of a command that has changed something, if it does not report them itself.
+    /// Records that `key` had expired and was deleted.
     #[inline]
-    pub fn command_wrote(&mut self, db: DbIndex, command: &Command, args: &Args<'_>) {
-        self.exports.command_wrote(db, command, args);
+    pub fn key_expired(&mut self, db: DbIndex, key: &Bytes) {
+        self.exports.key_expired(db, key);
+    }
+
+    /// Records what a command has done in the selected database, after its keys were reported.
+    #[inline]
+    pub fn command_ran(&mut self, data: &Data, command: &Command, args: &Args<'_>) {
+        if self.has_exports() {
+            self.exports.command_ran(data, command, args);
+        }
+    }
+
+    /// Records a deletion in the selected database that no command has asked for. Replicas get `words` for it.
+    #[inline]
+    pub fn deleted(&mut self, data: &Data, words: &[&[u8]]) {
+        self.exports.deleted(data, words);
     }
 
     /// Stores the load that the sibling `core` has reported for `slot-balance`.

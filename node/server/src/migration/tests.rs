@@ -186,7 +186,8 @@ fn an_export_learns_of_changes_in_its_slots_and_fails_on_a_flush() {
     for line in ["SET {b}1 v", "SET {b}1 w", "GET {b}2", "SET f v"] {
         assert!(!source.request(0, line).starts_with('-'), "{line}");
     }
-    assert_eq!(Vec::from_iter(source.migration.exports.take_dirty(name)), [(0, Bytes::from("{b}1"))]);
+    let dirty = source.migration.exports.outbox(name).ok().unwrap().take_dirty();
+    assert_eq!(Vec::from_iter(dirty), [(0, Bytes::from("{b}1"))]);
     assert!(source.request(0, "MIGRATE 127.0.0.1 1 {b}1 0 5").contains("migrated as a whole"));
     assert!(source.migration.exports.check(name).is_ok());
     assert_eq!(source.request(0, "FLUSHALL"), "+OK");

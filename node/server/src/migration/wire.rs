@@ -1,5 +1,5 @@
-//! What MIGRATE and exports both need to talk to another server: values encoded in slices, writes with a timeout, and
-//! its replies.
+//! What MIGRATE and exports need to talk to another server: payloads encoded in slices, writes with a timeout, and its
+//! replies.
 
 use std::time::Duration;
 use std::{io, iter};
@@ -44,11 +44,10 @@ pub fn dump_slice(
     slot: Slot,
     key: &[u8],
     family: Family,
-    keeps_expired: bool,
     begun: &mut Option<Dumper>,
 ) -> Dumped {
     let Some(entry) = data.keys().get_in(db, slot, key) else { return Dumped::Gone };
-    if !keeps_expired && entry.expire_at().is_some_and(|at_ms| at_ms < clock::unix_ms()) {
+    if entry.expire_at().is_some_and(|at_ms| at_ms < clock::unix_ms()) {
         return Dumped::Gone;
     }
     let new = || Dumper::new(entry, data.settings().compress_dumps, family);

@@ -73,7 +73,7 @@ impl Propagate for Core {
             self.env.process().replication().has_backlog() && !self.data.is_imported();
         self.propagation.set_own_targets(has_own_targets);
         self.propagation.journal_mut().switch(writes_process_stream);
-        self.data.set_recording(has_own_targets || writes_process_stream);
+        self.data.set_recording(has_own_targets || writes_process_stream || self.migration.takes_commands());
     }
 }
 
@@ -132,7 +132,7 @@ impl KeyEvents for Core {
         let expired = mem::take(&mut self.data.effects_mut().expired);
         for key in &expired {
             self.watch.expired(selected, key);
-            self.migration.key_changed(selected, key);
+            self.migration.key_expired(selected, key);
             self.invalidator().invalidate(key, actor, true);
         }
         self.data.effects_mut().expired = expired;
@@ -145,7 +145,7 @@ impl KeyEvents for Core {
                 self.blocked.written(&touch.key);
                 self.invalidator().invalidate(&touch.key, actor, false);
             }
-            if let Some((class, event)) = touch.event {
+            if let Some((class, event)) = touch.event.filter(|_| !self.migration.hides_key(&touch.key)) {
                 self.publisher().notify(class, event, db, &touch.key);
             }
         }
@@ -174,6 +174,7 @@ impl ChangeKeys for Core {
     }
 
     fn propagate_deletion(&mut self, words: &[&[u8]]) {
+        self.migration.deleted(&self.data, words);
         let is_internal = self.propagation.journal().is_on()
             && route::moves_key_of_sibling(&self.cluster, false, key_slot(words[1]));
         // Whether MIGRATE has sent this key to a sibling before it was evicted is not known yet.

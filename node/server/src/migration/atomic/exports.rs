@@ -1,10 +1,6 @@
 //! The state of outgoing atomic slot migrations (CLUSTER MIGRATESLOTS). The protocol is described in
 //! `migration::atomic`.
-//!
-//! Writes during a migration are not forwarded as commands. Each export records the written keys, and its task sends
-//! their current values.
 
-use std::collections::HashSet;
 use std::io;
 
 use base::{NodeId, Slot, key_slot};
@@ -14,12 +10,15 @@ use commands::Args;
 use commands::table::{Command, Group};
 use store::DbIndex;
 
+use crate::keyspace::Data;
+use crate::migration::atomic::changes::{describe_command, describe_deletion};
+use crate::migration::atomic::outbox::Outbox;
+
 /// Slots that are being migrated to another process.
 struct Export {
     name: NodeId,
     slots: SlotSet,
-    /// Keys that were written and must be sent (again).
-    dirty: HashSet<(DbIndex, Bytes)>,
+    outbox: Outbox,
     /// Set when the migration must stop.
     error: Option<MigrationError>,
 }
@@ -58,8 +57,8 @@ pub struct Exports {
 
 impl Exports {
     /// Adds an export of `slots`.
-    pub fn begin(&mut self, name: NodeId, slots: SlotSet) {
-        self.running.push(Export { name, slots, dirty: HashSet::new(), error: None });
+    pub fn begin(&mut self, name: NodeId, slots: SlotSet, outbox: Outbox) {
+        self.running.push(Export { name, slots, outbox, error: None });
     }
 
     /// Removes an export.
@@ -76,23 +75,52 @@ impl Exports {
         self.running.iter().any(|export| export.slots.contains(slot))
     }
 
+    /// Whether any export sends the commands that change a key, which must then be recorded.
+    pub fn follows_keys(&self) -> bool {
+        self.running.iter().any(|export| export.outbox.follows_any())
+    }
+
+    /// The memory of the commands that are not sent yet, in bytes.
+    pub fn buffered_bytes(&self) -> usize {
+        self.running.iter().map(|export| export.outbox.buffered_bytes()).sum()
+    }
+
     /// Records that `key` was written or deleted.
     pub fn key_changed(&mut self, db: DbIndex, key: &Bytes) {
-        if self.running.is_empty() {
-            return;
-        }
-        let slot = key_slot(key);
-        for export in self.running.iter_mut().filter(|export| export.slots.contains(slot)) {
-            export.dirty.insert((db, key.clone()));
+        if let Some(outbox) = self.outbox_for(key) {
+            outbox.key_changed((db, key.clone()));
         }
     }
 
-    /// Records the keys of a command that has changed something. Changes of consumer groups, such as that of XACK,
+    /// Records that `key` had expired and was deleted.
+    pub fn key_expired(&mut self, db: DbIndex, key: &Bytes) {
+        if let Some(outbox) = self.outbox_for(key) {
+            outbox.send_again((db, key.clone()));
+        }
+    }
+
+    /// Records what a command has done, after its keys were reported. Changes of consumer groups, such as that of XACK,
     /// report no key: they do not count for WATCH.
-    pub fn command_wrote(&mut self, db: DbIndex, command: &Command, args: &Args<'_>) {
-        if !self.running.is_empty() && command.group == Group::Stream {
+    pub fn command_ran(&mut self, data: &Data, command: &Command, args: &Args<'_>) {
+        if command.group == Group::Stream && data.effects().dirty > 0 {
+            let db = data.keys().selected();
             let _ = command.each_key(args, &mut |i| self.key_changed(db, &Bytes::copy_from_slice(args[i])));
         }
+        self.following().for_each(|outbox| describe_command(outbox, data.keys(), args, data.effects()));
+    }
+
+    /// Records a deletion that no command has asked for. Replicas get `words` for it.
+    pub fn deleted(&mut self, data: &Data, words: &[&[u8]]) {
+        self.following().for_each(|outbox| describe_deletion(outbox, data.keys(), words));
+    }
+
+    fn following(&mut self) -> impl Iterator<Item = &mut Outbox> {
+        self.running.iter_mut().map(|export| &mut export.outbox).filter(|outbox| outbox.follows_any())
+    }
+
+    fn outbox_for(&mut self, key: &[u8]) -> Option<&mut Outbox> {
+        let export = self.running.iter_mut().find(|export| export.slots.contains(key_slot(key)))?;
+        Some(&mut export.outbox)
     }
 
     /// Fails all exports.
@@ -118,8 +146,7 @@ impl Exports {
     /// # Errors
     /// The reason.
     pub fn check(&mut self, name: NodeId) -> Result<(), MigrationError> {
-        let Some(export) = self.get(name) else { return Err(MigrationError::Cancelled) };
-        export.error.take().map_or(Ok(()), Err)
+        self.outbox(name).map(drop)
     }
 
     /// The slots of an export.
@@ -127,9 +154,13 @@ impl Exports {
         self.running.iter().find(|export| export.name == name).map(|export| &export.slots)
     }
 
-    /// Takes the keys that were written since the last call.
-    pub fn take_dirty(&mut self, name: NodeId) -> HashSet<(DbIndex, Bytes)> {
-        self.get(name).map(|export| std::mem::take(&mut export.dirty)).unwrap_or_default()
+    /// What an export still has to send.
+    ///
+    /// # Errors
+    /// As for [`Exports::check`].
+    pub fn outbox(&mut self, name: NodeId) -> Result<&mut Outbox, MigrationError> {
+        let Some(export) = self.get(name) else { return Err(MigrationError::Cancelled) };
+        export.error.take().map_or(Ok(&mut export.outbox), Err)
     }
 
     fn get(&mut self, name: NodeId) -> Option<&mut Export> {

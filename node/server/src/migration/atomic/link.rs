@@ -6,7 +6,6 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use base::NodeId;
-use base::probe;
 use resp::{ParsedReply, ReplyHeader};
 use runtime::executor;
 
@@ -43,23 +42,16 @@ impl Link {
     /// Queues a command. The queue is sent when it is large enough.
     pub async fn send(&mut self, words: &[&[u8]]) -> io::Result<()> {
         resp::write_command(&mut self.out, words.iter());
-        self.send_keepalive().await
+        self.end_commands().await
     }
 
-    /// Like [`Link::send`], for a command that consists of several buffers.
-    pub async fn send_parts(&mut self, parts: impl Iterator<Item = Vec<u8>>) -> io::Result<()> {
-        for part in parts {
-            self.out.extend_from_slice(&part);
-            if self.out.len() >= probe::limit(SEND, 256) {
-                self.flush().await?;
-                executor::yield_now().await;
-            }
-        }
-        self.send_keepalive().await
+    /// The queue, to add encoded commands. Call [`Link::end_commands`] when the last one is complete.
+    pub fn queue(&mut self) -> &mut Vec<u8> {
+        &mut self.out
     }
 
     /// Queues a keepalive if one is due, and sends the queue if it is large enough.
-    async fn send_keepalive(&mut self) -> io::Result<()> {
+    pub async fn end_commands(&mut self) -> io::Result<()> {
         if self.last_keepalive.elapsed() >= KEEPALIVE {
             self.last_keepalive = Instant::now();
             resp::write_command(&mut self.out, [&b"CLUSTER"[..], b"SYNCSLOTS", b"ACK"].iter());
@@ -85,7 +77,7 @@ impl Link {
         loop {
             match self.input.read(&mut self.stream, KEEPALIVE, words_of).await {
                 Err(e) if e.kind() == io::ErrorKind::TimedOut && start.elapsed() < self.limit => {
-                    self.send_keepalive().await?;
+                    self.end_commands().await?;
                     self.flush().await?;
                 }
                 words => return words,
@@ -104,14 +96,23 @@ impl Link {
 
     /// Waits for `CLUSTER SYNCSLOTS word`, ignoring keepalives.
     pub async fn expect_word(&mut self, word: &str) -> io::Result<()> {
+        let words = self.read_past_keepalives().await?;
+        if has_word(&words, word) { Ok(()) } else { Err(io::Error::other(words.join(" "))) }
+    }
+
+    async fn read_past_keepalives(&mut self) -> io::Result<Vec<String>> {
         loop {
             let words = self.read_from_target().await?;
-            match words.get(2).map(String::as_str) {
-                Some(heard) if heard.eq_ignore_ascii_case(word) => return Ok(()),
-                Some(heard) if heard.eq_ignore_ascii_case("ack") => {}
-                _ => return Err(io::Error::other(words.join(" "))),
+            if !has_word(&words, "ack") {
+                return Ok(words);
             }
         }
+    }
+
+    /// Waits until a Ringmaster target has run all commands so far. It replies to CAPA, whereas an ACK may be a keepalive.
+    pub async fn await_target(&mut self) -> io::Result<()> {
+        self.send_word("CAPA").await?;
+        check_ok(&self.read_past_keepalives().await?)
     }
 
     /// Sends the queue and waits for `+OK`.
@@ -125,6 +126,11 @@ impl Link {
         self.flush().await?;
         check_ok(&self.read_from_target().await?)
     }
+}
+
+/// Whether `words` are `CLUSTER SYNCSLOTS word`.
+fn has_word(words: &[String], word: &str) -> bool {
+    words.get(2).is_some_and(|heard| heard.eq_ignore_ascii_case(word))
 }
 
 fn check_ok(words: &[String]) -> io::Result<()> {

@@ -6,30 +6,33 @@
 //! ```text
 //! source                                              target
 //!   CLUSTER SYNCSLOTS ESTABLISH SOURCE .. NAME ..       deletes its keys in these slots; +OK
-//!   SYNCSLOTS ACK, RESTORE .. RESTORE                   stores the keys; the source still owns the slots
+//!   SYNCSLOTS ACK, SET .. ZADD .. HSET                  stores the keys; the source still owns the slots
 //!   SYNCSLOTS SNAPSHOT-EOF                           <- SYNCSLOTS REQUEST-PAUSE
-//!   RESTORE and DEL of keys written meanwhile
+//!   what was written meanwhile
 //!   pauses writes; last changes; SYNCSLOTS PAUSED    <- SYNCSLOTS REQUEST-FAILOVER
 //!   SYNCSLOTS FAILOVER-GRANTED                          claims the slots with a new epoch
 //!   receives the claim on the bus, deletes its keys
 //! ```
 //!
-//! Writes made during the transfer are not forwarded as commands. The source remembers the changed keys and sends their
-//! present values, repeatedly, until few are left. So commands on several keys need no special handling, and a key that
-//! is written a thousand times is sent only a few times.
+//! Keys go as the commands that recreate them, so a large one goes in pieces. Until few changes are left, the source then
+//! sends the present values of small keys that were written, and the commands that have changed large ones.
 //!
-//! - The source: `exports` is its state, `export` its task, and `link` its connection.
+//! - The source: `exports` is its state, `export` its task, and `link` its connection. `outbox` has what is left to
+//!   send, `changes` adds the commands for large keys to it, and `sender` empties it.
 //! - The target: `imports` is its state, and `import` its steps. `import_file` saves the keys before they are claimed,
 //!   `abort` ends an import that fails, and `request` asks a source to begin.
 
 mod abort;
+mod changes;
 mod export;
 mod exports;
 mod import;
 mod import_file;
 mod imports;
 mod link;
+mod outbox;
 mod request;
+mod sender;
 
 use cluster::{Cluster, DownReason, State};
 use commands::Error;

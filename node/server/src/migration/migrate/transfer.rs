@@ -199,8 +199,7 @@ impl Attempt {
 async fn dump(host: &RefCell<impl HasData>, job: &Job, key: &[u8], family: Family) -> Option<(u64, Payload)> {
     let mut begun = None;
     loop {
-        match dump_slice(host.borrow().data(), job.context.db, job.args.slot, key, family, false, &mut begun)
-        {
+        match dump_slice(host.borrow().data(), job.context.db, job.args.slot, key, family, &mut begun) {
             Dumped::Gone => return None,
             Dumped::Part => {}
             Dumped::Whole(expire_ms, payload) => {

@@ -1,0 +1,214 @@
+//! What an export still has to send, and its encoding as commands.
+//!
+//! A key that has changed is *dirty*: it is sent again, whole. So a small key that is written a thousand times is sent
+//! only a few times. That would never end for a large key, so once it is sent it is *followed*: the commands that
+//! change it are queued, as for a replica. It becomes dirty again if it is replaced or deleted, or if the queue grows
+//! larger than the keys themselves.
+//!
+//! Neither RESTORE nor DEL is sent, because the rules that Valkey recommends for `masteruser` forbid them.
+
+use std::collections::{HashMap, HashSet};
+use std::mem;
+
+use base::probe::{self, Mark};
+use base::{Slot, key_slot};
+use bytes::Bytes;
+use store::serialize::rewrite::{CommandBuilder, Rewriter};
+use store::serialize::writer::Writer;
+use store::{Databases, DbIndex, EntryRef};
+
+use crate::propagation::batch::select;
+
+/// Bytes to encode before clients get to run. A key that needs more is large.
+const SLICE: usize = 32 * 1024;
+
+/// Writes may be paused when at most this many keys are dirty.
+const PAUSE_KEYS_MAX: usize = 64;
+
+/// Writes may be paused when those keys and the queued changes have at most this many bytes.
+const PAUSE_BYTES_MAX: usize = 256 * 1024;
+
+/// A key with its database.
+pub type Key = (DbIndex, Bytes);
+
+/// The progress of encoding a key.
+pub struct Encoding {
+    pub key: Key,
+    pub slot: Slot,
+    /// The key counts as gone if it has expired before this time, unix ms.
+    now_ms: u64,
+    /// Whether the target may have an earlier value.
+    replaces: bool,
+    /// `None` before the first step.
+    rewriter: Option<Rewriter>,
+    bytes: usize,
+}
+
+/// The result of a step of encoding.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Encoded {
+    /// More steps are needed. The key should not change until then.
+    Part,
+    Whole,
+    /// The key does not exist or has expired.
+    Gone,
+}
+
+/// What an export still has to send.
+pub struct Outbox {
+    is_for_valkey: bool,
+    dirty: HashSet<Key>,
+    /// The followed keys, with the bytes that it took to send each. None of them is dirty.
+    followed: HashMap<Key, usize>,
+    followed_bytes: usize,
+    /// The commands for followed keys. They can still be dropped.
+    changes: Writer,
+    /// The database in which they end, if there are any.
+    changes_db: Option<DbIndex>,
+    /// Their maximum size in bytes, however large the keys are.
+    changes_max: usize,
+    /// The commands that must be sent next.
+    ready: Writer,
+    /// The database in which they end.
+    selected: DbIndex,
+}
+
+impl Outbox {
+    pub fn new(is_for_valkey: bool, changes_max: usize) -> Outbox {
+        Outbox {
+            is_for_valkey,
+            dirty: HashSet::new(),
+            followed: HashMap::new(),
+            followed_bytes: 0,
+            changes: Writer::new(false),
+            changes_db: None,
+            changes_max,
+            ready: Writer::new(false),
+            selected: 0,
+        }
+    }
+
+    /// Whether the target is not known to be Ringmaster.
+    pub fn is_for_valkey(&self) -> bool {
+        self.is_for_valkey
+    }
+
+    pub fn follows_any(&self) -> bool {
+        !self.followed.is_empty()
+    }
+
+    pub fn follows(&self, key: &Key) -> bool {
+        self.followed.contains_key(key)
+    }
+
+    /// The memory of the commands that are not sent yet, in bytes.
+    pub fn buffered_bytes(&self) -> usize {
+        self.changes.len() + self.ready.len()
+    }
+
+    /// Records a change of `key`. If it is followed, the change must also be described (`changes`).
+    pub fn key_changed(&mut self, key: Key) {
+        if !self.follows(&key) {
+            self.dirty.insert(key);
+        }
+    }
+
+    /// Has `key` sent again whole, even if it is followed.
+    pub fn send_again(&mut self, key: Key) {
+        self.followed_bytes -= self.followed.remove(&key).unwrap_or(0);
+        self.dirty.insert(key);
+    }
+
+    /// Queues a command in `db` that changes a followed key.
+    pub fn add_change(&mut self, db: DbIndex, words: &[&[u8]]) {
+        probe::mark(Mark::ExportSendsChange);
+        let mut command = if self.changes_db.replace(db) == Some(db) { Vec::new() } else { select(db) };
+        resp::write_command(&mut command, words.iter());
+        self.changes.raw(&command);
+        self.changes.limit_slack();
+        if self.changes.len() > self.followed_bytes.min(self.changes_max) {
+            probe::mark(Mark::ExportDropsChanges);
+            self.dirty.extend(self.followed.drain().map(|(key, _)| key));
+            (self.changes, self.changes_db, self.followed_bytes) = (Writer::new(false), None, 0);
+        }
+    }
+
+    /// Queues the renaming of the followed key `from`, within its database and its slot.
+    pub fn rename(&mut self, from: Key, to: Key) {
+        let bytes = self.followed.remove(&from).unwrap_or(0);
+        self.dirty.remove(&to);
+        self.followed_bytes -= self.followed.insert(to.clone(), bytes).unwrap_or(0);
+        self.add_change(from.0, &[b"RENAME", &from.1, &to.1]);
+        // The queue may be dropped, and then the target still has the old key.
+        self.dirty.insert(from);
+    }
+
+    /// Makes the queued changes the next commands to send, and takes the keys that must be sent again. Together they
+    /// cover all writes so far.
+    pub fn take_dirty(&mut self) -> HashSet<Key> {
+        self.commit_changes();
+        mem::take(&mut self.dirty)
+    }
+
+    /// Whether what is left can be sent during a short pause of writes.
+    pub fn is_nearly_empty(&self, keys: &Databases) -> bool {
+        let size = |(db, key): &Key| keys.get_in(*db, key_slot(key), key).map_or(0, EntryRef::memory_usage);
+        self.dirty.len() <= probe::limit(PAUSE_KEYS_MAX, 0)
+            && self.changes.len() + self.dirty.iter().map(size).sum::<usize>() <= PAUSE_BYTES_MAX
+    }
+
+    fn commit_changes(&mut self) {
+        self.ready.append(&mut self.changes);
+        self.selected = self.changes_db.take().unwrap_or(self.selected);
+    }
+
+    /// Moves up to `max` bytes of the next commands to `out`. Returns whether there are more.
+    pub fn take_ready(&mut self, max: usize, out: &mut Vec<u8>) -> bool {
+        self.ready.take(max, out);
+        !self.ready.is_empty()
+    }
+
+    /// Begins to encode a key for the first time, or `again`. It counts as gone if it has expired before `now_ms`. `None`
+    /// if the key is taken care of: it is followed, or it was written before its first turn and goes with the dirty keys.
+    pub fn begin(&mut self, key: Key, again: bool, now_ms: u64) -> Option<Encoding> {
+        if self.follows(&key) || !again && self.dirty.contains(&key) {
+            return None;
+        }
+        // Some of them may be from when this key was followed.
+        self.commit_changes();
+        if mem::replace(&mut self.selected, key.0) != key.0 {
+            self.ready.raw(&select(key.0));
+        }
+        Some(Encoding { slot: key_slot(&key.1), key, now_ms, replaces: again, rewriter: None, bytes: 0 })
+    }
+
+    /// Adds a slice of the key to the next commands. If the key has changed since the last step, it starts over.
+    pub fn encode(&mut self, encoding: &mut Encoding, keys: &Databases) -> Encoded {
+        let Encoding { key, slot, now_ms, replaces, rewriter, bytes } = encoding;
+        if self.dirty.remove(key) {
+            (*replaces, *rewriter, *bytes) = (true, None, 0);
+        }
+        let is_alive = |entry: &EntryRef<'_>| entry.expire_at().is_none_or(|at_ms| at_ms >= *now_ms);
+        let entry = keys.get_in(key.0, *slot, &key.1).filter(is_alive);
+        // A string begins with SET, which replaces any value.
+        if mem::take(replaces) && entry.is_none_or(|entry| entry.string().is_none()) {
+            CommandBuilder::of("SET").bytes(&key.1).text("").write(&mut self.ready);
+            CommandBuilder::of("GETDEL").bytes(&key.1).write(&mut self.ready);
+        }
+        let Some(entry) = entry else { return Encoded::Gone };
+        let rewriter = rewriter.get_or_insert_with(if self.is_for_valkey {
+            Rewriter::for_valkey
+        } else {
+            Rewriter::default
+        });
+        let (before, slice) = (self.ready.len(), probe::limit(SLICE, 64));
+        let is_whole = rewriter.step(entry, slice, &mut self.ready);
+        self.ready.limit_slack();
+        *bytes += self.ready.len() - before;
+        if is_whole && *bytes > slice {
+            self.followed.insert(key.clone(), *bytes);
+            self.followed_bytes += *bytes;
+        }
+        if is_whole { Encoded::Whole } else { Encoded::Part }
+    }
+}

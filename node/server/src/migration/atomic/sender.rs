@@ -1,0 +1,197 @@
+//! Sends the keys of an export and their changes to the target, in time slices.
+
+use std::cell::RefCell;
+use std::time::Instant;
+
+use base::probe::{self, Mark};
+use base::{NodeId, Slot};
+use bytes::Bytes;
+use runtime::{clock, executor};
+use store::DbIndex;
+
+use crate::eviction;
+use crate::migration::atomic::export::ExportHost;
+use crate::migration::atomic::exports::MigrationError;
+use crate::migration::atomic::link::Link;
+use crate::migration::atomic::outbox::{Encoded, Encoding, Key, Outbox};
+use crate::migration::wire::SEND;
+use crate::propagation::journal::Kind;
+use crate::scheduler::BACKGROUND_SLICE;
+
+/// About what a key takes in the table of its slot.
+const TABLE_BYTES_PER_KEY: usize = 16;
+
+/// Maximum number of times that the changes are sent before writes are paused anyway.
+const ROUNDS_MAX: usize = 20;
+
+/// The connection of an export, and what it takes to feed it.
+pub struct Sender<'a, H> {
+    pub link: Link,
+    host: &'a RefCell<H>,
+    name: NodeId,
+    to_sibling: bool,
+    /// When the present time slice began.
+    slice: Instant,
+}
+
+impl<'a, H: ExportHost> Sender<'a, H> {
+    pub fn new(host: &'a RefCell<H>, name: NodeId, target: NodeId, link: Link) -> Sender<'a, H> {
+        let to_sibling = host.borrow().mesh().core_of(target).is_some();
+        Sender { link, host, name, to_sibling, slice: Instant::now() }
+    }
+
+    /// Sends every key of `slots` at least once. For a sibling, it adds their memory to `duplicated_bytes`.
+    pub async fn send_all(
+        &mut self,
+        slots: &[Slot],
+        duplicated_bytes: &mut u64,
+    ) -> Result<(), MigrationError> {
+        let databases = self.host.borrow().data().keys().in_use();
+        for (db, slot) in databases.into_iter().flat_map(|db| slots.iter().map(move |slot| (db, *slot))) {
+            let mut next = (self.host.borrow().data().keys().total_in_slot(slot) > 0).then_some(0);
+            while let Some(from) = next {
+                let mut keys = Vec::new();
+                next = self.walk(db, slot, from, &mut keys, duplicated_bytes);
+                for key in keys {
+                    self.send_key((db, key), false).await?;
+                }
+            }
+        }
+        self.send_changes().await.map(drop)
+    }
+
+    /// Sends changes until few are left, or until that has failed too often.
+    pub async fn catch_up(&mut self) -> Result<(), MigrationError> {
+        for _ in 0..probe::limit(ROUNDS_MAX, 3) {
+            if self.with_outbox(|outbox, keys| outbox.is_nearly_empty(keys))? {
+                break;
+            }
+            self.send_changes().await?;
+            // Otherwise the target would work off the socket buffers during the pause. Valkey cannot be asked.
+            if !self.with_outbox(|outbox, _| outbox.is_for_valkey())? {
+                self.link.await_target().await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the last changes, while writes are paused.
+    pub async fn send_rest(&mut self) -> Result<(), MigrationError> {
+        for (db, key) in self.send_changes().await?.into_iter().filter(|_| self.to_sibling) {
+            // It may have been evicted during the pause, which the replicas of the process were not told.
+            self.host.borrow_mut().propagate_to_process(Kind::Write(db), &[b"DEL", &key]);
+        }
+        Ok(())
+    }
+
+    /// Sends what has changed so far. Returns the keys that were gone.
+    async fn send_changes(&mut self) -> Result<Vec<Key>, MigrationError> {
+        let mut gone = Vec::new();
+        for key in self.with_outbox(|outbox, _| outbox.take_dirty())? {
+            if self.send_key(key.clone(), true).await? == Encoded::Gone {
+                probe::mark(Mark::ExportSendsDeletion);
+                gone.push(key);
+            }
+        }
+        self.send_ready().await?;
+        Ok(gone)
+    }
+
+    /// Collects the next keys of a slot, each exactly once. Returns where to continue.
+    fn walk(
+        &self,
+        db: DbIndex,
+        slot: Slot,
+        from: u64,
+        keys: &mut Vec<Bytes>,
+        duplicated: &mut u64,
+    ) -> Option<u64> {
+        let (host, mut bytes) = (&mut *self.host.borrow_mut(), 0);
+        let next = host.data().keys().of(db)?.walk_slot(slot, from, &mut |entry| {
+            keys.push(Bytes::copy_from_slice(entry.key()));
+            if self.to_sibling {
+                bytes += (entry.memory_usage() + TABLE_BYTES_PER_KEY) as u64;
+            }
+        });
+        *duplicated += bytes;
+        host.migration_mut().exports.duplicated_bytes += bytes;
+        eviction::publish_memory(host);
+        next
+    }
+
+    /// Sends the present value of a key, for the first time or `again`.
+    async fn send_key(&mut self, key: Key, again: bool) -> Result<Encoded, MigrationError> {
+        // A sibling gets expired keys too, because the replicas of the process wait for their deletion.
+        let now_ms = if self.to_sibling { 0 } else { clock::unix_ms() };
+        let begun = self.with_outbox(|outbox, _| outbox.begin(key, again, now_ms))?;
+        let Some(mut encoding) = begun else { return Ok(Encoded::Whole) };
+        let mut encoded = self.encode(&mut encoding);
+        if matches!(encoded, Ok(Encoded::Part)) {
+            encoded = self.encode_rest(&mut encoding).await;
+        }
+        let encoded = encoded?;
+        self.send_ready().await?;
+        Ok(encoded)
+    }
+
+    fn encode(&self, encoding: &mut Encoding) -> Result<Encoded, MigrationError> {
+        let (encoded, follows) =
+            self.with_outbox(|outbox, keys| (outbox.encode(encoding, keys), outbox.follows_any()))?;
+        if follows && !self.host.borrow().data().is_recording() {
+            self.host.borrow_mut().update_recording();
+        }
+        Ok(encoded)
+    }
+
+    /// Holds the writes to a large key until all of it is encoded. They do not wait for the network or the target.
+    async fn encode_rest(&self, encoding: &mut Encoding) -> Result<Encoded, MigrationError> {
+        probe::mark(Mark::ExportHoldsKey);
+        let (slot, held) = (encoding.slot, [encoding.key.1.clone()]);
+        self.host.borrow_mut().migration_mut().migrate.migrating_keys.add(slot, &held);
+        let mut encoded = Ok(Encoded::Part);
+        while matches!(encoded, Ok(Encoded::Part)) {
+            executor::yield_now().await;
+            encoded = self.encode(encoding);
+        }
+        let host = &mut *self.host.borrow_mut();
+        host.migration_mut().migrate.migrating_keys.remove(slot, &held);
+        host.resume_paused();
+        host.serve_blocked();
+        encoded
+    }
+
+    /// Hands the encoded commands to the link. At the end of a time slice, it flushes the link and lets clients run.
+    /// Flushing also limits how much the target receives at once, so that its clients are served, too.
+    async fn send_ready(&mut self) -> Result<(), MigrationError> {
+        let mut has_more = true;
+        while has_more {
+            let (host, name, queue) = (self.host, self.name, self.link.queue());
+            has_more = host
+                .borrow_mut()
+                .migration_mut()
+                .exports
+                .outbox(name)?
+                .take_ready(probe::limit(SEND, 256), queue);
+            if has_more {
+                self.link.flush().await?;
+            } else {
+                self.link.end_commands().await?;
+            }
+            if self.slice.elapsed() >= BACKGROUND_SLICE {
+                self.link.flush().await?;
+                self.host.borrow_mut().scheduler_mut().serve_clients_first();
+                executor::yield_now().await;
+                self.slice = Instant::now();
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if the export must stop.
+    fn with_outbox<T>(
+        &self,
+        work: impl FnOnce(&mut Outbox, &store::Databases) -> T,
+    ) -> Result<T, MigrationError> {
+        self.host.borrow_mut().exporter().with_outbox(self.name, work)
+    }
+}
