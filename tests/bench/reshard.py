@@ -46,7 +46,7 @@ def writes(servers, options, file):
 def by_cli(servers, options):
     ids = [server.client.call("CLUSTER", "MYID").decode() for server in servers]
     cli("reshard", f"127.0.0.1:{servers[0].port}", "--cluster-from", ",".join(ids[:3]), "--cluster-to", ids[3],
-        "--cluster-slots", options.slots, "--cluster-yes")
+        "--cluster-slots", options.slots, "--cluster-pipeline", options.pipeline, "--cluster-yes")
 
 
 def atomically(servers, options):
@@ -97,6 +97,7 @@ def main():
     parser.add_argument("--value", type=int, default=64, help="bytes")
     parser.add_argument("--slots", type=int, default=4096)
     parser.add_argument("--rate", type=int, default=1000, help="writes a second meanwhile")
+    parser.add_argument("--pipeline", type=int, default=10, help="keys in each MIGRATE of redis-cli")
     parser.add_argument("--only", default="redis,ours,atomic")
     options = parser.parse_args()
     ways = {"redis": (peer("redis"), by_cli), "ours": (ours(), by_cli), "atomic": (ours(), atomically)}
