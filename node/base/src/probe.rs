@@ -197,6 +197,10 @@ marks! {
     EpochSparesGrantedSlot,
     /// `slot-balance` moves slots.
     BalanceMovesSlots,
+    /// During a resharding, the cluster state is saved in `nodes.conf.quick`.
+    ClusterStateIsSavedQuickly,
+    /// A start finds the newest cluster state in that file.
+    StartUsesQuickSave,
 
     // Shutdown
     /// A shutdown is called off, and the core serves again.

@@ -51,7 +51,7 @@ view! {
         mesh: &'a Mesh,
         clients: &'a mut Clients,
         cluster: &'a mut Cluster,
-        node: &'a ClusterNode,
+        node: &'a mut ClusterNode,
         data: &'a Data,
         replication: &'a mut Replication,
         migration: &'a Migration,
@@ -84,6 +84,7 @@ pub fn change(host: &mut impl ChangeHost, call: &mut Call<'_>) -> CommandResult 
     if may_fail && host.cluster_admin().node.cannot_save() {
         return Err(REFUSED);
     }
+    host.cluster_admin().node.nodes_file.set_resharding(call.kind == ServerCommand::ClusterSetslot);
     let mark = call.client.reply_mut().mark();
     let outcome = run_change(host, call);
     if outcome.is_ok()

@@ -4,6 +4,7 @@
 //! - `bus`: the links to other nodes.
 //! - `nodes_file`: saves `nodes.conf`, and holds back what announces a change until it is on disk.
 //! - `unsynced_file`: the changes that are not in `nodes.conf` yet, for a start after a crash.
+//! - `quick_file`: saves the state with one fsync in place of two, while slots are moved one by one.
 //! - `seeds`: meets the nodes in `cluster-seeds`.
 //! - `maintenance`: tells clients of failovers and slot moves.
 //! - `handlers`: the CLUSTER command. `slots_reply` caches the reply to CLUSTER SLOTS.
@@ -19,6 +20,7 @@ pub mod info;
 pub mod maintenance;
 pub mod nodes_file;
 pub mod nodes_file_state;
+mod quick_file;
 pub mod route;
 mod seeds;
 mod slots_reply;

@@ -5,7 +5,8 @@
 //!
 //! The file is replaced atomically: write a new file, fsync it, rename it, fsync the folder. Both fsyncs run on the
 //! core's io_uring. One save runs at a time, and changes made meanwhile go into the next one. SETSLOT commits to
-//! nothing, so its change is written at once to `unsynced_file`, and saved later together with others.
+//! nothing, so its change is written at once to `unsynced_file`, and saved later together with others. The
+//! saves that a resharding does wait for go to `quick_file`.
 //!
 //! If a write fails, it is retried at every tick, and messages that wait for it keep waiting. Redis exits then,
 //! because a node must not announce what it may forget. This node keeps serving clients but sends nothing on the bus,
@@ -14,6 +15,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use base::probe::{self, Mark};
 use bytes::Bytes;
 use cluster::{Cluster, LinkId, Save, Write};
 use config::durable::{Replacement, write_atomically};
@@ -22,8 +24,8 @@ use runtime::log::warning;
 
 use crate::client::Clients;
 use crate::client::connection::{Client, Role};
-use crate::cluster_node::nodes_file_state::HeldMessage;
-use crate::cluster_node::{ClusterNode, unsynced_file};
+use crate::cluster_node::nodes_file_state::{HeldMessage, Synced};
+use crate::cluster_node::{ClusterNode, quick_file, unsynced_file};
 use crate::mesh::Mesh;
 use crate::mesh::sized_message::SizedMessage;
 use crate::process::env::Env;
@@ -66,17 +68,18 @@ impl NodesWriter<'_> {
         }
         let (file, content) = (self.path(), self.cluster.nodes_conf());
         if write == Write::Soon {
-            if let Err(e) = unsynced_file::write(&file, self.node.nodes_file.coming_checksum(), &content) {
+            if let Err(e) = self.node.nodes_file.write_unsynced(&file, &content) {
                 self.failed_nodes_conf(&e);
             }
             return;
         }
+        // The event loop owns the ring and must submit the fsync.
+        self.scheduler.keep_awake();
+        if self.node.nodes_file.begin_quick_save(&file, &content) {
+            return probe::mark(Mark::ClusterStateIsSavedQuickly);
+        }
         match Replacement::write(&file, content.as_bytes()) {
-            Ok(new) => {
-                self.node.nodes_file.begin_sync(new, unsynced_file::checksum(content.as_bytes()));
-                // The event loop owns the ring and must submit the fsync.
-                self.scheduler.keep_awake();
-            }
+            Ok(new) => self.node.nodes_file.begin_sync(new, unsynced_file::checksum(content.as_bytes())),
             Err(e) => self.failed_save(&e),
         }
     }
@@ -132,10 +135,12 @@ impl NodesWriter<'_> {
     /// Handles the result of an fsync.
     pub fn synced_nodes_conf(&mut self, result: i32) {
         match self.node.nodes_file.end_fsync(result) {
-            Ok(true) => self.saved_nodes_conf(),
-            // The fsync of the folder, which comes next, covers the removal too.
-            Ok(false) if !self.node.nodes_file.has_newer_write() => unsynced_file::remove(&self.path()),
-            Ok(false) => {}
+            Ok(Some(Synced::Saved)) => self.saved_nodes_conf(),
+            Ok(Some(Synced::Replaced(checksum))) => {
+                let file = self.path();
+                self.node.nodes_file.renew_side_files(&file, checksum);
+            }
+            Ok(None) => {}
             Err(e) => self.failed_save(&e),
         }
     }
@@ -156,7 +161,10 @@ impl NodesWriter<'_> {
     pub fn finish_nodes_conf(&mut self) {
         if self.node.nodes_file.abandon_save() {
             match write_atomically(&self.path(), self.cluster.nodes_conf().as_bytes()) {
-                Ok(()) => unsynced_file::remove(&self.path()),
+                Ok(()) => {
+                    unsynced_file::remove(&self.path());
+                    quick_file::remove(&self.path());
+                }
                 Err(e) => warning!("Could not write the cluster configuration file: {}", reason(&e)),
             }
         }

@@ -7,8 +7,9 @@
 //! already acknowledged.
 
 use std::fs::{self, File};
-use std::io;
-use std::os::fd::{AsRawFd, RawFd};
+use std::os::fd::AsRawFd;
+use std::path::Path;
+use std::{io, mem};
 
 use bytes::Bytes;
 use cluster::{Cluster, Found, FsyncBarrier, LinkId, Save, Write};
@@ -18,7 +19,8 @@ use runtime::log::warning;
 use runtime::ring::{ClientRing, Op, Token};
 
 use crate::client::held_replies::{HeldReplies, Source};
-use crate::cluster_node::ClusterNode;
+use crate::cluster_node::quick_file::{self, QuickFile};
+use crate::cluster_node::{ClusterNode, unsynced_file};
 use crate::mesh::sized_message::SizedMessage;
 use crate::process::{CoreLocation, folders};
 
@@ -45,6 +47,14 @@ pub struct NodesFile {
     saved: u64,
     /// Whether the last write failed.
     failing: bool,
+    /// The identity of `nodes.conf`, if it was needed since the file was replaced.
+    identity: Option<u64>,
+    /// The number of the last state that was written beside `nodes.conf`.
+    last_number: u64,
+    /// Whether the last command that changed the cluster is SETSLOT, and `nodes.conf` was not replaced since.
+    is_resharding: bool,
+    /// The file that takes the saves during a resharding, unless it is being synced.
+    quick: Option<QuickFile>,
 }
 
 /// What to fsync next: the new file, then its folder.
@@ -53,6 +63,16 @@ enum FsyncStep {
     Content(Replacement, u64),
     /// The folder, which makes the replacement durable.
     Folder(File),
+    /// The only step of a save that leaves `nodes.conf` as it is.
+    Quick(QuickFile),
+}
+
+/// What an fsync has achieved.
+pub(super) enum Synced {
+    /// `nodes.conf` is replaced by a version with this checksum, and its folder is synced next.
+    Replaced(u64),
+    /// The save is complete.
+    Saved,
 }
 
 impl ClusterNode {
@@ -60,8 +80,12 @@ impl ClusterNode {
     #[inline]
     pub fn commit_nodes_conf(&mut self, ring: &mut ClientRing, held: &mut HeldReplies) {
         let file = &mut self.nodes_file;
-        if let Some(descriptor) = file.next_fsync() {
-            ring.sync_all(Token::of(Op::SyncNodes, 0), descriptor);
+        let token = Token::of(Op::SyncNodes, 0);
+        match file.next_fsync() {
+            Some(FsyncStep::Content(new, _)) => ring.sync_all(token, new.file().as_raw_fd()),
+            Some(FsyncStep::Folder(folder)) => ring.sync_all(token, folder.as_raw_fd()),
+            Some(FsyncStep::Quick(quick)) => ring.sync(token, quick.file().as_raw_fd()),
+            None => {}
         }
         held.require(Source::NodesConf, file.replies_after);
         held.pass(Source::NodesConf, file.saved);
@@ -89,48 +113,81 @@ impl NodesFile {
         self.next_step(FsyncStep::Content(new, checksum));
     }
 
-    /// The checksum of the file that is about to replace the old one.
-    pub(super) fn coming_checksum(&self) -> Option<u64> {
-        if let Some(FsyncStep::Content(_, checksum)) = self.step { Some(checksum) } else { None }
+    /// Notes whether a command that changes the cluster is SETSLOT.
+    pub(super) fn set_resharding(&mut self, is_resharding: bool) {
+        self.is_resharding = is_resharding;
     }
 
-    /// Whether a state has been written without fsync since the last save began.
-    pub(super) fn has_newer_write(&self) -> bool {
-        self.barrier.has_newer_write()
+    /// Writes `state` beside `nodes_conf`, without fsync.
+    pub(super) fn write_unsynced(&mut self, nodes_conf: &Path, state: &str) -> io::Result<()> {
+        let present = *self.identity.get_or_insert_with(|| unsynced_file::identity(nodes_conf));
+        let coming = if let Some(FsyncStep::Content(_, checksum)) = self.step { checksum } else { present };
+        self.last_number += 1;
+        unsynced_file::write(nodes_conf, [present, coming], self.last_number, state)
+    }
+
+    /// During a resharding, starts to save `state` beside `nodes_conf`. Returns false if that file must be replaced.
+    pub(super) fn begin_quick_save(&mut self, nodes_conf: &Path, state: &str) -> bool {
+        self.last_number += 1;
+        let quick = self.quick.take().filter(|_| self.is_resharding);
+        let Some(quick) = quick.and_then(|quick| quick.write(nodes_conf, self.last_number, state)) else {
+            return false;
+        };
+        self.next_step(FsyncStep::Quick(quick));
+        self.replace_soon();
+        true
+    }
+
+    /// Has `nodes.conf` replaced at the next tick.
+    fn replace_soon(&mut self) {
+        self.barrier.save(Save::Soon);
+    }
+
+    /// Renews the files beside `nodes_conf`, which now has this `checksum`. The fsync of the folder, which comes next,
+    /// covers that too.
+    pub(super) fn renew_side_files(&mut self, nodes_conf: &Path, checksum: u64) {
+        if !self.barrier.has_newer_write() {
+            unsynced_file::remove(nodes_conf);
+        }
+        quick_file::remove(nodes_conf);
+        if mem::take(&mut self.is_resharding) {
+            // Without it, saves only take longer.
+            self.quick = QuickFile::create(nodes_conf, checksum).ok();
+            self.replace_soon();
+        }
     }
 
     fn next_step(&mut self, step: FsyncStep) {
         (self.step, self.fsync_submitted) = (Some(step), false);
     }
 
-    /// The file or folder whose fsync must be submitted now. Each is returned once.
+    /// The fsync that must be submitted now. Each is returned once.
     #[inline]
-    fn next_fsync(&mut self) -> Option<RawFd> {
-        let step = self.step.as_ref().filter(|_| !self.fsync_submitted)?;
-        let file = match step {
-            FsyncStep::Content(new, _) => new.file().as_raw_fd(),
-            FsyncStep::Folder(folder) => folder.as_raw_fd(),
-        };
-        self.fsync_submitted = true;
-        Some(file)
+    fn next_fsync(&mut self) -> Option<&FsyncStep> {
+        self.step.as_ref().filter(|_| !mem::replace(&mut self.fsync_submitted, true))
     }
 
-    /// Handles the result of an fsync. Returns whether the save is complete.
+    /// Handles the result of an fsync. `None` if its save was abandoned.
     ///
     /// # Errors
     /// The fsync or the replacement of the old file failed.
-    pub(super) fn end_fsync(&mut self, result: i32) -> io::Result<bool> {
-        let Some(step) = self.step.take() else { return Ok(false) };
+    pub(super) fn end_fsync(&mut self, result: i32) -> io::Result<Option<Synced>> {
+        let Some(step) = self.step.take() else { return Ok(None) };
         if result < 0 {
             return Err(io::Error::from_raw_os_error(-result));
         }
-        match step {
-            FsyncStep::Content(new, _) => {
+        Ok(Some(match step {
+            FsyncStep::Content(new, checksum) => {
+                self.identity = None;
                 self.next_step(FsyncStep::Folder(new.put()?));
-                Ok(false)
+                Synced::Replaced(checksum)
             }
-            FsyncStep::Folder(_) => Ok(true),
-        }
+            FsyncStep::Folder(_) => Synced::Saved,
+            FsyncStep::Quick(quick) => {
+                self.quick = Some(quick);
+                Synced::Saved
+            }
+        }))
     }
 
     /// Requests a save that is as durable as `save` says. Returns what to write now.
@@ -140,7 +197,10 @@ impl NodesFile {
 
     /// Returns what to write, so that changes for which nothing waits reach the disk.
     pub(super) fn request_sync(&mut self) -> Write {
-        self.barrier.sync()
+        let write = self.barrier.sync();
+        // This save must reach `nodes.conf` itself.
+        self.quick.take_if(|_| write == Write::Synced);
+        write
     }
 
     /// The save in progress is on disk. Returns what to write for the changes made meanwhile.
@@ -167,12 +227,12 @@ impl NodesFile {
 
     /// Notes that a write failed. Returns whether it is the first failure since the last success.
     pub(super) fn write_failed(&mut self) -> bool {
-        !std::mem::replace(&mut self.failing, true)
+        !mem::replace(&mut self.failing, true)
     }
 
     /// Notes that a save succeeded. Returns whether a write before it had failed.
     pub(super) fn write_succeeded(&mut self) -> bool {
-        std::mem::take(&mut self.failing)
+        mem::take(&mut self.failing)
     }
 
     /// Returns `held` if it may leave now. Otherwise holds it until the changes that it announces are on disk, or drops

@@ -1,11 +1,16 @@
 //! The rules of routing and of maintenance notifications, without sockets.
 
+use std::fs;
+
 use base::{Slot, key_slot};
 use cluster::{ClientTransport, Owner};
 
 use super::maintenance::HasMaintenanceNotifier;
+use super::nodes_file::HasNodesWriter;
 use super::route::{self, KeysPresent, Route, RouteFlags};
+use super::unsynced_file;
 use crate::core::Core;
+use crate::core::testing::TestFolder;
 use crate::process::listeners::ListenerKind;
 
 /// The keys of a node that has none.
@@ -118,4 +123,39 @@ fn a_parallel_script_follows_its_key_to_the_core_that_imports_the_slot() {
     source.mesh.send_early();
     target.handle_messages();
     assert_eq!(target.data.keys().total_in_slot(key_slot(b"a")), 1);
+}
+
+#[test]
+fn a_resharding_is_saved_with_one_fsync_and_reaches_nodes_conf_at_the_next_tick() {
+    let folder = TestFolder::new();
+    let core = &mut Core::for_test_with(|config| config.general.dir = folder.0.display().to_string());
+    let (file, id) = (folder.0.join("nodes.conf"), core.cluster.my_id());
+    let finish_save = |core: &mut Core| {
+        let mut fsyncs = 0;
+        while !core.node.nodes_file.has_saved(core.node.nodes_file.save_to_await()) {
+            core.nodes_writer().synced_nodes_conf(0);
+            fsyncs += 1;
+        }
+        fsyncs
+    };
+    let save_after = |core: &mut Core, line: &str| {
+        let client = core.connect();
+        core.request(client, line);
+        core.nodes_writer().save_nodes_conf(cluster::Save::Durable);
+        finish_save(core)
+    };
+    let assign = |slot| format!("CLUSTER SETSLOT {slot} NODE {id}");
+    assert_eq!(save_after(core, "CLUSTER DELSLOTS 1 2 3 4"), 2);
+    assert_eq!([1, 2].map(|slot| save_after(core, &assign(slot))), [2, 1]);
+    assert_ne!(fs::read_to_string(&file).unwrap(), core.cluster.nodes_conf());
+    core.nodes_writer().sync_nodes_conf();
+    (0..2).for_each(|_| core.nodes_writer().synced_nodes_conf(0));
+    assert_eq!(fs::read_to_string(&file).unwrap(), core.cluster.nodes_conf());
+    assert_eq!([3, 4].map(|slot| save_after(core, &assign(slot))), [1, 1]);
+    // A power failure.
+    unsynced_file::remove(&file);
+    unsynced_file::recover(&file).unwrap();
+    assert_eq!(fs::read_to_string(&file).unwrap(), core.cluster.nodes_conf());
+    assert_eq!(save_after(core, "CLUSTER DELSLOTS 1"), 2);
+    assert_eq!(fs::read_dir(&folder.0).unwrap().count(), 1);
 }
