@@ -142,7 +142,7 @@ fn only_changes_follow(start_target: fn(&[&str]) -> Process) -> Held {
     wait_until("the fields have expired", || held.source.info("expired_fields") == "2");
     let bytes = held.finish();
     assert!(bytes < KEY_BYTES_MIN, "{bytes} bytes have followed");
-    assert_eq!(ask(&held.target, "XLEN {b}log"), "2002");
+    assert_eq!(Client::connect(held.target.port).line("XLEN {b}log"), Value::Integer(2002));
     held
 }
 
@@ -153,7 +153,11 @@ fn a_large_key_is_followed_by_its_changes() {
         &mut Client::connect(target.port),
         "XADD {b}log IDMP producer 1 * f v; XADD {b}log IDMP producer 2 * f v",
     );
-    assert_eq!(ask(target, "XLEN {b}log"), "2002", "the target knows both duplicates");
+    assert_eq!(
+        Client::connect(target.port).line("XLEN {b}log"),
+        Value::Integer(2002),
+        "the target knows both duplicates"
+    );
 }
 
 #[test]
