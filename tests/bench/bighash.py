@@ -5,7 +5,7 @@ usage: bighash.py [--megabytes 500] [--only migrate,atomic]
 
 Two processes of one core. One client each sends a GET after the other; shown are p99 and the longest for both nodes before, and from
 the beginning of the move until what it leaves behind has been freed. `migrate` moves the key by MIGRATE in a slot that is
-open, `atomic` its slot by CLUSTER MIGRATESLOTS. Either sends
+open, `atomic` its slot by CLUSTER MIGRATESLOTS. MIGRATE sends
 it in one piece, which must be smaller than the target's proto-max-bulk-len (512 MB).
 """
 import argparse, os, threading, time

@@ -1,13 +1,14 @@
 #!/usr/bin/env python3
 """Time to move slots with their keys to a new master while writes run: redis-server, ours, and ours by MIGRATESLOTS.
 
-usage: reshard.py [--keys 1000000] [--value 64] [--slots 4096] [--rate 1000] [--only redis,ours,atomic]
+usage: reshard.py [--keys 1000000] [--value 64] [--slots 4096] [--rate 1000] [--pipeline 10] [--runs 1]
+                  [--only redis,ours,atomic]
 
 Four processes of one core; three share the slots, then `redis-cli --cluster reshard` moves a part to the fourth. `atomic` moves
 the same slots by CLUSTER MIGRATESLOTS. The generator writes at a steady rate in the meantime, verifies that what was
 acknowledged is found, and counts errors beside redirections.
 """
-import argparse, json, os, subprocess, tempfile, time
+import argparse, json, statistics, subprocess, tempfile, time
 
 from servers import BENCH, Server, ours, peer, wait_until
 
@@ -98,12 +99,14 @@ def main():
     parser.add_argument("--slots", type=int, default=4096)
     parser.add_argument("--rate", type=int, default=1000, help="writes a second meanwhile")
     parser.add_argument("--pipeline", type=int, default=10, help="keys in each MIGRATE of redis-cli")
+    parser.add_argument("--runs", type=int, default=1)
     parser.add_argument("--only", default="redis,ours,atomic")
     options = parser.parse_args()
     ways = {"redis": (peer("redis"), by_cli), "ours": (ours(), by_cli), "atomic": (ours(), atomically)}
-    took = {name: measure(name, *ways[name], options) for name in options.only.split(",")}
-    if "redis" in took:
-        print("  ".join(f"{name} {seconds / took['redis']:.3f}" for name, seconds in took.items()), "of redis-server's time")
+    runs = [{name: measure(name, *ways[name], options) for name in options.only.split(",")} for _ in range(options.runs)]
+    for name in (name for name in runs[0] if name != "redis" and "redis" in runs[0]):
+        ratios = sorted(took[name] / took["redis"] for took in runs)
+        print(f"{name}: {statistics.median(ratios):.3f} of redis-server's time ({ratios[0]:.3f} to {ratios[-1]:.3f})")
 
 
 if __name__ == "__main__":
