@@ -48,7 +48,7 @@ def measure(name, template, options):
         generator.wait()
         run = json.load(open(file.name))["runs"][0]
     print(f"{name:8} {state(source)} after {took:.2f} s; writes: p50 {run['latency']['p50']:.1f} ms, "
-          f"max {run['latency']['max']:.0f} ms, errors {run['counts']['errors']}", flush=True)
+          f"max {run['latency']['max']:.0f} ms, errors {run['errors'] or 0}", flush=True)
     for server in (source, target):
         server.stop()
 

@@ -108,7 +108,7 @@ impl Held {
         gate.stop_at(From::Node, "REQUEST-PAUSE");
         migrate(&source, &target, "3300 3300");
         wait_until("the target has all keys", || {
-            assert_ne!(state(&source), "failed", "{}", ask(&source, "CLUSTER GETSLOTMIGRATIONS"));
+            assert_ne!(state(&source), "failed", "{}", source.log());
             gate.holds()
         });
         Held { source, target, gate, client }
