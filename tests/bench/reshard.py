@@ -2,19 +2,20 @@
 """Time to move slots with their keys to a new master while writes run: redis-server, ours, and ours by MIGRATESLOTS.
 
 usage: reshard.py [--keys 1000000] [--value 64] [--slots 4096] [--rate 1000] [--pipeline 10] [--runs 1]
-                  [--only redis,ours,atomic]
+                  [--only redis,ours,no-disk,atomic]
 
 Four processes of one core; three share the slots, then `redis-cli --cluster reshard` moves a part to the fourth. `atomic` moves
 the same slots by CLUSTER MIGRATESLOTS. The generator writes at a steady rate in the meantime, verifies that what was
-acknowledged is found, and counts errors beside redirections.
+acknowledged is found, and counts errors beside redirections. Unlike redis-server, ours syncs the disk for each slot:
+`no-disk` is ours with its files in /dev/shm, and so shows what the disk costs.
 """
 import argparse, json, statistics, subprocess, tempfile, time
 
 from servers import BENCH, Server, ours, peer, wait_until
 
 
-def cluster(template):
-    servers = [Server(template) for _ in range(4)]
+def cluster(template, root=None):
+    servers = [Server(template, folder=tempfile.mkdtemp(prefix="bench-", dir=root)) for _ in range(4)]
     addresses = [f"127.0.0.1:{server.port}" for server in servers]
     cli("create", *addresses[:3], "--cluster-yes")
     cli("add-node", addresses[3], addresses[0])
@@ -71,7 +72,7 @@ def atomically(servers, options):
 
 
 def measure(name, template, move, options):
-    servers = cluster(template)
+    servers = cluster(template, "/dev/shm" if name == "no-disk" else None)
     load(servers, options)
     with tempfile.NamedTemporaryFile(suffix=".json") as file:
         generator = writes(servers, options, file.name)
@@ -100,9 +101,10 @@ def main():
     parser.add_argument("--rate", type=int, default=1000, help="writes a second meanwhile")
     parser.add_argument("--pipeline", type=int, default=10, help="keys in each MIGRATE of redis-cli")
     parser.add_argument("--runs", type=int, default=1)
-    parser.add_argument("--only", default="redis,ours,atomic")
+    parser.add_argument("--only", default="redis,ours,no-disk,atomic")
     options = parser.parse_args()
-    ways = {"redis": (peer("redis"), by_cli), "ours": (ours(), by_cli), "atomic": (ours(), atomically)}
+    ways = {"redis": (peer("redis"), by_cli), "ours": (ours(), by_cli), "no-disk": (ours(), by_cli),
+            "atomic": (ours(), atomically)}
     runs = [{name: measure(name, *ways[name], options) for name in options.only.split(",")} for _ in range(options.runs)]
     for name in (name for name in runs[0] if name != "redis" and "redis" in runs[0]):
         ratios = sorted(took[name] / took["redis"] for took in runs)
