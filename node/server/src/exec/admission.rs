@@ -126,10 +126,13 @@ impl Admission<'_> {
             if let Some(error) = self.aof.refusal() {
                 return Some(error);
             }
-            // Routing does not stop FLUSHALL, and the replica that is about to take over would undo it.
-            if self.cluster.may_be_stale() && self.cluster.config().synchronous && flags & table::WRITE != 0 {
-                return Some(DOWN);
-            }
+        }
+        // Routing does not stop commands without keys, such as FLUSHALL and SCAN.
+        if self.cluster.config().synchronous
+            && flags & (table::WRITE | table::READONLY) != 0
+            && self.cluster.may_be_replaced()
+        {
+            return Some(DOWN);
         }
         let follows_source = self.data.is_imported() && !self.data.is_replaying();
         self.replication

@@ -166,7 +166,8 @@ impl Confirmer<'_> {
         state.shard = self.cluster.myself().shard_id;
         // The rest of a request that was admitted earlier may still run on a core that is shut.
         let was_shut = std::mem::replace(&mut state.when_shut, self.when_shut());
-        let tells_of_keys = was_shut.is_none() || was_shut != state.when_shut;
+        let has_written = self.replication.has_new_writes && !state.is_cut_off;
+        let tells_of_keys = was_shut.is_none() || was_shut != state.when_shut || has_written;
         self.ask(&mut state, tells_of_keys);
         let has_too_few = now >= state.next_review_ms && self.review(&mut state, now);
         self.take_acknowledgements(&mut state, now);
