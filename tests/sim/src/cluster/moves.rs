@@ -8,7 +8,7 @@
 //! Each slot in a migration has two keys, so that it can be half moved. MIGRATE, a change of owner and replication
 //! determine which nodes have them. At the end, the owner of the slot must have both (after the repair by `fix`, as the
 //! tool would do it). A slot is not checked if a replica takes over for which its move has not waited, if a power cut
-//! undoes a SETSLOT for it, if MIGRATE meets a shard with two masters, or if it moves between cores, whose keys are not
+//! undoes a SETSLOT for it, if the tool meets a shard with two masters, or if it moves between cores, whose keys are not
 //! transferred here.
 //!
 //! Migrations have their own random generator, so that they do not change the course of a seed otherwise.
@@ -286,6 +286,9 @@ impl World {
         if self.nodes[asked].stopped {
             return Some((self.now + 100, again(step)));
         }
+        if [source, target].into_iter().any(|i| self.has_competing_master(i)) {
+            self.moves.untracked.insert(slot);
+        }
         let done = match step {
             0 => !self.is_on_the_move(slot) && self.set_slot(asked, slot, SetSlot::Importing(from)),
             1 => self.set_slot(asked, slot, SetSlot::Migrating(to)),
@@ -342,9 +345,6 @@ impl World {
         }
         if !self.replicas_follow(target, &[slot]) || !self.replicas_follow(source, &[slot]) {
             return false;
-        }
-        if [source, target].into_iter().any(|i| self.has_competing_master(i)) {
-            self.moves.untracked.insert(slot);
         }
         if self.moves.keys[source].contains(&(slot, key)) {
             self.moves.keys[target].insert((slot, key));
