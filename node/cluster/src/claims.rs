@@ -302,10 +302,13 @@ impl Cluster {
     }
 
     /// Whether this node may join the shard of `taker`, which took its last slot. A master that imports slots by hand
-    /// must not, because the imported keys are on no other node. A replica of a sibling would protect nothing, and the
-    /// process would have each key twice.
+    /// or has slots in doubt must not, because their keys may be on no other node. A replica of a sibling would protect
+    /// nothing, and the process would have each key twice.
     pub(crate) fn may_follow_slots(&self, taker: NodeIndex) -> bool {
-        self.config.allow_replica_migration && self.slots.importing.is_empty() && !self.nodes[taker].sibling
+        self.config.allow_replica_migration
+            && self.slots.importing.is_empty()
+            && self.slots_in_doubt().is_empty()
+            && !self.nodes[taker].sibling
     }
 
     /// The first slot that `sender` claims although another node owns it with a newer epoch, and that owner.

@@ -180,6 +180,12 @@ impl Cluster {
             && self.slots.owner(slot).is_none_or(|owner| self.same_shard(owner, self.me))
     }
 
+    /// Called when this node joins another shard, which does not have the keys of the slots in doubt.
+    pub(crate) fn forget_doubts(&mut self) {
+        let is_owned = |slot: &Slot| self.slots.owner(*slot).is_some();
+        self.slots.not_claimed = self.slots.not_claimed.iter().filter(is_owned).collect();
+    }
+
     /// Unassigns the slots of a node that leaves its shard, and returns their number. Those in doubt stay in doubt.
     pub(crate) fn release_slots_of(&mut self, node: NodeIndex) -> usize {
         let in_doubt: Vec<Slot> =

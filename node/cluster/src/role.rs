@@ -168,6 +168,9 @@ impl Cluster {
         if close_slots {
             self.slots.close_all();
         }
+        if !self.same_shard(master, self.me) {
+            self.forget_doubts();
+        }
         self.set_master_of(self.me, Some(master));
         self.nodes[self.me].shard_id = self.nodes[master].shard_id;
         self.following = None;

@@ -82,6 +82,12 @@ fn a_new_replica_inherits_the_doubts_of_its_shard() {
     check_moves(56, Options { masters: 3, replicas: 1, ..Options::of_seed(56) });
 }
 
+/// With `--small`. A source with slots in doubt joined another shard, was promoted, and claimed them without their keys.
+#[test]
+fn doubts_stay_in_their_shard() {
+    check_moves(190, Options { masters: 4, replicas: 1, ..Options::of_seed(190) });
+}
+
 #[test]
 fn equal_seeds_make_equal_worlds() {
     let run =
