@@ -51,7 +51,7 @@ impl Cluster {
     /// Called at a start, when a current append-only file was loaded. It `is_synced` if each write was on disk before it
     /// was acknowledged.
     pub fn log_loaded(&mut self, is_synced: bool, now: u64) {
-        self.in_sync.is_whole = Some(is_synced);
+        (self.in_sync.is_whole, self.in_sync.has_loaded_aof) = (Some(is_synced), true);
         if !is_synced && self.holders_of_own_writes().iter().any(|holders| !holders.is_empty()) {
             // Any other replica may lack writes that the file has.
             self.snapshot_loaded(i64::MAX, now);
@@ -116,17 +116,17 @@ impl Cluster {
     fn ask_holder(&mut self, holders: &[NodeIndex], restart: &mut Restart, now: u64) {
         let answers =
             |holder: &NodeIndex| now <= self.nodes[*holder].data_received + self.config.node_timeout;
-        match holders.iter().copied().filter(answers).max_by_key(|holder| self.nodes[*holder].offset) {
-            Some(best) => self.ask_to_take_over(best, restart, now),
-            None if now >= restart.next_warning => {
-                restart.next_warning = now + WARN_MS;
-                self.log_warning(format!(
-                    "Waiting for the in-sync replica {}, which may have acknowledged writes that were lost here. If it is \
-                     gone for good, CLUSTER FORGET it.",
-                    self.nodes[holders[0]].label()
-                ));
-            }
-            None => {}
+        let best = holders.iter().copied().filter(answers).max_by_key(|holder| self.nodes[*holder].offset);
+        if let Some(best) = best {
+            self.ask_to_take_over(best, restart, now);
+        }
+        if now >= restart.next_warning {
+            restart.next_warning = now + WARN_MS;
+            self.log_warning(format!(
+                "Waiting for the in-sync replica {} to take over, because it may have acknowledged writes that were lost \
+                 here. If it is gone for good, CLUSTER FORGET it.",
+                self.nodes[best.unwrap_or(holders[0])].label()
+            ));
         }
     }
 
@@ -139,11 +139,17 @@ impl Cluster {
             // No member has anything better.
             self.propose(Some([self.nodes[replica].id].into()), now);
         }
-        self.send_flagged_pong(&[replica], own_flag::STALE, &[], now);
+        let has_no_aof = self.has_in_sync_set() && !self.in_sync.has_loaded_aof;
+        self.send_flagged_pong(
+            &[replica],
+            own_flag::STALE | (u8::from(has_no_aof) * own_flag::NO_AOF),
+            &[],
+            now,
+        );
     }
 
     /// Handles the request of `master`, which has restarted with older data.
-    pub(crate) fn master_is_stale(&mut self, master: NodeIndex, now: u64) {
+    pub(crate) fn master_is_stale(&mut self, master: NodeIndex, has_no_aof: bool, now: u64) {
         // With the link up, either the request is outdated, or the loss of the link will be noticed before the next.
         if self.myself().master != Some(master) || self.replication.link_up || self.election.is_scheduled() {
             return;
@@ -152,6 +158,10 @@ impl Cluster {
         let has_data = self.replication.master_last_seen != 0
             && self.replication.offset > 0
             && !self.is_data_too_old(now);
+        if has_no_aof && self.in_sync.has_loaded_aof && !self.is_excluded(self.me, master) {
+            // No copy is certain to be whole any more, and this is the better one.
+            self.in_sync.is_whole = Some(true);
+        }
         let has_data = match self.in_sync.is_whole {
             _ if !self.has_in_sync_set() => has_data,
             Some(false) => false,

@@ -203,7 +203,7 @@ impl Cluster {
         self.todo.announce |= !full_sync;
         if full_sync {
             self.replication.offset = 0; // The offset refers to another replication history.
-            self.in_sync.is_whole = Some(false);
+            (self.in_sync.is_whole, self.in_sync.has_loaded_aof) = (Some(false), false);
         }
         self.follow_master();
         self.reset_manual_failover();

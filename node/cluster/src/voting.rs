@@ -103,9 +103,8 @@ impl Cluster {
         if !self.nodes[master].is_failed() && !manual {
             return Some(format!("for epoch {asked}: its primary is up"));
         }
-        // The manual failovers of other servers cannot be told from FORCE.
-        let is_forced = request.own_flags & own_flag::FORCED != 0 || manual && node.lacks_sets;
-        if self.is_excluded(candidate, master) && !is_forced {
+        // `manual` does not tell of an operator's order: Valkey 9 also sets it when it believes that it has all writes.
+        if self.is_excluded(candidate, master) && request.own_flags & own_flag::FORCED == 0 {
             probe::mark(Mark::VoterRefusesReplicaOutOfSync);
             return Some(format!("for epoch {asked}: it is not an in-sync replica of its primary"));
         }

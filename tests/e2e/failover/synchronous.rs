@@ -125,6 +125,20 @@ fn a_manual_failover_keeps_the_old_master_in_sync_and_closes_no_client() {
 }
 
 #[test]
+fn a_replica_that_cannot_keep_the_promise_leaves_the_set() {
+    let (masters, replica) = protected_shard();
+    assert_eq!(ask(&replica, "CONFIG SET synchronous-replication no"), "OK");
+    wait_for_state(&masters[0], "no-replica");
+    assert_eq!(ask(&replica, "CONFIG SET synchronous-replication yes proto-max-bulk-len 1mb"), "OK");
+    wait_for_state(&masters[0], "ok");
+    let mut client = Client::connect(masters[0].port);
+    client.send(&encode(&["SETRANGE", "b", "2000000", "x"]));
+    wait_until("the write fails there", || replica.log().contains("Replication is stopped"));
+    assert_eq!(ask(&masters[0], "CONFIG SET synchronous-replication-timeout 100"), "OK");
+    wait_for_state(&masters[0], "no-replica");
+}
+
+#[test]
 fn writes_are_refused_while_too_few_replicas_are_in_sync() {
     let (masters, mut replica) = protected_shard();
     assert_eq!(ask(&masters[0], "CONFIG SET min-replicas-to-write 1"), "OK");
@@ -132,7 +146,7 @@ fn writes_are_refused_while_too_few_replicas_are_in_sync() {
     wait_for_state(&masters[0], "no-replica");
     assert!(ask(&masters[0], "SET b new").starts_with("NOREPLICAS"));
     assert_eq!(ask(&masters[0], "GET b"), "old");
-    replica.restart(&[]).expect("it starts");
+    replica.restart(&["--synchronous-replication", "yes"]).expect("it starts");
     wait_for_state(&masters[0], "ok");
     assert_eq!(ask(&masters[0], "SET b new"), "OK");
 }
@@ -155,7 +169,7 @@ fn a_transaction_of_the_ingress_waits_for_the_replicas_of_all_its_cores() {
     let ingress = kit::free_ports(1);
     let args = ["--bootstrap", "yes", "--synchronous-replication", "yes", "--repl-diskless-sync-delay", "0"];
     let timeout = ["--synchronous-replication-timeout", "60000", "--ingress-port", &ingress.to_string()];
-    let (master, replica) = (ringmaster(2, &[&args[..], &timeout].concat()), ringmaster(1, &[]));
+    let (master, replica) = (ringmaster(2, &[&args[..], &timeout].concat()), ringmaster(1, &args[2..]));
     attach(&replica, &master);
     wait_for_state(&master, "ok");
     // Either core may get a connection, and only the first has a replica.

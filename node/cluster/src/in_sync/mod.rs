@@ -64,6 +64,8 @@ pub(crate) struct InSync {
     leaving: BTreeSet<NodeId>,
     /// Whether this node still has every write that it has ever acknowledged. `None` until it has loaded its files.
     pub(crate) is_whole: Option<bool>,
+    /// It has restarted from a current append-only file, which lacks at most what a power failure has taken.
+    pub(crate) has_loaded_aof: bool,
     /// The server cannot confirm its writes.
     pub(crate) is_cut_off: bool,
     next_question: u64,

@@ -63,11 +63,7 @@ impl Cluster {
     /// The nodes that may have more than the files from which this master has restarted: first the members of its set,
     /// then those that it was removing.
     pub(crate) fn holders_of_own_writes(&self) -> [BTreeSet<NodeId>; 2] {
-        match self.own_set().and_then(|set| set.replicas.clone()).filter(|_| self.config.synchronous) {
-            Some(members) => [members, self.in_sync.leaving.clone()],
-            None if self.config.synchronous => [self.in_sync_replicas(), BTreeSet::new()],
-            None => Default::default(),
-        }
+        [self.in_sync_replicas(), self.in_sync.leaving.clone()]
     }
 
     /// Whether a replica may be in this master's set, as far as the bus tells. It `is_connected` for replication.
@@ -114,7 +110,8 @@ impl Cluster {
             serial: now.max(last.version.serial.saturating_add(1)),
         });
         let (before, after) = (self.in_sync_replicas(), replicas.clone().unwrap_or_default());
-        self.in_sync.leaving = &(&self.in_sync.leaving | &before) - &after;
+        self.in_sync.leaving =
+            if replicas.is_some() { &(&self.in_sync.leaving | &before) - &after } else { BTreeSet::new() };
         let awaited = earlier.and_then(|earlier| earlier.awaited.as_ref()).filter(|_| replicas.is_some());
         let awaited = awaited.map(|awaited| awaited | &after);
         self.in_sync.proposal =
@@ -132,8 +129,14 @@ impl Cluster {
         if self.myself().is_replica() {
             self.in_sync.proposal = None;
             self.in_sync.leaving.clear();
-        } else if !self.config.synchronous && (self.has_in_sync_set() || self.own_set().is_some()) {
-            self.propose(None, now);
+        } else if !self.config.synchronous && self.in_sync.is_whole.is_some() && self.restart.is_none() {
+            // Writes that were acknowledged as synchronous stay safe in a restart without the directive.
+            let was_on = self.has_in_sync_set();
+            if (was_on || self.own_set().is_some()) && self.propose(None, now) && was_on {
+                self.log_warning(
+                    "Synchronous replication is off. A failover can now lose acknowledged writes.".into(),
+                );
+            }
         }
     }
 

@@ -100,6 +100,9 @@ pub mod own_flag {
     pub const STALE: u8 = 16;
     /// The sender is a replica that would decline if its master asked it to take over now.
     pub const UNREADY: u8 = 32;
+    /// With [`STALE`]: the sender has not even loaded a current append-only file. It shares a bit that only replicas use
+    /// otherwise.
+    pub const NO_AOF: u8 = UNREADY;
     /// The sender stores the in-sync sets of `synchronous-replication`, and follows them as a voter and as a replica.
     pub const KEEPS_SETS: u8 = 64;
     /// The sender is a replica that has asked for votes, and still counts them.

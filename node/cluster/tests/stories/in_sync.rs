@@ -235,3 +235,55 @@ fn two_masters_of_one_shard_each_get_a_set() {
     net.advance(5000);
     assert!([0, 1].iter().all(|i| is_master(&net, *i) && net.nodes[*i].awaited_replicas().is_some()));
 }
+
+#[test]
+fn a_member_that_has_restarted_from_its_aof_takes_over_only_from_a_master_without_one() {
+    for master_has_aof in [false, true] {
+        let mut net = cluster(3, &[3]);
+        net.left_behind.insert(3);
+        for i in [0, 3] {
+            net.kill(i);
+        }
+        for i in [0, 3] {
+            net.restart(i);
+        }
+        net.with(3, |node, now| node.log_loaded(false, now));
+        net.with(
+            0,
+            |node, now| {
+                if master_has_aof { node.log_loaded(false, now) } else { node.snapshot_loaded(0, now) }
+            },
+        );
+        net.advance(10_000);
+        assert_eq!([0, 3].map(|i| is_master(&net, i)), [master_has_aof, !master_has_aof]);
+    }
+}
+
+#[test]
+fn a_master_that_restarts_without_the_directive_still_waits_for_its_members() {
+    let mut net = cluster(3, &[3]);
+    net.silent.insert(3);
+    net.kill(0);
+    net.nodes[0] =
+        Cluster::load(&net.nodes[0].nodes_conf(), config(0), Random::from_number(7), net.now).unwrap();
+    net.dead.clear();
+    net.with(0, |node, now| node.snapshot_loaded(0, now));
+    net.advance(30_000);
+    assert!(net.nodes[0].may_be_stale());
+}
+
+#[test]
+fn a_replica_of_another_server_is_not_elected_even_if_it_claims_an_order() {
+    let mut net = cluster(3, &[]);
+    net.kill(3);
+    let text = net.nodes[3].nodes_conf();
+    let text = format!("{}\n", &text[..text.find(" inSyncSets").unwrap()]);
+    let config = Config { standard_elections: true, ..config(3) };
+    net.nodes[3] = Cluster::load(&text, config, Random::from_number(7), net.now).unwrap();
+    net.dead.clear();
+    net.advance(3000);
+    net.kill(0);
+    net.ok(3, "failover force");
+    net.advance(10_000);
+    assert!(!is_master(&net, 3) && net.logged(1, "it is not an in-sync replica"));
+}

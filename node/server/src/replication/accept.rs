@@ -145,11 +145,18 @@ impl SyncAcceptor<'_> {
     }
 
     /// REPLCONF ACK: the replica has applied its stream up to `acked`, and fsynced it up to `synced`.
-    pub(super) fn acknowledge(&mut self, client: &Client, acked: u64, synced: Option<u64>) {
+    pub(super) fn acknowledge(
+        &mut self,
+        client: &Client,
+        acked: u64,
+        synced: Option<u64>,
+        is_synchronous: bool,
+    ) {
         let (core, index, now_ms) = (self.env.index(), client.index(), self.env.now_ms());
         let scope = self.replication.scope_of(index);
         let has_loaded = self.replication.change(scope, |stream| {
             let replica = stream.replicas.get(core, index)?;
+            replica.is_synchronous = is_synchronous;
             replica.acknowledge(acked, synced, now_ms).then(|| replica.name())
         });
         if let Some(name) = has_loaded {

@@ -33,6 +33,7 @@ use crate::propagation::Propagate;
 use crate::propagation::batch::is_empty_hdel;
 use crate::replication::Replication;
 use crate::replication::moves::apply_move_note;
+use crate::replication::replicas::SYNCHRONOUS;
 use crate::replication::upstream::Link;
 use crate::scheduler::Scheduler;
 use crate::scripts::HasScripts;
@@ -252,7 +253,7 @@ impl StreamReader<'_> {
             self.replication.inbound = inbound;
         }
         if ack_asked || client.closing() == Closing::AfterReply {
-            self.replication.send_ack(self.aof, client);
+            self.replication.send_ack(self.env, self.aof, client);
         }
     }
 
@@ -279,7 +280,8 @@ impl StreamReader<'_> {
                 "This replica panicked sending an error to its primary after processing the command '{command}'"
             ));
         }
-        if is_unknown {
+        // An in-sync replica must not acknowledge a write that it lacks.
+        if is_unknown || self.env.config().ringmaster.synchronous_replication {
             self.replication.stop(self.clients, args[0]);
             self.cluster.set_replication(self.replication.facts());
         }
@@ -330,11 +332,16 @@ impl Replication {
     }
 
     /// Sends the master this node's offset, and the offset up to which its append-only file is fsynced.
-    pub(super) fn send_ack(&self, aof: &Aof, client: &mut Client) {
+    pub(super) fn send_ack(&self, env: &Env, aof: &Aof, client: &mut Client) {
         let offset = self.offset().to_string();
         let synced = aof.synced_offset(self.offset()).map(|offset| offset.to_string());
         let mut words = vec!["REPLCONF", "ACK", &offset];
         words.extend(synced.iter().flat_map(|synced| ["FACK", synced]));
+        // Until its first AOF is written, a restart would bring back what this node had before the full sync.
+        let awaits_aof = env.config().persistence.appendonly && synced.is_none();
+        if env.config().ringmaster.synchronous_replication && !awaits_aof {
+            words.extend([SYNCHRONOUS, "1"]);
+        }
         client.reply_mut().array(words.len());
         words.iter().for_each(|word| client.reply_mut().bulk(word.as_bytes()));
     }

@@ -140,7 +140,7 @@ fn attach_master(
     replication.inbound = Inbound::default();
     if let Some(mut client) = clients.take(session) {
         // After a full synchronization the master sends nothing before this acknowledgement.
-        replication.send_ack(aof, &mut client);
+        replication.send_ack(env, aof, &mut client);
         receive_stream(host, &mut client, &rest);
         host.clients_mut().put(client);
     }

@@ -80,7 +80,7 @@ impl Heartbeat<'_> {
             Link::Streaming(_) if is_silent => Err("PRIMARY timeout: no data nor PING received..."),
             Link::Streaming(session) => {
                 if let Some(client) = self.clients.of_mut(session) {
-                    self.replication.send_ack(self.aof, client);
+                    self.replication.send_ack(self.env, self.aof, client);
                     self.clients.queue_flush(session.index);
                 }
                 Ok(())

@@ -133,11 +133,16 @@ pub fn replconf(host: &mut (impl HasSyncAcceptor + WaitHost), call: &mut Call<'_
         |at: usize| args.get(at).and_then(|text| parse_integer(text)).and_then(|n| u64::try_from(n).ok());
     for at in (1..args.len()).step_by(2) {
         match &args[at].to_ascii_lowercase()[..] {
-            // REPLCONF ACK offset [FACK offset]
+            // REPLCONF ACK offset [FACK offset] [SYNCHRONOUS 1]
             b"ack" => {
                 if let Some(acked) = offset(at + 1).filter(|_| call.client.is_replica()) {
                     let synced = offset(at + 3).filter(|_| args.is(at + 2, "fack"));
-                    host.sync_acceptor().acknowledge(call.client, acked, synced);
+                    host.sync_acceptor().acknowledge(
+                        call.client,
+                        acked,
+                        synced,
+                        args.is(args.len() - 2, "synchronous"),
+                    );
                     answer_waits(host);
                 }
                 return Ok(());

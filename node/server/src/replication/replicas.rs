@@ -7,6 +7,9 @@ use crate::client::connection::Client;
 /// A replica tells its node ID after this prefix, as a capability, which other servers ignore.
 pub const NODE_CAPABILITY: &str = "node:";
 
+/// A replica that is fit for the in-sync set ends its acknowledgements with this option, which other servers ignore.
+pub const SYNCHRONOUS: &str = "SYNCHRONOUS";
+
 /// The state of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReplicaState {
@@ -74,6 +77,8 @@ pub struct Replica {
     synced: u64,
     /// Its last acknowledgement had such an offset, so its append-only file is on.
     pub(super) has_aof: bool,
+    /// Its last acknowledgement had [`SYNCHRONOUS`].
+    pub(super) is_synchronous: bool,
     /// When it last acknowledged or took bytes of a snapshot; Unix time in ms.
     last_seen_ms: u64,
 }
@@ -100,6 +105,7 @@ impl Replica {
             acked: 0,
             synced: 0,
             has_aof: false,
+            is_synchronous: false,
             last_seen_ms: now_ms,
         }
     }

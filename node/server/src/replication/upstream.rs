@@ -206,7 +206,7 @@ impl Replication {
         self.close_link(clients);
         let Some(upstream) = &mut self.upstream else { return };
         let command = command[..command.len().min(64)].escape_ascii();
-        let why = format!("the primary sent '{command}' in a form that is not known here");
+        let why = format!("the primary sent '{command}', which cannot be applied here");
         warning!("Replication is stopped: {why}. CLUSTER REPLICATE starts a full synchronization.");
         (upstream.stopped, upstream.can_resume, upstream.left_behind) = (Some(why), false, true);
         // The master goes on taking writes. Like a replica that never had a link, this one stands for no election.

@@ -40,8 +40,10 @@ impl Review<'_> {
     /// Whether a member may stay. Without a connection it may, as long as nobody has waited too long: it may be resuming.
     fn may_stay(&self, id: NodeId) -> bool {
         let replica = self.replicas.of_node(id);
-        let has_aof = |replica: &Replica| replica.has_aof || replica.acked() == 0 || !self.needs_aof;
-        replica.is_none_or(|replica| replica.stage == ReplicaState::Online && has_aof(replica))
+        let is_fit = |replica: &Replica| {
+            replica.acked() == 0 || replica.is_synchronous && (replica.has_aof || !self.needs_aof)
+        };
+        replica.is_none_or(|replica| replica.stage == ReplicaState::Online && is_fit(replica))
             && self.overdue.is_none_or(|offset| self.has_acked(id, offset))
             && self.cluster.may_be_in_sync(id, replica.is_some())
     }
