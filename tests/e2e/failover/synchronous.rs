@@ -152,6 +152,22 @@ fn writes_are_refused_while_too_few_replicas_are_in_sync() {
 }
 
 #[test]
+fn a_write_that_is_left_with_too_few_replicas_is_not_acknowledged() {
+    let args = ["--bootstrap", "yes", "--synchronous-replication", "yes", "--repl-diskless-sync-delay", "0"];
+    let (master, replica) = (ringmaster(1, &args), ringmaster(1, &args[2..]));
+    assert_eq!(
+        ask(&master, "CONFIG SET synchronous-replication-timeout 60000 min-replicas-to-write 1"),
+        "OK"
+    );
+    attach(&replica, &master);
+    wait_for_state(&master, "ok");
+    replica.freeze();
+    let mut client = Client::connect(master.port);
+    write_and_time_out(&mut client, &master);
+    assert_eq!(client.read(), None);
+}
+
+#[test]
 fn a_master_that_is_cut_off_closes_its_waiting_clients_and_takes_orders() {
     let (masters, replica) = protected_shard();
     [&masters[1], &masters[2], &replica].into_iter().for_each(Process::freeze);

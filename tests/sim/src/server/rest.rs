@@ -114,7 +114,9 @@ async fn read_all_records(world: &'static World) -> Result<(), Unmet> {
 /// A hash of the keys behind a port, with the number of its function libraries.
 pub async fn digest(world: &'static World, node: Node) -> Result<String, Unmet> {
     let libraries = answer(world, node, "FUNCTION LIST").await?.items().len();
-    let (keys, digest) = (answer(world, node, "DBSIZE").await?, answer(world, node, "DEBUG DIGEST").await?);
+    let digest = answer(world, node, "DEBUG DIGEST").await?;
+    // The spare machine reaches no replica, so with synchronous replication it refuses DBSIZE.
+    let keys = if world.setup.is_synchronous { Value::Null } else { answer(world, node, "DBSIZE").await? };
     Ok(format!("{libraries} libraries, and {keys} keys in database 0, with the digest {digest}"))
 }
 

@@ -170,7 +170,10 @@ impl Confirmer<'_> {
         let tells_of_keys = was_shut.is_none() || was_shut != state.when_shut || has_written;
         self.ask(&mut state, tells_of_keys);
         let has_too_few = now >= state.next_review_ms && self.review(&mut state, now);
-        self.take_acknowledgements(&mut state, now);
+        // A lone voter has accepted the smaller set already, which would release the replies that must be dropped.
+        if !has_too_few {
+            self.take_acknowledgements(&mut state, now);
+        }
         let is_cut_off = state.rounds.overdue(2 * self.timeout_ms().max(SILENCE_MS)).is_some();
         if std::mem::replace(&mut state.is_cut_off, is_cut_off) != is_cut_off {
             if is_cut_off {
