@@ -24,7 +24,8 @@ pub fn block_client(
     new_wait: impl FnOnce() -> Blocked,
 ) {
     let Waiters { telemetry, blocked, .. } = host.waiters();
-    if let Some(earlier) = blocked.get_mut(session) {
+    // A command that follows its slot can overtake the end of the client's last cross-core wait.
+    if let Some(earlier) = blocked.get_mut(session).filter(|earlier| !earlier.is_copy()) {
         earlier.spent_ns += spent_ns;
         return;
     }

@@ -76,6 +76,18 @@ fn the_end_of_an_earlier_wait_leaves_the_copy_of_a_later_one() {
 }
 
 #[test]
+fn a_command_blocks_in_place_of_the_copy_of_an_earlier_wait() {
+    let mut core = Core::for_test();
+    let (client, writer) = (core.connect(), core.connect());
+    let session = core.clients.session_at(client);
+    core.blocked.add_cross_core(session, wait("blpop", &["earlier"], None).into_copy(1));
+    assert_eq!(core.request(client, "BLPOP a 0"), "");
+    core.blocked.remove_copy(session, 1);
+    assert_eq!(core.request(writer, "RPUSH a x"), ":1");
+    assert_eq!(core.output(client), "*2 $1 a $1 x");
+}
+
+#[test]
 fn a_client_is_served_after_the_transaction_that_wrote_its_key() {
     let mut core = Core::for_test();
     let (first, second, writer) = (core.connect(), core.connect(), core.connect());
