@@ -44,7 +44,7 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 /// How the errors begin with which the server may refuse a request of the workload.
 const REFUSALS: &str = "MOVED,ASK,TRYAGAIN,CLUSTERDOWN,LOADING,BUSY,OOM,MISCONF,NOREPLICAS,READONLY,EXECABORT,\
                         ERR Script killed,ERR Script attempted to execute a command while the cluster is down,\
-                        ERR The server is shutting down";
+                        ERR The server is shutting down,CROSSSLOT With synchronous-replication";
 
 /// A reason for which data may differ from what was acknowledged.
 #[derive(Clone, Copy)]

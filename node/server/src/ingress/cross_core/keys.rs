@@ -5,8 +5,8 @@
 //! - Any other runs where it writes, and the other cores lend it their keys (`lend`).
 
 use bytes::Bytes;
-use commands::table::{CommandRef, Condition, CrossCore, Split, SplitReply};
-use commands::{Args, Block, CommandResult, table};
+use commands::table::{CommandRef, Condition, CrossCore, Lend, Split, SplitReply};
+use commands::{Args, Block, CommandResult, Error, table};
 use resp::{IntegerText, ParsedReply, Proto, Reply};
 
 use crate::client::exec_context::ExecContext;
@@ -23,6 +23,9 @@ use crate::ingress::cross_core::scan::scan_cores;
 use crate::keyspace::{in_database, key_exists};
 use crate::mesh::frame::Words;
 use crate::mesh::sized_message::Parcel;
+
+const MOVE_IS_UNSAFE: Error =
+    Error::new("CROSSSLOT With synchronous-replication, data can only move between keys of the same slot");
 
 /// A data command, in a form that every core can read.
 #[derive(Clone, Copy)]
@@ -77,6 +80,9 @@ pub fn run_data_across_cores(
     args: &Args<'_>,
     context: ExecContext,
 ) -> CommandResult {
+    if may_lose_value(host, command, args) {
+        return Err(MOVE_IS_UNSAFE);
+    }
     let request = Request { command, words: args, proto: reply.proto, context };
     let keys = keys_of(command, args);
     let owners = locate(host, Demand::step(command), &keys, context).map_err(Obstacle::into_error)?;
@@ -98,6 +104,16 @@ pub fn run_data_across_cores(
     let Outcome { resp, block } = outcome?;
     reply.raw(&resp);
     block.map_or(Ok(()), |block| block_across_cores(host, request, &block))
+}
+
+/// Whether a failover could leave a value at neither of two keys, although no acknowledged write may be lost: each core is
+/// replicated by itself. It goes by slots, so that a command does not begin to fail when slots move.
+fn may_lose_value(host: &impl RunAcrossCores, command: CommandRef, args: &Args<'_>) -> bool {
+    command.cross_core == CrossCore::Lend(Lend::Move)
+        && host.env().config().ringmaster.synchronous_replication
+        && host.env().process().core_count() > 1
+        && !host.data().is_replaying()
+        && slot_of(command, args).is_none()
 }
 
 /// Runs a command whose keys are all on `core`.
