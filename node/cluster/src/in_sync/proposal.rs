@@ -132,7 +132,8 @@ impl Cluster {
         } else if !self.config.synchronous && self.in_sync.is_whole.is_some() && self.restart.is_none() {
             // Writes that were acknowledged as synchronous stay safe in a restart without the directive.
             let was_on = self.has_in_sync_set();
-            if (was_on || self.own_set().is_some()) && self.propose(None, now) && was_on {
+            let is_proposed = (was_on || self.own_set().is_some()) && self.propose(None, now);
+            if is_proposed && was_on {
                 self.log_warning(
                     "Synchronous replication is off. A failover can now lose acknowledged writes.".into(),
                 );
