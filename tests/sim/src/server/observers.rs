@@ -105,9 +105,11 @@ pub async fn cache(world: &'static World, step: Step, dice: &mut Dice) -> Option
     Some(())
 }
 
-/// Adds to a stream, and reads and acknowledges in a consumer group. It stops if its stream is flushed or evicted.
+/// Adds to a stream, and reads and acknowledges in a consumer group. It stops if its stream is flushed or evicted, or if a
+/// follower may have been promoted without its last writes.
 pub async fn consumer(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
     world.history.borrow_mut().has_other_keys = true;
+    let start = world.stamp();
     let mut connection = Connection::open(world, Node::ingress(world.writable(step.machine)), 0).await?;
     let near = dice.pick(&world.books.borrow().select(|_| true));
     let key = format!("{}:stream:{}", world.books.borrow().records[near].keys[0], connection.id);
@@ -122,6 +124,9 @@ pub async fn consumer(world: &'static World, step: Step, dice: &mut Dice) -> Opt
             false => unacknowledged += 1,
         }
         let pending = call(format!("XPENDING {key} group")).await?;
+        if world.history.borrow().has_handover_since(start.tick) {
+            break;
+        }
         checks::group_remembers(&key, &read, &pending, unacknowledged);
         kernel::sleep(step.length / rounds as u32).await;
     }
