@@ -280,8 +280,10 @@ impl StreamReader<'_> {
                 "This replica panicked sending an error to its primary after processing the command '{command}'"
             ));
         }
-        // An in-sync replica must not acknowledge a write that it lacks.
-        if is_unknown || self.env.config().ringmaster.synchronous_replication {
+        // An in-sync replica must not acknowledge a write that it lacks. SETSLOT is none, and fails whenever a role has
+        // changed since the master checked it.
+        let is_set_slot = args.len() > 1 && args.is(0, "cluster") && args.is(1, "setslot");
+        if is_unknown || self.env.config().ringmaster.synchronous_replication && !is_set_slot {
             self.replication.stop(self.clients, args[0]);
             self.cluster.set_replication(self.replication.facts());
         }
