@@ -43,11 +43,21 @@ fn accepting_pauses_while_no_descriptor_is_left() {
     let server = ringmaster_under(&["unshare", "-U", "sh"], "ulimit -n 100", 1, &[]);
     let mut client = Client::connect(server.port);
     assert_eq!(client.line("CONFIG GET maxclients").to_string(), "*[\"maxclients\", \"44\"]");
+    assert_eq!(client.line("CLUSTER SAVECONFIG").text(), "OK", "the first save has closed its file");
     let links: Vec<Client> = (0..100).map(|_| Client::connect(server.port + 10_000)).collect();
     wait_until("the links have taken all", || server.log().contains("Error accepting cluster node"));
-    let mut waiting = Client::connect(server.port);
     let complaints = || server.log().matches("Error accepting a client connection").count();
-    wait_until("it says so", || complaints() > 0);
+    // A file that is closed meanwhile leaves a descriptor for one more client.
+    let mut admitted = Vec::new();
+    let mut waiting = loop {
+        let next = Client::connect(server.port);
+        let all = (admitted.len() + 2).to_string();
+        wait_until("it says so", || complaints() > 0 || client.info("connected_clients") == all);
+        if complaints() > 0 {
+            break next;
+        }
+        admitted.push(next);
+    };
     let cycles = |client: &mut Client| client.info("eventloop_cycles").parse::<u64>().unwrap();
     let before = cycles(&mut client);
     assert_eq!(client.line("WAIT 1 300").to_string(), ":0");
