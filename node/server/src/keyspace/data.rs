@@ -34,6 +34,8 @@ pub struct Data {
     pub(super) decoded: Option<Decoded>,
     /// Number of changes to keys since the last save.
     pub(super) dirty: u64,
+    /// Number of changes before those.
+    saved: u64,
     /// The handovers of slots to siblings that have neither taken nor returned them yet.
     open_handovers: u32,
     /// The process follows a standalone server, which alone changes and expires keys.
@@ -54,6 +56,7 @@ impl Data {
             settings: data_settings(config),
             decoded: None,
             dirty: 0,
+            saved: 0,
             open_handovers: 0,
             is_imported: false,
             active_expire: true,
@@ -152,6 +155,11 @@ impl Data {
         self.dirty
     }
 
+    /// The number of changes since the start. A save does not affect it.
+    pub fn changes(&self) -> u64 {
+        self.saved + self.dirty
+    }
+
     /// Counts changes that the next save must include.
     #[inline(always)]
     pub fn add_dirty(&mut self, changes: u64) {
@@ -160,12 +168,13 @@ impl Data {
 
     /// A save has ended that began when [`Data::dirty`] was `changes`.
     pub fn note_saved(&mut self, changes: u64) {
-        self.dirty = self.dirty.saturating_sub(changes);
+        let changes = changes.min(self.dirty);
+        (self.saved, self.dirty) = (self.saved + changes, self.dirty - changes);
     }
 
     /// The keys are those of the files, which were just loaded.
     pub fn clear_dirty(&mut self) {
-        self.dirty = 0;
+        self.note_saved(self.dirty);
     }
 }
 

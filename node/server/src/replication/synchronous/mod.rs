@@ -141,7 +141,7 @@ impl Confirmer<'_> {
 
     /// Counters that change when a command uses keys.
     fn activity(&self) -> (u64, u64) {
-        (self.data.dirty(), self.telemetry.lookups())
+        (self.data.changes(), self.telemetry.lookups())
     }
 
     /// See [`Synchronous::when_shut`].
