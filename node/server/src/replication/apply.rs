@@ -280,7 +280,7 @@ impl StreamReader<'_> {
                 "This replica panicked sending an error to its primary after processing the command '{command}'"
             ));
         }
-        // An in-sync replica must not acknowledge a write that it lacks. SETSLOT is none, and fails whenever a role has
+        // An in-sync replica must not acknowledge a write that it lacks. SETSLOT is none, and can fail when a role has
         // changed since the master checked it.
         let is_set_slot = args.len() > 1 && args.is(0, "cluster") && args.is(1, "setslot");
         if is_unknown || self.env.config().ringmaster.synchronous_replication && !is_set_slot {

@@ -143,7 +143,10 @@ impl Judge<'_> {
     /// The writes whose effect a read must show.
     fn due<'a>(&'a self, reading: &'a Reading) -> impl Iterator<Item = &'a Write> {
         self.books.writes_of(reading.record).filter(|write| match reading.source {
-            Source::Replica => write.replicated.is_some_and(|at| at.tick < reading.sent.at.tick),
+            Source::Replica => {
+                let is_on_all = write.replicas >= self.setup.replicas();
+                is_on_all && write.replicated.is_some_and(|at| at.tick < reading.sent.at.tick)
+            }
             Source::Follower { machine, latest } => {
                 let has_reached = write.reached[machine].is_some_and(|at| at.tick < reading.sent.at.tick);
                 // A master that ends may lose a write that it has passed on and not acknowledged.

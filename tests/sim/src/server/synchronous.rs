@@ -18,7 +18,7 @@ use super::world::World;
 pub fn has_lone_master(process: Process, cores: usize) -> bool {
     let log = process.log();
     (0..cores).any(|core| {
-        let lines = log.iter().filter(|line| line.contains(&format!("[core {core}]")));
+        let lines = log.iter().filter(|line| cores == 1 || line.contains(&format!("[core {core}]")));
         let changes = ["No replica is in sync", "The in-sync replicas are now", "Connecting to PRIMARY"];
         lines.filter_map(|line| changes.iter().position(|change| line.contains(change))).next_back()
             == Some(0)
