@@ -247,6 +247,7 @@ impl Cluster {
         self.following = None;
         self.effects.push_back(Effect::BecomeMaster);
         self.doubt_grants_of(old_master);
+        self.doubt_slots_of_earlier_masters(old_master);
         let given_up = &self.slots.not_claimed;
         let slots = self.nodes[old_master].slots.iter().filter(|slot| !given_up.contains(*slot));
         let slots: Vec<_> = slots.collect();

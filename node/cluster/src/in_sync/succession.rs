@@ -27,6 +27,21 @@ impl Cluster {
         }
     }
 
+    /// Called at a promotion. This node may have followed `old_master` without ever hearing its claims, and so still see
+    /// the slots of the shard at an earlier master. It has their keys, but some may have moved since, so they are in doubt.
+    pub(crate) fn doubt_slots_of_earlier_masters(&mut self, old_master: NodeIndex) {
+        if !self.has_in_sync_set() {
+            return;
+        }
+        let shard = self.myself().shard_id;
+        for earlier in self.nodes.select(|node| node.is_replica() && node.shard_id == shard) {
+            for slot in self.nodes[earlier].slots.clone().iter().filter(|_| earlier != old_master) {
+                self.slots.rebind(&mut self.nodes, slot, old_master);
+                self.slots.not_claimed.insert(slot);
+            }
+        }
+    }
+
     /// Called before the first set of a master. An asynchronous failover can leave the old master with some slots, and one of
     /// two masters would have to give way to the other's set.
     pub(super) fn leave_split_shard(&mut self) {
