@@ -63,6 +63,12 @@ impl Cluster {
         self.restart.is_some()
     }
 
+    /// Whether this node is such a master, or a synchronous replica that has not caught up since it lost data.
+    pub fn may_lack_writes(&self) -> bool {
+        let is_behind = self.myself().is_replica() && self.in_sync.is_whole != Some(true);
+        self.may_be_stale() || is_behind && self.has_in_sync_set()
+    }
+
     /// Whether other nodes are known as replicas of this one.
     pub fn has_replicas(&self) -> bool {
         !self.myself().replicas.is_empty()

@@ -287,9 +287,7 @@ async fn load_and_serve(core: Rc<RefCell<Core>>) {
         // A current AOF may hold writes that no replica has got.
         let (offset, now) = (core.replication.facts().offset, core.env.bus_now());
         if loaded.is_current {
-            // An AOF without keys may be one that the last start created, in place of files that were lost.
-            let has_keys = core.data.keys().any(|keys| !keys.is_empty());
-            core.cluster.log_loaded(has_keys && settings::syncs_every_write(core.env.config()), now);
+            core.cluster.log_loaded(settings::syncs_every_write(core.env.config()), now);
         } else if !imports {
             core.cluster.snapshot_loaded(offset, now);
         }

@@ -222,15 +222,20 @@ fn a_master_whose_aof_is_missing_or_outdated_gives_way() {
 
 #[test]
 fn an_aof_stays_outdated_until_the_replica_has_answered() {
-    let (mut master, replica) = pair(&["--appendonly", "yes", "--cluster-node-timeout", "60000"]);
-    assert_eq!(ask(&master, "CONFIG SET appendonly no"), "OK");
-    write_to_both(&master, "new");
-    replica.freeze();
-    for _ in 0..2 {
-        master.kill();
-        master.restart(&[]).expect("it starts");
-        wait_until("it has loaded", || master.info("loading") == "0");
+    // Without an AOF, the first start makes one of an old snapshot.
+    for appendonly in ["yes", "no"] {
+        let (mut master, replica) = pair(&["--appendonly", appendonly, "--cluster-node-timeout", "60000"]);
+        write_to_both(&master, "old");
+        assert_eq!(ask(&master, "SAVE"), "OK");
+        assert_eq!(ask(&master, "CONFIG SET appendonly no"), "OK");
+        write_to_both(&master, "new");
+        replica.freeze();
+        for _ in 0..2 {
+            master.kill();
+            master.restart(&["--appendonly", "yes"]).expect("it starts");
+            wait_until("it has loaded", || master.info("loading") == "0");
+        }
+        replica.thaw();
+        wait_until("the replica takes over", || is_master(&replica) && ask(&replica, "GET b") == "new");
     }
-    replica.thaw();
-    wait_until("the replica takes over", || is_master(&replica) && ask(&replica, "GET b") == "new");
 }

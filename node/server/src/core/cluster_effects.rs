@@ -177,9 +177,9 @@ impl Core {
         self.scheduler.wake_cron_before(self.cluster.next_deadline());
     }
 
-    /// Lets an outdated AOF count as current once this core no longer waits for its replicas, and so before its first write.
+    /// Lets an outdated AOF count as current once this core has all that it needs, and so before it acknowledges a write.
     pub fn settle_loaded_aof(&mut self) {
-        if !self.cluster.may_be_stale() {
+        if !self.cluster.may_lack_writes() {
             self.aof.accept_as_current();
         }
     }

@@ -125,9 +125,15 @@ impl Folder {
 
     /// Notes that the files of the manifest, if there is one, no longer get the writes.
     pub fn mark_outdated(&self) {
+        if self.has_manifest() {
+            self.mark_next_outdated();
+        }
+    }
+
+    /// Like [`Folder::mark_outdated`], also for a manifest that is yet to be written.
+    pub fn mark_next_outdated(&self) {
         let mark = self.outdated_mark();
-        if self.has_manifest()
-            && !mark.exists()
+        if !mark.exists()
             && let Err(e) = File::create(&mark).and_then(|_| durable::sync_folder_of(&mark))
         {
             warning!("Failed to create {}: {}", mark.display(), reason(&e));

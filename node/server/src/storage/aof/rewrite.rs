@@ -236,6 +236,10 @@ impl Rewriter<'_> {
         self.aof.folder.create()?;
         let mut manifest = self.aof.manifest().clone();
         if manifest.is_empty() {
+            // It may stand in for files that were lost, and the next start must not trust it more than this one can.
+            if self.cluster.has_replicas() || self.cluster.myself().is_replica() {
+                self.aof.folder.mark_next_outdated();
+            }
             let format = base_format(self.env.config());
             let base = manifest.begin_base(self.aof.folder.prefix(), format).to_owned();
             self.write_first_base(format, &self.aof.folder.path(&base))?;
