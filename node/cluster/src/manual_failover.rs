@@ -147,6 +147,11 @@ impl Cluster {
         self.manual.in_progress()
     }
 
+    /// Whether a replica waits for [`Cluster::clients_paused`].
+    pub fn awaits_pause(&self) -> bool {
+        self.manual.replica.is_some() && !self.manual.paused
+    }
+
     /// Called when the driver has paused writing clients. `replication` has the offset after the pause.
     pub fn clients_paused(&mut self, replication: Replication, now: u64) {
         self.set_replication(replication);

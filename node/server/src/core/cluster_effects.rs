@@ -153,8 +153,7 @@ impl Core {
         let scope = if self.confirmer().give_up_lease() { PauseScope::Keys } else { PauseScope::Writes };
         self.pause.start(PauseReason::Failover, until, scope, self.env.now_ms());
         self.update_expired_keys_mode();
-        let facts = self.replication.facts();
-        self.cluster.clients_paused(facts, now);
+        self.confirmer().report_pause();
     }
 
     /// Tells the cluster state machine which nodes are cores of this process.

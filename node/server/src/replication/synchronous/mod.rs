@@ -117,6 +117,9 @@ pub fn confirm_writes(host: &mut (impl HasConfirmer + HasSockets + ClusterEvents
     if std::mem::take(&mut host.confirmer().replication.has_lost_replies) {
         host.sockets().drop_unconfirmed_replies();
     }
+    if host.confirmer().cluster.awaits_pause() {
+        host.confirmer().report_pause();
+    }
     if host.confirmer().cluster.has_effects() {
         host.cluster_changed();
     }
@@ -283,6 +286,14 @@ impl Confirmer<'_> {
         }
         self.replication.synchronous = Some(state);
         true
+    }
+
+    /// Tells the successor of a manual failover at which offset this master has paused. That waits until all replies are
+    /// confirmed, because the failover would close the clients of the others.
+    pub fn report_pause(&mut self) {
+        if self.is_paused() && !self.replication.awaits_confirmation() {
+            self.cluster.clients_paused(self.replication.facts(), self.env.bus_now());
+        }
     }
 
     /// Called after a promotion: the lease of the former master must end before this one replies.
