@@ -148,6 +148,7 @@ impl Cluster {
         from_master: bool,
         now: u64,
     ) -> Result<(), CommandError> {
+        let action = if from_master { self.as_of_now(slot, action) } else { action };
         self.check_set_slot(slot, action, keys_in_slot, from_master)?;
         if !matches!(action, SetSlot::Node(id) if id == self.nodes[self.my_master()].id) {
             self.drop_offer(slot);
@@ -183,6 +184,22 @@ impl Cluster {
         self.save_later(self.config.syncs_set_slot || opens && self.config.has_aof && self.has_replicas());
         self.slots_changed(now);
         Ok(())
+    }
+
+    /// What a SETSLOT of the master amounts to on this replica, which may have heard on the bus what has happened since.
+    /// The master ends a migration without a command when the target claims the slot.
+    fn as_of_now(&self, slot: Slot, action: SetSlot) -> SetSlot {
+        let has_left = self.slots.owner(slot).is_some_and(|owner| !self.same_shard(owner, self.me))
+            && !self.slots.offers.contains_key(&slot);
+        let is_former_master = |id| {
+            self.find_node(id)
+                .is_some_and(|node| node.is_replica() && node.shard_id == self.myself().shard_id)
+        };
+        match action {
+            SetSlot::Migrating(_) if has_left => SetSlot::Stable,
+            SetSlot::Node(id) if is_former_master(id) => SetSlot::Node(self.nodes[self.my_master()].id),
+            action => action,
+        }
     }
 
     /// SETSLOT NODE: finishes a migration, on the source or the target.
