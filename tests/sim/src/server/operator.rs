@@ -99,11 +99,15 @@ pub async fn refuse_writes(world: &'static World, step: Step) {
     let too_many =
         if world.setup.is_synchronous { world.cores().len() } else { 2.max(world.followers().len() + 1) };
     let reply = world.order(node, format!("CONFIG SET min-replicas-to-write {too_many}")).await;
-    if reply.is_some_and(|reply| reply.is_ok()) && machine.life.get() == life {
+    if reply.as_ref().is_some_and(Value::is_ok) && machine.life.get() == life {
         machine.refuses_since.set(Some(world.stamp()));
     }
     kernel::sleep(step.length).await;
     machine.refuses_since.set(None);
+    if reply.is_none() {
+        // A stopped process may still find the order, and run it after the next.
+        world.order(node, "PING").await;
+    }
     set_back(world, node, "min-replicas-to-write 0").await;
     machine.demands_replicas.set(false);
 }
