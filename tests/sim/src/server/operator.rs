@@ -106,7 +106,8 @@ pub async fn refuse_writes(world: &'static World, step: Step) {
     machine.refuses_since.set(None);
     if reply.is_none() {
         // A stopped process may still find the order, and run it after the next.
-        world.order(node, "PING").await;
+        set_back(world, node, "min-replicas-to-write 0").await;
+        kernel::sleep(POLL).await;
     }
     set_back(world, node, "min-replicas-to-write 0").await;
     machine.demands_replicas.set(false);
