@@ -155,7 +155,8 @@ impl Replication {
             let lacks = wanted > 0 && lag_s > 0 && self.good_replicas() < wanted;
             return (lacks && writes).then_some(NO_REPLICAS);
         };
-        if writes && config.replica_read_only {
+        // A replica with writes of its own would not be in sync.
+        if writes && (config.replica_read_only || env.config().ringmaster.synchronous_replication) {
             return Some(READ_ONLY);
         }
         let stale = !upstream.is_up() && !config.replica_serve_stale_data;

@@ -17,6 +17,10 @@ const NOT_LOADED: Error = Error::new("ERR Error trying to load the AOF files, ch
 
 const NOT_RELOADED: Error = Error::new("ERR Error trying to load the RDB dump, check server logs");
 
+const WOULD_LOSE: Error = Error::new(
+    "ERR DEBUG RELOAD NOSAVE would undo acknowledged writes. Turn synchronous-replication off first.",
+);
+
 const BAD_OPTION: Error = Error::new("ERR DEBUG RELOAD only supports the MERGE, NOFLUSH and NOSAVE options.");
 
 /// DEBUG RELOAD [MERGE] [NOFLUSH] [NOSAVE]
@@ -32,6 +36,9 @@ pub fn reload(
             () if call.args.is(index, "merge") => merge = true,
             () => return Err(BAD_OPTION),
         }
+    }
+    if !save && host.env().config().ringmaster.synchronous_replication {
+        return Err(WOULD_LOSE);
     }
     let present = match (flush, merge) {
         (true, _) => ExistingKeys::Replaced,
