@@ -41,6 +41,7 @@ mod health;
 mod heartbeat;
 mod identities;
 mod in_sync;
+mod key_moves;
 mod lapse;
 mod leaving;
 mod links;

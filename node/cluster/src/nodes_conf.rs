@@ -349,6 +349,7 @@ impl Parsed {
                 if moved.migrating { &mut cluster.slots.migrating } else { &mut cluster.slots.importing };
             moves.insert(moved.slot, other);
         }
+        cluster.slots.interrupt_migrations();
         for (giver, slots) in self.recent_imports {
             let Some(giver) = cluster.nodes.find(giver) else { continue };
             cluster.slots.recent_imports.extend(slots.iter().map(|slot| (slot, (giver, now))));

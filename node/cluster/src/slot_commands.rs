@@ -158,7 +158,9 @@ impl Cluster {
             SetSlot::Migrating(id) => {
                 let to = find(self, id);
                 self.log_notice(format!("Migrating slot {slot} to node {}", self.nodes[to].label()));
-                self.slots.migrating.insert(slot, to);
+                if self.slots.migrating.insert(slot, to).is_none() {
+                    self.slots.interrupted.remove(slot);
+                }
                 self.slots.recent_imports.remove(&slot);
             }
             SetSlot::Importing(id) => {

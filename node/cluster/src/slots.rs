@@ -35,6 +35,8 @@ pub(crate) struct Slots {
     owners: Box<[NodeIndex; SLOT_COUNT]>,
     /// Slots being migrated from this node, with their targets.
     pub(crate) migrating: BTreeMap<Slot, NodeIndex>,
+    /// Those of them whose target may have copies of keys that are still here.
+    pub(crate) interrupted: SlotSet,
     /// Slots being imported by this node, with their sources.
     pub(crate) importing: BTreeMap<Slot, NodeIndex>,
     /// Slots whose owner stopped claiming them before any other node claimed them. They stay assigned, so that clients
@@ -65,6 +67,7 @@ impl Slots {
         Slots {
             owners: Box::new([NO_OWNER; SLOT_COUNT]),
             migrating: BTreeMap::new(),
+            interrupted: SlotSet::default(),
             importing: BTreeMap::new(),
             not_claimed: SlotSet::default(),
             in_contact_since: None,
@@ -130,6 +133,11 @@ impl Slots {
             self.unbind(nodes, slot);
         }
         owned.len()
+    }
+
+    /// Called at a start and at a promotion: a MIGRATE may have been running in any migrating slot.
+    pub(crate) fn interrupt_migrations(&mut self) {
+        self.interrupted = self.migrating.keys().copied().collect();
     }
 
     /// Cancels all migrations and imports.

@@ -250,3 +250,60 @@ fn other_servers_are_never_in_sync_and_as_a_majority_end_the_guarantee() {
         assert!(!peer.log().to_lowercase().contains("unknown"), "{}", peer.log());
     }
 }
+
+/// Three masters, of which the first two have a replica. The slot of `b` is migrating from the first to the second.
+fn migration() -> (Vec<Process>, Vec<Process>) {
+    let (masters, replicas) = cluster([Ours; 3], &[(Ours, 0), (Ours, 1)]);
+    for node in masters.iter().chain(&replicas) {
+        let times = "cluster-node-timeout 60000 synchronous-replication-timeout 60000";
+        assert_eq!(ask(node, &format!("CONFIG SET {times} synchronous-replication yes")), "OK");
+    }
+    masters[..2].iter().chain(&replicas).for_each(|node| wait_for_state(node, "ok"));
+    assert_eq!(ask(&masters[0], "SET b old"), "OK");
+    let [source, target] = [0, 1].map(|i| ask(&masters[i], "CLUSTER MYID"));
+    assert_eq!(ask(&masters[1], &format!("CLUSTER SETSLOT 3300 IMPORTING {source}")), "OK");
+    assert_eq!(ask(&masters[0], &format!("CLUSTER SETSLOT 3300 MIGRATING {target}")), "OK");
+    (masters, replicas)
+}
+
+#[test]
+fn a_key_that_migrate_has_left_on_both_nodes_cannot_be_deleted_on_one() {
+    let (masters, replicas) = migration();
+    let migrate =
+        |source, ms| ask(source, &format!("MIGRATE 127.0.0.1 {} b 0 {ms} REPLACE", masters[1].port));
+    replicas[1].freeze();
+    assert_ne!(migrate(&masters[0], 100), "OK");
+    replicas[1].thaw();
+    assert!(ask(&masters[0], "DEL b").starts_with("TRYAGAIN"));
+    assert_eq!(ask(&replicas[0], "CLUSTER FAILOVER"), "OK");
+    wait_for_value(&replicas[0], "old");
+    for write in [&["DEL", "b"][..], &["EVAL", "return redis.call('DEL', KEYS[1])", "1", "b"]] {
+        assert!(Client::connect(replicas[0].port).call(write).text().starts_with("TRYAGAIN"), "{write:?}");
+    }
+    wait_until("the migration is resumed", || migrate(&replicas[0], 30_000) == "OK");
+    assert!(ask(&replicas[0], "DEL b").starts_with("ASK"));
+}
+
+#[test]
+fn a_batch_of_migrate_does_not_arrive_after_its_sender_was_replaced() {
+    let (masters, replicas) = migration();
+    let begin = format!("CLUSTER SYNCSLOTS SENDS {} 3300", ask(&masters[0], "CLUSTER MYID"));
+    let mut late = Client::connect(masters[1].port);
+    assert_eq!(late.line(&begin), Value::ok());
+    assert_eq!(ask(&replicas[0], "CLUSTER FAILOVER"), "OK");
+    assert_eq!(late.read(), None);
+    let mut later = Client::connect(masters[1].port);
+    later.send(format!("{begin}\r\nASKING\r\nSET b stale\r\n").as_bytes());
+    assert!(later.read().unwrap().text().contains("no longer owned") && later.read().is_none());
+    assert_eq!(Client::connect(masters[1].port).line("CLUSTER COUNTKEYSINSLOT 3300"), Value::Integer(0));
+}
+
+#[test]
+fn a_replica_does_not_change_its_data_by_itself() {
+    let options =
+        ["--synchronous-replication", "yes", "--enable-debug-command", "yes", "--replica-read-only", "no"];
+    let (master, replica) = (Ours.master(), ringmaster(1, &options));
+    attach(&replica, &master);
+    assert!(ask(&replica, "FLUSHALL").starts_with("READONLY"));
+    assert!(ask(&replica, "DEBUG RELOAD NOSAVE").contains("would undo acknowledged writes"));
+}

@@ -26,6 +26,11 @@ const DOWN_READ_ONLY: Error = Error::new("CLUSTERDOWN The cluster is down and on
 /// Some keys of a slot have moved, and others have not.
 pub const TRY_AGAIN: Error = Error::new("TRYAGAIN Multiple keys request during rehashing of slot");
 
+/// The target of a migrating slot may have a copy of the key.
+pub const INTERRUPTED: Error = Error::new(
+    "TRYAGAIN The migration of this slot was interrupted, and must be resumed before the key can change",
+);
+
 /// A script writes a key that MIGRATE or a slot migration is sending away.
 pub const SCRIPT_KEY_MIGRATING: Error =
     Error::new("TRYAGAIN Script attempted to write a key that is being migrated");
@@ -224,6 +229,9 @@ fn route_slow_path<'a>(
             // Only some keys have been moved. The other node can answer only once it has all of them.
             return if keys.here > 0 { Route::Refuse(TRY_AGAIN) } else { Route::Ask(stand_in(to)) };
         }
+        if cluster.is_move_interrupted(slot) && cluster.serves(slot) && may_write(command) {
+            return Route::Refuse(INTERRUPTED);
+        }
     } else if cluster.importing_from(slot).is_some() && may_serve && is_asked {
         let keys = if command.has(table::PUBSUB) { KeysPresent::default() } else { presence() };
         let alone = keys.named < 2;
@@ -247,6 +255,11 @@ fn route_slow_path<'a>(
 pub fn is_moving(cluster: &Cluster, slot: Slot) -> bool {
     cluster.has_open_slots()
         && (cluster.migrating_to(slot).is_some() || cluster.importing_from(slot).is_some())
+}
+
+/// Whether it writes keys, or is a script that may.
+fn may_write(command: &Command) -> bool {
+    command.has(table::WRITE) || command.has(table::NO_MANDATORY_KEYS) && !command.has(table::READONLY)
 }
 
 fn reads(command: &Command) -> bool {

@@ -227,6 +227,7 @@ impl ClusterEvents for Core {
     fn cluster_changed(&mut self) {
         self.apply_cluster_effects();
         blocking::end_hopeless_waits(self);
+        migration::close_replaced_senders(self);
         let id: NodeId = self.cluster.my_id();
         if self.mesh.node_id(self.env.index()) != id {
             self.mesh.set_node_id(self.env.index(), id);

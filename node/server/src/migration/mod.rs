@@ -44,7 +44,9 @@ pub use self::handover::{
     GiveSlots, Handover, HandoverHost, collect_moving_slots, hand_over, handover_taken, take_arrived_slots,
     take_handover,
 };
-pub use self::migrate::{HasStepDetector, MigrateHost, TransferHost, note_listed_keys};
+pub use self::migrate::{
+    HasStepDetector, MigrateHost, TransferHost, close_replaced_senders, note_listed_keys,
+};
 use crate::keyspace::Data;
 use crate::migration::atomic::{Exports, Imports};
 use crate::migration::balance::Balance;

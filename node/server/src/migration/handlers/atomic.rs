@@ -32,6 +32,8 @@ const TO_MYSELF: Error = Error::new("ERR Target node can not be this node.");
 
 const NOT_TO_A_MASTER: Error = Error::new("ERR Target node is not a master");
 
+const NOT_THE_SOURCE: Error = Error::new("ERR Slots are no longer owned by source node");
+
 const NONE_ONGOING: Error = Error::new("ERR No migrations ongoing");
 
 /// CLUSTER MIGRATESLOTS SLOTSRANGE first last [first last ...] NODE id [SLOTSRANGE ... NODE id ...]
@@ -73,16 +75,12 @@ fn read_ranges(call: &Call<'_>, at: &mut usize) -> Result<SlotSet, Error> {
         return Err(error::SYNTAX);
     }
     *at += 1;
-    let slot = |index: usize| {
-        let number = parse_integer(call.args[index]).and_then(|number| u16::try_from(number).ok());
-        number.and_then(Slot::new).ok_or(BAD_SLOT)
-    };
     let (mut slots, mut ranges) = (SlotSet::default(), Vec::new());
     while call.args.get(*at).is_some_and(|word| parse_integer(word).is_some()) {
         if *at + 1 == call.args.len() {
             return Err(NO_END);
         }
-        let (first, last) = (slot(*at)?, slot(*at + 1)?);
+        let (first, last) = (read_slot(call.args[*at])?, read_slot(call.args[*at + 1])?);
         if first > last {
             return Err(Error::text(format!(
                 "ERR Start slot number {first} is greater than end slot number {last}."
@@ -162,12 +160,13 @@ pub fn cancel_slot_migrations(host: &mut impl HasMigration, call: &mut Call<'_>)
 }
 
 /// CLUSTER SYNCSLOTS: the protocol between source and target. `ESTABLISH SOURCE id NAME name SLOTSRANGE first last ...`
-/// starts a migration, `CAPA ...` announces capabilities, the other words advance the migration. `REPLICATED ms`
-/// belongs to MIGRATE instead.
+/// starts a migration, `CAPA ...` announces capabilities, the other words advance the migration. `SENDS id slot`
+/// and `REPLICATED ms` belong to MIGRATE instead.
 pub fn sync_slots(host: &mut impl SyncSlotsHost, call: &mut Call<'_>) -> CommandResult {
     let word = String::from_utf8_lossy(call.args[2]).to_ascii_lowercase();
     match word.as_str() {
         "establish" => establish(host, call),
+        "sends" if call.args.len() == 5 => begin_batch(host, call),
         "replicated" if call.args.len() == 4 => await_replicas(host, call),
         "capa" => {
             call.client.reply_mut().ok();
@@ -187,6 +186,19 @@ pub fn sync_slots(host: &mut impl SyncSlotsHost, call: &mut Call<'_>) -> Command
     }
 }
 
+/// Notes which node is about to send keys with MIGRATE, or closes its connection if the slot is no longer its own.
+fn begin_batch(host: &mut impl SyncSlotsHost, call: &mut Call<'_>) -> CommandResult {
+    let sender = NodeId::from_bytes(call.args[3]).map_err(|_| error::SYNTAX)?;
+    let slot = read_slot(call.args[4])?;
+    if !host.cluster().takes_keys_from(sender, slot) {
+        call.client.close_after_reply();
+        return Err(NOT_THE_SOURCE);
+    }
+    host.migration_mut().migrate.senders.begin(call.client.session(), sender, slot);
+    call.client.reply_mut().ok();
+    Ok(())
+}
+
 /// Replies when the replicas and the append-only file have the keys that MIGRATE has sent, or with NOREPLICAS after a timeout.
 fn await_replicas(host: &mut impl SyncSlotsHost, call: &mut Call<'_>) -> CommandResult {
     let timeout_ms = u64::try_from(call.args.integer(3)?).map_err(|_| error::SYNTAX)?;
@@ -202,6 +214,7 @@ fn await_replicas(host: &mut impl SyncSlotsHost, call: &mut Call<'_>) -> Command
         deadline_ms: Some(host.env().now_ms().saturating_add(timeout_ms)),
         kind: WaitKind::MovedKeys,
     };
+    host.migration_mut().migrate.senders.end(call.client.session());
     host.aof_mut().hurry();
     host.replication_mut().begin_wait(wait);
     call.client.block();
@@ -225,4 +238,9 @@ fn establish(host: &mut impl SyncSlotsHost, call: &mut Call<'_>) -> CommandResul
     }
     let (Some(source), Some(name), Some(slots)) = (source, name, slots) else { return Err(error::SYNTAX) };
     begin_import(host, call.client, name, source, slots)
+}
+
+fn read_slot(word: &[u8]) -> Result<Slot, Error> {
+    let number = parse_integer(word).and_then(|number| u16::try_from(number).ok());
+    number.and_then(Slot::new).ok_or(BAD_SLOT)
 }

@@ -13,22 +13,26 @@
 //! - MIGRATE is refused in transactions and scripts, which cannot wait.
 //!
 //! `args` parses the arguments, and `reshard_tools` speeds up tools that move a slot with many small MIGRATEs.
+//! `senders` is the part of the target.
 
 mod args;
 mod idle_connections;
 mod migrating_keys;
 mod reshard_tools;
+mod senders;
 mod transfer;
 
 use std::cell::RefCell;
 use std::time::Instant;
 
+use base::NodeId;
 use bytes::Bytes;
 use cluster::{Cluster, Node};
 use resp::{Proto, Reply};
 
 pub use self::args::MigrateArgs;
 pub use self::reshard_tools::{HasStepDetector, note_listed_keys};
+pub use self::senders::close_replaced_senders;
 pub use self::transfer::TransferHost;
 use crate::blocking::Unblock;
 use crate::client::exec_context::ExecContext;
@@ -40,6 +44,7 @@ use crate::keyspace::{self, ChangeKeys};
 use crate::migration::migrate::idle_connections::IdleConnections;
 use crate::migration::migrate::migrating_keys::MigratingKeys;
 use crate::migration::migrate::reshard_tools::ListedKeys;
+use crate::migration::migrate::senders::Senders;
 use crate::migration::migrate::transfer::{Outcome, transfer};
 use crate::migration::replicas::replicas_reach;
 use crate::propagation::HasPropagation;
@@ -57,6 +62,8 @@ pub struct Migrate {
     /// The MIGRATE that a resharding tool is expected to send next.
     expected_migrate: Option<ListedKeys>,
     pub(super) idle_connections: IdleConnections,
+    /// The nodes that are sending keys to this one.
+    pub(super) senders: Senders,
 }
 
 /// What it takes to send keys in a task, to delete them afterwards, and to resume whoever has waited for that.
@@ -85,6 +92,8 @@ struct Job {
     proto: Proto,
     /// Whether the target is asked to wait for its replicas.
     awaits_replicas: bool,
+    /// This node, if that target is told from whom it gets the keys of a migrating slot.
+    sender: Option<NodeId>,
 }
 
 /// Starts sending the keys of `args`, all of which exist, together with the `extra` keys. The client of `context` gets
@@ -100,7 +109,9 @@ pub fn begin_migrate(
     args.keys.extend(extra);
     host.migration_mut().migrate.migrating_keys.add(args.slot, &args.keys);
     let awaits_replicas = !args.copy && has_target_with_replicas(host.cluster(), &args);
-    let job = Job { args, named, context, proto, awaits_replicas };
+    let is_source = awaits_replicas && host.cluster().migrating_to(args.slot).is_some();
+    let sender = is_source.then(|| host.cluster().my_id());
+    let job = Job { args, named, context, proto, awaits_replicas, sender };
     spawn_between_scripts(host, move |host| async move {
         let outcome = transfer(&host, &job).await;
         let has_replicas = host.borrow().cluster().has_replicas();
@@ -143,6 +154,9 @@ fn delete_arrived(host: &mut impl MigrateHost, job: &Job, outcome: &Outcome) {
     if !copy && !outcome.arrived.is_empty() {
         // If the target is a sibling, a power failure must not keep the deletion without the copy.
         host.aof_mut().order_after_siblings();
+    }
+    if outcome.has_left_copies {
+        host.cluster_mut().note_interrupted_move(*slot);
     }
     host.migration_mut().migrate.migrating_keys.remove(*slot, keys);
     // If this node has become a replica, its master must delete the keys.

@@ -37,6 +37,8 @@ pub struct Outcome {
     pub arrived: Vec<Bytes>,
     /// The error reply for the client; `None` on success.
     pub error: Option<Error>,
+    /// The target may have stored other keys too.
+    pub has_left_copies: bool,
 }
 
 /// One attempt to transfer the keys.
@@ -45,6 +47,8 @@ struct Attempt {
     arrived: Vec<Bytes>,
     /// The first error reply of the target.
     error_reply: Option<String>,
+    /// The target has stored keys that do not count as arrived.
+    has_left_copies: bool,
     /// A connection error, and whether it happened while `reading` or `writing`.
     io_failure: Option<(&'static str, io::Error)>,
 }
@@ -55,13 +59,14 @@ pub(super) async fn transfer(host: &RefCell<impl TransferHost>, job: &Job) -> Ou
     loop {
         let Ok(mut target) = connect(host, job).await else {
             let error = Some(io_error("connecting to the client"));
-            return Outcome { arrived: Vec::new(), error };
+            return Outcome { arrived: Vec::new(), error, has_left_copies: !may_retry };
         };
         let mut attempt = Attempt::default();
         if let Err(broken) = attempt.make(host, job, &mut target).await {
             attempt.io_failure = Some(broken);
         }
-        let Attempt { arrived, error_reply: refused, io_failure: broken } = attempt;
+        let Attempt { arrived, error_reply: refused, has_left_copies, io_failure: broken } = attempt;
+        let has_left_copies = has_left_copies || broken.is_some() || !may_retry && refused.is_some();
         if broken.is_none() {
             target.db = refused.is_none().then_some(job.args.db);
             let mut host = host.borrow_mut();
@@ -79,7 +84,7 @@ pub(super) async fn transfer(host: &RefCell<impl TransferHost>, job: &Job) -> Ou
             (None, Some((direction, _))) => Some(io_error(&format!("{direction} to target instance"))),
             (None, None) => None,
         };
-        return Outcome { arrived, error };
+        return Outcome { arrived, error, has_left_copies };
     }
 }
 
@@ -145,6 +150,10 @@ impl Attempt {
         keys: Vec<(Bytes, bool)>,
     ) -> io::Result<Vec<(Bytes, bool)>> {
         let mut sent = Vec::new();
+        if let Some(sender) = job.sender {
+            let words = ["CLUSTER", "SYNCSLOTS", "SENDS", sender.as_str(), &job.args.slot.to_string()];
+            resp::write_command(&mut out, words.iter().map(|word| word.as_bytes()));
+        }
         for (key, named) in &keys {
             let Some((ttl_ms, payload)) = dump(host, job, key, *family).await else { continue };
             let ttl = IntegerText::new(ttl_ms as i64);
@@ -185,6 +194,10 @@ impl Attempt {
         }
         // If AUTH or SELECT failed, the keys may be in the wrong database, so they do not count as arrived.
         let is_accepted = self.error_reply.is_none();
+        if job.sender.is_some() {
+            // A target that refuses the sender closes the connection. Any other error does no harm.
+            _ = replies.read(stream, job.args.timeout, status).await?;
+        }
         let mut unreplicated = Vec::new();
         for (key, named) in sent {
             match replies.read(stream, job.args.timeout, status).await? {
@@ -207,6 +220,7 @@ impl Attempt {
                 _ => self.arrived.append(&mut unreplicated),
             }
         }
+        self.has_left_copies |= !unreplicated.is_empty();
         Ok(again)
     }
 }

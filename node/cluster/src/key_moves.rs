@@ -1,0 +1,32 @@
+//! What an interrupted MIGRATE leaves behind, and how it is kept from undoing later writes.
+//!
+//! The target may have a copy of a key that is still on the source. It would take the place of that key if a client
+//! deleted it, so with `synchronous-replication` such keys cannot be written until MIGRATE is repeated.
+//!
+//! The keys may also still be on their way, from a source that was paused or cut off. They must not arrive after its
+//! successor has moved them.
+
+use base::{NodeId, Slot};
+
+use crate::state::Cluster;
+
+impl Cluster {
+    /// Called when a MIGRATE has failed that may have left copies of keys of `slot` on its target.
+    pub fn note_interrupted_move(&mut self, slot: Slot) {
+        self.slots.interrupted.insert(slot);
+    }
+
+    /// Whether the keys that are left of the migrating `slot` must not change.
+    pub fn is_move_interrupted(&self, slot: Slot) -> bool {
+        self.config.synchronous && self.slots.interrupted.contains(slot)
+    }
+
+    /// Whether the node `id` is still the one from which this node gets the keys of `slot`.
+    pub fn takes_keys_from(&self, id: NodeId, slot: Slot) -> bool {
+        let Some(sender) = self.nodes.find(id) else { return true };
+        match self.importing_from(slot) {
+            Some(source) if self.same_shard(source, sender) => source == sender,
+            _ => self.slots.owner(slot) == Some(sender),
+        }
+    }
+}
