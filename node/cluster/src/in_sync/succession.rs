@@ -15,8 +15,10 @@ impl Cluster {
     /// Called at a promotion, before it is announced: this node makes the first set of its time as the master.
     pub(crate) fn begin_own_sets(&mut self, old_master: NodeIndex, now: u64) {
         let mut members = self.in_sync_replicas();
-        if self.nodes[old_master].is_failed() {
+        if self.nodes[old_master].is_failed() && self.has_in_sync_set() {
+            // Until the voters accept that, it may be the only other node that has the writes.
             members.remove(&self.nodes[old_master].id);
+            self.in_sync.leaving.insert(self.nodes[old_master].id);
         }
         let (master, shard, epoch) = (self.my_id(), self.myself().shard_id, self.myself().config_epoch);
         // A set with a later epoch is of a replica that has won after this one.
