@@ -164,9 +164,14 @@ impl Replication {
         });
         let is_replicated =
             || cluster.myself().is_master() && self.electable_replicas_have(cluster, wait.offset);
+        // A connection that has ended since will not acknowledge anything.
+        let gone = match wait.kind {
+            WaitKind::SetSlot { .. } => wait.replicas.saturating_sub(self.replicas().applying_set_slot()),
+            _ => 0,
+        };
         WaitProgress {
             local: needs_fsync && synced.is_some_and(|offset| offset >= wait.offset),
-            replicas: count(self.replicas(), wait.offset) + of_process,
+            replicas: count(self.replicas(), wait.offset) + of_process + gone,
             is_unsafe: match wait.kind {
                 WaitKind::SetSlot { is_party, .. } => is_party && !is_replicated(),
                 // After a power cut, a master resumes with its file even if its replicas have more.
