@@ -22,8 +22,6 @@ struct Taken {
     from_my_master: usize,
     /// Whether the claimer claims slots that this node has imported from it.
     contested: bool,
-    /// Whether the claimer claims slots of its shard, whose in-sync set is of another master.
-    loses_to_set: bool,
 }
 
 impl Cluster {
@@ -49,16 +47,19 @@ impl Cluster {
         let my_master = self.my_master();
         let mut taken = Taken::default();
         // While slots move, each claim differs from the last in one slot of thousands.
-        let known = self.claims_of(claimer);
-        for slot in slots_of(&without(claimed, &known)) {
+        let new = without(claimed, &self.claims_of(claimer));
+        // If it has been replaced, its other claims are outdated too, and must not win a slot that is in doubt.
+        let owners =
+            slots_of(&new).filter_map(|slot| self.slots.owner(slot)).filter(|owner| *owner != claimer);
+        if self.loses_to_set(claimer, owners) {
+            return self.claim_lost_to_set(claimer);
+        }
+        for slot in slots_of(&new) {
             self.apply_claim(claimer, epoch, slot, my_master, &mut taken);
         }
         let expected = self.slots.owned_or_moving(&self.nodes[claimer].slots);
         for slot in slots_of(&without(&expected.bits(), claimed)) {
             self.handle_missing_claim(claimer, epoch, slot);
-        }
-        if taken.loses_to_set {
-            return self.claim_lost_to_set(claimer);
         }
         // The new epoch of a master that has been replaced would take all slots from its successor.
         if taken.contested && !self.may_be_replaced() {
@@ -84,10 +85,8 @@ impl Cluster {
             }
             return;
         }
-        let by_set = owner.and_then(|owner| self.wins_by_set(claimer, owner));
-        taken.loses_to_set |= by_set == Some(false);
         let wins = match owner {
-            _ if let Some(wins) = by_set => wins,
+            Some(owner) if self.wins_by_set(claimer, owner) => true,
             Some(owner) if owner == self.me => self.yields(slot, claimer, epoch),
             Some(owner) => self.slots.not_claimed.contains(slot) || epoch > self.nodes[owner].config_epoch,
             None => true,
@@ -323,8 +322,8 @@ impl Cluster {
     pub(crate) fn outdated_claim(&self, sender: NodeIndex, header: &Header) -> Option<(Slot, NodeIndex)> {
         slots_of(header.slots).find_map(|slot| {
             let owner = self.slots.owner(slot).filter(|owner| *owner != sender)?;
-            let newer = self.nodes[owner].config_epoch > header.config_epoch
-                && self.wins_by_set(sender, owner) != Some(true);
+            let newer =
+                self.nodes[owner].config_epoch > header.config_epoch && !self.wins_by_set(sender, owner);
             (newer && !self.slots.not_claimed.contains(slot)).then_some((slot, owner))
         })
     }

@@ -57,13 +57,19 @@ impl Cluster {
         }
     }
 
-    /// Whether the claim of `claimer` wins against `owner`, if they are of one shard and its set tells.
-    pub(crate) fn wins_by_set(&self, claimer: NodeIndex, owner: NodeIndex) -> Option<bool> {
-        let set = self.set_of(claimer).filter(|_| self.same_shard(claimer, owner))?;
-        [(claimer, true), (owner, false)]
-            .into_iter()
-            .find(|(node, _)| self.nodes[*node].id == set.master)
-            .map(|(_, wins)| wins)
+    /// Whether `claimer` is the master of the shard of `owner`, according to its set.
+    pub(crate) fn wins_by_set(&self, claimer: NodeIndex, owner: NodeIndex) -> bool {
+        self.same_shard(claimer, owner) && self.is_master_by_set(claimer)
+    }
+
+    /// Whether one of the `owners` of the slots that `claimer` claims is the master of its shard.
+    pub(crate) fn loses_to_set(
+        &self,
+        claimer: NodeIndex,
+        mut owners: impl Iterator<Item = NodeIndex>,
+    ) -> bool {
+        let Some(set) = self.set_of(claimer) else { return false };
+        owners.any(|owner| self.nodes[owner].id == set.master && self.same_shard(claimer, owner))
     }
 
     /// Called when a claim has lost against the set of its shard. Either the claimer or this node lacks the newest set.
