@@ -162,16 +162,20 @@ impl Cluster {
         self.replication.link_up && self.is_willing() && !self.is_out_of_sync()
     }
 
-    pub(crate) fn decline(&mut self, master: NodeIndex, now: u64) {
+    fn decline(&mut self, master: NodeIndex, now: u64) {
         if self.nodes[master].is_ringmaster {
             self.send_flagged_pong(&[master], own_flag::DECLINES, &[], now);
         }
     }
 
     /// Handles the word of `replica` that it will not take over.
-    pub(crate) fn takeover_declined(&mut self, replica: NodeIndex, now: u64) {
-        if let Some(restart) = &mut self.restart {
-            restart.declined.insert(self.nodes[replica].id);
+    pub(crate) fn takeover_declined(&mut self, replica: NodeIndex, lacks_data: bool, now: u64) {
+        // One that has all acknowledged writes is awaited even if it is shutting down.
+        let id = self.nodes[replica].id;
+        let is_final =
+            lacks_data || !self.holders_of_own_writes().iter().any(|holders| holders.contains(&id));
+        if let Some(restart) = self.restart.as_mut().filter(|_| is_final) {
+            restart.declined.insert(id);
         }
         if self.successor().is_some_and(|(id, _)| id == self.nodes[replica].id) {
             self.log_notice(format!("Replica {} is unable to take over.", self.nodes[replica].label()));

@@ -250,7 +250,7 @@ impl Cluster {
             self.master_is_stale(sender, flags & own_flag::NO_AOF != 0, now);
         }
         if flags & own_flag::DECLINES != 0 && via != Source::Relay {
-            self.takeover_declined(sender, now);
+            self.takeover_declined(sender, flags & own_flag::STALE != 0, now);
         }
     }
 

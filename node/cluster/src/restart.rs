@@ -179,7 +179,7 @@ impl Cluster {
             self.log_notice("Starting a failover because my primary has restarted with older data.".into());
             self.start_forced_failover(now);
         } else {
-            self.decline(master, now);
+            self.send_flagged_pong(&[master], own_flag::DECLINES | own_flag::STALE, &[], now);
         }
     }
 }
