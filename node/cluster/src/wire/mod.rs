@@ -96,7 +96,8 @@ pub mod own_flag {
     pub const VERDICTS: u8 = 4;
     /// PONG: the sender will not take over from its master.
     pub const DECLINES: u8 = 8;
-    /// PONG: the sender has restarted with older data than this replica, which should take over.
+    /// PONG: the sender has restarted with older data than this replica, which should take over. With [`DECLINES`]: the
+    /// replica has no better data.
     pub const STALE: u8 = 16;
     /// The sender is a replica that would decline if its master asked it to take over now.
     pub const UNREADY: u8 = 32;

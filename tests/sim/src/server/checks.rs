@@ -115,14 +115,15 @@ impl Judge<'_> {
         }
     }
 
+    /// Whether nothing is promised about reads from replicas. A replica does not learn at the same moment that a slot has
+    /// moved and that its keys have, so one that is catching up may even show a part of a large key.
+    pub fn replicas_may_lag(&self) -> bool {
+        let History { ends, moves, has_handovers, .. } = self.history;
+        !ends.is_empty() || !moves.is_empty() || *has_handovers || self.has_long_outage()
+    }
+
     /// Checks what a read has found.
     pub fn reading(&self, reading: &Reading) {
-        // A replica does not learn at the same moment that a slot has left and that its keys have.
-        let History { ends, moves, has_handovers, .. } = self.history;
-        let is_settled = ends.is_empty() && moves.is_empty() && !has_handovers && !self.has_long_outage();
-        if reading.source == Source::Replica && !is_settled {
-            return;
-        }
         count(match reading.source {
             Source::Replica => "replicas have what WAIT has counted",
             source => promise_of(source, WRITES_STAY),

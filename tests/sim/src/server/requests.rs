@@ -447,6 +447,9 @@ impl Pending {
 
     fn enter_reading(&self, world: &World, side: Option<usize>, source: Source, reply: &Value) -> Option<()> {
         let replies = if side.is_some() { std::slice::from_ref(reply) } else { reply.items() };
+        if source == Source::Replica && judge(world, |judge| judge.replicas_may_lag()) {
+            return Some(());
+        }
         let reading = judge(world, |judge| {
             let reading = parse_reading(judge, self.request.record, side, self.sent, source, replies)?;
             judge.reading(&reading);
