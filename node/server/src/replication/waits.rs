@@ -209,6 +209,9 @@ pub trait WaitHost: HasWaiter {
     /// Runs CLUSTER SETSLOT with these arguments for `session`, after the replicas have applied it.
     fn finish_set_slot(&mut self, words: &[String], session: SessionId) -> CommandResult;
 
+    /// Whether a script or a cross-core transaction is between two of its commands.
+    fn is_in_request(&self) -> bool;
+
     /// Sends this core's part of a reply to the core that has the client's connection.
     fn answer_wait_part(&mut self, session: SessionId, reply_seq: u32, reply: &Reply);
 }
@@ -259,7 +262,10 @@ pub fn answer_waits(host: &mut impl WaitHost) {
     for session in
         waiter.replication.finished_waits(waiter.cluster, waiter.synced_offset(), waiter.env.now_ms())
     {
-        answer_wait(host, session);
+        // A script or a transaction that has begun would be refused halfway.
+        if !host.is_in_request() || !host.replica_waiter().replication.waits.sets_slot(session) {
+            answer_wait(host, session);
+        }
     }
 }
 

@@ -26,6 +26,10 @@ impl WaitHost for Core {
         finish_set_slot(self, words, session)
     }
 
+    fn is_in_request(&self) -> bool {
+        self.scripting.is_busy() || self.coordinator.in_transaction()
+    }
+
     fn answer_wait_part(&mut self, session: SessionId, reply_seq: u32, reply: &Reply) {
         self.answerer().answer(session, reply_seq, reply);
     }
