@@ -193,13 +193,18 @@ impl Cluster {
     ///
     /// Valkey does this as soon as the source does not claim the slot. But the source may have learned earlier than
     /// this node that another node claims the slot, for example its own successor. This node would then take a slot
-    /// without its keys. So it first waits until it has heard from all nodes.
+    /// without its keys. So it first waits until it has heard from all nodes. Nor has a source finished that only doubts
+    /// how an atomic migration of the slot has ended.
     pub(crate) fn finish_missed_imports(&mut self, now: u64) {
         if self.slots.importing.is_empty() {
             return self.slots.abandoned_imports.clear();
         }
+        let doubts = |source: NodeIndex| {
+            let shard = self.nodes[source].shard_id;
+            self.nodes().any(|node| node.has_doubts && node.shard_id == shard && !node.is_failed())
+        };
         let given_up = |slot: Slot, source| {
-            self.slots.owner(slot) == Some(source) && self.slots.not_claimed.contains(slot)
+            self.slots.owner(slot) == Some(source) && self.slots.not_claimed.contains(slot) && !doubts(source)
         };
         let waiting = self.slots.importing.iter().filter(|(slot, source)| given_up(**slot, **source));
         let waiting: Vec<Slot> = waiting.map(|(slot, _)| *slot).collect();

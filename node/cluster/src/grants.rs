@@ -180,6 +180,12 @@ impl Cluster {
             && self.slots.owner(slot).is_none_or(|owner| self.same_shard(owner, self.me))
     }
 
+    /// Whether this master has such slots.
+    pub(crate) fn has_doubts(&self) -> bool {
+        let doubted = &self.slots.not_claimed;
+        self.myself().is_master() && !doubted.is_empty() && doubted.iter().any(|slot| self.is_in_doubt(slot))
+    }
+
     /// Called when this node joins another shard, which does not have the keys of the slots in doubt.
     pub(crate) fn forget_doubts(&mut self) {
         let is_owned = |slot: &Slot| self.slots.owner(*slot).is_some();

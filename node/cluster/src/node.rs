@@ -180,6 +180,8 @@ pub struct Node {
     pub(crate) is_unready: bool,
     /// Whether a packet has come from it, and the last one lacked [`crate::wire::own_flag::KEEPS_SETS`].
     pub(crate) lacks_sets: bool,
+    /// Whether its last packet had [`crate::wire::own_flag::DOUBTS`].
+    pub(crate) has_doubts: bool,
     /// Plain port announced to clients; 0 means the real one (Valkey 9).
     pub client_tcp_port: u16,
     /// TLS port announced to clients; 0 means the real one (Valkey 9).
@@ -225,6 +227,7 @@ impl Node {
             has_sent_packet: false,
             is_unready: false,
             lacks_sets: false,
+            has_doubts: false,
             reports: Vec::new(),
             probe: crate::fast_failure::Probe::default(),
         }

@@ -51,6 +51,7 @@ impl Cluster {
             | own_flag::KEEPS_SETS
             | (u8::from(is_unready) * own_flag::UNREADY)
             | (u8::from(self.election.has_ballots()) * own_flag::STANDS)
+            | (u8::from(self.has_doubts()) * own_flag::DOUBTS)
     }
 
     /// Encodes a packet with the full header.

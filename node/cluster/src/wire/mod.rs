@@ -108,6 +108,9 @@ pub mod own_flag {
     pub const KEEPS_SETS: u8 = 64;
     /// The sender is a replica that has asked for votes, and still counts them.
     pub const STANDS: u8 = 128;
+    /// The sender is a master that does not claim some slots although it still has their keys. It shares a bit that only
+    /// replicas use otherwise.
+    pub const DOUBTS: u8 = STANDS;
     /// Vote request: the operator has ordered FORCE, so the in-sync set does not matter. It shares a bit that only a PONG
     /// uses otherwise.
     pub const FORCED: u8 = MASTER_LATE;
