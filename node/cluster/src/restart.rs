@@ -69,9 +69,9 @@ impl Cluster {
         self.may_be_stale() || is_behind && self.has_in_sync_set()
     }
 
-    /// Whether other nodes are known as replicas of this one.
+    /// Whether other nodes are known as replicas of this one, or are in its in-sync set and may not have said so yet.
     pub fn has_replicas(&self) -> bool {
-        !self.myself().replicas.is_empty()
+        !self.myself().replicas.is_empty() || self.myself().is_master() && self.has_in_sync_replicas()
     }
 
     /// Called at the end of each event.

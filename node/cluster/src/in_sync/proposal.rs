@@ -54,6 +54,12 @@ impl Cluster {
         members.filter(|member| *member != self.nodes[self.my_master()].id).collect()
     }
 
+    /// Whether this master has such members, or is still removing some.
+    pub(crate) fn has_in_sync_replicas(&self) -> bool {
+        let members = self.own_set().and_then(|set| set.replicas.as_ref());
+        members.is_some_and(|members| !members.is_empty()) || !self.in_sync.leaving.is_empty()
+    }
+
     /// The replicas that must have a write before its reply leaves. `None` while this master must not reply at all.
     #[inline]
     pub fn awaited_replicas(&self) -> Option<&BTreeSet<NodeId>> {
