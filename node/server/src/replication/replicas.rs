@@ -233,6 +233,11 @@ impl Replicas {
         self.iter().filter(|replica| replica.node == Some(id)).last()
     }
 
+    /// Whether its node has connected again, after a failure that left this connection open.
+    fn is_superseded(&self, replica: &Replica) -> bool {
+        replica.node.and_then(|id| self.of_node(id)).is_some_and(|newest| !std::ptr::eq(newest, replica))
+    }
+
     /// See [`Replicas::find`].
     pub fn get(&mut self, core: u16, index: u32) -> Option<&mut Replica> {
         self.all.iter_mut().find(|replica| (replica.core, replica.index) == (core, index))
@@ -275,6 +280,7 @@ impl Replicas {
         self.iter()
             .filter(|replica| replica.stage == ReplicaState::Online)
             .filter(|replica| replica.applies_set_slot && replica.acknowledges)
+            .filter(|replica| !self.is_superseded(replica))
             .count()
     }
 
