@@ -122,10 +122,11 @@ impl Machine {
 
     /// Keeps the server running for the rest of the run, and enters each of its ends in the history.
     pub async fn supervise(&self, world: &'static World) {
-        let mut most_cores = self.cores.get();
+        let (mut most_cores, mut processes) = (self.cores.get(), Vec::new());
         loop {
             let process = self.start(&world.setup);
             world.history.borrow_mut().processes.push(process);
+            processes.push(process);
             if self.follows.get().is_some() && self.life.get() > 1 {
                 kernel::spawn(followers::read_after_start(world, self.index, process));
             }
@@ -153,7 +154,7 @@ impl Machine {
             if code != Some(0) && !matches!(restart.how, Ending::PowerCut | Ending::LostDisk) {
                 restart = Restart::after(Ending::Crash, restart.downtime);
             }
-            self.enter_end(world, process, restart);
+            self.enter_end(world, &processes, restart);
             if restart.how == Ending::LostDisk {
                 self.host.lose_files(|path| !path.contains("nodes.conf"));
             }
@@ -176,12 +177,17 @@ impl Machine {
         }
     }
 
-    fn enter_end(&self, world: &'static World, process: Process, Restart { how, downtime, .. }: Restart) {
+    fn enter_end(
+        &self,
+        world: &'static World,
+        processes: &[Process],
+        Restart { how, downtime, .. }: Restart,
+    ) {
         kernel::note(format_args!("the server of machine {} has ended: {how:?}", self.index));
         let (machine, is_of_follower) = (self.index, self.follows.get().is_some());
         let (down, files, recovered_ends) =
             (Span::from_now(downtime), self.files.get(), world.history.borrow().recovered_ends);
-        let has_lone_master = synchronous::has_lone_master(process, self.cores.get());
+        let has_lone_master = synchronous::has_lone_master(processes, self.cores.get());
         let end = End { machine, is_of_follower, how, down, files, has_lone_master, recovered_ends };
         world.history.borrow_mut().ends.push(end);
         if world.setup.is_synchronous {

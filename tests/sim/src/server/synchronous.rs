@@ -14,9 +14,9 @@ use super::rest::answer;
 use super::topology::{View, survey};
 use super::world::World;
 
-/// Whether the log of a process ends with a master that has no replica in sync.
-pub fn has_lone_master(process: Process, cores: usize) -> bool {
-    let log = process.log();
+/// Whether the logs of the processes of a machine end with a master that has no replica in sync.
+pub fn has_lone_master(processes: &[Process], cores: usize) -> bool {
+    let log: Vec<String> = processes.iter().flat_map(|process| process.log()).collect();
     (0..cores).any(|core| {
         let lines = log.iter().filter(|line| cores == 1 || line.contains(&format!("[core {core}]")));
         let changes = ["No replica is in sync", "The in-sync replicas are now", "Connecting to PRIMARY"];
