@@ -348,6 +348,11 @@ impl Data {
         self.snapshots.replies.advance(id, &self.keys)
     }
 
+    /// The sessions whose replies are being written in parts.
+    pub fn readers_of_long_replies(&self) -> impl Iterator<Item = SessionId> {
+        self.snapshots.replies.sessions()
+    }
+
     /// Whether a client of this core waits for a reply that is written in parts.
     #[inline]
     pub fn has_long_reply_for(&self, session: SessionId) -> bool {

@@ -85,6 +85,10 @@ impl LongReplies {
         self.0.push((id, open));
     }
 
+    pub fn sessions(&self) -> impl Iterator<Item = SessionId> {
+        self.0.iter().map(|((session, _), _)| *session)
+    }
+
     /// Whether a client of this core must wait for one.
     #[inline]
     pub fn blocks(&self, session: SessionId) -> bool {

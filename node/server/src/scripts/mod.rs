@@ -58,6 +58,7 @@ use crate::command::{Admit, Demand, Obstacle};
 use crate::coordinator::Coordinate;
 use crate::keyspace::Data;
 use crate::process::env::Env;
+use crate::process::session::SessionId;
 use crate::process::{REDIS_VERSION, random_u64};
 use crate::propagation::{Propagate, Propagation};
 use crate::pubsub::monitor::FeedMonitors;
@@ -235,6 +236,11 @@ impl Scripting {
     #[inline]
     pub fn is_suspended(&self) -> bool {
         self.suspended.is_some()
+    }
+
+    /// The session that waits for that script.
+    pub fn suspended_caller(&self) -> Option<SessionId> {
+        self.running.as_ref().filter(|_| self.is_suspended()).map(|running| running.caller.context.session)
     }
 
     /// Whether a suspended script, here or on a sibling, keeps other commands from running.

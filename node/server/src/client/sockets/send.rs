@@ -179,11 +179,12 @@ impl Sockets<'_> {
         self.mesh.flush(|sleeper| ring.wake(sleeper));
     }
 
-    /// Closes the clients whose replies may tell of something that the replicas will not confirm.
-    pub fn drop_unconfirmed_replies(&mut self) {
+    /// Closes the clients whose replies may tell of something that the replicas will not confirm. Those of the
+    /// `unfinished` sessions are still being written.
+    pub fn drop_unconfirmed_replies(&mut self, unfinished: &[SessionId]) {
         probe::mark(Mark::UnconfirmedRepliesAreDropped);
         let may_tell = |client: &&Client| {
-            (client.unsent() > 0 || client.has_reply_queue())
+            (client.unsent() > 0 || client.has_reply_queue() || unfinished.contains(&client.session()))
                 && client.has_used_keys()
                 && !client.is_replica()
                 && !client.is_master()
@@ -191,6 +192,11 @@ impl Sockets<'_> {
         let own: Vec<u32> = self.clients.iter().filter(may_tell).map(Client::index).collect();
         own.into_iter().for_each(|index| self.clients.close(index));
         let mut others: BTreeMap<u16, Vec<SessionId>> = BTreeMap::new();
+        for session in
+            unfinished.iter().filter(|session| self.mesh.siblings().any(|core| core == session.core))
+        {
+            others.entry(session.core).or_default().push(*session);
+        }
         let mut collect = |core: u16, mut frames: &[u8]| {
             while !frames.is_empty() {
                 let (index, generation, _) = frame::read_reply(&mut frames);

@@ -115,7 +115,9 @@ pub fn confirm_writes(host: &mut (impl HasConfirmer + HasSockets + ClusterEvents
     }
     host.confirmer().run();
     if std::mem::take(&mut host.confirmer().replication.has_lost_replies) {
-        host.sockets().drop_unconfirmed_replies();
+        let Confirmer { data, scripting, .. } = host.confirmer();
+        let unfinished: Vec<_> = data.readers_of_long_replies().chain(scripting.suspended_caller()).collect();
+        host.sockets().drop_unconfirmed_replies(&unfinished);
     }
     if host.confirmer().cluster.awaits_pause() {
         host.confirmer().report_pause();
