@@ -101,7 +101,7 @@ impl Cluster {
         if !wins {
             return;
         }
-        let is_arriving = self.importing_from(slot).is_some() || self.slots.offers.contains_key(&slot);
+        let is_arriving = self.importing_from(slot).is_some() || self.is_offered(slot);
         let kept_keys = self.myself().is_master() && self.is_in_doubt(slot) && !is_arriving;
         if owner == Some(self.me) || kept_keys {
             taken.from_me.push(slot);

@@ -68,6 +68,10 @@ impl Cluster {
     pub fn forget_offers(&mut self, slots: &SlotSet) -> bool {
         let before = self.slots.offers.len();
         self.slots.offers.retain(|slot, _| !slots.contains(*slot));
-        self.slots.offers.len() < before
+        let has_forgotten = self.slots.offers.len() < before;
+        if has_forgotten && self.myself().is_master() {
+            self.save_later(true);
+        }
+        has_forgotten
     }
 }

@@ -16,6 +16,7 @@ use crate::announced::accepted_text;
 use crate::config::Config;
 use crate::in_sync::InSync;
 use crate::node::{FLAG_NAMES, Flags, Node, NodeIndex};
+use crate::offers::Offer;
 use crate::random::Random;
 use crate::slot_set::{SlotSet, without};
 use crate::state::Cluster;
@@ -72,6 +73,7 @@ struct Parsed {
     in_doubt: SlotSet,
     in_sync: InSync,
     recent_imports: Vec<(NodeId, SlotSet)>,
+    offers: Vec<(NodeId, SlotSet)>,
 }
 
 impl Cluster {
@@ -122,14 +124,22 @@ impl Cluster {
         if !in_doubt.is_empty() {
             let _ = write!(text, " slotsInDoubt {}", slot_list(&in_doubt));
         }
-        let mut imports: BTreeMap<NodeIndex, SlotSet> = BTreeMap::new();
-        for (slot, (giver, _)) in &self.slots.recent_imports {
-            imports.entry(*giver).or_default().insert(*slot);
-        }
-        for (giver, slots) in imports {
-            let _ = write!(text, " recentImport {}:{}", self.nodes[giver].id, slot_list(&slots));
-        }
+        let imports = self.slots.recent_imports.iter().map(|(slot, (giver, _))| (*slot, *giver));
+        self.write_by_source(&mut text, "recentImport", imports);
+        let offers = self.slots.offers.iter().filter(|_| self.myself().is_master());
+        self.write_by_source(&mut text, "offeredSlots", offers.map(|(slot, offer)| (*slot, offer.from)));
         text + &self.in_sync.variables() + "\n"
+    }
+
+    /// Appends the variable `name` once for each node that some of the `slots` come from.
+    fn write_by_source(&self, text: &mut String, name: &str, slots: impl Iterator<Item = (Slot, NodeIndex)>) {
+        let mut by_source: BTreeMap<NodeIndex, SlotSet> = BTreeMap::new();
+        for (slot, source) in slots {
+            by_source.entry(source).or_default().insert(slot);
+        }
+        for (source, slots) in by_source {
+            let _ = write!(text, " {name} {}:{}", self.nodes[source].id, slot_list(&slots));
+        }
     }
 
     /// The slots of a node as written to the file, without those it stopped claiming or `granted`. Otherwise this node would
@@ -231,9 +241,11 @@ impl Parsed {
                     self.in_doubt = read_slot_list(pair[1])?;
                     continue;
                 }
-                "recentimport" => {
+                name @ ("recentimport" | "offeredslots") => {
                     let (giver, slots) = pair[1].split_once(':').ok_or("an import has no source")?;
-                    self.recent_imports.push((node_id(giver)?, read_slot_list(slots)?));
+                    let list =
+                        if name == "recentimport" { &mut self.recent_imports } else { &mut self.offers };
+                    list.push((node_id(giver)?, read_slot_list(slots)?));
                     continue;
                 }
                 _ => match self.in_sync.read_variable(pair[0], pair[1]) {
@@ -353,6 +365,10 @@ impl Parsed {
         for (giver, slots) in self.recent_imports {
             let Some(giver) = cluster.nodes.find(giver) else { continue };
             cluster.slots.recent_imports.extend(slots.iter().map(|slot| (slot, (giver, now))));
+        }
+        for (from, slots) in self.offers {
+            let Some(from) = cluster.nodes.find(from) else { continue };
+            cluster.slots.offers.extend(slots.iter().map(|slot| (slot, Offer::stored(from, now))));
         }
         cluster.formation.digest = self.plan;
         cluster.in_sync = self.in_sync;

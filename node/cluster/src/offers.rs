@@ -9,7 +9,8 @@
 //! - An atomic migration says which slots it will ask for (`move_notes`). The source may keep them after all. So a
 //!   promoted replica takes them only if it has heard from all nodes, and no other shard claims them.
 //!
-//! An offer is kept apart from the owner of its slot, which heartbeats that were on their way can still change.
+//! An offer is kept apart from the owner of its slot, which heartbeats that were on their way can still change. A promoted
+//! replica stores its offers in `nodes.conf`. They count after a restart only if its files are certain to have the keys.
 
 use base::Slot;
 use base::probe::{self, Mark};
@@ -26,20 +27,35 @@ pub(crate) struct Offer {
     since: u64,
     /// Whether the source has no keys of it left.
     is_final: bool,
+    /// Whether it is from before the start of this process.
+    is_stored: bool,
+}
+
+impl Offer {
+    /// An offer that was read from `nodes.conf`.
+    pub(crate) fn stored(from: NodeIndex, now: u64) -> Offer {
+        Offer { from, since: now, is_final: false, is_stored: true }
+    }
 }
 
 impl Cluster {
+    /// Whether this node keeps the keys of `slot` because it may yet take the slot.
+    pub fn is_offered(&self, slot: Slot) -> bool {
+        self.slots.offers.contains_key(&slot)
+    }
+
     /// Notes that the master of this replica has all keys of `slot`, which come from the node `from`.
     pub(crate) fn note_offer(&mut self, slot: Slot, from: NodeIndex, is_final: bool, now: u64) {
         // Other masters would not say when the slot leaves again.
         if self.myself().master.is_some_and(|master| self.nodes[master].is_ringmaster) {
-            self.slots.offers.insert(slot, Offer { from, since: now, is_final });
+            self.slots.offers.insert(slot, Offer { from, since: now, is_final, is_stored: false });
         }
     }
 
     /// Called when an operator begins or ends another move of `slot`. The keys of the offer may be outdated by now.
     pub(crate) fn drop_offer(&mut self, slot: Slot) {
         if self.slots.offers.remove(&slot).is_some() && self.myself().is_master() && !self.serves(slot) {
+            self.save_later(true);
             self.effects.push_back(Effect::DeleteKeys(vec![slot]));
         }
     }
@@ -56,6 +72,9 @@ impl Cluster {
 
     /// Takes the offered slots that no other shard claims, and forgets the offers that have lapsed.
     pub(crate) fn settle_offers(&mut self, now: u64) {
+        if self.slots.offers.values().any(|offer| offer.is_stored) && self.in_sync.is_whole.is_none() {
+            return; // The files are still being loaded.
+        }
         if self.myself().is_master() && self.has_heard_all_for(0, 0) {
             let slots: Vec<Slot> =
                 self.slots.offers.keys().copied().filter(|slot| !self.is_claimed_elsewhere(*slot)).collect();
@@ -71,6 +90,9 @@ impl Cluster {
         let lapsed = self.slots.offers.iter().filter(|(_, offer)| self.has_lapsed(offer.since));
         for (slot, offer) in lapsed.map(|(slot, offer)| (*slot, *offer)).collect::<Vec<_>>() {
             self.slots.offers.remove(&slot);
+            if self.myself().is_master() {
+                self.save_later(true);
+            }
             let is_source = |owner| self.same_shard(owner, offer.from) && !self.same_shard(owner, self.me);
             // The master has not run SETSLOT NODE after all, so it still imports the slot.
             if offer.is_final && self.slots.owner(slot).is_some_and(is_source) {

@@ -37,6 +37,7 @@ impl Cluster {
     /// Called at a start, when data were loaded that may lack the last writes. `offset` is their replication offset.
     pub fn snapshot_loaded(&mut self, offset: i64, now: u64) {
         self.in_sync.is_whole = Some(false);
+        self.slots.offers.clear();
         self.restart = Some(Restart {
             offset,
             since: now,
@@ -52,6 +53,7 @@ impl Cluster {
     /// was acknowledged.
     pub fn log_loaded(&mut self, is_synced: bool, now: u64) {
         (self.in_sync.is_whole, self.in_sync.has_loaded_aof) = (Some(is_synced), true);
+        self.slots.offers.retain(|_, _| is_synced);
         if !is_synced && self.holders_of_own_writes().iter().any(|holders| !holders.is_empty()) {
             // Any other replica may lack writes that the file has.
             self.snapshot_loaded(i64::MAX, now);

@@ -192,7 +192,7 @@ impl Cluster {
     /// The master ends a migration without a command when the target claims the slot.
     fn as_of_now(&self, slot: Slot, action: SetSlot) -> SetSlot {
         let has_left = self.slots.owner(slot).is_some_and(|owner| !self.same_shard(owner, self.me))
-            && !self.slots.offers.contains_key(&slot);
+            && !self.is_offered(slot);
         let is_former_master = |id| {
             self.find_node(id)
                 .is_some_and(|node| node.is_replica() && node.shard_id == self.myself().shard_id)

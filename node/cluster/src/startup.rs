@@ -25,7 +25,7 @@ impl Cluster {
         for slot in with_keys.iter() {
             match self.owner(slot) {
                 Owner::Me => {}
-                _ if self.importing_from(slot).is_some() => {}
+                _ if self.importing_from(slot).is_some() || self.is_offered(slot) => {}
                 Owner::None if self.is_in_doubt(slot) => {}
                 Owner::None => {
                     self.log_notice(format!(
@@ -59,7 +59,7 @@ impl Cluster {
             let Owner::Node(owner) = self.owner(slot) else { continue };
             let owner = &self.nodes[owner];
             let heard = owner.sibling || owner.data_received > since;
-            let is_open = self.slots.not_claimed.contains(slot) || self.slots.offers.contains_key(&slot);
+            let is_open = self.slots.not_claimed.contains(slot) || self.is_offered(slot);
             if heard && !owner.is_unreachable() && !is_open {
                 strays.confirmed.push(slot);
             } else {

@@ -100,8 +100,8 @@ impl Ownership<'_> {
     /// The slots of other nodes in which this master has keys that it does not import.
     pub fn foreign_slots(&self) -> SlotSet {
         let cluster = self.cluster;
-        let is_foreign =
-            |slot| matches!(cluster.owner(slot), Owner::Node(_)) && cluster.importing_from(slot).is_none();
+        let is_arriving = |slot| cluster.importing_from(slot).is_some() || cluster.is_offered(slot);
+        let is_foreign = |slot| matches!(cluster.owner(slot), Owner::Node(_)) && !is_arriving(slot);
         let slots = Slot::all().filter(|slot| is_foreign(*slot) && self.has_keys_in(*slot));
         if cluster.myself().is_master() { slots.collect() } else { SlotSet::default() }
     }
