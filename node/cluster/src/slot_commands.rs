@@ -194,8 +194,8 @@ impl Cluster {
         let has_left = self.slots.owner(slot).is_some_and(|owner| !self.same_shard(owner, self.me))
             && !self.is_offered(slot);
         let is_former_master = |id| {
-            self.find_node(id)
-                .is_some_and(|node| node.is_replica() && node.shard_id == self.myself().shard_id)
+            let node = self.find_node(id).filter(|node| node.shard_id == self.myself().shard_id);
+            node.is_some_and(|node| !node.is_voter())
         };
         match action {
             SetSlot::Migrating(_) if has_left => SetSlot::Stable,
