@@ -120,6 +120,10 @@ impl Locator<'_> {
             );
             presence
         });
+        // It waits here until the replicas know that its key has left.
+        if matches!(route, Route::Ask(_)) && self.migration.holds_key(key) {
+            return Ok(None);
+        }
         if let Route::Node(node) | Route::Ask(node) = route
             && let Some(core) = route::core_of_node(self.cluster, node)
         {
@@ -127,6 +131,12 @@ impl Locator<'_> {
         }
         match route {
             Route::Here => Ok(None),
+            // The client would take all keys of its request to the target, which may have only a copy of the others.
+            Route::Ask(_)
+                if self.cluster.config().synchronous && self.data.keys().total_in_slot(slot) > 0 =>
+            {
+                Err(Obstacle::Route(route::TRY_AGAIN))
+            }
             _ => Err(Obstacle::Route(route::refusal(route, self.cluster, slot, route_flags.transport))),
         }
     }
