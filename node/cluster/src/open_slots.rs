@@ -34,6 +34,8 @@ impl Cluster {
     pub fn load_open_slots(&mut self, text: &str, now: u64) -> Result<(), String> {
         let entries = text.split_terminator(',').map(parse);
         let entries: Vec<Open> = entries.collect::<Result<_, _>>()?;
+        let is_open = |open: &Open| open.importing || !self.has_left_shard(open.slot);
+        let entries: Vec<Open> = entries.into_iter().filter(is_open).collect();
         self.slots.close_all();
         for Open { slot, importing, other } in entries {
             let Some(other) = self.nodes.find(other).or_else(|| self.add_unknown_node(other, now)) else {
@@ -45,6 +47,11 @@ impl Cluster {
         self.todo.request_save(Save::Soon);
         self.finish(now);
         Ok(())
+    }
+
+    /// Whether another shard has `slot`. A replica may hear that on the bus before its master's stream begins the migration.
+    pub(crate) fn has_left_shard(&self, slot: Slot) -> bool {
+        self.slots.owner(slot).is_some_and(|owner| !self.same_shard(owner, self.me)) && !self.is_offered(slot)
     }
 
     /// Adds a node of which only the ID is known. Its address follows by gossip.

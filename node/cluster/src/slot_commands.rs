@@ -191,14 +191,12 @@ impl Cluster {
     /// What a SETSLOT of the master amounts to on this replica, which may have heard on the bus what has happened since.
     /// The master ends a migration without a command when the target claims the slot.
     fn as_of_now(&self, slot: Slot, action: SetSlot) -> SetSlot {
-        let has_left = self.slots.owner(slot).is_some_and(|owner| !self.same_shard(owner, self.me))
-            && !self.is_offered(slot);
         let is_former_master = |id| {
             let node = self.find_node(id).filter(|node| node.shard_id == self.myself().shard_id);
             node.is_some_and(|node| !node.is_voter())
         };
         match action {
-            SetSlot::Migrating(_) if has_left => SetSlot::Stable,
+            SetSlot::Migrating(_) if self.has_left_shard(slot) => SetSlot::Stable,
             SetSlot::Node(id) if is_former_master(id) => SetSlot::Node(self.nodes[self.my_master()].id),
             action => action,
         }
