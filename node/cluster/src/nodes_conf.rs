@@ -125,21 +125,13 @@ impl Cluster {
             let _ = write!(text, " slotsInDoubt {}", slot_list(&in_doubt));
         }
         let imports = self.slots.recent_imports.iter().map(|(slot, (giver, _))| (*slot, *giver));
-        self.write_by_source(&mut text, "recentImport", imports);
-        let offers = self.slots.offers.iter().filter(|_| self.myself().is_master());
-        self.write_by_source(&mut text, "offeredSlots", offers.map(|(slot, offer)| (*slot, offer.from)));
+        let offers = if self.myself().is_master() { self.offered_slots() } else { BTreeMap::new() };
+        for (name, groups) in [("recentImport", self.by_source(imports)), ("offeredSlots", offers)] {
+            for (source, slots) in groups {
+                let _ = write!(text, " {name} {source}:{}", slot_list(&slots));
+            }
+        }
         text + &self.in_sync.variables() + "\n"
-    }
-
-    /// Appends the variable `name` once for each node that some of the `slots` come from.
-    fn write_by_source(&self, text: &mut String, name: &str, slots: impl Iterator<Item = (Slot, NodeIndex)>) {
-        let mut by_source: BTreeMap<NodeIndex, SlotSet> = BTreeMap::new();
-        for (slot, source) in slots {
-            by_source.entry(source).or_default().insert(slot);
-        }
-        for (source, slots) in by_source {
-            let _ = write!(text, " {name} {}:{}", self.nodes[source].id, slot_list(&slots));
-        }
     }
 
     /// The slots of a node as written to the file, without those it stopped claiming or `granted`. Otherwise this node would

@@ -12,12 +12,15 @@
 //! An offer is kept apart from the owner of its slot, which heartbeats that were on their way can still change. A promoted
 //! replica stores its offers in `nodes.conf`. They count after a restart only if its files are certain to have the keys.
 
-use base::Slot;
+use std::collections::BTreeMap;
+
 use base::probe::{self, Mark};
+use base::{NodeId, Slot};
 
 use crate::effects::Effect;
 use crate::handover::slot_count_text;
 use crate::node::NodeIndex;
+use crate::slot_set::SlotSet;
 use crate::state::Cluster;
 
 /// A slot whose keys this shard has received.
@@ -42,6 +45,24 @@ impl Cluster {
     /// Whether this node keeps the keys of `slot` because it may yet take the slot.
     pub fn is_offered(&self, slot: Slot) -> bool {
         self.slots.offers.contains_key(&slot)
+    }
+
+    /// The slots that this node may yet take, by the nodes that they come from.
+    pub fn offered_slots(&self) -> BTreeMap<NodeId, SlotSet> {
+        let offers = self.slots.offers.iter().map(|(slot, offer)| (*slot, offer.from));
+        self.by_source(offers)
+    }
+
+    /// Groups slots by the nodes that they come from.
+    pub(crate) fn by_source(
+        &self,
+        slots: impl Iterator<Item = (Slot, NodeIndex)>,
+    ) -> BTreeMap<NodeId, SlotSet> {
+        let mut groups: BTreeMap<NodeId, SlotSet> = BTreeMap::new();
+        for (slot, source) in slots {
+            groups.entry(self.nodes[source].id).or_default().insert(slot);
+        }
+        groups
     }
 
     /// Notes that the master of this replica has all keys of `slot`, which come from the node `from`.
@@ -75,7 +96,7 @@ impl Cluster {
         if self.slots.offers.values().any(|offer| offer.is_stored) && self.in_sync.is_whole.is_none() {
             return; // The files are still being loaded.
         }
-        if self.myself().is_master() && self.has_heard_all_for(0, 0) {
+        if self.myself().is_master() && self.has_heard_all_for(0, 0) && !self.may_be_replaced() {
             let slots: Vec<Slot> =
                 self.slots.offers.keys().copied().filter(|slot| !self.is_claimed_elsewhere(*slot)).collect();
             if !slots.is_empty() {
@@ -87,7 +108,8 @@ impl Cluster {
                 ));
             }
         }
-        let lapsed = self.slots.offers.iter().filter(|(_, offer)| self.has_lapsed(offer.since));
+        let is_over = |offer: &Offer| self.has_lapsed(offer.since) && !self.may_be_replaced();
+        let lapsed = self.slots.offers.iter().filter(|(_, offer)| is_over(offer));
         for (slot, offer) in lapsed.map(|(slot, offer)| (*slot, *offer)).collect::<Vec<_>>() {
             self.slots.offers.remove(&slot);
             if self.myself().is_master() {

@@ -337,7 +337,7 @@ impl FullSyncSender<'_> {
         });
         if scope == Scope::Core {
             self.replication.repeat_waiting_set_slots();
-            self.replication.repeat_doubts(self.cluster);
+            self.replication.repeat_move_notes(self.cluster);
         }
         Transfer { scope, number, to_sockets }
     }

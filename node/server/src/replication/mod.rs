@@ -48,6 +48,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 pub use apply::{ApplyHost, apply_kept_stream, finish_kept_stream, is_not_understood, receive_stream};
+use base::NodeId;
+use cluster::SlotSet;
 pub use connect::{LinkHost, forget_client, reconnect};
 pub use cron::{abort_lost_full_sync, cron};
 pub use feed::{HasReplicaFeed, push_stream, replica_output_limit};
@@ -112,6 +114,8 @@ pub struct Replication {
     has_new_writes: bool,
     /// The replies that have not left can no longer be confirmed.
     has_lost_replies: bool,
+    /// The slots of running imports that the replicas have been offered, with their sources.
+    open_offers: Vec<(NodeId, SlotSet)>,
     /// When this node has last stopped acknowledging the stream of a master. A restart does that too.
     stream_ended: Instant,
     /// Until when a former master of this node may have a lease, on the clock of the cluster bus.
@@ -152,6 +156,7 @@ impl Replication {
             synchronous: None,
             has_new_writes: false,
             has_lost_replies: false,
+            open_offers: Vec::new(),
             stream_ended: Instant::now(),
             silent_until_ms: 0,
             disk_warned_ms: 0,

@@ -23,17 +23,31 @@ impl Replication {
 
     /// Tells the replicas what has happened to `slots`. Returns the offset at which they know it.
     pub fn send_move_note(&mut self, cluster: &Cluster, note: MoveNote, slots: &SlotSet) -> u64 {
+        if let MoveNote::Offered(source) = note {
+            self.open_offers.push((source, slots.clone()));
+        }
         if cluster.has_replicas() {
             self.feed_note(note, slots);
         }
         self.offset()
     }
 
-    /// Tells the replicas whose snapshot begins now which slots are in doubt.
-    pub(super) fn repeat_doubts(&mut self, cluster: &Cluster) {
+    /// Called at the end of an import of `slots`.
+    pub fn end_offer(&mut self, slots: &SlotSet) {
+        self.open_offers.retain(|(_, offered)| !slots.iter().any(|slot| offered.contains(slot)));
+    }
+
+    /// Tells the replicas whose snapshot begins now which slots are in doubt, and which this master is about to claim.
+    pub(super) fn repeat_move_notes(&mut self, cluster: &Cluster) {
+        if cluster.is_failing_over() || cluster.myself().is_replica() {
+            return;
+        }
         let slots: SlotSet = cluster.slots_in_doubt().into_iter().collect();
-        if !slots.is_empty() && !cluster.is_failing_over() {
+        if !slots.is_empty() {
             self.feed_note(MoveNote::Doubted, &slots);
+        }
+        for (source, slots) in self.open_offers.clone().into_iter().chain(cluster.offered_slots()) {
+            self.feed_note(MoveNote::Offered(source), &slots);
         }
     }
 

@@ -117,6 +117,7 @@ pub fn drop_import(host: &mut impl AbortHost, import: &Import, why: &str) {
     probe::mark(Mark::ImportIsDropped);
     warning!("Slot migration {} failed: {why}", import.name);
     let ImportCleaner { cluster, replication, .. } = host.import_cleaner();
+    replication.end_offer(&import.slots);
     // A replica leaves that to its master, which may be the source.
     if cluster.myself().is_master() {
         if import.progress.is_complete() {

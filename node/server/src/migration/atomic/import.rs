@@ -213,7 +213,8 @@ fn claim_import(host: &mut impl SyncSlotsHost, client: &mut Client) {
     migration.imports.hide_keys(data);
     let from_sibling = host.mesh().core_of(import.source).is_some();
     host.slot_files().store_imported_slots(from_sibling);
-    let Importer { env, cluster, .. } = host.importer();
+    let Importer { env, cluster, replication, .. } = host.importer();
+    replication.end_offer(&import.slots);
     cluster.take_granted_slots(&import.slots.iter().collect::<Vec<_>>(), import.source, env.bus_now());
     host.cluster_changed();
     hold_until_saved(host, import.slots);
