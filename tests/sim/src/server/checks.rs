@@ -392,8 +392,8 @@ pub fn request_ends(node: Node, request: &Command, waited: Duration) {
 
 /// Checks a connection that a running server has closed. `is_ending`: the process has been asked to end.
 pub fn connection_may_end(setup: &Setup, history: &History, node: Node, request: &Command, is_ending: bool) {
-    let has_faults = !history.outages.is_empty() || !history.ends.is_empty() || history.has_demanded_replicas;
-    let is_unconfirmed = setup.is_synchronous && has_faults;
+    let has_faults = !history.outages.is_empty() || !history.ends.is_empty() || history.has_resyncs;
+    let is_unconfirmed = setup.is_synchronous && (has_faults || history.has_demanded_replicas);
     let has_reason = is_ending || history.has_resets || history.has_disk_errors || is_unconfirmed;
     require(ENDS, has_reason, || format!("{node} has closed the connection instead of answering {request}"));
 }
