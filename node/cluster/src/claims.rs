@@ -48,13 +48,19 @@ impl Cluster {
         let mut taken = Taken::default();
         // While slots move, each claim differs from the last in one slot of thousands.
         let new = without(claimed, &self.claims_of(claimer));
-        // If it has been replaced, its other claims are outdated too, and must not win a slot that is in doubt.
+        // If it has been replaced, its other claims are outdated too.
         let owners =
             slots_of(&new).filter_map(|slot| self.slots.owner(slot)).filter(|owner| *owner != claimer);
         if self.loses_to_set(claimer, owners) {
             return self.claim_lost_to_set(claimer);
         }
-        for slot in slots_of(&new) {
+        // A slot in doubt goes to any claimer, but one that has been replaced may remember it from long ago.
+        let row = &self.nodes[claimer];
+        let is_replaced = !self.slots.not_claimed.is_empty() && row.is_ringmaster && self.has_successor(row);
+        let is_outdated = |slot: Slot| {
+            is_replaced && self.slots.not_claimed.contains(slot) && self.slots.owner(slot) != Some(claimer)
+        };
+        for slot in slots_of(&new).filter(|slot| !is_outdated(*slot)).collect::<Vec<_>>() {
             self.apply_claim(claimer, epoch, slot, my_master, &mut taken);
         }
         let expected = self.slots.owned_or_moving(&self.nodes[claimer].slots);

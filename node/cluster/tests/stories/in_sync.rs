@@ -287,3 +287,19 @@ fn a_replica_of_another_server_is_not_elected_even_if_it_claims_an_order() {
     net.advance(10_000);
     assert!(!is_master(&net, 3) && net.logged(1, "it is not an in-sync replica"));
 }
+
+#[test]
+fn a_master_without_its_data_waits_for_a_member_that_shuts_down_during_its_election() {
+    let mut net = cluster(3, &[3]);
+    net.silent.extend([1, 2]);
+    net.kill(0);
+    net.left_behind.insert(3);
+    restart(&mut net, 0, false);
+    net.advance(1000);
+    assert!(net.logged(3, "my primary has restarted with older data"));
+    net.with(3, |node, now| node.leave(true, now));
+    net.kill(3);
+    net.silent.clear();
+    net.advance(20_000);
+    assert!(net.nodes[0].may_be_stale());
+}

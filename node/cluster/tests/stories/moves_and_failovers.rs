@@ -193,3 +193,63 @@ fn a_move_waits_for_a_silent_replica_but_not_for_a_dead_one() {
     net.advance(30_000);
     assert_eq!(net.nodes[0].electable_replicas(), 0, "its data is too old by now");
 }
+
+#[test]
+fn a_master_that_was_replaced_long_ago_does_not_win_a_slot_in_doubt() {
+    let (mut net, slot) = cluster();
+    net.kill(0);
+    net.advance(5000);
+    grant_and_take(&mut net, &[slot], SOURCE_REPLICA, 1);
+    net.advance(1000);
+    let target = net.id(2);
+    net.with(1, |node, now| assert!(node.grant_slots(&[slot], target, now)));
+    net.kill(1);
+    net.restart(1);
+    net.advance(1000);
+    net.restart(0);
+    net.advance(20_000);
+    assert!(is_served_by(&net, slot, 1) && !has_deleted(&net, 1, slot));
+}
+
+#[test]
+fn a_slot_in_doubt_is_not_taken_by_a_node_that_was_only_told_to_import_it() {
+    let (mut net, slot) = cluster();
+    let (source, target) = (net.id(0), net.id(2));
+    net.with(0, |node, now| assert!(node.grant_slots(&[slot], target, now)));
+    net.ok(2, &format!("setslot {slot} importing {source}"));
+    net.advance(20_000);
+    assert!(net.nodes[0].serves(slot) && !net.nodes[2].serves(slot));
+}
+
+#[test]
+fn the_successor_of_a_target_remembers_an_offer_if_its_files_have_the_keys() {
+    for has_keys in [true, false] {
+        let (mut net, slot) = prepared();
+        let target = net.id(2);
+        net.with(0, |node, now| assert!(node.grant_slots(&[slot], target, now)));
+        net.silent.insert(0);
+        net.kill(2);
+        net.advance(1500);
+        assert!(
+            net.nodes[TARGET_REPLICA].nodes_conf().contains(&format!(" offeredSlots {}:{slot}", net.id(0)))
+        );
+        net.kill(TARGET_REPLICA);
+        net.restart(TARGET_REPLICA);
+        net.with(TARGET_REPLICA, |node, now| node.log_loaded(has_keys, now));
+        net.silent.clear();
+        net.advance(20_000);
+        assert_eq!([TARGET_REPLICA, 0].map(|i| net.nodes[i].serves(slot)), [has_keys, !has_keys]);
+    }
+}
+
+#[test]
+fn a_replica_does_not_reopen_a_migration_that_has_ended() {
+    let (mut net, slot) = cluster();
+    grant_and_take(&mut net, &[slot], 0, 2);
+    net.advance(1000);
+    let target = net.id(2);
+    replicate(&mut net, SOURCE_REPLICA, slot, SetSlot::Migrating(target));
+    assert!(!net.nodes[SOURCE_REPLICA].has_open_slots());
+    net.with(SOURCE_REPLICA, |node, now| node.load_open_slots(&format!("{slot}>{target},"), now).unwrap());
+    assert!(!net.nodes[SOURCE_REPLICA].has_open_slots());
+}
