@@ -83,6 +83,8 @@ marks! {
     InSyncSetMeetsVote,
     /// A claim to the slots of its own shard is ignored, because the in-sync set is of another master.
     ClaimLosesToInSyncSet,
+    /// A candidate has the vote of a master that may have been replaced, and asks its successor.
+    CandidateAsksWitness,
     /// Clients are closed, because their replies cannot be confirmed.
     UnconfirmedRepliesAreDropped,
 

@@ -12,7 +12,7 @@
 //!
 //! Redis and Valkey vote only in the newest epoch they know. Where they are voters, failed shards take turns.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::NodeId;
 use base::probe::{self, Mark};
@@ -61,8 +61,10 @@ struct Ballot {
     epoch: u64,
     /// The voters that have not voted yet.
     awaited: BTreeSet<NodeId>,
-    votes: usize,
+    votes: BTreeSet<NodeId>,
     quorum: usize,
+    /// The nodes that were asked to witness the candidacy, and whether they have (see `in_sync::witnesses`).
+    witnesses: BTreeMap<NodeId, bool>,
     /// Whether another candidate has asked in the same epoch.
     contested: bool,
 }
@@ -149,13 +151,43 @@ impl Cluster {
                 return self.log_obstacle(Obstacle::WaitingDelay, now);
             }
         }
-        let is_won = |b: &&Ballot| b.votes >= b.quorum && b.epoch > self.nodes[master].config_epoch;
+        self.ask_missing_witnesses();
+        let is_won = |b: &&Ballot| self.has_majority(b) && b.epoch > self.nodes[master].config_epoch;
         if let Some(epoch) = self.election.ballots.iter().rfind(is_won).map(|ballot| ballot.epoch) {
             self.win(epoch, now);
         } else if (now >= self.election.due || self.needs_other_voters()) && (manual || !self.gives_way()) {
             self.ask_for_votes(master, manual, now);
         } else {
             self.log_obstacle(Obstacle::WaitingVotes, now);
+        }
+    }
+
+    fn has_majority(&self, ballot: &Ballot) -> bool {
+        let is_witnessed = |voter: &&NodeId| {
+            self.witnesses_for(**voter).iter().all(|witness| ballot.witnesses.get(witness) == Some(&true))
+        };
+        ballot.votes.len() >= ballot.quorum
+            && ballot.votes.iter().filter(is_witnessed).count() >= ballot.quorum
+    }
+
+    fn ask_missing_witnesses(&mut self) {
+        let has_votes = |ballot: &Ballot| ballot.votes.len() >= ballot.quorum;
+        let Some(at) = self.election.ballots.iter().rposition(has_votes) else { return };
+        let ballot = &self.election.ballots[at];
+        let mut missing: BTreeSet<NodeId> =
+            ballot.votes.iter().flat_map(|voter| self.witnesses_for(*voter)).collect();
+        missing.retain(|witness| !ballot.witnesses.contains_key(witness));
+        if !missing.is_empty() && !self.has_majority(ballot) {
+            self.ask_witnesses(&missing, ballot.epoch);
+            self.election.ballots[at].witnesses.extend(missing.into_iter().map(|witness| (witness, false)));
+        }
+    }
+
+    /// Notes that `witness` has stored this node's candidacy in `epoch`.
+    pub(crate) fn witness_received(&mut self, witness: NodeId, epoch: u64) {
+        if let Some(ballot) = self.election.ballots.iter_mut().find(|ballot| ballot.epoch == epoch) {
+            ballot.witnesses.insert(witness, true);
+            self.todo.failover = true;
         }
     }
 
@@ -269,7 +301,7 @@ impl Cluster {
     /// Whether so many voters were replaced that the last ballot cannot be won, although a new one can.
     fn needs_other_voters(&self) -> bool {
         let Some(ballot) = self.election.ballots.last() else { return true };
-        let missing = ballot.quorum.saturating_sub(ballot.votes);
+        let missing = ballot.quorum.saturating_sub(ballot.votes.len());
         let left = ballot.awaited.iter().filter(|id| self.find_node(**id).is_some_and(can_vote));
         !self.config.standard_elections
             && left.take(missing).count() < missing
@@ -316,7 +348,8 @@ impl Cluster {
         self.election.ballots.push(Ballot {
             epoch,
             awaited,
-            votes: 0,
+            votes: BTreeSet::new(),
+            witnesses: BTreeMap::new(),
             quorum: self.quorum(),
             contested: false,
         });
@@ -356,7 +389,8 @@ impl Cluster {
             Obstacle::WaitingVotes => "Waiting for votes, but majority still not reached.",
         };
         self.log_notice(format!("Currently unable to failover: {text}"));
-        if let Some(&Ballot { quorum, votes, .. }) = self.election.ballots.last() {
+        if let Some(Ballot { quorum, votes, .. }) = self.election.ballots.last() {
+            let votes = votes.len();
             self.log_notice(format!("Needed quorum: {quorum}. Number of votes received so far: {votes}"));
         }
     }
@@ -366,8 +400,8 @@ impl Cluster {
         if let Some(ballot) = self.election.ballots.iter_mut().find(|b| b.epoch == header.current_epoch)
             && ballot.awaited.remove(&self.nodes[sender].id)
         {
-            ballot.votes += 1;
-            self.todo.failover |= ballot.votes >= ballot.quorum;
+            ballot.votes.insert(header.sender);
+            self.todo.failover |= ballot.votes.len() >= ballot.quorum;
         }
     }
 

@@ -10,6 +10,7 @@
 //! - `proposal`: the master's side. The server decides who belongs to the set.
 //! - `voter`: the side of the other nodes, which store the sets of all shards.
 //! - `succession`: the set also tells which node is the master of its shard.
+//! - `witnesses`: the votes of a voter that is being replaced itself.
 //! - This file: the replica's side, and the messages.
 //!
 //! The messages are module messages, which only nodes with [`own_flag::KEEPS_SETS`] get. Kafka's in-sync replicas and
@@ -19,6 +20,7 @@ mod proposal;
 mod set;
 mod succession;
 mod voter;
+mod witnesses;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,6 +51,10 @@ mod kind {
     pub const ACCEPTED: u8 = 2;
     /// Sets and open votes that the sender knows, as in `nodes.conf`.
     pub const NEWS: u8 = 3;
+    /// The epoch in which the sender has the votes of a majority.
+    pub const CANDIDACY: u8 = 4;
+    /// That epoch, once the sender has stored the candidacy.
+    pub const WITNESSED: u8 = 5;
 }
 
 /// What a node knows about in-sync sets.
@@ -143,6 +149,8 @@ impl Cluster {
             kind::PROPOSAL => self.proposal_received(sender, header, text),
             kind::STORED | kind::ACCEPTED => self.answer_received(sender, kind == kind::ACCEPTED, text),
             kind::NEWS => self.news_received(sender, text),
+            kind::CANDIDACY => self.candidacy_received(sender, header, text),
+            kind::WITNESSED => text.parse().ok().map(|epoch| self.witness_received(header.sender, epoch)),
             _ => None,
         };
     }

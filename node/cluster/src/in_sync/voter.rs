@@ -105,7 +105,7 @@ impl Cluster {
         Some(())
     }
 
-    fn open_vote(&mut self, vote: OpenVote, epoch: u64) {
+    pub(super) fn open_vote(&mut self, vote: OpenVote, epoch: u64) {
         if self.in_sync.open_votes.get(&vote).is_none_or(|known| *known < epoch) {
             self.in_sync.open_votes.insert(vote, epoch);
             self.save_later(true);
