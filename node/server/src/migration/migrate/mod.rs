@@ -109,8 +109,9 @@ pub fn begin_migrate(
     args.keys.extend(extra);
     host.migration_mut().migrate.migrating_keys.add(args.slot, &args.keys);
     let awaits_replicas = !args.copy && has_target_with_replicas(host.cluster(), &args);
-    let is_source = awaits_replicas && host.cluster().migrating_to(args.slot).is_some();
-    let sender = is_source.then(|| host.cluster().my_id());
+    // `redis-cli --cluster fix` also has nodes send the keys of a slot that is no longer theirs.
+    let is_source = host.cluster().serves(args.slot) && host.cluster().migrating_to(args.slot).is_some();
+    let sender = (awaits_replicas && is_source).then(|| host.cluster().my_id());
     let job = Job { args, named, context, proto, awaits_replicas, sender };
     spawn_between_scripts(host, move |host| async move {
         let outcome = transfer(&host, &job).await;
