@@ -31,6 +31,8 @@ fn serve(listener: TcpListener, answer: Answer, context: String) {
 }
 
 fn converse(stream: TcpStream, answer: Answer, keys: &Mutex<HashMap<String, String>>, context: &str) {
+    // Otherwise the reply after that to ASKING waits 40 ms for an acknowledgement.
+    stream.set_nodelay(true).unwrap();
     let mut writer = stream.try_clone().unwrap();
     let mut reader = BufReader::new(stream);
     while let Some(words) = read_command(&mut reader) {
