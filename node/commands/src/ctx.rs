@@ -40,6 +40,8 @@ pub struct Settings {
     pub family: Family,
     /// What RESTORE checks: `rdb-version-check`, and DEBUG SET-SKIP-CHECKSUM-VALIDATION.
     pub restore_checks: Checks,
+    /// `synchronous-replication`: RESTORE-ASKING without REPLACE succeeds if the key has the same value already.
+    pub accepts_equal_copies: bool,
     /// The number of databases on the ingress (`databases`).
     pub databases: u32,
     /// The number of databases on the port of a core (`cluster-databases`).
@@ -112,6 +114,7 @@ impl Default for Settings {
             lazy_user_del: false,
             lazy_server_del: false,
             compress_dumps: true,
+            accepts_equal_copies: false,
             family: Family::default(),
             restore_checks: Checks::default(),
             databases: 1,

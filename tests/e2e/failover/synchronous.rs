@@ -3,7 +3,7 @@
 use kit::{Client, Process, Value, encode, ringmaster, wait_until};
 
 use crate::nodes::Implementation::{self, Ours, Redis, Redis8, Valkey};
-use crate::nodes::{ask, attach, cluster, is_master};
+use crate::nodes::{address, ask, attach, cluster, is_master, manage};
 
 fn wait_for_state(node: &Process, state: &str) {
     let line = format!("cluster_synchronous_replication:{state}\r");
@@ -251,15 +251,18 @@ fn other_servers_are_never_in_sync_and_as_a_majority_end_the_guarantee() {
     }
 }
 
-/// Three masters, of which the first two have a replica. The slot of `b` is migrating from the first to the second.
-fn migration() -> (Vec<Process>, Vec<Process>) {
+/// Three masters, of which the first two have a replica. The slot of `b` and of the `other` keys is migrating from the
+/// first to the second.
+fn migration_of(other: &[&str]) -> (Vec<Process>, Vec<Process>) {
     let (masters, replicas) = cluster([Ours; 3], &[(Ours, 0), (Ours, 1)]);
     for node in masters.iter().chain(&replicas) {
         let times = "cluster-node-timeout 60000 synchronous-replication-timeout 60000";
         assert_eq!(ask(node, &format!("CONFIG SET {times} synchronous-replication yes")), "OK");
     }
     masters[..2].iter().chain(&replicas).for_each(|node| wait_for_state(node, "ok"));
-    assert_eq!(ask(&masters[0], "SET b old"), "OK");
+    for key in ["b"].iter().chain(other) {
+        assert_eq!(ask(&masters[0], &format!("SET {key} old")), "OK");
+    }
     let [source, target] = [0, 1].map(|i| ask(&masters[i], "CLUSTER MYID"));
     assert_eq!(ask(&masters[1], &format!("CLUSTER SETSLOT 3300 IMPORTING {source}")), "OK");
     assert_eq!(ask(&masters[0], &format!("CLUSTER SETSLOT 3300 MIGRATING {target}")), "OK");
@@ -268,7 +271,7 @@ fn migration() -> (Vec<Process>, Vec<Process>) {
 
 #[test]
 fn a_key_that_migrate_has_left_on_both_nodes_cannot_be_deleted_on_one() {
-    let (masters, replicas) = migration();
+    let (masters, replicas) = migration_of(&[]);
     let migrate =
         |source, ms| ask(source, &format!("MIGRATE 127.0.0.1 {} b 0 {ms} REPLACE", masters[1].port));
     replicas[1].freeze();
@@ -285,8 +288,21 @@ fn a_key_that_migrate_has_left_on_both_nodes_cannot_be_deleted_on_one() {
 }
 
 #[test]
+fn redis_cli_repairs_a_slot_with_keys_on_both_nodes_whichever_has_more() {
+    for moved in [1, 4] {
+        let (masters, _replicas) = migration_of(&["{b}1", "{b}2", "{b}3", "{b}4"]);
+        let migrate = format!("MIGRATE 127.0.0.1 {}", masters[1].port);
+        (1..=moved).for_each(|i| assert_eq!(ask(&masters[0], &format!("{migrate} {{b}}{i} 0 30000")), "OK"));
+        assert_eq!(ask(&masters[0], &format!("{migrate} b 0 30000 COPY")), "OK");
+        manage(&["fix", &address(&masters[2])]).unwrap();
+        let owner = &masters[usize::from(moved == 4)];
+        assert_eq!(Client::connect(owner.port).line("EXISTS b {b}1 {b}2 {b}3 {b}4"), Value::Integer(5));
+    }
+}
+
+#[test]
 fn a_batch_of_migrate_does_not_arrive_after_its_sender_was_replaced() {
-    let (masters, replicas) = migration();
+    let (masters, replicas) = migration_of(&[]);
     let begin = format!("CLUSTER SYNCSLOTS SENDS {} 3300", ask(&masters[0], "CLUSTER MYID"));
     let mut late = Client::connect(masters[1].port);
     assert_eq!(late.line(&begin), Value::ok());

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use rdb::dump::{DumpError, Dumper};
+use store::serialize::digest::Digest;
 use store::types::Hash;
 use store::types::hash::ALL;
 use store::types::int::{self, IntText};
@@ -96,7 +97,8 @@ impl Options {
 pub(crate) fn restore(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     let options = Options::parse(args)?;
     let key = args[1];
-    if !options.replace && ctx.db.exists(key) {
+    let is_busy = !options.replace && ctx.db.exists(key);
+    if is_busy && !(ctx.settings.accepts_equal_copies && args.is(0, "restore-asking")) {
         return Err(BUSY_KEY);
     }
     let ttl = u64::try_from(args.integer(2)?).map_err(|_| BAD_TTL)?;
@@ -108,6 +110,9 @@ pub(crate) fn restore(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
         }
         None => decode(args[3], ctx.settings)?,
     };
+    if is_busy {
+        return accept_copy(ctx, Entry::new(key, value, (ttl > 0).then_some(ttl)));
+    }
     let there = ctx.db.remove(key);
     let at_ms = if options.absolute { ttl } else { ctx.now_ms().saturating_add(ttl).min(i64::MAX as u64) };
     if ttl > 0 && ctx.db.is_expired(at_ms) {
@@ -131,6 +136,14 @@ pub(crate) fn restore(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     ctx.wrote(key, Class::Generic, "restore");
     ctx.reply.ok();
     Ok(())
+}
+
+/// Replies OK if the key of `copy` has the same value already, as after a MIGRATE that was interrupted.
+fn accept_copy(ctx: &mut Ctx<'_>, copy: Entry) -> CommandResult {
+    let is_equal =
+        ctx.db.keys.get(copy.view().key()).map(Digest::of_value) == Some(Digest::of_value(copy.view()));
+    free_entry(ctx.db.garbage, copy);
+    is_equal.then(|| ctx.reply.ok()).ok_or(BUSY_KEY)
 }
 
 /// Decodes a RESTORE payload.
