@@ -1,9 +1,9 @@
 //! Failures in the last step of a move between masters with replicas. Node 0 is the source and node 2 the target.
 
 use base::Slot;
-use cluster::{MoveNote, SetSlot};
+use cluster::{Cluster, MoveNote, Random, SetSlot};
 
-use crate::kit::Net;
+use crate::kit::{Net, config};
 use crate::moves::{first_slot, grant_and_take, has_deleted, is_served_by};
 
 /// The replicas of the source and of the target.
@@ -252,4 +252,19 @@ fn a_replica_does_not_reopen_a_migration_that_has_ended() {
     assert!(!net.nodes[SOURCE_REPLICA].has_open_slots());
     net.with(SOURCE_REPLICA, |node, now| node.load_open_slots(&format!("{slot}>{target},"), now).unwrap());
     assert!(!net.nodes[SOURCE_REPLICA].has_open_slots());
+}
+
+#[test]
+fn a_stored_offer_is_read() {
+    let (me, source) = ("a".repeat(40), "b".repeat(40));
+    let text = format!(
+        "{me} 127.0.0.1:7000@17000 myself,master - 0 0 2 connected 0-99\n\
+         {source} 127.0.0.1:7001@17001 master - 0 0 1 connected 100-16383\n\
+         vars currentEpoch 2 lastVoteEpoch 0 offeredSlots {source}:100-101,200-200\n"
+    );
+    let node = Cluster::load(&text, config(0), Random::from_number(1), 0).unwrap();
+    assert_eq!(
+        Vec::from_iter(Slot::all().filter(|slot| node.is_offered(*slot)).map(Slot::number)),
+        [100, 101, 200]
+    );
 }
