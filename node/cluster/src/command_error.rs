@@ -35,6 +35,8 @@ pub enum CommandError {
     SlotMoving(Slot),
     /// SETSLOT NODE for a slot that still has keys here.
     SlotHasKeys(Slot),
+    /// SETSLOT NODE on a target that has not heard the claim of its source.
+    SourceUnheard(Slot),
     /// SETSLOT sent to a replica.
     SetSlotOnReplica,
     /// SETSLOT with an unknown action or too few arguments.
@@ -112,6 +114,9 @@ impl fmt::Display for CommandError {
                 f,
                 "ERR Can't assign hashslot {slot} to a different node while I still hold keys for this hash slot."
             ),
+            E::SourceUnheard(slot) => {
+                write!(f, "TRYAGAIN I have not heard yet that the source owns hash slot {slot}")
+            }
             E::SetSlotOnReplica => f.write_str("ERR Please use SETSLOT only with masters."),
             E::BadSetSlot => {
                 f.write_str("ERR Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP")

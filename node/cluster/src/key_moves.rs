@@ -21,6 +21,16 @@ impl Cluster {
         self.config.synchronous && self.slots.interrupted.contains(slot)
     }
 
+    /// Whether this node imports `slot` from a shard whose claim it has not heard. It does not know the epochs of the claims
+    /// that are still on their way then, and one of them could take the slot from it.
+    pub(crate) fn is_behind_on(&self, slot: Slot) -> bool {
+        let owner = self
+            .slots
+            .owner(slot)
+            .filter(|owner| *owner != self.me && !self.slots.not_claimed.contains(slot));
+        owner.zip(self.importing_from(slot)).is_some_and(|(owner, source)| !self.same_shard(owner, source))
+    }
+
     /// Whether the node `id` is still the one from which this node gets the keys of `slot`.
     pub fn takes_keys_from(&self, id: NodeId, slot: Slot) -> bool {
         let Some(sender) = self.nodes.find(id) else { return true };

@@ -133,6 +133,13 @@ impl Cluster {
         if matches!(action, SetSlot::Node(_)) && mine && other != self.me && keys_in_slot > 0 {
             return Err(CommandError::SlotHasKeys(slot));
         }
+        if matches!(action, SetSlot::Node(_))
+            && other == self.me
+            && self.config.synchronous
+            && self.is_behind_on(slot)
+        {
+            return Err(CommandError::SourceUnheard(slot));
+        }
         Ok(())
     }
 
@@ -210,7 +217,10 @@ impl Cluster {
             self.slots.migrating.remove(&slot);
         }
         let my_master = self.my_master();
+        // This node may not have heard yet that the source got the slot.
         let giver = self.slots.owner(slot).filter(|giver| *giver != my_master);
+        let giver = giver
+            .map(|known| self.importing_from(slot).filter(|source| *source != my_master).unwrap_or(known));
         let was_mine = self.slots.owner(slot) == Some(my_master);
         // A tool may repeat the command. The import must then still hold against a late claim of the source.
         let import = self.slots.recent_imports.remove_entry(&slot).filter(|_| owner == my_master);

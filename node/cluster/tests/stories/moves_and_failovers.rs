@@ -1,7 +1,7 @@
 //! Failures in the last step of a move between masters with replicas. Node 0 is the source and node 2 the target.
 
 use base::Slot;
-use cluster::{Cluster, MoveNote, Random, SetSlot};
+use cluster::{Cluster, Config, MoveNote, Random, SetSlot};
 
 use crate::kit::{Net, config};
 use crate::moves::{first_slot, grant_and_take, has_deleted, is_served_by};
@@ -267,4 +267,30 @@ fn a_stored_offer_is_read() {
         Vec::from_iter(Slot::all().filter(|slot| node.is_offered(*slot)).map(Slot::number)),
         [100, 101, 200]
     );
+}
+
+/// Node 2 is cut off from the bus while a slot goes from node 0 to node 1, and then key by key to node 2.
+#[test]
+fn a_target_that_has_missed_the_claim_of_its_source_does_not_lose_the_slot_to_it() {
+    for synchronous in [false, true] {
+        let mut net = Net::cluster(3, 0);
+        net.with(2, |node, now| node.set_config(Config { synchronous, ..config(2) }, now));
+        let ([slot], source, target) = (first_slot(&net, 0), net.id(1), net.id(2));
+        net.silent.insert(2);
+        net.with(1, |node, _| node.raise_current_epoch(100));
+        grant_and_take(&mut net, &[slot], 0, 1);
+        let claim = net.last_sent[&1].clone();
+        net.ok(2, &format!("setslot {slot} importing {source}"));
+        let finish = format!("setslot {slot} node {target}");
+        if synchronous {
+            assert!(net.error(2, &finish).starts_with("TRYAGAIN"));
+            net.deliver(1, 2, &claim);
+        }
+        net.ok(2, &finish);
+        net.ok(1, &finish);
+        net.deliver(1, 2, &claim);
+        net.silent.clear();
+        net.advance(5000);
+        assert!(is_served_by(&net, slot, 2) && !has_deleted(&net, 2, slot));
+    }
 }
