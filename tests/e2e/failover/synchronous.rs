@@ -294,9 +294,10 @@ fn redis_cli_repairs_a_slot_with_keys_on_both_nodes_whichever_has_more() {
         let migrate = format!("MIGRATE 127.0.0.1 {}", masters[1].port);
         (1..=moved).for_each(|i| assert_eq!(ask(&masters[0], &format!("{migrate} {{b}}{i} 0 30000")), "OK"));
         assert_eq!(ask(&masters[0], &format!("{migrate} b 0 30000 COPY")), "OK");
-        manage(&["fix", &address(&masters[2])]).unwrap();
-        let owner = &masters[usize::from(moved == 4)];
-        assert_eq!(Client::connect(owner.port).line("EXISTS b {b}1 {b}2 {b}3 {b}4"), Value::Integer(5));
+        // A master of so new a cluster is down for some seconds after the tool has reassigned the slot.
+        wait_until("it is repaired", || manage(&["fix", &address(&masters[2])]).is_ok());
+        let mut owner = Client::connect_when_ok(masters[usize::from(moved == 4)].port);
+        assert_eq!(owner.line("EXISTS b {b}1 {b}2 {b}3 {b}4"), Value::Integer(5));
     }
 }
 
