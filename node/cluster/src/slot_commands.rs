@@ -174,6 +174,10 @@ impl Cluster {
                 let from = find(self, id);
                 self.log_notice(format!("Importing slot {slot} from node {}", self.nodes[from].label()));
                 self.slots.importing.insert(slot, from);
+                if from_master {
+                    // The master has lost the slot, and has ended any migration of it without a command.
+                    self.slots.migrating.remove(&slot);
+                }
             }
             SetSlot::Stable => {
                 self.log_notice(format!("Marking slot {slot} stable"));
