@@ -195,6 +195,12 @@ fn so_does_one_in_a_cluster_with_replicas() {
 #[test]
 fn a_replica_does_not_keep_a_key_that_expired_while_its_master_was_down() {
     let (mut master, replica) = pair(&["--shutdown-failover", "no", "--enable-debug-command", "yes"]);
+    // A PING after the last save would put the replica ahead, and it would take over. The first ignores the period.
+    assert_eq!(ask(&master, "CONFIG SET repl-ping-replica-period 1"), "OK");
+    let offset = || master.info("master_repl_offset");
+    let before = offset();
+    wait_until("a PING was sent", || offset() != before);
+    assert_eq!(ask(&master, "CONFIG SET repl-ping-replica-period 3600"), "OK");
     assert_eq!(ask(&master, "DEBUG SET-ACTIVE-EXPIRE 0"), "OK");
     assert_eq!(ask(&master, "SET a old PX 1"), "OK");
     assert!(master.end());
