@@ -62,6 +62,7 @@ impl Cluster {
             }
             _ => {}
         }
+        self.finish(now);
     }
 
     /// Forgets that `slots` were offered to this shard. Returns whether any of them was.
@@ -69,8 +70,8 @@ impl Cluster {
         let before = self.slots.offers.len();
         self.slots.offers.retain(|slot, _| !slots.contains(*slot));
         let has_forgotten = self.slots.offers.len() < before;
-        if has_forgotten && self.myself().is_master() {
-            self.save_later(true);
+        if has_forgotten {
+            self.offers_changed();
         }
         has_forgotten
     }

@@ -125,7 +125,7 @@ impl Cluster {
             let _ = write!(text, " slotsInDoubt {}", slot_list(&in_doubt));
         }
         let imports = self.slots.recent_imports.iter().map(|(slot, (giver, _))| (*slot, *giver));
-        let offers = if self.myself().is_master() { self.offered_slots() } else { BTreeMap::new() };
+        let offers = if self.stores_offers() { self.offered_slots() } else { BTreeMap::new() };
         for (name, groups) in [("recentImport", self.by_source(imports)), ("offeredSlots", offers)] {
             for (source, slots) in groups {
                 let _ = write!(text, " {name} {source}:{}", slot_list(&slots));

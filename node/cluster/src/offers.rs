@@ -9,8 +9,9 @@
 //! - An atomic migration says which slots it will ask for (`move_notes`). The source may keep them after all. So a
 //!   promoted replica takes them only if it has heard from all nodes, and no other shard claims them.
 //!
-//! An offer is kept apart from the owner of its slot, which heartbeats that were on their way can still change. A promoted
-//! replica stores its offers in `nodes.conf`. They count after a restart only if its files are certain to have the keys.
+//! An offer is kept apart from the owner of its slot, which heartbeats that were on their way can still change. Offers count
+//! after a restart only if the files are certain to have the keys. So they are stored in `nodes.conf` by a promoted replica,
+//! and by any replica with `appendfsync always`.
 
 use std::collections::BTreeMap;
 
@@ -53,6 +54,17 @@ impl Cluster {
         self.by_source(offers)
     }
 
+    /// Whether `nodes.conf` has the offers.
+    pub(crate) fn stores_offers(&self) -> bool {
+        self.myself().is_master() || self.config.syncs_set_slot
+    }
+
+    pub(crate) fn offers_changed(&mut self) {
+        if self.stores_offers() {
+            self.save_later(true);
+        }
+    }
+
     /// Groups slots by the nodes that they come from.
     pub(crate) fn by_source(
         &self,
@@ -70,6 +82,7 @@ impl Cluster {
         // Other masters would not say when the slot leaves again.
         if self.myself().master.is_some_and(|master| self.nodes[master].is_ringmaster) {
             self.slots.offers.insert(slot, Offer { from, since: now, is_final, is_stored: false });
+            self.offers_changed();
         }
     }
 
@@ -112,9 +125,7 @@ impl Cluster {
         let lapsed = self.slots.offers.iter().filter(|(_, offer)| is_over(offer));
         for (slot, offer) in lapsed.map(|(slot, offer)| (*slot, *offer)).collect::<Vec<_>>() {
             self.slots.offers.remove(&slot);
-            if self.myself().is_master() {
-                self.save_later(true);
-            }
+            self.offers_changed();
             let is_source = |owner| self.same_shard(owner, offer.from) && !self.same_shard(owner, self.me);
             // The master has not run SETSLOT NODE after all, so it still imports the slot.
             if offer.is_final && self.slots.owner(slot).is_some_and(is_source) {

@@ -1,7 +1,7 @@
 //! Failures in the last step of a move between masters with replicas. Node 0 is the source and node 2 the target.
 
 use base::Slot;
-use cluster::{Cluster, Config, MoveNote, Random, SetSlot};
+use cluster::{Cluster, Config, Effect, MoveNote, Random, Save, SetSlot};
 
 use crate::kit::{Net, config};
 use crate::moves::{first_slot, grant_and_take, has_deleted, is_served_by};
@@ -239,6 +239,22 @@ fn the_successor_of_a_target_remembers_an_offer_if_its_files_have_the_keys() {
         net.silent.clear();
         net.advance(20_000);
         assert_eq!([TARGET_REPLICA, 0].map(|i| net.nodes[i].serves(slot)), [has_keys, !has_keys]);
+    }
+}
+
+#[test]
+fn a_replica_with_a_synced_aof_remembers_an_offer_until_it_is_dropped() {
+    let (mut net, slot) = cluster();
+    let config = Config { syncs_set_slot: true, ..config(TARGET_REPLICA) };
+    net.with(TARGET_REPLICA, |node, now| node.set_config(config, now));
+    for (note, is_offered) in [(MoveNote::Offered(net.id(0)), true), (MoveNote::Dropped, false)] {
+        net.seen.clear();
+        tell(&mut net, TARGET_REPLICA, note, slot);
+        assert!(net.seen.contains(&(TARGET_REPLICA, Effect::SaveConfig { save: Save::Durable })));
+        net.kill(TARGET_REPLICA);
+        net.restart(TARGET_REPLICA);
+        net.with(TARGET_REPLICA, |node, now| node.log_loaded(true, now));
+        assert_eq!(net.nodes[TARGET_REPLICA].is_offered(slot), is_offered);
     }
 }
 

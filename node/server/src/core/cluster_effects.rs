@@ -116,6 +116,8 @@ impl Core {
             Effect::BecomeMaster => {
                 replication::finish_kept_stream(self);
                 replication::unfollow(self);
+                // The old master may have synced keys that it had imported.
+                self.aof.hurry();
                 self.confirmer().await_end_of_lease();
                 self.node.hold_replies_until_saved();
                 self.node.note_promotion(self.env.bus_now());

@@ -162,7 +162,10 @@ impl EventLoop {
                     Op::Recv => sockets::received(core, ring, completion),
                     Op::Accept => self.acceptor.accepted(core.admitter(), ring, completion),
                     Op::Sync => core.committer().finish_sync(completion.token.index, completion.result),
-                    Op::SyncNodes => core.nodes_writer().synced_nodes_conf(completion.result),
+                    Op::SyncNodes => {
+                        core.nodes_writer().synced_nodes_conf(completion.result);
+                        replication::apply_kept_stream(core);
+                    }
                     Op::Send | Op::Wake | Op::WakeSent | Op::Cancel | Op::Operation => {}
                 }
             }

@@ -22,8 +22,8 @@ use crate::client::connection::{Client, Closing};
 use crate::client::exec_context::ExecContext;
 use crate::client::input::{Input, Next};
 use crate::client::transaction::Queued;
-use crate::cluster_node::route;
 use crate::cluster_node::route::KeySlots;
+use crate::cluster_node::{ClusterEvents, HasClusterNode, route};
 use crate::command::Execute;
 use crate::keyspace::HasData;
 use crate::prefetch::HasPrefetcher;
@@ -57,6 +57,8 @@ pub struct Inbound {
     queued_bytes: Reply,
     /// The master asked for an acknowledgement.
     ack_asked: bool,
+    /// The link is about to end, so nothing may wait.
+    is_ending: bool,
 }
 
 impl Inbound {
@@ -92,14 +94,16 @@ view! {
         clients: &'a mut Clients,
         cluster: &'a mut Cluster,
         saves: &'a Saves,
-        aof: &'a Aof,
+        aof: &'a mut Aof,
         replication: &'a mut Replication,
     }
     pub trait HasStreamReader { fn stream_reader(&mut self); }
 }
 
 /// What applying the stream needs: it runs commands.
-pub trait ApplyHost: HasStreamReader + HasPrefetcher + HasScripts + HasData + Execute + Propagate {
+pub trait ApplyHost:
+    HasStreamReader + HasClusterNode + ClusterEvents + HasPrefetcher + HasScripts + HasData + Execute + Propagate
+{
     /// Runs a suspended script that was killed until it has ended.
     fn finish_killed_script(&mut self);
 }
@@ -126,7 +130,7 @@ pub fn receive_stream(host: &mut impl ApplyHost, client: &mut Client, data: &[u8
     host.stream_reader().report_progress(now);
 }
 
-/// Applies what the master sent while a script was suspended.
+/// Applies what the master sent while a script was suspended, or while `nodes.conf` was being saved.
 pub fn apply_kept_stream(host: &mut impl ApplyHost) {
     let StreamReader { clients, replication, .. } = host.stream_reader();
     if let Some(Link::Streaming(session)) = replication.upstream.as_ref().map(|upstream| upstream.link)
@@ -145,6 +149,8 @@ pub fn apply_kept_stream(host: &mut impl ApplyHost) {
 
 /// Applies the kept stream before the link ends, since the master may be gone for good. That kills the script.
 pub fn finish_kept_stream(host: &mut impl ApplyHost) {
+    host.stream_reader().replication.inbound.is_ending = true;
+    apply_kept_stream(host);
     while !host.stream_reader().replication.inbound.input.is_empty() && host.scripting_mut().abort() {
         warning!(
             "The link with the primary is closing. Killing the running script to apply the last writes."
@@ -158,6 +164,13 @@ pub fn finish_kept_stream(host: &mut impl ApplyHost) {
 fn run_stream(host: &mut impl ApplyHost, client: &mut Client, inbound: &mut Inbound, input: &mut Input) {
     let mut prefetched = 0;
     while client.is_open() && !host.scripting().is_suspended() {
+        // The AOF must not get ahead of what `nodes.conf` says about the slots, or a restart could take an emptied one.
+        if !host.node().has_saved(client.awaited_save())
+            && host.stream_reader().cluster.config().syncs_set_slot
+            && !inbound.is_ending
+        {
+            return;
+        }
         if prefetched == 0 {
             prefetched = host.prefetcher().prefetch_stream(input.unparsed().unwrap_or_default(), &LIMITS);
         }
@@ -214,8 +227,16 @@ fn apply_command(host: &mut impl ApplyHost, client: &mut Client, inbound: &mut I
         (_, Some(queue)) => queue.push(Queued::new(command, command.flags, args)),
         (Run::Server(ServerCommand::Replconf), None) => {
             inbound.ack_asked |= args.is(1, "getack");
-            let StreamReader { env, cluster, .. } = host.stream_reader();
-            apply_move_note(cluster, args, env.bus_now());
+            let StreamReader { env, cluster, aof, .. } = host.stream_reader();
+            if apply_move_note(cluster, args, env.bus_now()) {
+                // This replica may soon have the only copy of the keys.
+                aof.hurry();
+                let before = host.node().last_save();
+                host.apply_cluster_effects();
+                if host.node().last_save() > before {
+                    client.await_save(host.node().last_save());
+                }
+            }
         }
         (Run::Server(ServerCommand::Ping), None) => {}
         (_, None) => apply_one(host, client, command, args),

@@ -59,9 +59,11 @@ impl Replication {
     }
 }
 
-/// Applies the note in a REPLCONF of the master, if it has one.
-pub(super) fn apply_move_note(cluster: &mut Cluster, args: &Args<'_>, now: u64) {
-    if args.len() == NOTE.len() + 1 && args.is(NOTE.len() - 1, "move") {
+/// Applies the note in a REPLCONF of the master. Returns whether it has one.
+pub(super) fn apply_move_note(cluster: &mut Cluster, args: &Args<'_>, now: u64) -> bool {
+    let has_note = args.len() == NOTE.len() + 1 && args.is(NOTE.len() - 1, "move");
+    if has_note {
         cluster.apply_move_note(&String::from_utf8_lossy(args[NOTE.len()]), now);
     }
+    has_note
 }
