@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use base::NodeId;
 
 use crate::health::WRITABLE_DELAY_MS;
-use crate::node::NodeIndex;
+use crate::node::{Node, NodeIndex};
 use crate::state::Cluster;
 use crate::wire::own_flag;
 
@@ -98,7 +98,10 @@ impl Cluster {
         }
         let replicas = || self.myself().replicas.iter().map(|replica| (*replica, &self.nodes[*replica]));
         let is_early = now < self.myself().created + WRITABLE_DELAY_MS;
-        if is_early && replicas().any(|(_, node)| !node.sibling && node.offset_received == 0) {
+        // This node may not have heard yet that its predecessor has become its replica.
+        let mut mates = self.others().into_iter().filter(|node| self.same_shard(*node, self.me));
+        let is_unheard = |node: &Node| !node.sibling && (node.offset_received == 0 || node.is_master());
+        if is_early && mates.any(|node| is_unheard(&self.nodes[node])) {
             return true;
         }
         let best = replicas()
@@ -163,9 +166,8 @@ impl Cluster {
             return;
         }
         // The offset of a replica that has restarted too may belong to another history.
-        let has_data = self.replication.master_last_seen != 0
-            && self.replication.offset > 0
-            && !self.is_data_too_old(now);
+        let seen = self.replication.master_last_seen.max(self.made_way_at);
+        let has_data = seen != 0 && self.replication.offset > 0 && !self.is_too_old(seen, now);
         if has_no_aof && self.in_sync.has_loaded_aof && !self.is_excluded(self.me, master) {
             // No copy is certain to be whole any more, and this is the better one.
             self.in_sync.is_whole = Some(true);

@@ -205,6 +205,8 @@ impl Cluster {
             self.replication.offset = 0; // The offset refers to another replication history.
             (self.in_sync.is_whole, self.in_sync.has_loaded_aof) = (Some(false), false);
         }
+        let has_made_way = self.manual.replica == Some(master) && !full_sync;
+        self.made_way_at = if has_made_way { self.clock } else { 0 };
         self.follow_master();
         self.reset_manual_failover();
         self.election.forget();

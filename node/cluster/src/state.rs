@@ -101,6 +101,8 @@ pub struct Cluster {
     pub(crate) suspicions: Suspicions,
     pub(crate) manual: ManualFailover,
     pub(crate) predecessor_paused_at: Option<i64>,
+    /// When this node last made way for its master in a manual failover, with all data; 0 if it has not.
+    pub(crate) made_way_at: u64,
     /// Set while the process is ending.
     pub(crate) leaving: Option<Leaving>,
     /// Set while a replica may have newer data than this master has loaded.
@@ -168,6 +170,7 @@ impl Cluster {
             manual: ManualFailover::default(),
             predecessor_paused_at: None,
             leaving: None,
+            made_way_at: 0,
             restart: None,
             formation: Formation::default(),
             role_balance: RoleBalance::default(),

@@ -159,3 +159,17 @@ fn a_master_syncs_its_file_when_it_gets_a_replica() {
     assert!(net.nodes[1].has_replicas());
     assert!(net.seen.contains(&(1, Effect::SaveConfig { save: Save::Durable })));
 }
+
+#[test]
+fn a_new_master_that_restarts_empty_gives_way_to_its_predecessor() {
+    let mut net = shards(|_| {});
+    net.unlinked.insert(0);
+    net.ok(3, "failover");
+    time_to_promotion(&mut net);
+    until(&mut net, "demotion", TIMEOUT, |net| net.nodes[0].myself().is_replica());
+    net.kill(3);
+    net.offsets.insert(3, 0);
+    net.restart(3);
+    net.with(3, |node, now| node.snapshot_loaded(0, now));
+    until(&mut net, "the return of the data", TIMEOUT, |net| net.nodes[0].myself().is_master());
+}

@@ -42,6 +42,8 @@ pub struct Net {
     pub offsets: BTreeMap<usize, i64>,
     /// Replicas that wait for a full synchronization.
     pub left_behind: BTreeSet<usize>,
+    /// Replicas that have never reached their master.
+    pub unlinked: BTreeSet<usize>,
     /// The last bytes sent by each node.
     pub last_sent: BTreeMap<usize, Vec<u8>>,
     /// How many messages siblings have sent each other.
@@ -80,6 +82,7 @@ impl Net {
             mute: BTreeSet::new(),
             offsets: BTreeMap::new(),
             left_behind: BTreeSet::new(),
+            unlinked: BTreeSet::new(),
             last_sent: BTreeMap::new(),
             sibling_messages: 0,
             pipes: BTreeMap::new(),
@@ -145,6 +148,9 @@ impl Net {
     fn replication(&self, i: usize) -> Replication {
         let (offset, left_behind) =
             (self.offsets.get(&i).copied().unwrap_or(1), self.left_behind.contains(&i));
+        if self.unlinked.contains(&i) {
+            return Replication { offset, master_last_seen: 0, link_up: false, left_behind };
+        }
         Replication { offset, master_last_seen: self.now, link_up: !left_behind, left_behind }
     }
 
