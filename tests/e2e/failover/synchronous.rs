@@ -206,6 +206,28 @@ fn a_transaction_of_the_ingress_waits_for_the_replicas_of_all_its_cores() {
 }
 
 #[test]
+fn a_transaction_does_not_write_to_one_slot_on_two_cores() {
+    let ingress = kit::free_ports(1);
+    let args = ["--bootstrap", "yes", "--synchronous-replication", "yes"];
+    let master = ringmaster(2, &[&args[..], &["--ingress-port", &ingress.to_string()]].concat());
+    let [mut client, mut source, mut target] =
+        [ingress, master.port, master.port + 1].map(Client::connect_when_ok);
+    let ids = master.node_ids(2);
+    assert_eq!(client.line("SET b old"), Value::ok());
+    assert_eq!(target.line(&format!("CLUSTER SETSLOT 3300 IMPORTING {}", ids[0])), Value::ok());
+    assert_eq!(source.line(&format!("CLUSTER SETSLOT 3300 MIGRATING {}", ids[1])), Value::ok());
+    let mut write = || {
+        let replies =
+            ["MULTI", "SET b new", "SET {b}2 new", "SET a new", "EXEC"].map(|line| client.line(line));
+        format!("{replies:?}")
+    };
+    assert!(write().contains("TRYAGAIN"));
+    assert_eq!(source.line("GET b").text(), "old");
+    assert_eq!(source.line(&format!("MIGRATE 127.0.0.1 {} b 0 30000", master.port + 1)), Value::ok());
+    assert!(!write().contains("Error"));
+}
+
+#[test]
 fn the_ingress_moves_no_value_between_slots() {
     let ingress = kit::free_ports(1);
     let args = ["--bootstrap", "yes", "--synchronous-replication", "yes"];

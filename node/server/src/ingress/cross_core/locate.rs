@@ -124,6 +124,13 @@ impl Locator<'_> {
         if matches!(route, Route::Ask(_)) && self.migration.holds_key(key) {
             return Ok(None);
         }
+        let is_split = matches!(route, Route::Ask(_))
+            && self.cluster.config().synchronous
+            && self.data.keys().total_in_slot(slot) > 0;
+        // Each core fails over by itself, so a write to one slot on two of them could be applied in part.
+        if is_split && question.demand.may_refuse && question.demand.flags & MAY_WRITE != 0 {
+            return Err(Obstacle::Route(route::TRY_AGAIN));
+        }
         if let Route::Node(node) | Route::Ask(node) = route
             && let Some(core) = route::core_of_node(self.cluster, node)
         {
@@ -132,11 +139,7 @@ impl Locator<'_> {
         match route {
             Route::Here => Ok(None),
             // The client would take all keys of its request to the target, which may have only a copy of the others.
-            Route::Ask(_)
-                if self.cluster.config().synchronous && self.data.keys().total_in_slot(slot) > 0 =>
-            {
-                Err(Obstacle::Route(route::TRY_AGAIN))
-            }
+            _ if is_split => Err(Obstacle::Route(route::TRY_AGAIN)),
             _ => Err(Obstacle::Route(route::refusal(route, self.cluster, slot, route_flags.transport))),
         }
     }
