@@ -24,6 +24,8 @@ pub enum Link {
     Slow(Duration),
     /// Nothing arrives. What was sent arrives when the link is up again, as with TCP.
     Cut,
+    /// The same, but only for connections to this port and the next 15.
+    CutPorts(u16),
 }
 
 /// What the kernel knows of a machine.

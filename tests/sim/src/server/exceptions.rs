@@ -212,6 +212,12 @@ impl Judge<'_> {
 
     /// With snapshots, a crash can bring back deleted keys of a slot that MIGRATE has moved between cores.
     pub fn comeback(&self, record: &Record) -> Option<Exception> {
+        if self.setup.is_synchronous {
+            return self
+                .moves_of(record)
+                .filter(|moved| moved.is_key_by_key)
+                .find_map(|moved| self.damage(moved));
+        }
         let has_crashed =
             self.history.ends.iter().any(|end| end.files.aof == Aof::Off && !self.is_harmless(end));
         (has_crashed && self.moves_of(record).any(|moved| moved.is_key_by_key)).then_some(KEY_BY_KEY)

@@ -9,6 +9,7 @@ use super::dice::Dice;
 use super::history::Ending;
 use super::machine::Restart;
 use super::plan::{Action, Step};
+use super::setup::FIRST_PORT;
 use super::topology::View;
 use super::world::World;
 
@@ -99,15 +100,15 @@ pub async fn network(world: &'static World, step: Step, dice: &mut Dice) {
         links.extend(inward.then_some((other, step.machine)));
     }
     let delay = (step.action == Action::Delay).then(|| dice.micros(500, 200_000));
-    kernel::note(format_args!(
-        "the links {links:?} are {}",
-        delay.map_or("cut".into(), |by| format!("{by:?} slow"))
-    ));
+    // Replication and MIGRATE go on while only the bus is cut.
+    let cut = if dice.chance(20) { Link::CutPorts(FIRST_PORT + 10_000) } else { Link::Cut };
+    let link = delay.map_or(cut, Link::Slow);
+    kernel::note(format_args!("the links {links:?} are {link:?}"));
     // A connection and a request on it take two round trips.
     world.history.borrow_mut().enter_outage(delay.map_or(step.length, |delay| 4 * delay));
     let host = |machine: usize| world.machines[machine].host;
     for (from, to) in &links {
-        host(*from).set_link(host(*to), delay.map_or(Link::Cut, Link::Slow));
+        host(*from).set_link(host(*to), link);
     }
     kernel::sleep(step.length).await;
     for (from, to) in &links {

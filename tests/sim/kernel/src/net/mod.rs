@@ -308,10 +308,16 @@ impl Kernel {
 
     /// Delivers the segments of socket `id` that are due.
     fn deliver(&mut self, id: usize) {
-        let Socket { host, remote_host, .. } = self.sockets[id];
+        let Socket { host, remote_host, local, remote, .. } = self.sockets[id];
+        let cuts = |link| match link {
+            Link::CutPorts(first) => {
+                local.into_iter().chain(remote).any(|end| (first..first + 16).contains(&end.port()))
+            }
+            link => link == Link::Cut,
+        };
         // A handshake needs both directions.
-        let is_cut = self.link(host, remote_host) == Link::Cut
-            || self.sockets[id].is_connecting() && self.link(remote_host, host) == Link::Cut;
+        let is_cut = cuts(self.link(host, remote_host))
+            || self.sockets[id].is_connecting() && cuts(self.link(remote_host, host));
         while !is_cut && self.sockets[id].on_the_way.front().is_some_and(|(arrival, _)| *arrival <= self.now)
         {
             let (_, segment) = self.sockets[id].on_the_way.pop_front().expect("it has a front");
