@@ -123,6 +123,11 @@ impl Databases {
         self.numbered().map(|(db, database)| (db, &database.keys))
     }
 
+    /// All databases from this number on are empty.
+    pub fn span(&self) -> usize {
+        self.others.len().max(usize::from(self.selected_index) + 1)
+    }
+
     /// The numbers of the databases that have keys, hidden or not.
     pub fn in_use(&self) -> Vec<DbIndex> {
         self.each().filter(|(_, keys)| !keys.holds_nothing()).map(|(db, _)| db).collect()
@@ -148,6 +153,14 @@ impl Databases {
         match db == self.selected_index {
             true => Some(self),
             false => Some(&self.others.get(usize::from(db))?.as_ref()?.keys),
+        }
+    }
+
+    /// The same, for a change that nobody must learn of.
+    pub fn of_mut(&mut self, db: DbIndex) -> Option<&mut Keyspace> {
+        match db == self.selected_index {
+            true => Some(self),
+            false => Some(&mut self.others.get_mut(usize::from(db))?.as_mut()?.keys),
         }
     }
 

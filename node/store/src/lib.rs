@@ -22,8 +22,8 @@ pub mod value;
 pub use databases::{Databases, DbIndex, KeyspaceId};
 pub use entry::{EMBED_MAX, Entry, EntryRef};
 pub use keyspace::{
-    EntryMut, ExpireSlice, Expired, KeyLookup, KeyVacancy, Keyspace, LazyFreeQueue, Prefetched, SlotSet,
-    SlotTable,
+    DefragWalk, EntryMut, ExpireSlice, Expired, KeyLookup, KeyVacancy, Keyspace, LazyFreeQueue, Prefetched,
+    SlotSet, SlotTable,
 };
 pub use table::Prefetch;
 pub use types::ValueType;

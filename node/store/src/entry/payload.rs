@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::layout::Form;
 use super::{Entry, EntryRef};
+use crate::slab::Mover;
 use crate::types::{self, ValueType, with_collections};
 use crate::value::{StrRef, Type, Value, ValueRef};
 
@@ -19,6 +20,25 @@ macro_rules! define_conversions {
                     Value::Blob(blob) => Entry::with_blob(key, blob, expire_ms),
                     $(Value::$name(value) => Entry::with_payload(key, Form::$name, value, expire_ms),)*
                 }
+            }
+
+            /// Moves the entry and a part of its value, as far as `mover` wants that; see [`ValueType::defragment`].
+            pub fn defragment(&mut self, cursor: u128, mover: &mut Mover) -> u128 {
+                // SAFETY: the entry was allocated with the size of its shape. The payload has the type given by the form,
+                // and `self` is borrowed exclusively.
+                unsafe {
+                    if cursor == 0 && mover.wants(self.raw.0.cast(), self.raw.shape().size()) {
+                        self.relocate(self.raw.shape());
+                    }
+                    match self.raw.flags().form() {
+                        Form::Embedded | Form::Int => {}
+                        Form::Blob => mover.bytes(self.raw.payload::<Bytes>().as_mut()),
+                        $(Form::$name => {
+                            return ValueType::defragment(self.raw.payload::<types::$name>().as_mut(), cursor, mover);
+                        })*
+                    }
+                }
+                0
             }
 
             /// Frees about `count` elements of a collection, to free large values in slices. Returns true if the rest

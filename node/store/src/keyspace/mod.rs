@@ -7,6 +7,7 @@
 //! This module does not hide expired keys: lookups still find them. The caller knows the time and decides
 //! what a client sees.
 
+mod defrag;
 mod expire;
 mod fenwick;
 mod garbage;
@@ -22,6 +23,7 @@ use std::mem;
 
 use base::{SLOT_COUNT, Slot, prefetch};
 
+pub use defrag::DefragWalk;
 pub use expire::{ExpireSlice, Expired};
 pub use garbage::LazyFreeQueue;
 pub use handle::{EntryMut, KeyLookup, KeyVacancy};

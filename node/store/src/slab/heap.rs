@@ -17,6 +17,10 @@ use super::page::{Page, PageRef};
 pub(super) struct Heap {
     /// For each class, the first page that may have free blocks.
     pages: [Cell<Option<PageRef>>; CLASS_COUNT],
+    /// The first of the pages of all classes that are being emptied.
+    evacuated: Cell<Option<PageRef>>,
+    /// Where a walk through the list of a class goes on.
+    cursor: Cell<Option<PageRef>>,
     page_count: Cell<usize>,
     /// Pages with blocks freed by other threads: a stack, linked by `next_pending`.
     pending: AtomicPtr<Page>,
@@ -83,6 +87,12 @@ pub(super) unsafe fn free(block: NonNull<u8>) {
     }
 }
 
+/// The heap of this thread, if it has one.
+#[inline]
+pub(super) fn own() -> Option<&'static Heap> {
+    HEAP.get()
+}
+
 /// Number of pages in this thread's heap.
 pub(super) fn page_count() -> usize {
     HEAP.get().map_or(0, |heap| heap.page_count.get())
@@ -117,6 +127,8 @@ impl Heap {
     fn new() -> Heap {
         Heap {
             pages: [const { Cell::new(None) }; CLASS_COUNT],
+            evacuated: Cell::new(None),
+            cursor: Cell::new(None),
             page_count: Cell::new(0),
             pending: AtomicPtr::new(ptr::null_mut()),
         }
@@ -143,16 +155,26 @@ impl Heap {
             self.link(page);
         }
         let alone = page.next.get().is_none() && page.previous.get().is_none();
-        if page.is_unused() && !alone {
-            self.unlink(page);
-            self.page_count.set(self.page_count.get() - 1);
-            // SAFETY: this thread owns the heap, and the page was just removed from it.
-            unsafe { page.return_to_pool() };
+        if page.is_unused() && (!alone || page.is_evacuated.get()) {
+            self.release(page);
         }
     }
 
+    /// Returns an unused page of a list to the pool.
+    fn release(&self, page: PageRef) {
+        self.unlink(page);
+        self.page_count.set(self.page_count.get() - 1);
+        // SAFETY: this thread owns the heap, and the page was just removed from it.
+        unsafe { page.return_to_pool() };
+    }
+
+    /// The head of the list in which `page` belongs.
+    fn list_of(&self, page: PageRef) -> &Cell<Option<PageRef>> {
+        if page.is_evacuated.get() { &self.evacuated } else { &self.pages[page.class().index()] }
+    }
+
     fn link(&self, page: PageRef) {
-        let first = &self.pages[page.class().index()];
+        let first = self.list_of(page);
         page.listed.set(true);
         page.previous.set(None);
         page.next.set(first.get());
@@ -166,11 +188,40 @@ impl Heap {
         let (previous, next) = (page.previous.take(), page.next.take());
         match previous {
             Some(previous) => previous.next.set(next),
-            None => self.pages[page.class().index()].set(next),
+            None => self.list_of(page).set(next),
         }
         if let Some(next) = next {
             next.previous.set(previous);
         }
+        if self.cursor.get() == Some(page) {
+            self.cursor.set(next);
+        }
+    }
+
+    /// Begins a walk through the pages with free blocks of the class with this index. Pages may come and go during it.
+    pub(super) fn begin_walk(&self, class: usize) {
+        self.cursor.set(self.pages[class].get());
+    }
+
+    /// The next page of that walk.
+    pub(super) fn walk(&self) -> Option<PageRef> {
+        self.cursor.get().inspect(|page| self.cursor.set(page.next.get()))
+    }
+
+    /// Stops allocating from a page of that walk. It is gone at once if it is unused.
+    pub(super) fn evacuate(&self, page: PageRef) {
+        self.unlink(page);
+        page.is_evacuated.set(true);
+        self.update_page_list(page);
+    }
+
+    /// Allocates from one of the evacuated pages again. Returns false if there is none.
+    pub(super) fn reopen_page(&self) -> bool {
+        let Some(page) = self.evacuated.get() else { return false };
+        self.unlink(page);
+        page.is_evacuated.set(false);
+        self.link(page);
+        true
     }
 
     /// Tells the owner, from another thread, that the page's remote list has blocks.

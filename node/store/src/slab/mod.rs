@@ -10,6 +10,9 @@
 //! remote list, and the owner collects these blocks when it next runs out of memory. Empty pages return to
 //! the process-wide `pool`, which returns their memory to the kernel. A heap outlives its thread; the next
 //! new thread takes it over.
+//!
+//! A single block keeps its whole page in memory. So sparse pages are emptied from time to time: `evacuation` chooses
+//! them, and the owners of blocks ask a `mover` which ones to copy.
 //! ```text
 //! thread: heap -- class 0: page, page       pool: empty pages <- chunks of 4 MiB from the kernel
 //!              |- class 1: page
@@ -17,7 +20,9 @@
 //! ```
 
 mod class;
+mod evacuation;
 mod heap;
+mod mover;
 mod page;
 mod pool;
 #[cfg(test)]
@@ -29,6 +34,8 @@ use std::ptr::NonNull;
 use std::sync::LazyLock;
 
 use class::Class;
+pub use evacuation::Evacuation;
+pub use mover::{IsSparse, Mover};
 
 /// Size and alignment of a cache line in bytes.
 const LINE: usize = class::MAX_ALIGN;

@@ -31,8 +31,10 @@ pub(super) struct Block {
 pub(super) struct Page {
     owner: &'static Heap,
     class: Class,
-    /// Whether the page is in its heap's list. Pages known to be full are not.
+    /// Whether the page is in a list of its heap. Pages known to be full are not.
     pub(super) listed: Cell<bool>,
+    /// Whether that is the list of pages to be emptied, from which nothing is allocated.
+    pub(super) is_evacuated: Cell<bool>,
     /// Number of blocks in use, including those on the remote list.
     used: Cell<u32>,
     /// Offset of the first block that has never been used.
@@ -75,6 +77,7 @@ impl PageRef {
             owner,
             class,
             listed: Cell::new(false),
+            is_evacuated: Cell::new(false),
             used: Cell::new(0),
             bump: Cell::new(HEADER as u32),
             size: class.size() as u32,
@@ -214,6 +217,16 @@ impl Page {
     #[inline]
     pub(super) fn class(&self) -> Class {
         self.class
+    }
+
+    /// Number of blocks in use.
+    pub(super) fn used(&self) -> usize {
+        self.used.get() as usize
+    }
+
+    /// Number of blocks that fit.
+    pub(super) fn capacity(&self) -> usize {
+        (PAGE_BYTES - HEADER) / self.size as usize
     }
 
     #[inline]

@@ -193,3 +193,60 @@ fn planted_use_after_free() {
         std::hint::black_box(block.read_volatile());
     }
 }
+
+/// Moves the blocks that an evacuation asks for, while `between` changes them. Returns how many that were.
+fn defragment(held: &mut Vec<Filled>, mut between: impl FnMut(&mut Vec<Filled>)) -> u64 {
+    let (mut evacuation, mut mover) = (Evacuation::default(), Mover::new(|_| false));
+    while evacuation.choose_some() {
+        between(held);
+    }
+    for at in 0.. {
+        between(held);
+        let Some(filled) = held.get_mut(at) else { break };
+        // SAFETY: the block is live, and has this size.
+        if unsafe { mover.wants(filled.block, filled.size) } {
+            std::mem::replace(filled, Filled::new(filled.size, filled.fill)).free();
+        }
+    }
+    while Evacuation::reopen_some() {}
+    mover.hits
+}
+
+#[test]
+fn sparse_pages_are_emptied_and_compact_ones_are_left_alone() {
+    thread::spawn(|| {
+        let start = settled_page_bytes();
+        let (mut held, gone): (Vec<_>, Vec<_>) = (0..200_000)
+            .map(|i| Filled::new(88 + i % 2 * 8, (i % 19) as u8))
+            .partition(|filled| filled.fill == 0);
+        gone.into_iter().for_each(Filled::free);
+        defragment(&mut held, |_| ());
+        assert!(page_bytes() <= start + held.len() * 96 + 2 * PAGE, "{} bytes", page_bytes() - start);
+        assert_eq!(defragment(&mut held, |_| ()), 0);
+        held.into_iter().for_each(Filled::free);
+    })
+    .join()
+    .unwrap();
+}
+
+#[test]
+fn blocks_come_and_go_during_an_evacuation() {
+    let (mut random, mut held) = (Random::new(5), Vec::new());
+    for _ in 0..4 {
+        held.extend((0..8000).map(|i| Filled::new(2000 + i % 3 * 64, i as u8)));
+        (0..6000).for_each(|_| held.swap_remove(random.below(held.len() as u64) as usize).free());
+        defragment(&mut held, |held| match random.below(3) {
+            0 => held.push(Filled::new(2000, 1)),
+            _ => held.swap_remove(random.below(held.len() as u64) as usize).free(),
+        });
+    }
+    held.into_iter().for_each(Filled::free);
+}
+
+#[test]
+fn a_block_from_the_heap_of_another_thread_is_moved() {
+    settled_page_bytes();
+    let mut held = thread::spawn(|| vec![Filled::new(48, 1)]).join().unwrap();
+    assert_eq!(defragment(&mut held, |_| ()), u64::from(!uses_malloc()));
+    held.into_iter().for_each(Filled::free);
+}

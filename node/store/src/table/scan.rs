@@ -17,8 +17,9 @@
 use super::directory::Place;
 use super::segment::{LINE_CELLS, Segment};
 use super::word::{TAG_BITS, Word};
-use super::{Item, Table, borrow};
+use super::{Item, RefMut, Table, borrow};
 use crate::hash::key_hash;
+use crate::slab::Mover;
 
 /// One past the highest tag number.
 pub(super) const TAG_END: u32 = 1 << TAG_BITS;
@@ -151,6 +152,32 @@ impl<T: Item> Table<T> {
                 cell = position % LINE_CELLS + 1;
             }
         }
+        self.next_line(cursor)
+    }
+
+    /// Moves a segment if `mover` wants that, and lets `each` move the items of one cache line of cells. The cursor is as
+    /// for [`Table::sweep_marked`], and a pass may likewise miss items while the table changes.
+    pub fn defragment(
+        &mut self,
+        cursor: u64,
+        mover: &mut Mover,
+        mut each: impl FnMut(&mut T, &mut Mover),
+    ) -> u64 {
+        let (segment, line) = ((cursor >> 32) as usize, cursor as u32 as usize);
+        if segment >= self.segment_count() {
+            return 0;
+        }
+        if line == 0 {
+            self.segment_mut(segment).defragment(mover);
+        }
+        for position in self.segment(segment).positions_in(line) {
+            RefMut::new(self, Place { segment, position }).update(|item| each(item, mover));
+        }
+        self.next_line(cursor)
+    }
+
+    fn next_line(&self, cursor: u64) -> u64 {
+        let (segment, line) = ((cursor >> 32) as usize, cursor as u32 as usize);
         if segment < self.segment_count() && line + 1 < self.segment(segment).line_count() {
             cursor + 1
         } else if segment + 1 < self.segment_count() {

@@ -13,13 +13,14 @@
 //! at every size, about 9 bytes per item, and never moves more than a few hundred words at once.
 
 use std::mem::size_of;
+use std::ops::Range;
 use std::ptr::NonNull;
 use std::slice;
 
 use smallvec::SmallVec;
 
 use super::word::{TAG_BITS, Tag, Word};
-use crate::slab;
+use crate::slab::{self, Mover};
 
 /// Number of cells in a cache line.
 pub(super) const LINE_CELLS: usize = 8;
@@ -146,6 +147,20 @@ impl Segment {
         }
         new.len = self.len;
         new
+    }
+
+    /// Moves the lines if `mover` wants that. Every item keeps its position.
+    pub(super) fn defragment(&mut self, mover: &mut Mover) {
+        // SAFETY: `with_lines` has allocated this many bytes, unless there are no lines.
+        if self.line_count > 0 && unsafe { mover.wants(self.lines.cast(), self.memory_bytes()) } {
+            *self = self.map(|word| word);
+        }
+    }
+
+    /// The positions of the items in `line`, if it exists. Starts to load them, and those of the next line.
+    pub(super) fn positions_in(&self, line: usize) -> Range<usize> {
+        self.lines().iter().skip(line).take(2).for_each(Line::prefetch_items);
+        line * LINE_CELLS..line * LINE_CELLS + self.lines().get(line).map_or(0, Line::len)
     }
 
     fn with_lines(count: usize) -> Segment {
@@ -391,9 +406,10 @@ impl Segment {
 
     /// The first marked item at or after `position`, wrapping around at the end.
     pub(super) fn marked_from(&self, position: usize) -> Option<Word> {
-        let words = || self.lines().iter().flat_map(|line| line.0.iter());
-        let mut around = words().skip(position).chain(words().take(position));
-        around.find(|word| word.is_marked()).copied()
+        let (before, after) = self.lines().split_at(position / LINE_CELLS);
+        let marked = |words: &[Word]| words.iter().find(|word| word.is_marked()).copied();
+        let mut others = after[1..].iter().chain(before).chain(&after[..1]);
+        marked(&after[0].0[position % LINE_CELLS..]).or_else(|| others.find_map(|line| marked(&line.0)))
     }
 
     /// The first tag number whose home is the line after the home line of `tag`, or one past the highest tag number.

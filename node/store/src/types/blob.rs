@@ -10,7 +10,7 @@
 
 use std::ptr::NonNull;
 
-use crate::slab;
+use crate::slab::{self, Mover};
 use crate::table::{Item, Ref};
 
 /// First byte of a blob whose length is in the next four bytes.
@@ -89,6 +89,12 @@ impl Blob {
     /// Bytes of allocated memory.
     pub(crate) fn allocated(&self) -> usize {
         slab::footprint(prefix_len(self.len()) + self.len())
+    }
+
+    /// Whether `mover` wants the blob replaced by a copy.
+    pub(crate) fn should_move(&self, mover: &mut Mover) -> bool {
+        // SAFETY: `concat` has allocated this size.
+        unsafe { mover.wants(self.0, prefix_len(self.len()) + self.len()) }
     }
 
     /// The address of the allocation. It identifies the blob while the blob exists.

@@ -15,6 +15,7 @@ use base::Random;
 
 use super::listpack::Corrupt;
 use super::thin::{PREFIX, ThinBytes};
+use crate::slab::Mover;
 
 /// Size in bytes of the header in a dump.
 const DUMP_HEADER: usize = 2 * size_of::<u32>();
@@ -185,6 +186,11 @@ impl IntSet {
     #[inline]
     fn width(&self) -> usize {
         usize::from(self.0.bytes()[PREFIX])
+    }
+
+    /// Moves the allocation if `mover` wants that.
+    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
+        self.0.defragment(mover);
     }
 }
 

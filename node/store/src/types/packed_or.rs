@@ -8,6 +8,7 @@ use std::marker::PhantomData;
 use std::ptr::NonNull;
 
 use super::listpack::Listpack;
+use crate::slab::Mover;
 
 /// This bit is set if the word points to a box.
 const BOXED: usize = 1;
@@ -64,6 +65,25 @@ impl<T> PackedOr<T> {
             // SAFETY: the same as in `get`, with an exclusive borrow. Any new value of the word is again the
             // pointer of a listpack, without the tag.
             None => Form::Packed(unsafe { Listpack::mut_from_raw(&mut self.0) }),
+        }
+    }
+
+    /// Moves the listpack or the box if `mover` wants that. Returns the content of a box, which has more to move.
+    pub(super) fn defragment(&mut self, mover: &mut Mover) -> Option<&mut T>
+    where
+        T: Default,
+    {
+        match self.get_mut() {
+            Form::Packed(listpack) => listpack.defragment(mover),
+            Form::Large(large) => {
+                if mover.wants_value(large) {
+                    *self = PackedOr::large(Box::new(std::mem::take(large)));
+                }
+            }
+        }
+        match self.get_mut() {
+            Form::Packed(_) => None,
+            Form::Large(large) => Some(large),
         }
     }
 }

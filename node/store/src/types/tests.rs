@@ -8,6 +8,7 @@ use crate::serialize::format::{Family, RdbType, VERSION_REDIS_MAX, VERSION_VALKE
 use crate::serialize::reader::{ReadError, Reader};
 use crate::serialize::rewrite::Rewriter;
 use crate::serialize::writer::Writer;
+use crate::slab::Mover;
 use crate::{Entry, Type, Value};
 
 const KEY: &[u8] = b"the key";
@@ -190,4 +191,56 @@ fn a_rewrite_names_the_key_and_ends_with_its_expiry() {
         let expiry = b"*3\r\n$9\r\nPEXPIREAT\r\n$7\r\nthe key\r\n$2\r\n77\r\n";
         assert!(rewrite(&entry, 1) == [&commands[..], expiry].concat(), "{what}");
     }
+}
+
+#[test]
+fn moving_every_allocation_changes_no_value_and_no_save_in_progress() {
+    for (mut entry, what) in examples() {
+        let (before, saved, address) =
+            (digest(&entry), save(&entry, Family::Valkey, 100), entry.key().as_ptr());
+        let (mut encoder, mut out, mut is_saved) = (Encoder::new(Family::Valkey), Writer::new(false), false);
+        let (mut mover, mut cursor) = (Mover::of_all(), 0);
+        for step in 0.. {
+            is_saved = is_saved || encoder.step(entry.view(), 100, &mut out);
+            cursor = entry.defragment(cursor, &mut mover);
+            assert!(step > 0 || entry.key().as_ptr() != address, "{what}");
+            if cursor == 0 {
+                break;
+            }
+        }
+        while !is_saved {
+            is_saved = encoder.step(entry.view(), 100, &mut out);
+        }
+        assert!(digest(&entry) == before && out.into_vec() == saved, "{what}");
+        let is_table = matches!(entry.encoding_name(), "hashtable" | "skiplist");
+        let least = if is_table {
+            entry.view().value().element_count()
+        } else {
+            usize::from(entry.string().is_none())
+        };
+        assert!(mover.hits > least as u64, "{what}: {} moves", mover.hits);
+        assert_eq!(entry.defragment(u128::MAX, &mut mover), 0, "{what}: any cursor is accepted");
+    }
+}
+
+#[test]
+fn the_indexes_of_moved_elements_follow_them() {
+    let (mut hash, mut zset) = (super::Hash::example(4000), super::Zset::example(4000));
+    fn move_all(value: &mut impl ValueType) {
+        let step =
+            |cursor: &u128| Some(value.defragment(*cursor, &mut Mover::of_all())).filter(|next| *next != 0);
+        assert!(std::iter::successors(Some(0), step).count() > 100);
+    }
+    let (mut copies, mut expired) = ((hash.clone(), zset.clone()), [Vec::new(), Vec::new()]);
+    move_all(&mut hash);
+    move_all(&mut zset);
+    // These take the blocks that have become free.
+    let _others = (super::Set::example(20_000), super::Hash::example(9000), super::Zset::example(9000));
+    for (hash, names) in [&mut hash, &mut copies.0].into_iter().zip(&mut expired) {
+        hash.expire_fields(u64::MAX, usize::MAX, |name| names.push(name.to_vec()));
+        names.sort();
+    }
+    assert!(expired[0].len() == 400 && expired[0] == expired[1]);
+    let saved = [zset, copies.1].map(|zset| save(&Entry::new(KEY, zset.into(), None), Family::Valkey, 100));
+    assert!(saved[0] == saved[1]);
 }

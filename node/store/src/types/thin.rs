@@ -12,7 +12,7 @@
 
 use std::ptr::NonNull;
 
-use crate::slab;
+use crate::slab::{self, Mover};
 
 /// Size of the length prefix in bytes.
 pub(crate) const PREFIX: usize = size_of::<u32>();
@@ -138,6 +138,14 @@ impl ThinBytes {
             self.resize(new);
         }
         &mut self.body_mut()[at - PREFIX..at - PREFIX + added]
+    }
+
+    /// Moves the buffer if `mover` wants that.
+    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
+        // SAFETY: the allocation has the capacity of its current length.
+        if unsafe { mover.wants(self.0, self.asked()) } {
+            *self = self.clone();
+        }
     }
 
     /// The size requested from the allocator.

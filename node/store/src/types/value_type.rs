@@ -6,6 +6,7 @@ use crate::serialize::digest::Digest;
 use crate::serialize::format::{Family, RdbType};
 use crate::serialize::reader::{Read, Reader};
 use crate::serialize::writer::Writer;
+use crate::slab::Mover;
 use crate::table::Prefetch;
 use crate::value::Value;
 
@@ -60,6 +61,11 @@ pub trait ValueType: Payload + Into<Value<'static>> + Clone + Send + 'static {
     /// Frees about `count` allocations of a deleted value. Returns true if the rest can be dropped quickly. The value
     /// is not used for anything else afterwards.
     fn drain(&mut self, count: usize) -> bool;
+
+    /// Looks at a few allocations, and moves those that `mover` wants. Returns the next cursor; 0 is both the first and
+    /// the last. The value may change between calls, so any cursor must be accepted. The positions of saving and
+    /// rewriting must stay valid.
+    fn defragment(&mut self, cursor: u128, mover: &mut Mover) -> u128;
 
     /// Adds the content to `digest` (DEBUG DIGEST). The result must not depend on the encoding.
     fn digest(&self, digest: &mut Digest);

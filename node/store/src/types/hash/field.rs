@@ -12,6 +12,7 @@ use std::ptr::NonNull;
 use super::super::blob::Blob;
 use super::super::listpack::Item;
 use super::FieldRef;
+use crate::slab::Mover;
 use crate::table::{self, Ref};
 
 const EXPIRES: u8 = 0x80;
@@ -78,6 +79,13 @@ impl Field {
     /// The address of the field. It identifies the field within its hash.
     pub(super) fn address(&self) -> NonNull<u8> {
         self.0.address()
+    }
+
+    /// Moves the field if `mover` wants that.
+    pub(super) fn defragment(&mut self, mover: &mut Mover) {
+        if self.0.should_move(mover) {
+            *self = self.clone();
+        }
     }
 }
 

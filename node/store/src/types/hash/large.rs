@@ -17,6 +17,7 @@ use base::Random;
 use super::super::int::IntText;
 use super::FieldRef;
 use super::field::{Field, field_ref};
+use crate::slab::Mover;
 use crate::table::{Cursor, Item as _, Lookup, Table};
 
 /// Number of fields used to estimate the memory of all fields.
@@ -90,12 +91,12 @@ impl Large {
                 let expiry = expiry(Some(field.as_ref()));
                 field.update(|field| field.change(value, expiry));
                 let after = entry(&field);
-                self.reorder(before, after);
+                reorder(&mut self.order, before, after);
             }
             Lookup::Vacant(vacancy) => {
                 let field = vacancy.insert(Field::new(name, value, expiry(None)), false);
                 let after = entry(&field);
-                self.reorder(None, after);
+                reorder(&mut self.order, None, after);
             }
         }
     }
@@ -107,14 +108,14 @@ impl Large {
         let value = field.value().to_vec();
         field.update(|field| field.change(&value, expiry));
         let after = entry(&field);
-        self.reorder(before, after);
+        reorder(&mut self.order, before, after);
         true
     }
 
     /// Removes a field. Returns false if it does not exist.
     pub(super) fn remove(&mut self, name: &[u8]) -> bool {
         let Some(field) = self.fields.remove(name) else { return false };
-        self.reorder(entry(&field), None);
+        reorder(&mut self.order, entry(&field), None);
         true
     }
 
@@ -147,14 +148,13 @@ impl Large {
         false
     }
 
-    fn reorder(&mut self, before: Option<(u64, Address)>, after: Option<(u64, Address)>) {
-        if before == after {
-            return;
-        }
-        if let Some(before) = before {
-            self.order.remove(&before);
-        }
-        self.order.extend(after);
+    /// See [`Table::defragment`].
+    pub(super) fn defragment(&mut self, cursor: u64, mover: &mut Mover) -> u64 {
+        self.fields.defragment(cursor, mover, |field, mover| {
+            let before = entry(field);
+            field.defragment(mover);
+            reorder(&mut self.order, before, entry(field));
+        })
     }
 }
 
@@ -183,4 +183,18 @@ impl Clone for Large {
 /// The element of `order` for a field, if it has an expiry.
 fn entry(field: &Field) -> Option<(u64, Address)> {
     field.expiry().map(|at| (at, Address(field.address())))
+}
+
+fn reorder(
+    order: &mut BTreeSet<(u64, Address)>,
+    before: Option<(u64, Address)>,
+    after: Option<(u64, Address)>,
+) {
+    if before == after {
+        return;
+    }
+    if let Some(before) = before {
+        order.remove(&before);
+    }
+    order.extend(after);
 }

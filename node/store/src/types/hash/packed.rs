@@ -11,6 +11,7 @@
 
 use super::super::listpack::{Corrupt, ForwardListpack, Item, Listpack, Pos};
 use super::FieldRef;
+use crate::slab::Mover;
 use crate::types::distinct::all_differ;
 use crate::types::listpack::Iter;
 
@@ -205,6 +206,11 @@ impl Packed {
     /// The first field that expires after `at` or never.
     fn first_after(&self, at: u64) -> Option<Pos> {
         self.tuples().find(|tuple| tuple.expiry.is_none_or(|other| other > at)).map(|tuple| tuple.pos)
+    }
+
+    /// Moves the allocation if `mover` wants that.
+    pub(super) fn defragment(&mut self, mover: &mut Mover) {
+        self.entries.defragment(mover);
     }
 }
 

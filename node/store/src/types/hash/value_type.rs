@@ -12,6 +12,7 @@ use crate::serialize::format::{Family, RdbType, kind};
 use crate::serialize::reader::{Read, Reader};
 use crate::serialize::rewrite::{CommandBuilder, ElementWriter, items_max};
 use crate::serialize::writer::Writer;
+use crate::slab::Mover;
 use crate::table::{Cursor, Prefetch};
 use crate::types::ValueType;
 
@@ -71,6 +72,17 @@ impl ValueType for Hash {
             Form::Packed(_) => true,
             Form::Large(large) => large.drain(count),
         }
+    }
+
+    fn defragment(&mut self, cursor: u128, mover: &mut Mover) -> u128 {
+        match &mut self.0 {
+            Form::Packed(packed) => packed.defragment(mover),
+            Form::Large(large) => {
+                mover.boxed(large);
+                return large.defragment(cursor as u64, mover).into();
+            }
+        }
+        0
     }
 
     fn digest(&self, digest: &mut Digest) {

@@ -10,6 +10,7 @@ use std::cell::RefCell;
 use super::super::listpack::Listpack;
 use super::super::thin::ThinBytes;
 use crate::lzf::{self, Compressor};
+use crate::slab::Mover;
 
 /// Listpacks of fewer bytes are not compressed (the limit of Redis).
 const COMPRESS_MIN: usize = 48;
@@ -57,5 +58,10 @@ impl CompressedNode {
     /// Bytes of allocated memory.
     pub(super) fn memory_bytes(&self) -> usize {
         self.0.allocated()
+    }
+
+    /// Moves the allocation if `mover` wants that.
+    pub(super) fn defragment(&mut self, mover: &mut Mover) {
+        self.0.defragment(mover);
     }
 }

@@ -11,6 +11,7 @@ use super::super::Limits;
 use super::super::listpack::{Item, Listpack};
 use super::compressed::CompressedNode;
 use super::{NodeRef, Probe, Side};
+use crate::slab::Mover;
 
 /// Node sizes for `list-max-listpack-size` -1 to -5, in bytes.
 const SIZE_CLASSES: [usize; 5] = [4096, 8192, 16384, 32768, 65536];
@@ -270,6 +271,16 @@ impl Node {
             Body::Packed(listpack) => listpack,
             Body::Compressed(_) => unreachable!("it was opened above"),
             Body::Plain(_) => unreachable!("a plain node accepts nothing and has nothing to cut"),
+        }
+    }
+
+    /// Moves the allocation if `mover` wants that.
+    pub(super) fn defragment(&mut self, mover: &mut Mover) {
+        match &mut self.body {
+            Body::Packed(listpack) => listpack.defragment(mover),
+            Body::Compressed(compressed) => compressed.defragment(mover),
+            Body::Plain(bytes) if mover.wants_value(&bytes[..]) => *bytes = bytes.clone(),
+            Body::Plain(_) => {}
         }
     }
 }

@@ -17,6 +17,7 @@ use std::ops::Range;
 use super::super::listpack::Listpack;
 use super::node::{Node, Rules};
 use super::{Probe, Side};
+use crate::slab::Mover;
 
 /// A node is compressed when it has this many nodes between itself and the end.
 const COMPRESS_DISTANCE: usize = 16;
@@ -24,7 +25,7 @@ const COMPRESS_DISTANCE: usize = 16;
 const DECOMPRESS_DISTANCE: usize = 8;
 
 /// A sequence of nodes, none of them empty.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct Quicklist {
     nodes: VecDeque<Node>,
     len: usize,
@@ -276,5 +277,13 @@ impl Quicklist {
         if self.nodes[n].count() == 0 {
             self.nodes.remove(n);
         }
+    }
+
+    /// Moves the node with this index if `mover` wants that. Returns the next index, or 0 after the last.
+    pub(super) fn defragment(&mut self, index: usize, mover: &mut Mover) -> usize {
+        if let Some(node) = self.nodes.get_mut(index) {
+            node.defragment(mover);
+        }
+        if index < self.nodes.len().saturating_sub(1) { index + 1 } else { 0 }
     }
 }

@@ -9,6 +9,7 @@ use crate::serialize::reader::{Read, ReadError, Reader};
 use crate::serialize::rewrite::{ElementWriter, bytes_max, items_max};
 use crate::serialize::writer::Writer;
 use crate::serialize::ziplist;
+use crate::slab::Mover;
 use crate::table::Prefetch;
 use crate::types::int::IntText;
 use crate::types::packed_or::Form;
@@ -66,6 +67,10 @@ impl ValueType for List {
             }
         }
         true
+    }
+
+    fn defragment(&mut self, cursor: u128, mover: &mut Mover) -> u128 {
+        self.0.defragment(mover).map_or(0, |quick| quick.defragment(cursor as usize, mover) as u128)
     }
 
     fn digest(&self, digest: &mut Digest) {

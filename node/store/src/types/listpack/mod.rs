@@ -32,6 +32,7 @@ pub(crate) use self::entry::Probe;
 use self::entry::{END, Encoded, SHORT, SHORT_MAX};
 pub use self::iter::Iter;
 use super::thin::{PREFIX, ThinBytes};
+use crate::slab::Mover;
 
 /// Size of the header in bytes.
 const HEADER: usize = PREFIX + size_of::<u16>();
@@ -407,6 +408,11 @@ impl<const BACK: bool> Pack<BACK> {
         entry.write(self.0.splice(offset, 0, entry.total::<BACK>()));
         self.set_count(usize::from(self.count()) + 1);
         Pos::at(offset)
+    }
+
+    /// Moves the allocation if `mover` wants that.
+    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
+        self.0.defragment(mover);
     }
 }
 

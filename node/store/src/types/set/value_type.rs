@@ -7,6 +7,7 @@ use crate::serialize::format::{Family, RdbType, kind};
 use crate::serialize::reader::{Read, ReadError, Reader, Text};
 use crate::serialize::rewrite::{ElementWriter, items_max};
 use crate::serialize::writer::Writer;
+use crate::slab::Mover;
 use crate::table::{Cursor, Prefetch, Table};
 use crate::types::blob::Blob;
 use crate::types::int::IntText;
@@ -80,6 +81,23 @@ impl ValueType for Set {
             Set::Table(table) => table.drain_some(count),
             _ => true,
         }
+    }
+
+    fn defragment(&mut self, cursor: u128, mover: &mut Mover) -> u128 {
+        match self {
+            Set::Ints(ints) => ints.defragment(mover),
+            Set::Packed(packed) => packed.defragment(mover),
+            Set::Table(table) => {
+                mover.boxed(table);
+                let each = |member: &mut Blob, mover: &mut Mover| {
+                    if member.should_move(mover) {
+                        *member = member.clone();
+                    }
+                };
+                return table.defragment(cursor as u64, mover, each).into();
+            }
+        }
+        0
     }
 
     fn digest(&self, digest: &mut Digest) {

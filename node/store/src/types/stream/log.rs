@@ -15,6 +15,7 @@ use super::super::Limits;
 use super::super::listpack::Listpack;
 use super::id::{NewId, StreamId};
 use super::node::{Entry, Node};
+use crate::slab::Mover;
 use std::collections::BTreeMap;
 
 /// Maximum size in bytes of the fields and values of an entry, and of a node, whatever the configuration says.
@@ -405,6 +406,13 @@ impl Log {
     fn find_first(&mut self) {
         let first = self.range(StreamId::MIN, StreamId::MAX).next().map(|entry| entry.id);
         self.counters.first_id = first.unwrap_or(StreamId::MIN);
+    }
+
+    /// Moves the first node from `from` on if `mover` wants that. Returns the ID of the next node, if there is one.
+    pub(super) fn defragment(&mut self, from: StreamId, mover: &mut Mover) -> Option<StreamId> {
+        let mut nodes = self.nodes.range_mut(from..);
+        nodes.next()?.1.defragment(mover);
+        nodes.next().map(|(id, _)| *id)
     }
 }
 

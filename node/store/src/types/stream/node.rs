@@ -25,6 +25,7 @@ use super::super::listpack::{Builder, Item, Listpack};
 use super::super::thin::{PREFIX, ThinBytes};
 use super::id::StreamId;
 use super::pack::{Reader, Text, Writer, listpack_int_len, number_len, signed_len};
+use crate::slab::Mover;
 use crate::types::int::IntText;
 
 /// Entry flags of Redis. The listpack contains them too.
@@ -213,6 +214,11 @@ impl Node {
     fn set(&mut self, at: usize, number: usize) {
         let number = u32::try_from(number).expect("a node is bounded far below 4 GiB");
         self.0.body_mut()[at..at + 4].copy_from_slice(&number.to_le_bytes());
+    }
+
+    /// Moves the allocation if `mover` wants that.
+    pub(super) fn defragment(&mut self, mover: &mut Mover) {
+        self.0.defragment(mover);
     }
 }
 

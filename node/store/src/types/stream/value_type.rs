@@ -9,6 +9,7 @@ use crate::serialize::digest::Digest;
 use crate::serialize::format::{Family, RdbType, kind};
 use crate::serialize::reader::{Read, Reader};
 use crate::serialize::writer::Writer;
+use crate::slab::Mover;
 use crate::table::Prefetch;
 use crate::types::ValueType;
 
@@ -63,6 +64,12 @@ impl ValueType for Stream {
             }
             None => true,
         }
+    }
+
+    fn defragment(&mut self, cursor: u128, mover: &mut Mover) -> u128 {
+        mover.boxed(&mut self.0);
+        let next = self.log.defragment(StreamId { ms: (cursor >> 64) as u64, seq: cursor as u64 }, mover);
+        next.map_or(0, |id| u128::from(id.ms) << 64 | u128::from(id.seq))
     }
 
     fn digest(&self, digest: &mut Digest) {

@@ -14,6 +14,7 @@ use std::ptr::NonNull;
 
 use super::super::blob::Blob;
 use super::tree;
+use crate::slab::Mover;
 use crate::table::Item;
 
 /// Size in bytes of the score before the text.
@@ -46,6 +47,11 @@ impl Member {
     /// The result and its copies are not used after the member is freed.
     pub(super) unsafe fn share(&self) -> MemberRef {
         MemberRef(self.0.address())
+    }
+
+    /// A copy that is to replace the member, if `mover` wants that.
+    pub(super) fn moved(&self, mover: &mut Mover) -> Option<Member> {
+        self.0.should_move(mover).then(|| Member(self.0.clone()))
     }
 }
 

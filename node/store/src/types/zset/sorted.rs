@@ -12,6 +12,7 @@ use std::ops::Range;
 
 use super::member::{Member, MemberRef};
 use super::tree::{self, Tree};
+use crate::slab::Mover;
 use crate::table::{Cursor, Lookup, Table};
 use crate::types::int::IntText;
 use crate::types::listpack::Item;
@@ -145,6 +146,22 @@ impl Sorted {
     /// Bytes of allocated memory, without this value itself.
     pub(super) fn memory_bytes(&self) -> usize {
         self.tree.memory_bytes() + self.table.memory_bytes() + self.member_bytes
+    }
+
+    /// Moves a few members, or after the last of them a leaf of the tree. 0 is both the first and the last cursor.
+    pub(super) fn defragment(&mut self, cursor: u128, mover: &mut Mover) -> u128 {
+        const IN_TREE: u128 = 1 << 64;
+        if cursor >= IN_TREE {
+            return self.tree.defragment(cursor as usize, mover).map_or(0, |next| IN_TREE | next as u128);
+        }
+        let next = self.table.defragment(cursor as u64, mover, |member, mover| {
+            let Some(moved) = member.moved(mover) else { return };
+            let rank = self.tree.partition_point(|m, own| m.cmp(own, moved.score(), moved.text()).is_lt());
+            // SAFETY: the table owns the copy from here on, and the old member has left the tree before it is freed.
+            self.tree.replace(rank, unsafe { moved.share() });
+            *member = moved;
+        });
+        if next == 0 { IN_TREE } else { next.into() }
     }
 }
 

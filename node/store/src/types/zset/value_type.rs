@@ -11,6 +11,7 @@ use crate::serialize::reader::{Read, ReadError, Reader};
 use crate::serialize::rewrite::{ElementWriter, items_max};
 use crate::serialize::writer::Writer;
 use crate::serialize::ziplist;
+use crate::slab::Mover;
 use crate::table::Prefetch;
 use crate::types::int::IntText;
 use crate::types::listpack::{Item, Listpack};
@@ -74,6 +75,10 @@ impl ValueType for Zset {
             }
             Form::Large(sorted) => sorted.drain(count),
         }
+    }
+
+    fn defragment(&mut self, cursor: u128, mover: &mut Mover) -> u128 {
+        self.0.defragment(mover).map_or(0, |sorted| sorted.defragment(cursor, mover))
     }
 
     fn digest(&self, digest: &mut Digest) {

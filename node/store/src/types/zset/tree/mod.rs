@@ -31,6 +31,7 @@ mod tests;
 use std::ops::Range;
 
 pub(crate) use self::items::Items;
+use crate::slab::Mover;
 
 /// Maximum number of items in a leaf: 512 bytes of pointers. Moving half of them costs less than a cache miss.
 const LEAF_MAX: usize = 64;
@@ -174,6 +175,43 @@ impl<T: Item> Tree<T> {
                     let (index, inside) = find_child(children, position, |at, count| at < count);
                     position = inside;
                     node = &children[index].node;
+                }
+            }
+        }
+    }
+
+    /// Replaces the item at `position`, which must be below `len`, by one with the same key.
+    pub(crate) fn replace(&mut self, mut position: usize, item: T) {
+        let mut node = &mut self.root;
+        loop {
+            match node {
+                Node::Leaf(items) => return items[position] = item,
+                Node::Inner(children) => {
+                    let (index, inside) = find_child(children, position, |at, count| at < count);
+                    if inside == 0 {
+                        children[index].first = item;
+                    }
+                    (node, position) = (&mut children[index].node, inside);
+                }
+            }
+        }
+    }
+
+    /// Moves the nodes that begin at `position` if `mover` wants that. Returns where the next leaf begins, if there is one.
+    pub(crate) fn defragment(&mut self, position: usize, mover: &mut Mover) -> Option<usize> {
+        let (mut node, mut inside) = ((position < self.len).then_some(&mut self.root)?, position);
+        loop {
+            match node {
+                Node::Leaf(items) => {
+                    mover.vector(items);
+                    return Some(position - inside + items.len()).filter(|next| *next < self.len);
+                }
+                Node::Inner(children) => {
+                    if inside == 0 {
+                        mover.vector(children);
+                    }
+                    let (index, at) = find_child(children, inside, |at, count| at < count);
+                    (node, inside) = (&mut children[index].node, at);
                 }
             }
         }

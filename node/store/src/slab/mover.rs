@@ -1,0 +1,102 @@
+//! Tells the owners of blocks which ones defragmentation wants moved. The owner copies the block and frees the old one.
+
+use std::mem;
+use std::ptr::{self, NonNull};
+
+use bytes::Bytes;
+
+use super::class::Class;
+use super::page::PageRef;
+use super::{heap, uses_malloc};
+
+/// Larger blocks stay: a copy would delay clients, and the allocator has few of them in a page.
+const MOVED_MAX: usize = 256 << 10;
+
+/// Whether the global allocator has the block with this address in a sparse page.
+///
+/// # Safety
+/// The address is within a live allocation.
+pub type IsSparse = unsafe fn(*const u8) -> bool;
+
+/// See the module documentation.
+pub struct Mover {
+    /// `None` if every block is moved.
+    is_sparse: Option<IsSparse>,
+    /// The number of blocks that were moved.
+    pub hits: u64,
+    /// The number of blocks that could stay.
+    pub misses: u64,
+}
+
+impl Mover {
+    /// A mover that asks `is_sparse` about the blocks of the global allocator.
+    pub fn new(is_sparse: IsSparse) -> Mover {
+        Mover { is_sparse: Some(is_sparse), ..Mover::of_all() }
+    }
+
+    /// A mover that wants every block moved, for tests and the simulator.
+    pub fn of_all() -> Mover {
+        Mover { is_sparse: None, hits: 0, misses: 0 }
+    }
+
+    /// Whether to move a block of the slab. One in the heap of another thread is always moved: it has come with its slot,
+    /// and that thread cannot empty its page.
+    ///
+    /// # Safety
+    /// `block` is live, and came from [`super::alloc`] or [`super::alloc_lines`] with this size.
+    pub(crate) unsafe fn wants(&mut self, block: NonNull<u8>, size: usize) -> bool {
+        if Class::of(size).is_none() || uses_malloc() || self.is_sparse.is_none() {
+            // SAFETY: guaranteed by the caller.
+            return unsafe { self.wants_global(block.as_ptr(), size) };
+        }
+        // SAFETY: the caller guarantees a live block, and one of this size is in a page.
+        let page = unsafe { PageRef::of_block(block) };
+        let is_own = heap::own().is_some_and(|heap| ptr::eq(heap, page.owner()));
+        self.count(!is_own || page.is_evacuated.get())
+    }
+
+    /// # Safety
+    /// `block` is within a live allocation, unless `size` is 0.
+    unsafe fn wants_global(&mut self, block: *const u8, size: usize) -> bool {
+        // SAFETY: guaranteed by the caller.
+        self.count(
+            (1..=MOVED_MAX).contains(&size)
+                && self.is_sparse.is_none_or(|is_sparse| unsafe { is_sparse(block) }),
+        )
+    }
+
+    /// Whether to move the allocation of the global allocator that holds `value`.
+    pub(crate) fn wants_value<T: ?Sized>(&mut self, value: &T) -> bool {
+        // SAFETY: a reference points into a live allocation.
+        unsafe { self.wants_global(ptr::from_ref(value).cast(), size_of_val(value)) }
+    }
+
+    fn count(&mut self, is_moved: bool) -> bool {
+        *if is_moved { &mut self.hits } else { &mut self.misses } += 1;
+        is_moved
+    }
+
+    /// Moves a box if necessary.
+    pub(crate) fn boxed<T: Default>(&mut self, value: &mut Box<T>) {
+        if self.wants_value(&**value) {
+            let moved = Box::new(mem::take(&mut **value));
+            drop(mem::replace(value, moved));
+        }
+    }
+
+    /// Moves the buffer of a vector if necessary.
+    pub(crate) fn vector<T>(&mut self, items: &mut Vec<T>) {
+        if self.wants_value(&items[..]) {
+            let mut moved = Vec::with_capacity(items.capacity());
+            moved.append(items);
+            *items = moved;
+        }
+    }
+
+    /// Moves a long string if necessary. One that is shared stays, because the copy would only add to it.
+    pub(crate) fn bytes(&mut self, bytes: &mut Bytes) {
+        if bytes.is_unique() && self.wants_value(&bytes[..]) {
+            *bytes = Bytes::copy_from_slice(bytes);
+        }
+    }
+}
