@@ -42,6 +42,8 @@ pub struct Data {
     pub(super) is_imported: bool,
     /// Whether active expiry is on (DEBUG SET-ACTIVE-EXPIRE).
     pub(super) active_expire: bool,
+    /// The number of the database whose turn it is in active expiry, modulo their count.
+    pub(super) swept_db: usize,
 }
 
 /// The keys and their settings.
@@ -60,6 +62,7 @@ impl Data {
             open_handovers: 0,
             is_imported: false,
             active_expire: true,
+            swept_db: 0,
         }
     }
 

@@ -9,7 +9,7 @@ use base::probe;
 use commands::Class;
 use runtime::{clock, executor};
 use store::types::Hash;
-use store::{DbIndex, Expired, Keyspace};
+use store::{DbIndex, ExpireSlice, Expired, Keyspace};
 
 use crate::keyspace::deletion::key_expired;
 use crate::keyspace::{ChangeKeys, Data, HasData, KeyReader, KeyWriter, in_database};
@@ -19,7 +19,7 @@ use crate::scheduler::{INTERVAL, SLICE};
 const EXPIRE_SHARE_PERCENT: u32 = 25;
 
 /// Cache lines of the key table to sweep between two looks at the clock.
-const EXPIRE_LINES: usize = 64;
+const EXPIRE_LINES: usize = 32;
 
 /// Another time slice of expiry is worthwhile if more than one key in this many had expired.
 const EXPIRE_WORTH: usize = 10;
@@ -42,6 +42,8 @@ pub trait ExpiryHost: ChangeKeys {
 /// Deletes expired keys, as long as there are many and the time share allows. The cron began at `cron_start`.
 pub async fn expire(host: &Rc<RefCell<impl ExpiryHost>>, cron_start: Instant) {
     let mut spent = Duration::ZERO;
+    // One database with many expired keys must not keep the others waiting.
+    host.borrow_mut().data_mut().swept_db += 1;
     loop {
         let budget = expire_some(&mut *host.borrow_mut(), &mut spent);
         let Some(budget) = budget else { break };
@@ -77,58 +79,51 @@ fn expire_some(host: &mut impl ExpiryHost, spent: &mut Duration) -> Option<Durat
         return None;
     }
     let share = EXPIRE_SHARE_PERCENT + 2 * env.config().keyspace.active_expire_effort.saturating_sub(1);
-    let start = Instant::now();
-    let expiring: Vec<DbIndex> =
-        data.keys.each().filter(|(_, keys)| keys.may_expire()).map(|(db, _)| db).collect();
-    let limit = SLICE / expiring.len().max(1) as u32;
-    let mut is_worthwhile = false;
-    for db in expiring {
-        is_worthwhile |= in_database(host, db, |host| expire_selected(host, limit));
+    let (start, mut left) = (Instant::now(), data.keys.sum(Keyspace::len));
+    let is_worthwhile = |checked: usize, expired: usize| expired * EXPIRE_WORTH > checked;
+    let (mut checked, mut expired, mut stays) = (0, 0, false);
+    while left > 0
+        && start.elapsed() < SLICE
+        && let Some(db) = host.data().next_to_sweep()
+    {
+        let step = in_database(host, db, expire_selected);
+        (checked, expired) = (checked + step.checked, expired + step.expired);
+        stays = is_worthwhile(step.checked, step.expired);
+        host.data_mut().swept_db = usize::from(db) + usize::from(!stays);
+        // A few keys are not looked at over and over.
+        left = left.saturating_sub(step.checked.min(host.data().keys.of(db).map_or(0, Keyspace::len)).max(1));
     }
     *spent += start.elapsed();
-    is_worthwhile.then_some(INTERVAL * share / 100)
+    (stays || is_worthwhile(checked, expired)).then_some(INTERVAL * share / 100)
 }
 
-/// Runs active expiry in the selected database for about `limit`. Returns whether another time slice is worthwhile.
-fn expire_selected(host: &mut impl ExpiryHost, limit: Duration) -> bool {
-    let start = Instant::now();
+/// Runs one step of active expiry in the selected database.
+fn expire_selected(host: &mut impl ExpiryHost) -> ExpireSlice {
     let now_ms = clock::unix_ms();
     let is_lazy = host.key_reader().env.config().keyspace.lazyfree_lazy_expire;
-    let (mut checked, mut expired) = (0, 0);
-    loop {
-        let mut found = Vec::new();
-        let slice = host
-            .data_mut()
-            .keys
-            .expire_slice(now_ms, EXPIRE_LINES, &mut |slot, what| found.push((slot, what)));
-        checked += slice.checked;
-        expired += slice.expired;
-        for (slot, overdue) in found {
-            match overdue {
-                Expired::Key(entry) => {
-                    let Data { keys, snapshots, .. } = host.data_mut();
-                    snapshots.removed(keys, slot, entry.view());
-                    key_expired(host, entry.key());
-                    // Freed later in time slices, or at the end of this block with `lazyfree-lazy-expire no`.
-                    if is_lazy {
-                        host.data_mut().garbage.push(entry);
-                    }
+    let mut found = Vec::new();
+    let mut step =
+        host.data_mut().keys.expire_slice(now_ms, EXPIRE_LINES, &mut |slot, what| found.push((slot, what)));
+    for (slot, overdue) in found {
+        match overdue {
+            Expired::Key(entry) => {
+                let Data { keys, snapshots, .. } = host.data_mut();
+                snapshots.removed(keys, slot, entry.view());
+                key_expired(host, entry.key());
+                // Freed later in time slices, or at the end of this block with `lazyfree-lazy-expire no`.
+                if is_lazy {
+                    host.data_mut().garbage.push(entry);
                 }
-                Expired::Fields(key) => expire_fields(host, slot, &key, now_ms),
             }
-        }
-        if slice.lines < EXPIRE_LINES || start.elapsed() >= limit {
-            break;
+            Expired::Fields(key) if host.is_key_in_transit(&key) => step.expired -= 1,
+            Expired::Fields(key) => expire_fields(host, slot, &key, now_ms),
         }
     }
-    expired * EXPIRE_WORTH > checked
+    step
 }
 
 /// Deletes the expired fields of the hash at `key`, and the hash if it is empty then.
 fn expire_fields(host: &mut impl ExpiryHost, slot: Slot, key: &[u8], now_ms: u64) {
-    if host.is_key_in_transit(key) {
-        return;
-    }
     let KeyWriter { telemetry, data, .. } = host.key_writer();
     data.snapshots.before_read(&data.keys, Some(slot), now_ms);
     let mut entry = data.keys.get_mut(slot, key);
@@ -155,6 +150,13 @@ fn expire_fields(host: &mut impl ExpiryHost, slot: Slot, key: &[u8], now_ms: u64
 }
 
 impl Data {
+    /// The database in which active expiry goes on. They take turns.
+    fn next_to_sweep(&self) -> Option<DbIndex> {
+        let count = self.keys.span();
+        let mut in_turn = (0..count).map(|ahead| ((self.swept_db + ahead) % count) as DbIndex);
+        in_turn.find(|db| self.keys.of(*db).is_some_and(Keyspace::may_expire))
+    }
+
     /// Frees removed entries for about `limit`. Returns whether nothing is left.
     fn free_slice(&mut self, limit: Duration) -> bool {
         let start = Instant::now();

@@ -34,9 +34,9 @@ pub enum Expired {
 pub struct ExpireSlice {
     /// Cache lines of cells visited. Below the requested maximum only if nothing expires any more.
     pub lines: usize,
-    /// Keys whose expiry was checked.
+    /// Keys that expire, or whose fields do.
     pub checked: usize,
-    /// Expired keys that were removed.
+    /// Expired keys that were removed, and hashes with expired fields.
     pub expired: usize,
 }
 
@@ -67,9 +67,8 @@ impl Keyspace {
                 if field_at.is_some_and(|at| at <= now_ms) {
                     timed.push(entry.key().to_vec());
                 }
-                let Some(at) = entry.expire_at() else { return false };
                 slice.checked += 1;
-                at <= now_ms
+                entry.expire_at().is_some_and(|at| at <= now_ms)
             };
             self.sweep.cursor =
                 slot_table.table.sweep_marked(self.sweep.cursor, &mut expired, &mut |entry| {
@@ -77,6 +76,7 @@ impl Keyspace {
                     account.removed(EntryStats::of(&entry));
                     found(slot, Expired::Key(entry));
                 });
+            slice.expired += timed.len();
             timed.into_iter().for_each(|key| found(slot, Expired::Fields(key)));
             if self.sweep.cursor == 0 {
                 let may_have_missed =

@@ -12,6 +12,9 @@ const SLOT_BITS: u32 = SLOT_COUNT.ilog2();
 /// Number of random keys to try before falling back to a less uniform choice.
 const FAIR_TRIES: usize = 8;
 
+/// Random keys are tried only if one in so many has an expiry. Each try costs cache misses.
+const COMMON: usize = 2;
+
 // Some clients read the cursor as a signed number, so it must stay positive.
 const _: () = assert!(SLOT_BITS + CURSOR_BITS <= 63);
 
@@ -69,16 +72,18 @@ impl Keyspace {
     /// A random key with an expiry, for eviction. The choice is uniform if such keys are common. If they are
     /// rare, it is the first one after a random position.
     pub fn random_expiring_key(&self, random: &mut impl FnMut() -> u64) -> Option<(Slot, EntryRef<'_>)> {
-        let mut slot = self.totals.expiring.next_around(random() as usize % SLOT_COUNT)?;
-        for _ in 0..FAIR_TRIES {
-            let (tried, entry) = self.random_key(random)?;
-            if entry.expire_at().is_some() {
-                return Some((tried, entry));
-            }
-            if self.slot_expires(tried) > 0 {
-                slot = tried;
+        if self.expires_len() * COMMON >= self.len() {
+            let mut tries = (0..FAIR_TRIES).map_while(|_| self.random_key(random));
+            if let Some(found) = tries.find(|(_, entry)| entry.expire_at().is_some()) {
+                return Some(found);
             }
         }
+        // A slot with many keys is picked more often.
+        let rank = (u128::from(random()) * u128::from(self.totals.keys.total())) >> 64;
+        let slot = match self.totals.keys.slot_of(rank as u64)? {
+            slot if self.totals.expiring.contains(slot) => slot,
+            _ => self.totals.expiring.next_around(random() as usize % SLOT_COUNT)?,
+        };
         // A marked key may be a hash of which only fields expire. That is rare, so another try finds a
         // suitable key.
         let table = &self.slots[slot.index()].table;
