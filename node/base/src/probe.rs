@@ -121,6 +121,16 @@ marks! {
     EvictionFreesGarbage,
     /// Memory is over the limit on a replica or during a pause.
     EvictionIsForbidden,
+    /// A core has a sibling evict keys.
+    SiblingMustEvict,
+    /// Writes wait until a sibling has evicted keys.
+    WritesWaitForEviction,
+    /// Writes wait until the siblings have taken published messages.
+    WritesWaitForMesh,
+    /// A full synchronization waits for that of a sibling.
+    SyncWaitsForMemory,
+    /// Defragmentation moves a key or a part of a value.
+    DefragMovesBlock,
 
     // Snapshots and RDB files
     /// A snapshot writes a key out of order, because the key is about to change.

@@ -42,6 +42,7 @@ mod value;
 pub use announced_ports::{AnnouncedPorts, is_per_core_port};
 pub use directives::GROUPS;
 pub use directives::cluster::Cluster;
+pub use directives::defrag::Defrag;
 pub use directives::encodings::Encodings;
 pub use directives::general::General;
 pub use directives::keyspace::Keyspace;
@@ -86,6 +87,8 @@ pub struct Config {
     pub security: Security,
     /// Limits for clients and memory.
     pub limits: Limits,
+    /// Active defragmentation.
+    pub defrag: Defrag,
     /// Expiry, background freeing and keyspace events.
     pub keyspace: Keyspace,
     /// Thresholds of encodings.
@@ -112,6 +115,7 @@ impl Default for Config {
             general: Default::default(),
             security: Default::default(),
             limits: Default::default(),
+            defrag: Default::default(),
             keyspace: Default::default(),
             encodings: Default::default(),
             insight: Default::default(),

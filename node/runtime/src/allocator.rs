@@ -15,7 +15,10 @@ use std::hint::black_box;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicIsize, Ordering};
 
-use libmimalloc_sys::{mi_good_size, mi_malloc, mi_realloc, mi_usable_size, mi_zalloc};
+use libmimalloc_sys::{
+    mi_collect, mi_good_size, mi_malloc, mi_realloc, mi_unsafe_heap_page_is_under_utilized, mi_usable_size,
+    mi_zalloc,
+};
 use mimalloc::MiMalloc;
 
 use crate::mapped;
@@ -88,6 +91,36 @@ pub fn shared<T>(work: impl FnOnce() -> T) -> T {
         move_to_shared(bytes);
     }
     result
+}
+
+/// Whether the block at `address` is in a page of mimalloc that defragmentation should empty.
+///
+/// # Safety
+/// The address is within a live allocation. mimalloc accepts one that is not its own.
+pub unsafe fn is_sparse(address: *const u8) -> bool {
+    const USED_PERCENT_MAX: usize = 80;
+    // SAFETY: the live block keeps its page alive, of which only the header is read.
+    unsafe {
+        mi_unsafe_heap_page_is_under_utilized(
+            std::ptr::null_mut(),
+            address.cast_mut().cast(),
+            USED_PERCENT_MAX,
+        )
+    }
+}
+
+/// Takes back the blocks of this thread that others have freed, so that their pages can become free.
+pub fn collect() {
+    store::slab::collect();
+    // SAFETY: takes no pointers, and may be called at any time.
+    unsafe { mi_collect(false) };
+}
+
+/// Does the same, and returns the free pages of all threads to the system. This can take long.
+pub fn purge() {
+    store::slab::collect();
+    // SAFETY: takes no pointers, and may be called at any time.
+    unsafe { mi_collect(true) };
 }
 
 /// Whether [`Allocator`] is the global allocator. It is in the server and its simulator, but not in unit tests or the fuzzer.

@@ -13,6 +13,7 @@ mod cluster_node;
 mod command;
 mod coordinator;
 mod core;
+mod defrag;
 mod eviction;
 mod exec;
 mod ingress;

@@ -9,7 +9,6 @@ use crate::row::{
     INT_MAX, LONG_MAX, PORT_MAX, Row, UINT_MAX, memory, number, one_of, optional, special, text, yes_no,
 };
 
-const ALLOCATOR: &str = "there is no active defragmentation";
 const FOREGROUND: &str = "the server runs in the foreground; use systemd or a container, or set logfile and start it with 'setsid -f'";
 const MODULES: &str = "modules are not supported";
 const NO_FORK: &str = "the server never forks";
@@ -85,14 +84,8 @@ pub const ROWS: &[Row] = &[
         .without_effect("client certificates are not mapped to users"),
     // Memory.
     yes_no("jemalloc-bg-thread", "yes").without_effect("the allocator is mimalloc"),
-    yes_no("activedefrag", "no").without_effect(ALLOCATOR),
-    memory("active-defrag-ignore-bytes", 1, LONG_MAX, "100mb").without_effect(ALLOCATOR),
-    number("active-defrag-threshold-lower", 0, 1000, "10").without_effect(ALLOCATOR),
-    number("active-defrag-threshold-upper", 0, 1000, "100").without_effect(ALLOCATOR),
-    number("active-defrag-cycle-min", 1, 99, "1").without_effect(ALLOCATOR),
-    number("active-defrag-cycle-max", 1, 99, "25").without_effect(ALLOCATOR),
-    number("active-defrag-cycle-us", 0, 100000, "500").without_effect(ALLOCATOR),
-    number("active-defrag-max-scan-fields", 1, LONG_MAX, "1000").without_effect(ALLOCATOR),
+    number("active-defrag-max-scan-fields", 1, LONG_MAX, "1000")
+        .without_effect("collections of any size are defragmented in small steps"),
     // Commands and modules.
     one_of("enable-module-command", &["no", "yes", "local"], "no").fixed().without_effect(MODULES),
     // Replication, files and the cluster.

@@ -6,6 +6,7 @@
 
 pub mod accepted;
 pub mod cluster;
+pub mod defrag;
 pub mod encodings;
 pub mod general;
 pub mod keyspace;
@@ -29,6 +30,7 @@ pub const GROUPS: &[(&str, &[Row])] = &[
     ("General", general::ROWS),
     ("Security", security::ROWS),
     ("Limits", limits::ROWS),
+    ("Active defragmentation", defrag::ROWS),
     ("Keyspace", keyspace::ROWS),
     ("Encodings", encodings::ROWS),
     ("Monitoring", monitoring::ROWS),

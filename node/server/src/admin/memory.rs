@@ -82,10 +82,9 @@ pub fn doctor_report(symptoms: &Fields) -> String {
     format!("What is odd about memory:\n\n{text}")
 }
 
-/// MEMORY PURGE: returns free memory of this core's heap to the system.
+/// MEMORY PURGE: returns free memory to the system.
 pub fn purge(call: &mut Call<'_>) -> CommandResult {
-    // SAFETY: takes no pointers, and may be called at any time; it works on this thread's own heap.
-    unsafe { libmimalloc_sys::mi_collect(true) };
+    runtime::allocator::purge();
     call.client.reply_mut().ok();
     Ok(())
 }

@@ -74,6 +74,8 @@ pub struct Client {
     is_importing: bool,
     /// The number of the save of `nodes.conf` that its replies wait for.
     awaited_save: u64,
+    /// The memory of its unsent push messages, if an output buffer limit bounds it.
+    pub(super) pushed_bytes: usize,
     /// When its output buffer exceeded the soft limit, unix ms; 0 if it does not.
     pub(super) soft_limit_ms: u64,
     /// Its part of the memory that `maxmemory-clients` limits.
@@ -110,6 +112,7 @@ impl Client {
             queued: false,
             is_importing: false,
             awaited_save: 0,
+            pushed_bytes: 0,
             soft_limit_ms: 0,
             counted_bytes: 0,
             input: None,

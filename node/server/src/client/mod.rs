@@ -94,6 +94,8 @@ pub struct Clients {
     missed_kills: Vec<Vec<Vec<u8>>>,
     /// Memory of all connections in bytes; counted only if `maxmemory-clients` limits it.
     client_bytes: u64,
+    /// The sum of their `pushed_bytes`.
+    pushed_bytes: usize,
 }
 
 part!(pub trait HasClients { fn clients / clients_mut -> Clients });
@@ -112,6 +114,7 @@ impl Clients {
             resumed_pushes: ResumedPushes::default(),
             missed_kills: Vec::new(),
             client_bytes: 0,
+            pushed_bytes: 0,
         }
     }
 
@@ -224,6 +227,7 @@ impl Clients {
     /// Frees a closed client that was taken out.
     pub fn remove(&mut self, mut client: Box<Client>) {
         self.client_bytes = self.client_bytes.saturating_sub(client.counted_bytes as u64);
+        self.pushed_bytes -= client.pushed_bytes;
         self.give_buffer(std::mem::take(&mut client.reply).into_buffer());
         self.table.remove(client);
     }

@@ -3,6 +3,9 @@
 //! CLIENT PAUSE starts one; so do a manual failover and a shutdown. A client of this core stops at the command that is
 //! held back (`Client::postpone`), and runs it after the pause. Commands that other cores have forwarded are kept in
 //! `client::postponed`.
+//!
+//! A *throttle* holds back writes in the same way, for a moment, so that they do not take memory faster than a sibling
+//! frees it. Unlike a pause, it promises nothing: keys still expire, and commands that cannot wait still run.
 
 use commands::table;
 use commands::table::Flags;
@@ -35,6 +38,15 @@ pub enum PauseReason {
     ProcessFailover,
 }
 
+/// What writes may have to wait for.
+#[derive(Debug, Clone, Copy)]
+pub enum Throttle {
+    /// A sibling that must evict keys.
+    Eviction,
+    /// Siblings that have not taken published messages.
+    Mesh,
+}
+
 /// One pause.
 #[derive(Debug, Clone, Copy, Default)]
 struct Period {
@@ -50,6 +62,8 @@ pub struct Pause {
     periods: [Period; 4],
     /// When the last of them ends, unix ms; 0 if there is none.
     until_ms: u64,
+    /// A bit for each [`Throttle`] that is on.
+    throttles: u8,
 }
 
 part!(pub trait HasPause { fn pause / pause_mut -> Pause });
@@ -70,6 +84,21 @@ impl Pause {
     pub fn stop(&mut self, reason: PauseReason) {
         self.periods[reason as usize].until_ms = 0;
         self.until_ms = self.periods.iter().map(|period| period.until_ms).max().unwrap_or_default();
+    }
+
+    /// Turns a throttle on or off. Returns whether that is a change.
+    #[inline]
+    pub fn set_throttle(&mut self, throttle: Throttle, is_on: bool) -> bool {
+        let bit = 1 << throttle as u8;
+        let is_change = (self.throttles & bit != 0) != is_on;
+        self.throttles ^= if is_change { bit } else { 0 };
+        is_change
+    }
+
+    /// Whether any throttle is on.
+    #[inline]
+    pub fn is_throttled(&self) -> bool {
+        self.throttles != 0
     }
 
     /// When commands run again; `None` if there is no pause.
@@ -105,12 +134,13 @@ impl Pause {
     /// Redis and Valkey.
     #[inline]
     pub fn holds(&self, flags: Flags, now_ms: u64) -> bool {
-        self.until_ms > now_ms
-            && match self.scope(now_ms) {
-                PauseScope::Writes => flags & MAY_WRITE != 0,
-                PauseScope::Keys => flags & (MAY_WRITE | table::READONLY) != 0,
-                PauseScope::All => true,
-            }
+        self.is_throttled() && flags & MAY_WRITE != 0
+            || self.until_ms > now_ms
+                && match self.scope(now_ms) {
+                    PauseScope::Writes => flags & MAY_WRITE != 0,
+                    PauseScope::Keys => flags & (MAY_WRITE | table::READONLY) != 0,
+                    PauseScope::All => true,
+                }
     }
 }
 

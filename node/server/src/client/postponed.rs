@@ -26,6 +26,8 @@ pub struct PostponedWork {
     items: Vec<Postponed>,
     /// The clients whose commands are in it.
     sessions: HashSet<SessionId>,
+    /// The size of their frames.
+    frame_bytes: usize,
     is_due: bool,
 }
 
@@ -35,6 +37,7 @@ impl PostponedWork {
     /// Keeps a forwarded command.
     pub fn push_frames(&mut self, session: SessionId, frames: &[u8]) {
         self.sessions.insert(session);
+        self.frame_bytes += frames.len();
         match self.items.last_mut() {
             Some(Postponed::Frames(earlier)) => earlier.extend_from_slice(frames),
             _ => self.items.push(Postponed::Frames(frames.to_vec())),
@@ -55,6 +58,12 @@ impl PostponedWork {
     /// The number of clients whose commands it has.
     pub fn sessions(&self) -> usize {
         self.sessions.len()
+    }
+
+    /// The size of those commands, in bytes.
+    #[inline]
+    pub fn frame_bytes(&self) -> u64 {
+        self.frame_bytes as u64
     }
 
     /// Has the event loop try everything again. That is not done at once, because the caller may be in a transaction.

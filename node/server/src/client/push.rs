@@ -9,6 +9,7 @@
 
 use config::BufferLimit;
 use resp::Reply;
+use runtime::allocator;
 
 use crate::client::Clients;
 use crate::client::connection::Client;
@@ -28,6 +29,22 @@ view! {
 }
 
 impl Clients {
+    /// The memory of unsent messages to clients that have an output buffer limit, in bytes.
+    #[inline]
+    pub fn pushed_bytes(&self) -> u64 {
+        self.pushed_bytes as u64
+    }
+
+    /// Corrects that figure after a send to `client`. A buffer is at least half full when it has grown.
+    #[inline]
+    pub(super) fn count_sent_pushes(&mut self, client: &mut Client) {
+        if client.pushed_bytes > 0 {
+            let sent = client.pushed_bytes.saturating_sub(2 * client.unsent());
+            client.pushed_bytes -= sent;
+            self.pushed_bytes -= sent;
+        }
+    }
+
     /// A command of `client` is about to run: messages for it are deferred until its reply is complete.
     #[inline]
     pub fn begin_command(&mut self, client: &Client) {
@@ -68,8 +85,14 @@ impl Pusher<'_> {
         if client.ready().capacity() == 0 {
             client.ready_mut().adopt_buffer(self.clients.spare_buffers.pop().unwrap_or_default());
         }
-        client.push(write);
-        client.ready_mut().split_long_output();
+        let ((), bytes) = allocator::measure_allocation(|| {
+            client.push(write);
+            client.ready_mut().split_long_output();
+        });
+        if bytes > 0 && limits[client.class()].hard_bytes != 0 {
+            client.pushed_bytes += bytes as usize;
+            self.clients.pushed_bytes += bytes as usize;
+        }
         if limits[client.class()].is_over_hard(client.unsent()) {
             close_slow_reader(client);
             self.telemetry.count_output_buffer_disconnection();

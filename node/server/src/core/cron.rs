@@ -1,4 +1,4 @@
-//! The background task of a core: active expiry, eviction, lazy freeing, timeouts, the end of pauses, and the
+//! The background task of a core: active expiry, lazy freeing, timeouts, the end of pauses, and the
 //! timers of the cluster.
 //!
 //! It wakes up several times a second. Long work is split into time slices, between which the event loop serves
@@ -15,12 +15,11 @@ use store::Keyspace;
 use crate::client::limits;
 use crate::client::pause::Resume;
 use crate::core::Core;
-use crate::eviction::evict::evict;
 use crate::keyspace::expiry::{expire, free};
 use crate::scheduler::INTERVAL;
 use crate::scheduler::idle_sleep::idle_sleep;
 use crate::tracking::HasInvalidator;
-use crate::{blocking, eviction, keyspace, migration, replication, storage, tls};
+use crate::{blocking, defrag, eviction, keyspace, migration, replication, storage, tls};
 
 const SHORT_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -33,7 +32,6 @@ pub async fn run(core: Rc<RefCell<Core>>) {
         if !core.borrow().scheduler.is_cron_paused() {
             core.borrow_mut().run_short_tasks(last.elapsed());
             expire(&core, start).await;
-            evict(&core).await;
             free(&core).await;
         }
         last = start;
@@ -103,7 +101,10 @@ impl Core {
         let ms = since.as_millis() as u64;
         self.telemetry.sample_rates(ms);
         self.ingress.free_returned_replies();
-        eviction::publish_memory(self);
+        eviction::check_memory(self);
+        if !is_loading {
+            defrag::start_if_due(self);
+        }
         self.telemetry.note_memory(eviction::used_memory(&self.env));
         if self.env.now_ms() / 1000 != (self.env.now_ms() - ms.min(self.env.now_ms())) / 1000 {
             // A safety net: clients are resumed when what they wait for ends. Should that ever be missed, a client

@@ -112,6 +112,7 @@ impl EventLoop {
         }
         core.attend_to_coordinator(Core::handle_messages);
         core.resume_script();
+        core.limit_memory();
         core.run_postponed();
         core.serve_blocked();
         core.resume_clients();

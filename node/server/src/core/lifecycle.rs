@@ -1,12 +1,13 @@
 //! Events that concern several subjects: a new configuration, a closed client, the end of a pause or of a script.
 
+use base::probe::{self, Mark};
 use commands::ExpiredKeys;
 use config::Config;
 
 use crate::blocking::HasWaiters;
 use crate::client::connection::Client;
 use crate::client::limits;
-use crate::client::pause::Resume;
+use crate::client::pause::{Resume, Throttle};
 use crate::client::transaction::Transaction;
 use crate::cluster_node::ClusterEvents;
 use crate::command::Execute;
@@ -19,7 +20,7 @@ use crate::propagation::Propagate;
 use crate::pubsub::monitor;
 use crate::tls::reload::HasTlsReloader;
 use crate::tracking::HasInvalidator;
-use crate::{migration, pubsub, replication, scripts, tls, tracking};
+use crate::{eviction, migration, pubsub, replication, scripts, tls, tracking};
 
 impl Core {
     /// Replaces the configuration and updates everything derived from it.
@@ -32,6 +33,7 @@ impl Core {
         self.scripting.set_memory_limit(config.limits.lua_memory_limit);
         self.tls_reloader().adopt(tls::settings(&config));
         self.env.set_config(version, config);
+        self.eviction.apply_config(&self.env);
         self.update_recording();
         self.update_event_recording();
         self.invalidator().limit_tracking();
@@ -72,6 +74,7 @@ impl Core {
     pub fn has_work_for_clients(&self) -> bool {
         self.clients.has_work()
             || self.postponed.is_due()
+            || self.eviction.is_due()
             || self.mesh.has_outgoing()
             || self.env.process().coordinator_lock().is_wanted(self.env.index())
             || self.tracking.has_pending_broadcasts()
@@ -89,6 +92,20 @@ impl Core {
         let holds = self.pause.until_ms(self.env.now_ms()).is_some() || self.migration.may_hold_writes();
         let refuses = self.admission().owner_refuses_commands();
         self.coordinator.publish_obstacles(self.env.process(), holds, refuses);
+    }
+
+    /// Continues eviction, and holds back writes while siblings are behind with their messages.
+    #[inline]
+    pub fn limit_memory(&mut self) {
+        if self.eviction.is_due() {
+            eviction::continue_eviction(self);
+        }
+        let is_congested = self.mesh.is_congested();
+        match self.pause.set_throttle(Throttle::Mesh, is_congested) {
+            true if is_congested => probe::mark(Mark::WritesWaitForMesh),
+            true => self.resume_paused(),
+            false => {}
+        }
     }
 
     /// Runs the suspended script, if any, for one time slice. After its end, resumes what has waited for that.

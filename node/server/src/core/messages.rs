@@ -4,7 +4,7 @@ use base::prefetch;
 use base::probe::{self, Mark};
 
 use crate::client::log_clients::HasLogClients;
-use crate::client::pause::Resume;
+use crate::client::pause::{Resume, Throttle};
 use crate::client::postponed::Postponed;
 use crate::core::Core;
 use crate::keyspace::KeyEvents;
@@ -84,6 +84,11 @@ impl Core {
                     self.update_event_recording();
                 }
                 Message::RetryTransactions => self.resume_paused(),
+                Message::Evict { waits } => self.eviction.note_charge(core, waits),
+                Message::Evicted => {
+                    self.pause.set_throttle(Throttle::Eviction, false);
+                    self.resume_paused();
+                }
                 Message::ShareStored => {}
                 Message::ProcessStreamChanged => {
                     self.replication.note_process_change();

@@ -36,6 +36,7 @@ use crate::client::postponed::PostponedWork;
 use crate::cluster_node::ClusterNode;
 use crate::cluster_node::maintenance::Maintenance;
 use crate::coordinator::Coordinator;
+use crate::defrag::Defrag;
 use crate::eviction::Eviction;
 use crate::ingress::Ingress;
 use crate::keyspace::Data;
@@ -88,6 +89,7 @@ pub struct Core {
     pub scripting: Scripting,
     pub blocked: BlockedClients,
     pub eviction: Eviction,
+    pub defrag: Defrag,
     pub saves: Saves,
     pub loading: LoadState,
     pub aof: Aof,
@@ -140,6 +142,7 @@ impl Core {
             scripting: Scripting::new(&config),
             blocked: BlockedClients::default(),
             eviction: Eviction::default(),
+            defrag: Defrag::default(),
             saves: Saves::new(clock::unix_ms() / 1000),
             loading: LoadState::default(),
             migration: Migration::default(),

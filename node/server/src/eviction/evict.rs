@@ -1,27 +1,32 @@
-//! Evicts keys before a command and in the cron, and picks which.
+//! Evicts keys before a command and in the background.
 
-use std::cell::RefCell;
-use std::rc::Rc;
+use std::mem;
 use std::time::{Duration, Instant};
 
-use base::Slot;
 use base::probe::{self, Mark};
 use config::MaxmemoryPolicy;
-use runtime::executor;
-use store::{DbIndex, EntryRef, Keyspace};
 
-use crate::eviction::memory::Usage;
-use crate::eviction::pool::score;
+use crate::client::pause::Throttle;
+use crate::eviction::memory::{counted_memory, excess, publish_memory, settle};
 use crate::eviction::{EvictionHost, Evictor};
 use crate::keyspace::{evict_key, in_database};
+use crate::mesh::message::Message;
 use crate::scheduler::SLICE;
 
-/// Keys to evict between two looks at the clock.
-const BATCH: usize = 16;
+/// Keys to evict, or charges to make, between two looks at the clock.
+const BATCH: u64 = 16;
 
 /// Removed keys, or parts of large collections, to free at a time before the next key is evicted
 /// (`LazyFreeQueue::free_some`).
 const FREE_STEP: usize = 8;
+
+/// A core evicts at most this part of its keys for one debt. All scores are equal under a random policy, and a core with
+/// few keys could otherwise lose them all at once.
+const KEYS_PART: u64 = 64;
+
+/// How many times `maxmemory-samples` keys the cron looks at while the process evicts. A core without writes would
+/// otherwise never find its unused keys.
+const CRON_SAMPLES: u32 = 32;
 
 /// The result of an attempt to free memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,6 +35,8 @@ enum EvictionResult {
     BelowLimit,
     /// Memory is still over the limit, but more keys can be evicted.
     MoreToEvict,
+    /// This sibling must evict, and has not kept up.
+    WaitingFor(u16),
     /// Memory is over the limit and there is nothing to evict.
     NothingToEvict,
 }
@@ -46,18 +53,38 @@ pub fn make_room(host: &mut impl EvictionHost) {
         host.eviction_mut().out_of_memory = false;
         return;
     }
-    let limit = time_limit(limits.maxmemory_eviction_tenacity);
-    host.eviction_mut().out_of_memory = evict_for(host, limit) == EvictionResult::NothingToEvict;
+    let tenacity = limits.maxmemory_eviction_tenacity;
+    host.eviction_mut().out_of_memory = if excess(host) > 0 {
+        evict_for(host, time_limit(tenacity)) == EvictionResult::NothingToEvict
+    } else {
+        host.evictor().note_below_limit();
+        false
+    };
 }
 
-/// Evicts keys in slices until memory is below the limit.
-pub async fn evict(host: &Rc<RefCell<impl EvictionHost>>) {
-    // Keys must not change while a script is suspended.
-    while !host.borrow().scripting().is_busy()
-        && evict_for(&mut *host.borrow_mut(), SLICE) == EvictionResult::MoreToEvict
+/// Called by the cron: publishes this core's memory, and has the event loop evict if that is necessary.
+pub fn check_memory(host: &mut impl EvictionHost) {
+    let mut evictor = host.evictor();
+    let (shared, has_siblings) = (evictor.env.process().memory(), evictor.env.process().core_count() > 1);
+    if mem::replace(&mut evictor.eviction.charges_seen, shared.charges()) != shared.charges() && has_siblings
     {
-        executor::yield_now().await;
+        evictor.find_candidate(CRON_SAMPLES);
     }
+    publish_memory(host);
+    if excess(host) > 0 {
+        host.eviction_mut().is_due = true;
+    } else {
+        host.evictor().note_below_limit();
+    }
+}
+
+/// Evicts for one time slice. The event loop calls this while [`Eviction::is_due`](super::Eviction::is_due).
+pub fn continue_eviction(host: &mut impl EvictionHost) {
+    host.eviction_mut().is_due = false;
+    publish_memory(host);
+    evict_for(host, SLICE);
+    let Evictor { mesh, eviction, .. } = host.evictor();
+    mem::take(&mut eviction.waiting).into_iter().for_each(|core| mesh.send(core, || Message::Evicted));
 }
 
 /// How long a client's command may be delayed by eviction.
@@ -70,123 +97,127 @@ fn time_limit(tenacity: u32) -> Duration {
     }
 }
 
-/// Evicts keys until memory is below the limit or `limit` has passed.
+/// Evicts keys, or has siblings do so, until memory is below the limit or `limit` has passed.
 fn evict_for(host: &mut impl EvictionHost, limit: Duration) -> EvictionResult {
-    if !Usage::now(host).is_over_limit() {
-        host.evictor().note_below_limit();
-        return EvictionResult::BelowLimit;
-    }
     let is_loading = host.is_loading();
     let evictor = host.evictor();
-    if is_loading || evictor.must_not_evict() {
-        probe::mark(Mark::EvictionIsForbidden);
-        return EvictionResult::BelowLimit;
-    }
+    let is_forbidden = is_loading || evictor.must_not_evict();
     evictor.telemetry.timer().stop();
     let start = Instant::now();
-    evictor.eviction.over_since.get_or_insert(start);
-    let policy = evictor.env.config().limits.maxmemory_policy;
-    if policy == MaxmemoryPolicy::NoEviction {
-        return EvictionResult::NothingToEvict;
-    }
-    let result = evict_until(host, policy, start, limit);
+    let result = evict_until(host, is_forbidden, || start.elapsed() >= limit);
     let mut evictor = host.evictor();
     evictor.telemetry.note_latency(evictor.env, "eviction-cycle", start.elapsed());
-    if result == EvictionResult::BelowLimit {
-        evictor.note_below_limit();
+    match result {
+        EvictionResult::MoreToEvict => evictor.eviction.is_due = true,
+        _ if is_forbidden => {
+            probe::mark(Mark::EvictionIsForbidden);
+            evictor.note_below_limit();
+            return EvictionResult::BelowLimit;
+        }
+        EvictionResult::WaitingFor(core) => evictor.wait_for(core),
+        EvictionResult::BelowLimit | EvictionResult::NothingToEvict => {}
+    }
+    match result {
+        EvictionResult::BelowLimit => evictor.note_below_limit(),
+        _ => _ = evictor.eviction.over_since.get_or_insert(start),
     }
     result
 }
 
 fn evict_until(
     host: &mut impl EvictionHost,
-    policy: MaxmemoryPolicy,
-    start: Instant,
-    limit: Duration,
+    is_forbidden: bool,
+    is_late: impl Fn() -> bool,
 ) -> EvictionResult {
-    let mut evicted = 0;
-    while Usage::now(host).must_evict() {
+    let evicts = host.env().config().limits.maxmemory_policy != MaxmemoryPolicy::NoEviction;
+    let (own, has_siblings) = (host.env().index(), host.env().process().core_count() > 1);
+    let mut steps = 0;
+    let mut must_stop = || {
+        steps += 1;
+        steps % BATCH == 0 && is_late()
+    };
+    loop {
+        if !pay_debt(host, evicts && !is_forbidden, &mut must_stop) {
+            return EvictionResult::MoreToEvict;
+        }
+        let excess = excess(host);
+        if excess <= 0 {
+            return EvictionResult::BelowLimit;
+        } else if !evicts {
+            return EvictionResult::NothingToEvict;
+        } else if must_stop() {
+            return EvictionResult::MoreToEvict;
+        }
+        let is_loading = host.is_loading();
+        let mut evictor = host.evictor();
+        if has_siblings && !is_forbidden {
+            evictor.find_candidate(1);
+        }
+        evictor.publish_offer(is_loading);
+        let Some(core) = evictor.best_core() else { return EvictionResult::NothingToEvict };
+        let (shared, limit) = (evictor.env.process().memory(), evictor.eviction.limit);
+        if core != own && shared.debt(core) >= limit.debt_max {
+            return EvictionResult::WaitingFor(core);
+        }
+        if shared.charge(core, if has_siblings { limit.step } else { excess }) && core != own {
+            probe::mark(Mark::SiblingMustEvict);
+            evictor.mesh.send(core, || Message::Evict { waits: false });
+        }
+    }
+}
+
+/// Frees what this core owes, as long as no sibling has keys that should go first. The rest of the debt is cancelled, and
+/// so is charged anew. Returns false if some is left for later.
+fn pay_debt(host: &mut impl EvictionHost, may_evict: bool, must_stop: &mut impl FnMut() -> bool) -> bool {
+    let debt = host.env().process().memory().debt(host.env().index());
+    if debt == 0 {
+        return true;
+    }
+    let (before, has_siblings) = (counted_memory(host), host.env().process().core_count() > 1);
+    let (least_score, mut keys_left) =
+        (host.evictor().score_of_siblings(), host.evictor().own_candidates() / KEYS_PART + 1);
+    let mut paid = debt;
+    while before - counted_memory(host) < debt {
         if !host.data().garbage().is_empty() {
             probe::mark(Mark::EvictionFreesGarbage);
             host.data_mut().garbage_mut().free_some(FREE_STEP);
-        } else {
-            let Some((db, slot, key)) = host.evictor().next_victim(policy) else {
-                return EvictionResult::NothingToEvict;
-            };
+        } else if may_evict
+            && keys_left > 0
+            && host.evictor().find_candidate(1).is_some_and(|score| score >= least_score)
+            && let Some((db, slot, key)) = host.eviction_mut().pool.take_best()
+        {
             in_database(host, db, |host| evict_key(host, slot, &key));
             probe::mark(Mark::KeyIsEvicted);
-            evicted += 1;
+            keys_left -= 1;
+        } else {
+            break;
         }
-        if evicted % BATCH == 0 && start.elapsed() >= limit {
-            return EvictionResult::MoreToEvict;
+        if must_stop() {
+            paid = (before - counted_memory(host)).clamp(0, debt);
+            break;
         }
     }
-    EvictionResult::BelowLimit
-}
-
-fn only_expiring(policy: MaxmemoryPolicy) -> bool {
-    use MaxmemoryPolicy::{VolatileLfu, VolatileLrm, VolatileLru, VolatileRandom, VolatileTtl};
-    matches!(policy, VolatileLru | VolatileLrm | VolatileLfu | VolatileRandom | VolatileTtl)
+    if has_siblings && may_evict {
+        host.evictor().find_candidate(1);
+    }
+    settle(host, paid);
+    // A sibling that has charged this core meanwhile has sent no message, because there was a debt already.
+    host.eviction_mut().is_due |= host.env().process().memory().debt(host.env().index()) > 0;
+    paid == debt
 }
 
 impl Evictor<'_> {
-    /// Whether this core must not evict: a replica leaves that to its master, and during a pause nothing may change.
-    fn must_not_evict(&self) -> bool {
-        let replica = (self.cluster.myself().is_replica() || self.data.is_imported())
-            && self.env.config().replication.replica_ignore_maxmemory;
-        replica || self.pause.until_ms(self.env.now_ms()).is_some()
-    }
-
     fn note_below_limit(&mut self) {
         if let Some(since) = self.eviction.over_since.take() {
             self.telemetry.count_eviction_exceeded(since.elapsed());
         }
     }
 
-    /// The key to evict next.
-    fn next_victim(&mut self, policy: MaxmemoryPolicy) -> Option<(DbIndex, Slot, Vec<u8>)> {
-        self.eviction.pool.choose_by(policy);
-        if matches!(policy, MaxmemoryPolicy::AllkeysRandom | MaxmemoryPolicy::VolatileRandom) {
-            return self.sample(policy).map(|(db, slot, entry)| (db, slot, entry.key().to_vec()));
+    /// Holds back the writes of this core until the sibling `core` has had its turn to evict.
+    fn wait_for(&mut self, core: u16) {
+        if self.pause.set_throttle(Throttle::Eviction, true) {
+            probe::mark(Mark::WritesWaitForEviction);
+            self.mesh.send(core, || Message::Evict { waits: true });
         }
-        loop {
-            self.fill_pool(policy)?;
-            while let Some((db, slot, key)) = self.eviction.pool.take_best() {
-                let entry = self.data.keys().get_in(db, slot, &key);
-                // The key may have been deleted or lost its expiry time since it was sampled.
-                if entry.is_some_and(|e| !only_expiring(policy) || e.expire_at().is_some()) {
-                    return Some((db, slot, key));
-                }
-            }
-        }
-    }
-
-    /// Samples some keys for the pool; `None` if there are none.
-    fn fill_pool(&mut self, policy: MaxmemoryPolicy) -> Option<()> {
-        let (now_ms, lfu) = (self.env.now_ms(), self.data.settings().lfu);
-        for _ in 0..self.env.config().limits.maxmemory_samples {
-            let (db, slot, entry) = self.sample(policy)?;
-            let score = score(policy, entry, now_ms, lfu);
-            let key = entry.key().to_vec();
-            self.eviction.pool.add(db, slot, &key, score);
-        }
-        Some(())
-    }
-
-    fn sample(&mut self, policy: MaxmemoryPolicy) -> Option<(DbIndex, Slot, EntryRef<'_>)> {
-        // Each database is picked as often as it has candidates.
-        let candidates = if only_expiring(policy) { Keyspace::expires_len } else { Keyspace::len };
-        let (rank, mut seen) = (self.random.below(self.data.keys().sum(candidates).max(1) as u64), 0);
-        let (db, keys) = self.data.keys().each().find(|(_, keys)| {
-            seen += candidates(keys) as u64;
-            seen > rank
-        })?;
-        let mut bits = || self.random.next_u64();
-        let picked = if only_expiring(policy) {
-            keys.random_expiring_key(&mut bits)
-        } else {
-            keys.random_key(&mut bits)
-        };
-        picked.map(|(slot, entry)| (db, slot, entry))
     }
 }

@@ -6,17 +6,22 @@
 //! samples the evicted keys are nearly those that a full order would give. Source: "Key eviction",
 //! redis.io/docs/latest/develop/reference/eviction/.
 //!
-//! Eviction runs before every command while memory is over the limit, for a time limited by
-//! `maxmemory-eviction-tenacity`. The cron continues it in time slices.
+//! The limit is for the whole process, and so is the order: the core with the best candidate evicts, whichever has taken
+//! the memory. Eviction runs before every command while memory is over the limit, for a time limited by
+//! `maxmemory-eviction-tenacity`. The event loop continues it in time slices.
 //!
-//! - `memory`: the memory of a core and its process, and which core must evict.
-//! - `evict`: when eviction runs, and how it picks a key.
+//! - `memory`: the memory of a core and its process.
+//! - `shared`: what the cores publish, and how one has another evict.
+//! - `evict`: when eviction runs.
+//! - `choice`: which core evicts, and which key.
 //! - `pool`: the best candidates so far.
 
-pub mod evict;
+mod choice;
+mod evict;
 pub mod info;
 mod memory;
 mod pool;
+pub mod shared;
 #[cfg(test)]
 mod tests;
 
@@ -24,20 +29,34 @@ use std::time::{Duration, Instant};
 
 use base::Random;
 use cluster::Cluster;
-pub use evict::make_room;
+use config::MaxmemoryPolicy;
+pub use evict::{check_memory, continue_eviction, make_room};
+use memory::Limit;
 pub use memory::{publish_memory, used_memory};
 use pool::Pool;
 
 use crate::client::pause::Pause;
 use crate::keyspace::{ChangeKeys, Data};
+use crate::mesh::Mesh;
 use crate::process::env::{Env, HasEnv};
-use crate::scripts::HasScripts;
+use crate::scripts::{HasScripts, Scripting};
 use crate::telemetry::Telemetry;
 
 /// The state of eviction.
 #[derive(Default)]
 pub struct Eviction {
+    limit: Limit,
     pool: Pool,
+    /// The policy that the candidates of the pool were chosen by.
+    policy: Option<MaxmemoryPolicy>,
+    /// The memory that counts toward the limit, as last published.
+    published: i64,
+    /// The number of charges in the process at the last run of the cron.
+    charges_seen: u64,
+    /// The event loop must continue eviction.
+    is_due: bool,
+    /// The siblings whose writes wait for that.
+    waiting: Vec<u16>,
     /// Since when memory has been over the limit.
     over_since: Option<Instant>,
     /// Memory was over the limit and nothing could be evicted when the running command began.
@@ -47,6 +66,28 @@ pub struct Eviction {
 }
 
 impl Eviction {
+    /// Takes over a new configuration.
+    pub fn apply_config(&mut self, env: &Env) {
+        let limits = &env.config().limits;
+        if self.policy.replace(limits.maxmemory_policy) != Some(limits.maxmemory_policy) {
+            self.pool = Pool::default();
+        }
+        self.limit = Limit::of(env);
+        self.is_due |= limits.maxmemory != 0;
+    }
+
+    /// Whether the event loop must call [`continue_eviction`].
+    #[inline]
+    pub fn is_due(&self) -> bool {
+        self.is_due
+    }
+
+    /// The sibling `core` has charged this core. If it `waits`, it gets an answer after the next time slice.
+    pub fn note_charge(&mut self, core: u16, waits: bool) {
+        self.is_due = true;
+        self.waiting.extend(waits.then_some(core));
+    }
+
     /// Whether memory was over the limit and nothing could be evicted when the running command began.
     #[inline(always)]
     pub fn is_out_of_memory(&self) -> bool {
@@ -82,9 +123,11 @@ view! {
         env: &'a Env,
         random: &'a mut Random,
         telemetry: &'a mut Telemetry,
-        pause: &'a Pause,
+        mesh: &'a mut Mesh,
+        pause: &'a mut Pause,
         cluster: &'a Cluster,
         data: &'a Data,
+        scripting: &'a Scripting,
         eviction: &'a mut Eviction,
     }
     pub trait HasEvictor { fn evictor(&mut self); }
@@ -94,7 +137,7 @@ view! {
 pub trait EvictionHost: HasEnv + HasEviction + HasEvictor + HasScripts + ChangeKeys {
     /// Bytes of this core that eviction does not count (`mem_not_counted_for_evict`). These are the buffers for
     /// replicas and the append-only file, which evicting keys would not free, because each deletion is written to both.
-    /// Nor must keys be evicted because others are on their way to a sibling.
+    /// Nor must keys be evicted because others are on their way to a sibling, or for buffers that have a limit of their own.
     fn not_counted_for_eviction(&self) -> u64;
 
     /// Whether the core is loading its keys. No file and no replica would learn of an eviction then.

@@ -22,35 +22,51 @@ struct Candidate {
 pub struct Pool {
     /// In ascending order of their scores.
     candidates: Vec<Candidate>,
-    /// The policy that they were chosen by.
-    policy: Option<MaxmemoryPolicy>,
 }
 
 impl Pool {
-    /// Forgets the candidates if they were chosen by another policy.
-    pub fn choose_by(&mut self, policy: MaxmemoryPolicy) {
-        if self.policy.replace(policy) != Some(policy) {
-            self.candidates.clear();
-        }
-    }
-
     /// Adds a candidate, unless the pool is full of better ones.
     pub fn add(&mut self, db: DbIndex, slot: Slot, key: &[u8], score: u64) {
-        if self
-            .candidates
-            .iter()
-            .any(|candidate| (candidate.db, candidate.slot) == (db, slot) && candidate.key == key)
-        {
+        let is_full = self.candidates.len() == POOL;
+        let is_known =
+            |candidate: &Candidate| (candidate.db, candidate.slot) == (db, slot) && candidate.key == key;
+        if is_full && self.candidates[0].score >= score || self.candidates.iter().any(is_known) {
             return;
         }
-        if self.candidates.len() == POOL {
-            if self.candidates[0].score >= score {
-                return;
-            }
+        if is_full {
             self.candidates.remove(0);
         }
-        let place = self.candidates.partition_point(|candidate| candidate.score < score);
-        self.candidates.insert(place, Candidate { db, slot, key: key.to_vec(), score });
+        self.insert(Candidate { db, slot, key: key.to_vec(), score });
+    }
+
+    fn insert(&mut self, new: Candidate) {
+        let place = self.candidates.partition_point(|candidate| candidate.score < new.score);
+        self.candidates.insert(place, new);
+    }
+
+    /// The score that the best candidate had when it was last looked at.
+    pub fn best_score(&self) -> Option<u64> {
+        self.candidates.last().map(|candidate| candidate.score)
+    }
+
+    /// Corrects the pool until its best candidate is as good as it says, and returns that score. `score_now` returns
+    /// `None` for a key that cannot be evicted any more.
+    pub fn check_best(&mut self, score_now: impl Fn(DbIndex, Slot, &[u8]) -> Option<u64>) -> Option<u64> {
+        loop {
+            let best = self.candidates.last_mut()?;
+            match score_now(best.db, best.slot, &best.key) {
+                Some(score) if score >= best.score => {
+                    best.score = score;
+                    return Some(score);
+                }
+                score => {
+                    let best = self.candidates.pop()?;
+                    if let Some(score) = score {
+                        self.insert(Candidate { score, ..best });
+                    }
+                }
+            }
+        }
     }
 
     /// Removes the best candidate and returns its database, slot and key.
@@ -59,14 +75,17 @@ impl Pool {
     }
 }
 
-/// The score of a key: the higher it is, the sooner the key is evicted.
+/// The score of a key: the higher it is, the sooner the key is evicted. It stays the same as time passes, so that scores
+/// from different moments and cores can be compared.
 pub fn score(policy: MaxmemoryPolicy, entry: EntryRef<'_>, now_ms: u64, lfu: Option<Lfu>) -> u64 {
+    let sooner_first = |time: u64| (i64::MAX as u64).saturating_sub(time);
     match policy {
-        MaxmemoryPolicy::VolatileTtl => u64::MAX - entry.expire_at().unwrap_or(u64::MAX),
+        MaxmemoryPolicy::AllkeysRandom | MaxmemoryPolicy::VolatileRandom => 0,
+        MaxmemoryPolicy::VolatileTtl => sooner_first(entry.expire_at().unwrap_or(u64::MAX)),
         MaxmemoryPolicy::VolatileLfu | MaxmemoryPolicy::AllkeysLfu => {
             255 - lfu.map_or(0, |lfu| u64::from(lfu_counter(entry.clock(), now_ms, lfu)))
         }
-        _ => idle_seconds(entry.clock(), now_ms),
+        _ => sooner_first((now_ms / 1000).saturating_sub(idle_seconds(entry.clock(), now_ms))),
     }
 }
 
@@ -84,6 +103,16 @@ mod tests {
         let mut best: Vec<u64> = (0..100u64).map(|i| i * 37 % 101).collect();
         best.sort_unstable();
         assert_eq!(scores, best[best.len() - POOL..]);
+    }
+
+    #[test]
+    fn a_candidate_that_was_used_or_deleted_gives_way() {
+        let mut pool = Pool::default();
+        [(b"a", 3), (b"b", 2), (b"c", 1)]
+            .iter()
+            .for_each(|(key, score)| pool.add(0, Slot::ZERO, *key, *score));
+        assert_eq!(pool.check_best(|_, _, key| (key != b"b").then_some(u64::from(key == b"c"))), Some(1));
+        assert_eq!(pool.take_best().unwrap().2, b"c");
     }
 
     #[test]

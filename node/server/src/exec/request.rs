@@ -16,6 +16,7 @@ use smallvec::SmallVec;
 use crate::client::connection::{Client, Closing};
 use crate::client::input::{Input, Next};
 use crate::client::limits;
+use crate::client::sockets::ServeClients;
 use crate::cluster_node::route;
 use crate::cluster_node::route::KeySlots;
 use crate::command::Execute;
@@ -217,10 +218,7 @@ impl Core {
             self.clients.ensure_reply_buffer(&mut client);
             self.run_input(&mut client);
         }
-        if client.is_receiving_paused()
-            && !client.is_closed()
-            && !self.blocked.has_read_enough(&self.data, &client)
-        {
+        if client.is_receiving_paused() && !client.is_closed() && !self.has_received_enough(&client) {
             self.clients.resume_receiving(&mut client);
         }
         limits::count_client(self, &mut client);

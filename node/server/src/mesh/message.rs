@@ -128,6 +128,20 @@ pub enum Message {
     StartHotkeys(Box<TrackingOptions>),
     /// These slots left the process. Ingress clients are unsubscribed from their shard channels.
     SlotsGone(Vec<Slot>),
+    /// The receiver must evict keys; see `eviction::shared`.
+    Evict {
+        /// The sender holds back its writes until it gets [`Message::Evicted`].
+        waits: bool,
+    },
+    /// The sender has had its turn to evict.
+    Evicted,
+}
+
+impl Message {
+    /// Whether a client can cause any number of these without waiting for the receiver.
+    pub(super) fn is_notice(&self) -> bool {
+        matches!(self, Message::Published(_) | Message::Monitored { .. } | Message::Redirected { .. })
+    }
 }
 
 impl Mesh {

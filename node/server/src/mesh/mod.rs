@@ -51,6 +51,9 @@ fn cores_in(bits: CoreBits, cores: usize) -> impl Iterator<Item = usize> {
         .flat_map(move |rest| (rest.trailing_zeros() as usize..cores).step_by(64))
 }
 
+/// Writes wait while the notices that have no room in the queues take more than this many bytes.
+const NOTICES_MAX: usize = 1 << 20;
+
 /// Initial capacity of a frame buffer, in bytes. It should rarely have to grow.
 const NEW_BUFFER: usize = 4096;
 
@@ -84,6 +87,8 @@ pub struct Mesh {
     passed_over: VecDeque<(u16, Message)>,
     /// Empty buffers for reuse.
     spare: Vec<Vec<u8>>,
+    /// The memory of the [notices](Message::is_notice) in all backlogs.
+    notice_bytes: usize,
 }
 
 part!(pub trait HasMesh { fn mesh / mesh_mut -> Mesh });
@@ -123,7 +128,13 @@ impl PeerQueue {
     }
 
     /// Moves collected messages into the queue, the replies only `with_replies`. Returns whether any message was sent.
-    fn flush(&mut self, sender: CoreBits, spare: &mut Vec<Vec<u8>>, with_replies: bool) -> bool {
+    fn flush(
+        &mut self,
+        sender: CoreBits,
+        spare: &mut Vec<Vec<u8>>,
+        notice_bytes: &mut usize,
+        with_replies: bool,
+    ) -> bool {
         let mut fresh = || spare.pop().unwrap_or_else(|| Vec::with_capacity(NEW_BUFFER));
         if !self.requests.is_empty() {
             self.backlog.push_back(SizedMessage::requests(std::mem::replace(&mut self.requests, fresh())));
@@ -132,10 +143,11 @@ impl PeerQueue {
             self.backlog.push_back(SizedMessage::replies(std::mem::replace(&mut self.replies, fresh())));
         }
         while let Some(message) = self.backlog.pop_front() {
-            let bytes = message.bytes();
+            let (bytes, of_notice) = (message.bytes(), message.notice_bytes());
             match self.sender.push(message) {
                 Ok(()) => {
                     allocator::add_held_bytes(-bytes);
+                    *notice_bytes -= of_notice;
                     self.has_sent = true;
                 }
                 Err(rtrb::PushError::Full(message)) => {
@@ -167,6 +179,7 @@ impl Mesh {
             peers,
             passed_over: VecDeque::new(),
             spare: Vec::new(),
+            notice_bytes: 0,
         }
     }
 
@@ -256,21 +269,32 @@ impl Mesh {
     /// during this event loop iteration.
     pub fn send(&mut self, core: u16, message: impl Into<SizedMessage>) {
         let message = message.into();
+        let of_notice = message.notice_bytes();
         if let Some(peer) = self.address(core) {
             peer.backlog.push_back(message);
+            self.notice_bytes += of_notice;
         }
     }
 
     /// Sends a message after all commands written so far.
     pub fn send_in_order(&mut self, core: u16, message: impl Into<SizedMessage>) {
-        let message = message.into();
-        if let Some(peer) = self.address(core) {
-            if !peer.requests.is_empty() {
-                let frames = std::mem::take(&mut peer.requests);
-                peer.backlog.push_back(SizedMessage::requests(frames));
-            }
-            peer.backlog.push_back(message);
+        if let Some(peer) = self.address(core).filter(|peer| !peer.requests.is_empty()) {
+            let frames = std::mem::take(&mut peer.requests);
+            peer.backlog.push_back(SizedMessage::requests(frames));
         }
+        self.send(core, message);
+    }
+
+    /// The memory of the published messages and other notices that siblings have no room for yet, in bytes.
+    #[inline]
+    pub fn notice_bytes(&self) -> u64 {
+        self.notice_bytes as u64
+    }
+
+    /// Whether these are so many that their senders must wait.
+    #[inline]
+    pub fn is_congested(&self) -> bool {
+        self.notice_bytes > 0 && self.notice_bytes > probe::limit(NOTICES_MAX, 1)
     }
 
     /// The next received message, with the sender's core number.
@@ -283,7 +307,7 @@ impl Mesh {
     pub fn send_early(&mut self) {
         for core in cores_in(self.addressed, self.cores()) {
             let Some(peer) = &mut self.peers[core] else { continue };
-            peer.has_sent = peer.flush(self.own, &mut self.spare, false);
+            peer.has_sent = peer.flush(self.own, &mut self.spare, &mut self.notice_bytes, false);
         }
     }
 
@@ -335,7 +359,7 @@ impl Mesh {
     pub fn flush(&mut self, mut wake: impl FnMut(RawFd)) {
         for core in cores_in(std::mem::take(&mut self.addressed), self.cores()) {
             let Some(peer) = &mut self.peers[core] else { continue };
-            if peer.flush(self.own, &mut self.spare, true)
+            if peer.flush(self.own, &mut self.spare, &mut self.notice_bytes, true)
                 && let Some(ring_fd) = peer.waker.claim_wake_up()
             {
                 wake(ring_fd);

@@ -69,6 +69,11 @@ impl SizedMessage {
         self.bytes
     }
 
+    /// The same with its place in a backlog if it is a notice, and 0 for any other message.
+    pub(super) fn notice_bytes(&self) -> usize {
+        if self.message.is_notice() { self.bytes.max(0) as usize + size_of::<SizedMessage>() } else { 0 }
+    }
+
     /// The message, without taking over its memory.
     pub(super) fn peek(&self) -> &Message {
         &self.message

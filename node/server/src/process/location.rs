@@ -1,7 +1,7 @@
 //! Where a core runs, and what other threads may read or change of it.
 
 use std::os::fd::OwnedFd;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Where a core runs, and what other threads may read or change of it.
 pub struct CoreLocation {
@@ -13,8 +13,6 @@ pub struct CoreLocation {
     pub(super) cpu: Option<usize>,
     /// Wakes the core up when written to.
     pub(super) event_fd: OwnedFd,
-    /// Bytes that it holds and that count towards `maxmemory`, as it last reported.
-    pub(super) held_bytes: AtomicI64,
     /// Whether HOTKEYS tracks its keys; see [`Process::claim_tracking`](super::Process::claim_tracking).
     pub(super) tracks_keys: AtomicBool,
 }
@@ -22,8 +20,7 @@ pub struct CoreLocation {
 impl CoreLocation {
     /// The location of a core that has not started yet.
     pub fn new(bus_port: u16, folder: Option<String>, cpu: Option<usize>, event_fd: OwnedFd) -> CoreLocation {
-        let (held_bytes, tracks_keys) = Default::default();
-        CoreLocation { bus_port, folder, cpu, event_fd, held_bytes, tracks_keys }
+        CoreLocation { bus_port, folder, cpu, event_fd, tracks_keys: AtomicBool::new(false) }
     }
 
     /// Its bus port.

@@ -9,6 +9,7 @@
 //! - `listeners`, `listen`, `own_address`: the ports for clients, and the address at which they are.
 //! - `users`, `settings`: the users, and the configuration in the form that each part needs.
 //! - `descriptors`, `host_warnings`: the limit of open files, and warnings about host settings.
+//! - `resident`: the memory that the process takes.
 //! - `logging`: the settings of the log.
 //! - `supervisor`, `reload`: messages to systemd, and its request to read files again.
 //! - `session`: how cores refer to one another's clients.
@@ -24,6 +25,7 @@ mod location;
 mod logging;
 pub mod own_address;
 pub mod reload;
+pub mod resident;
 pub mod session;
 pub mod settings;
 pub mod supervisor;
@@ -33,7 +35,7 @@ use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use acl::Users;
 use cluster::ProcessId;
@@ -45,6 +47,7 @@ use runtime::coordinator::{CoordinatorLock, CoreThreads};
 use runtime::storage::Storage;
 use runtime::{clock, executor};
 
+use crate::eviction::shared::SharedMemory;
 use crate::process::listeners::Listeners;
 use crate::process::reload::Reload;
 use crate::process::users::SharedUsers;
@@ -107,8 +110,7 @@ pub struct Process {
     cores_holding_writes: AtomicUsize,
     /// The number of cores with slots whose state forbids some commands.
     cores_refusing: AtomicUsize,
-    /// The sum of what the cores last reported of their memory.
-    held_bytes: AtomicI64,
+    memory: SharedMemory,
     stopping: AtomicBool,
     /// The number of cores that are still loading their data.
     loading: AtomicUsize,
@@ -144,7 +146,7 @@ impl Process {
             transactions: AtomicU64::new(0),
             cores_holding_writes: AtomicUsize::new(0),
             cores_refusing: AtomicUsize::new(0),
-            held_bytes: AtomicI64::new(0),
+            memory: SharedMemory::new(cores.len()),
             run_id,
             executable,
             config_file,
@@ -378,17 +380,10 @@ impl Process {
         self.cores.iter().any(|core| core.tracks_keys.load(Ordering::Relaxed))
     }
 
-    /// Publishes the bytes that `core` holds and that count towards `maxmemory`.
-    pub fn publish_memory(&self, core: u16, bytes: i64) {
-        let before = self.cores[usize::from(core)].held_bytes.swap(bytes, Ordering::Relaxed);
-        self.held_bytes.fetch_add(bytes - before, Ordering::Relaxed);
-    }
-
-    /// The sum of what the siblings of `core` last published.
+    /// What the cores have published of their memory.
     #[inline]
-    pub fn memory_of_siblings(&self, core: u16) -> i64 {
-        self.held_bytes.load(Ordering::Relaxed)
-            - self.cores[usize::from(core)].held_bytes.load(Ordering::Relaxed)
+    pub fn memory(&self) -> &SharedMemory {
+        &self.memory
     }
 
     /// Wakes the main thread up, so that it sees a change in the shared state.
@@ -424,15 +419,6 @@ pub const REDIS_VERSION: &str = "7.4.0";
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_core_sees_the_latest_memory_of_its_siblings_and_not_its_own() {
-        let process = Process::for_test(Config::default(), 3);
-        for (core, bytes) in [(0, 1), (1, 50), (2, 300), (1, 20)] {
-            process.publish_memory(core, bytes);
-        }
-        assert_eq!([0, 1, 2].map(|core| process.memory_of_siblings(core)), [320, 301, 21]);
-    }
 
     #[test]
     fn key_tracking_is_claimed_on_all_cores_or_on_none() {

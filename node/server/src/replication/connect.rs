@@ -9,6 +9,7 @@ use std::io;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use base::probe::{self, Mark};
 use replication::{Handshake, History, ReplicaInfo, SyncReply};
 use runtime::executor;
 use runtime::log::{notice, warning};
@@ -25,6 +26,7 @@ use crate::replication::replicas::NODE_CAPABILITY;
 use crate::replication::role::{RoleHost, role_changed};
 use crate::replication::upstream::{Link, LinkError, READ_BYTES};
 use crate::replication::{HasReplication, Replication, random_id};
+use crate::scheduler::INTERVAL;
 use crate::scheduler::tasks::Spawn;
 use crate::storage::{Aof, InstallHost, LoadState, RewriteHost};
 use crate::tls;
@@ -153,15 +155,27 @@ fn attach_master(
 /// Tries to connect until it succeeds or the task is replaced.
 async fn link(host: Rc<RefCell<impl LinkHost>>, attempt: u64) {
     loop {
-        match try_link(&host, attempt).await {
+        let result = try_link(&host, attempt).await;
+        match &result {
             Ok(()) | Err(LinkError::Replaced) => return,
             Err(LinkError::Failed(why)) => warning!("{why}"),
+            Err(LinkError::NoTurn) => {
+                probe::mark(Mark::SyncWaitsForMemory);
+                notice!(
+                    "PRIMARY <-> REPLICA sync: Waiting for the full sync of another core, because of maxmemory"
+                );
+            }
         }
         if let Ok(upstream) = host.borrow_mut().replication_mut().upstream_of(attempt) {
             upstream.link = Link::Down;
             upstream.socket = None;
         }
         executor::sleep(RETRY).await;
+        while matches!(result, Err(LinkError::NoTurn))
+            && host.borrow().env().process().memory().has_second_copy()
+        {
+            executor::sleep(INTERVAL).await;
+        }
         match host.borrow_mut().replication_mut().upstream_of(attempt) {
             Ok(upstream) => notice!("Connecting to PRIMARY {}:{}", upstream.host, upstream.port),
             Err(_) => return,

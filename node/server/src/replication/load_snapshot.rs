@@ -2,17 +2,15 @@
 //!
 //! The keys are loaded into a separate keyspace, which replaces the old one when the snapshot is complete and its
 //! checksum is right. Until then clients read the old data, and a broken link costs nothing. The price is memory for
-//! both keyspaces.
+//! both keyspaces. No key is evicted for the second one. Instead, the cores of a process with `maxmemory` take turns.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use replication::SnapshotReceiver;
-use runtime::executor;
 use runtime::log::notice;
+use runtime::{allocator, executor};
 
-use crate::keyspace::HasData;
-use crate::process::env::HasEnv;
 use crate::replication::connect::{LinkHost, read};
 use crate::replication::upstream::{Link, LinkError, READ_BYTES};
 use crate::storage::{ExistingKeys, ExpiredPolicy, Loading, Progress, StagedLoad, restart_aof};
@@ -26,15 +24,51 @@ pub(super) async fn receive_snapshot(
     host: &RefCell<impl LinkHost>,
     attempt: u64,
     stream: &mut Channel,
-    mut payload: SnapshotReceiver,
+    payload: SnapshotReceiver,
     rest: Vec<u8>,
 ) -> Result<Vec<u8>, LinkError> {
+    let process = host.borrow().env().process().clone();
+    let has_keys = host.borrow().data().keys().any(|keys| !keys.is_empty());
+    let needs_turn = has_keys && host.borrow().env().config().limits.maxmemory != 0;
+    // To wait with the link open could stall the sibling, if the master sends one snapshot to both.
+    let _turn =
+        needs_turn.then(|| process.memory().begin_second_copy().ok_or(LinkError::NoTurn)).transpose()?;
+    let staged_bytes = Cell::new(0);
+    let rest = load_snapshot(host, attempt, stream, payload, rest, &staged_bytes).await;
+    host.borrow_mut().replication_mut().add_staged_bytes(-staged_bytes.get());
+    rest
+}
+
+/// Adds the memory that it takes to `staged_bytes`.
+async fn load_snapshot(
+    host: &RefCell<impl LinkHost>,
+    attempt: u64,
+    stream: &mut Channel,
+    mut payload: SnapshotReceiver,
+    rest: Vec<u8>,
+    staged_bytes: &Cell<isize>,
+) -> Result<Vec<u8>, LinkError> {
+    let count = |bytes| {
+        staged_bytes.update(|sum| sum + bytes);
+        host.borrow_mut().replication_mut().add_staged_bytes(bytes);
+    };
+    let load = |staged: &mut StagedLoad, bytes: &[u8]| {
+        let (progress, allocated) = allocator::measure_allocation(|| {
+            staged.feed(bytes);
+            staged.load_slice(host.borrow().env(), host.borrow().data(), SLICE)
+        });
+        count(allocated);
+        progress.map_err(failed)
+    };
     match payload.length() {
         Some(length) => notice!("PRIMARY <-> REPLICA sync: receiving {length} bytes from primary to parser"),
         None => notice!("PRIMARY <-> REPLICA sync: receiving streamed RDB from primary with EOF to parser"),
     }
     notice!("PRIMARY <-> REPLICA sync: Loading DB in memory");
-    let mut staged = StagedLoad::begin(host.borrow().env(), host.borrow().data(), ExpiredPolicy::Keep);
+    let (mut staged, allocated) = allocator::measure_allocation(|| {
+        StagedLoad::begin(host.borrow().env(), host.borrow().data(), ExpiredPolicy::Keep)
+    });
+    count(allocated);
     let mut loading = Loading::new(host.borrow().env().now_ms(), payload.length().unwrap_or(0));
     let (mut len, mut buffer) = (rest.len(), rest);
     loop {
@@ -42,8 +76,8 @@ pub(super) async fn receive_snapshot(
         let end = payload.take(&buffer[..len], &mut bytes);
         loading.advance_to(payload.received());
         host.borrow_mut().replication_mut().upstream_of(attempt)?.link = Link::ReceivingSnapshot(loading);
-        staged.feed(&bytes);
-        while load_slice(&*host.borrow(), &mut staged)? == Progress::More {
+        while load(&mut staged, &bytes)? == Progress::More {
+            bytes.clear();
             executor::yield_now().await;
             host.borrow_mut().replication_mut().upstream_of(attempt)?;
         }
@@ -69,10 +103,6 @@ async fn wait_for_script(host: &RefCell<impl LinkHost>, attempt: u64) -> Result<
         host.borrow_mut().replication_mut().upstream_of(attempt)?;
     }
     Ok(())
-}
-
-fn load_slice(host: &(impl HasEnv + HasData), staged: &mut StagedLoad) -> Result<Progress, LinkError> {
-    staged.load_slice(host.env(), host.data(), SLICE).map_err(failed)
 }
 
 fn failed(why: String) -> LinkError {

@@ -95,7 +95,7 @@ pub struct Replication {
     serves_process: bool,
     /// A client waits for acknowledgements, so the replicas must be asked for them.
     ack_requested: bool,
-    /// The memory of the snapshot that this core loads for the whole process.
+    /// The memory of the snapshot that this core is loading.
     staged_bytes: isize,
     /// Full synchronizations.
     full_sync: FullSyncs,

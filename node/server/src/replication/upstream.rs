@@ -113,6 +113,8 @@ pub struct Upstream {
 pub enum LinkError {
     /// A newer task replaced it.
     Replaced,
+    /// A full synchronization must wait until a sibling has finished its own.
+    NoTurn,
     /// An error; the task tries again.
     Failed(String),
 }

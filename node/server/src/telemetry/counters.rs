@@ -7,6 +7,7 @@ use acl::Reason;
 use crate::process::env::Env;
 use crate::telemetry::Telemetry;
 use crate::telemetry::cpu::Cpu;
+use crate::telemetry::stats::DefragCounts;
 
 /// Connections and their traffic.
 impl Telemetry {
@@ -130,6 +131,15 @@ impl Telemetry {
     /// The total of those periods in microseconds.
     pub fn eviction_exceeded_us(&self) -> u64 {
         self.stats.eviction_exceeded_us
+    }
+
+    /// What active defragmentation has done.
+    pub fn defrag(&self) -> DefragCounts {
+        self.stats.defrag
+    }
+
+    pub fn defrag_mut(&mut self) -> &mut DefragCounts {
+        &mut self.stats.defrag
     }
 
     /// Notes that `used` bytes are in use, and returns the peak.

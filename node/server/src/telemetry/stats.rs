@@ -8,6 +8,19 @@ use commands::table::CommandRef;
 use crate::telemetry::loop_stats::LoopStats;
 use crate::telemetry::run_times::RunTimes;
 
+/// What active defragmentation has done.
+#[derive(Default, Clone, Copy)]
+pub struct DefragCounts {
+    /// Allocations that were moved, and those that were looked at and stayed.
+    pub hits: u64,
+    pub misses: u64,
+    /// The same for keys.
+    pub key_hits: u64,
+    pub key_misses: u64,
+    /// The duration of the rounds that have ended.
+    pub rounds_ms: u64,
+}
+
 /// Maximum number of different error codes. Further codes are counted as [`OTHER_CODES`].
 const ERROR_CODES_MAX: usize = 1024;
 
@@ -103,6 +116,7 @@ pub struct Stats {
     pub(super) evicted_keys: u64,
     /// Time for which memory exceeded `maxmemory`, in microseconds.
     pub(super) eviction_exceeded_us: u64,
+    pub(super) defrag: DefragCounts,
     /// Clients closed because of `maxmemory-clients`.
     pub(super) evicted_clients: u64,
     /// Lookups that found a key.

@@ -2,8 +2,7 @@
 
 use std::cell::LazyCell;
 use std::fs;
-use std::os::unix::fs::FileExt;
-use std::sync::{LazyLock, OnceLock};
+use std::sync::LazyLock;
 
 use scripting::Usage;
 
@@ -11,6 +10,7 @@ use crate::admin::info::ReadInfo;
 use crate::client::connection::Client;
 use crate::client::info::ClientTotals;
 use crate::eviction::used_memory;
+use crate::process::resident::Resident;
 use crate::telemetry::{Fields, Value};
 
 /// Memory use of a core by purpose, in bytes. It is measured before a reply is built, so it does not include that.
@@ -60,9 +60,7 @@ impl Memory {
         let (backlog, replicas) = host.replication_info().backlog_memory();
         let share = match of_process || process.core_count() == 1 {
             true => Share { part: 1, whole: process.core_count() as u64 },
-            false => {
-                Share { part: used, whole: used + process.memory_of_siblings(env.index()).max(0) as u64 }
-            }
+            false => Share { part: used, whole: used + process.memory().used_by_siblings(env.index()) },
         };
         Memory {
             used,
@@ -75,7 +73,7 @@ impl Memory {
             links: host.cluster_info().link_memory(),
             aof: host.storage_info().aof_memory(),
             scripts: host.scripts_info().usage(),
-            resident_memory: LazyCell::new(resident_memory),
+            resident_memory: LazyCell::new(|| Resident::read().map(|resident| resident.total)),
             share,
         }
     }
@@ -97,6 +95,7 @@ impl Memory {
         fields.first("total_system_memory_human", system_memory().map(Value::Size));
         host.scripts_info().add_memory(fields);
         host.eviction_info().add_limit(fields);
+        host.defrag_info().add_waste(fields);
         fields.sum("mem_fragmentation_ratio", self.fragmentation());
         fields.sum("mem_fragmentation_bytes", self.fragmentation_bytes());
         fields.sum("mem_not_counted_for_evict", host.memory_exempt_from_eviction());
@@ -108,7 +107,7 @@ impl Memory {
         fields.sum("mem_aof_buffer", self.aof);
         fields.first("mem_allocator", "mimalloc");
         fields.sum("mem_overhead_db_hashtable_rehashing", 0);
-        fields.max("active_defrag_running", 0);
+        host.defrag_info().add_running(fields);
         host.keyspace_info().add_lazy_free(fields);
     }
 
@@ -192,19 +191,6 @@ fn system_memory() -> Option<u64> {
     *BYTES
 }
 
-/// The file stays open, because opening it costs more than the rest of INFO's section.
-fn resident_memory() -> Option<u64> {
-    static STATM: OnceLock<fs::File> = OnceLock::new();
-    if STATM.get().is_none() {
-        _ = STATM.set(fs::File::open("/proc/self/statm").ok()?);
-    }
-    let mut text = [0; 64];
-    STATM.get()?.read_at(&mut text, 0).ok()?;
-    let pages = resp::parse_integer(text.split(|byte| *byte == b' ').nth(1)?)?;
-    // SAFETY: takes a number only.
-    Some((pages * unsafe { libc::sysconf(libc::_SC_PAGESIZE) }) as u64)
-}
-
 /// Reads the field `name` of a file in `/proc`, which gives it in kB. Returns bytes.
 fn kilobytes(file: &str, name: &str) -> Option<u64> {
     let text = fs::read_to_string(file).ok()?;
@@ -218,7 +204,7 @@ mod tests {
 
     #[test]
     fn what_the_system_says() {
-        let resident = resident_memory().unwrap();
+        let resident = Resident::read().unwrap().total;
         let machine = kilobytes("/proc/meminfo", "MemTotal:").unwrap();
         assert!(resident > 0 && resident < machine);
         assert_eq!(kilobytes("/proc/meminfo", "NoSuch:"), None);

@@ -25,6 +25,7 @@ use crate::client::connection::Client;
 use crate::client::handlers::describe::HasInspector;
 use crate::client::info::{ClientTotals, HasClientInfo};
 use crate::cluster_node::info::HasClusterInfo;
+use crate::defrag::info::HasDefragInfo;
 use crate::eviction::info::HasEvictionInfo;
 use crate::keyspace::info::{DatabaseSizes, HasKeyspaceInfo, KeySizes};
 use crate::migration::info::HasMigrationInfo;
@@ -47,6 +48,7 @@ pub trait ReadInfo:
     + HasBlockingInfo
     + HasClientInfo
     + HasClusterInfo
+    + HasDefragInfo
     + HasEvictionInfo
     + HasKeyspaceInfo
     + HasMigrationInfo
@@ -248,15 +250,8 @@ fn add_stats(host: &impl ReadInfo, fields: &mut Fields) {
     host.pubsub_info().add_channels(fields);
     fields.zeros(&["latest_fork_usec", "total_forks"]);
     host.migration_info().add_sockets(fields);
-    fields.zeros(&[
-        "slave_expires_tracked_keys",
-        "active_defrag_hits",
-        "active_defrag_misses",
-        "active_defrag_key_hits",
-        "active_defrag_key_misses",
-        "total_active_defrag_time",
-        "current_active_defrag_time",
-    ]);
+    fields.zeros(&["slave_expires_tracked_keys"]);
+    host.defrag_info().add_stats(fields);
     host.tracking_info().add_table(fields);
     telemetry.add_activity(fields);
 }

@@ -45,6 +45,7 @@ fn sent(host: &mut impl ServeClients, ring: &mut ClientRing, token: Token, resul
     if let Some(buffer) = client.finish_send(result, ring) {
         clients.give_buffer(buffer);
     }
+    clients.count_sent_pushes(&mut client);
     if client.is_replica() {
         host.sent_to_replica(client.index());
     }

@@ -47,7 +47,7 @@ impl ServeClients for Core {
 
     #[inline]
     fn has_received_enough(&self, client: &Client) -> bool {
-        self.blocked.has_read_enough(&self.data, client)
+        self.blocked.has_read_enough(&self.data, client) || self.pause.is_throttled() && client.is_postponed()
     }
 
     fn free_client(&mut self, index: u32) {

@@ -397,8 +397,8 @@ impl Replication {
         }
     }
 
-    /// The memory of the snapshot that this core loads for the whole process. No keys may be evicted for it, even if the
-    /// process is promoted meanwhile.
+    /// The memory of the snapshot that this core is loading. No keys may be evicted for it, neither on a sibling nor
+    /// after a promotion.
     pub fn staged_bytes(&self) -> u64 {
         self.staged_bytes.max(0) as u64
     }

@@ -1,0 +1,51 @@
+//! Active defragmentation: keeps resident memory near used memory when the data changes.
+//!
+//! A page of an allocator returns to the system only when its last block is freed. So if the process wastes memory, each
+//! core runs a *round*: it returns free pages, chooses sparse ones, and walks over its keys to move their blocks out of
+//! these. Nothing but addresses changes, so snapshots, long replies and migrations go on beside it.
+//!
+//! - `trigger`: how much is wasted, when a round begins, and how much time it may take.
+//! - `round`: its steps.
+
+pub mod info;
+mod round;
+mod trigger;
+
+use std::time::Instant;
+
+pub use round::start_if_due;
+use trigger::Trigger;
+
+use crate::keyspace::Data;
+use crate::process::env::Env;
+use crate::scheduler::Scheduler;
+use crate::scheduler::tasks::Spawn;
+use crate::scripts::Scripting;
+use crate::telemetry::Telemetry;
+
+/// The state of defragmentation.
+#[derive(Default)]
+pub struct Defrag {
+    trigger: Trigger,
+    has_round: bool,
+    /// While keys are being walked: since when, and with which percentage of the core's time.
+    walk: Option<(Instant, u32)>,
+}
+
+view! {
+    /// Moves keys and values in memory.
+    pub struct Defragmenter<'a> {
+        env: &'a Env,
+        scheduler: &'a Scheduler,
+        telemetry: &'a mut Telemetry,
+        data: &'a mut Data,
+        scripting: &'a Scripting,
+        defrag: &'a mut Defrag,
+    }
+    pub trait HasDefragmenter { fn defragmenter(&mut self); }
+}
+
+/// What a round needs.
+pub trait DefragHost: HasDefragmenter + Spawn {}
+
+impl<H: HasDefragmenter + Spawn> DefragHost for H {}

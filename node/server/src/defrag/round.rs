@@ -1,0 +1,151 @@
+//! The steps of a round of defragmentation, in time slices.
+
+use std::cell::RefCell;
+use std::mem;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use base::probe::{self, Mark};
+use runtime::{allocator, executor};
+use store::DefragWalk;
+use store::slab::{Evacuation, Mover};
+
+use crate::defrag::trigger::Waste;
+use crate::defrag::{DefragHost, Defragmenter};
+use crate::scheduler::INTERVAL;
+
+/// Steps between two looks at the clock.
+const STEPS: usize = 4;
+
+/// Begins a round if the process wastes memory. Called by the cron.
+pub fn start_if_due(host: &mut impl DefragHost) {
+    let Defragmenter { env, data, defrag, .. } = host.defragmenter();
+    // Pages of slots that have moved to a sibling are emptied by that one.
+    store::slab::collect();
+    if defrag.has_round || !data.garbage().is_empty() {
+        return;
+    }
+    let Some(waste) = Waste::measure(env) else { return };
+    let version = (data.changes() + data.garbage().freed(), env.config_version());
+    if defrag.trigger.fires(waste, &env.config().defrag, version, env.bus_now()) {
+        defrag.has_round = true;
+        host.spawn(move |host| round(host, waste));
+    }
+}
+
+async fn round(host: Rc<RefCell<impl DefragHost>>, before: Waste) {
+    let measure = || Waste::measure(host.borrow_mut().defragmenter().env).unwrap_or(before);
+    purge().await;
+    let waste = measure();
+    if host.borrow_mut().defragmenter().begin_walk(waste) {
+        walk(&host).await;
+        while Evacuation::reopen_some() {
+            executor::yield_now().await;
+        }
+        host.borrow_mut().defragmenter().end_walk();
+        purge().await;
+    }
+    let (after, mut host) = (measure(), host.borrow_mut());
+    let Defragmenter { env, defrag, .. } = host.defragmenter();
+    defrag.trigger.round_ended(before, after, env.bus_now());
+    defrag.has_round = false;
+}
+
+/// Returns the free pages of the global allocator. The kernel takes a tenth of a second for a gigabyte.
+async fn purge() {
+    executor::run_on_helper(allocator::purge).await;
+    allocator::collect();
+}
+
+/// Chooses sparse pages, and moves the blocks of all databases out of them. Ends early if that is turned off.
+async fn walk(host: &RefCell<impl DefragHost>) -> Option<()> {
+    let mut evacuation = Evacuation::default();
+    in_slices(host, |_| evacuation.choose_some()).await?;
+    let mut mover = if probe::limit(0, 1) == 0 { Mover::new(allocator::is_sparse) } else { Mover::of_all() };
+    let databases = host.borrow_mut().defragmenter().data.keys().in_use();
+    for db in databases {
+        let mut walk = DefragWalk::default();
+        let step = |Defragmenter { telemetry, data, .. }: &mut Defragmenter<'_>| {
+            let keys = data.keys_mut().of_mut(db);
+            let has_more = keys.is_some_and(|keys| keys.defragment(&mut walk, &mut mover));
+            if mover.hits > 0 {
+                probe::mark(Mark::DefragMovesBlock);
+            }
+            let counts = telemetry.defrag_mut();
+            counts.hits += mem::take(&mut mover.hits);
+            counts.misses += mem::take(&mut mover.misses);
+            counts.key_hits += mem::take(&mut walk.key_hits);
+            counts.key_misses += mem::take(&mut walk.key_misses);
+            has_more
+        };
+        in_slices(host, step).await?;
+    }
+    Some(())
+}
+
+/// Calls `step` until it returns false, with pauses. `None` if defragmentation was turned off.
+async fn in_slices(
+    host: &RefCell<impl DefragHost>,
+    mut step: impl FnMut(&mut Defragmenter<'_>) -> bool,
+) -> Option<()> {
+    let mut adjusted = Instant::now();
+    loop {
+        let pause = {
+            let mut host = host.borrow_mut();
+            let mut work = host.defragmenter();
+            if !work.env.config().defrag.is_on || work.env.process().is_stopping() {
+                return None;
+            }
+            if adjusted.elapsed() >= INTERVAL {
+                adjusted = Instant::now();
+                work.raise_effort();
+            }
+            let Some(pause) = work.slice(&mut step) else { return Some(()) };
+            pause
+        };
+        executor::sleep(pause).await;
+    }
+}
+
+impl Defragmenter<'_> {
+    /// Returns false if no key has to be moved.
+    fn begin_walk(&mut self, waste: Waste) -> bool {
+        let config = &self.env.config().defrag;
+        self.defrag.walk = waste.needs_walk(config).then(|| (Instant::now(), waste.effort(config)));
+        self.defrag.walk.is_some()
+    }
+
+    fn end_walk(&mut self) {
+        if let Some((since, _)) = self.defrag.walk.take() {
+            self.telemetry.defrag_mut().rounds_ms += since.elapsed().as_millis() as u64;
+        }
+    }
+
+    /// As in Redis, the effort does not fall with the waste, or a round would take ever longer to end.
+    fn raise_effort(&mut self) {
+        let config = &self.env.config().defrag;
+        if let Some(((_, effort), waste)) = self.defrag.walk.as_mut().zip(Waste::measure(self.env)) {
+            *effort = waste.effort(config).max(config.cycle_max.min(*effort));
+        }
+    }
+
+    /// Calls `step` for one time slice. Returns the pause before the next, or `None` if `step` has returned false.
+    fn slice(&mut self, step: &mut impl FnMut(&mut Self) -> bool) -> Option<Duration> {
+        if self.scripting.is_busy() || self.scheduler.is_cron_paused() {
+            return Some(INTERVAL);
+        }
+        let (start, limit) =
+            (Instant::now(), Duration::from_micros(self.env.config().defrag.cycle_us.into()));
+        let spent = loop {
+            (0..STEPS).all(|_| step(self)).then_some(())?;
+            match start.elapsed() {
+                spent if spent >= limit => break spent,
+                _ => {}
+            }
+        };
+        self.telemetry.note_latency(self.env, "active-defrag-cycle", spent);
+        let effort = self.defrag.walk.map_or(1, |(_, effort)| effort);
+        // The thread may have been stopped, which must not be followed by a hundred times as long a pause.
+        Some(spent.min(4 * limit.max(Duration::from_micros(250))) * (100 - effort) / effort)
+    }
+}
