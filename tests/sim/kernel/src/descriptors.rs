@@ -139,7 +139,9 @@ impl Kernel {
             }
             Object::Text(rest) => {
                 let len = rest.len().min(buffer.len());
-                buffer[..len].copy_from_slice(rest.drain(..len).as_slice());
+                buffer[..len].copy_from_slice(&rest[..len]);
+                // The server uses `pread` only to read such a file from its start again.
+                rest.drain(..if at.is_none() { len } else { 0 });
                 Ok(len)
             }
             &mut Object::Socket(id) => self.receive(id, buffer),

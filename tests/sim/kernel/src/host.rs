@@ -38,6 +38,8 @@ pub struct Machine {
     pub disk_events: u64,
     pub has_power: bool,
     pub power_cuts: u16,
+    /// The resident memory that its processes find in `/proc`, in pages.
+    pub resident_pages: u32,
     /// The links to other machines that are not up.
     pub links: BTreeMap<usize, Link>,
     /// The wall clock at the virtual time 0.
@@ -75,6 +77,7 @@ impl Host {
                 disk_events: 0,
                 has_power: true,
                 power_cuts: 0,
+                resident_pages: 0,
                 links: BTreeMap::new(),
                 epoch: START,
             });
@@ -179,6 +182,11 @@ impl Host {
             k.hosts[self.0].links.insert(to.0, link);
             k.retransmit();
         });
+    }
+
+    /// Sets the resident memory that the processes of the machine find, if they start later.
+    pub fn set_resident_pages(self, pages: u32) {
+        self.with(|machine| machine.resident_pages = pages);
     }
 
     /// Resets all connections between the two machines.

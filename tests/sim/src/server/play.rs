@@ -19,6 +19,7 @@ use super::{faults, followers, handovers, moves, observers, operator};
 pub async fn play(plan: Plan) {
     let world = World::new(plan.setup);
     for machine in &world.machines[..world.setup.machines] {
+        machine.host.set_resident_pages(if world.setup.wastes_memory() { 1 << 16 } else { 0 });
         kernel::spawn(machine.supervise(world));
     }
     let (early, steps) = plan.steps.into_iter().partition(|step| step.action == Action::KillWhileForming);

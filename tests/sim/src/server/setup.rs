@@ -150,6 +150,11 @@ impl Setup {
         }
     }
 
+    /// Whether the processes seem to waste memory, so that they defragment again and again.
+    pub fn wastes_memory(&self) -> bool {
+        self.seed.is_multiple_of(4)
+    }
+
     /// Whether cores have replicas, which take over by themselves.
     pub fn has_replicas(&self) -> bool {
         matches!(self.shape, Shape::Pair | Shape::Replicated)
@@ -240,6 +245,9 @@ impl fmt::Display for Setup {
             writeln!(f, "machine {} follows machine {master}, cores {cores}", index + 1)?;
         }
         writeln!(f, "delay of fsyncs {:?}, of links {:?}", self.fsync_delay, self.link_delay)?;
+        if self.wastes_memory() {
+            writeln!(f, "the processes waste memory")?;
+        }
         write!(f, "appendonly {}", yes_or_no(self.appendonly))?;
         for (index, (name, value)) in self.directives().iter().enumerate() {
             let value = if value.is_empty() { "\"\"" } else { value };

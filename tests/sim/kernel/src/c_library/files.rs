@@ -59,6 +59,10 @@ fn open_path(path: &str, flags: c_int) -> Result<c_int> {
     if path == "/dev/null" {
         return Ok(with(|k| k.open(Object::Null, flags)));
     }
+    if path == "/proc/self/statm" {
+        let text = with(|k| format!("0 {} 0 0 0 0 0\n", k.machine().resident_pages));
+        return Ok(with(|k| k.open(Object::Text(text.into_bytes()), flags)));
+    }
     if path == "/proc/sys/kernel/random/boot_id" {
         let id = with(|k| format!("{:08x}-{:04x}-0000\n", k.process().host + 1, k.machine().power_cuts));
         return Ok(with(|k| k.open(Object::Text(id.into_bytes()), flags)));
