@@ -12,6 +12,9 @@ use super::{heap, uses_malloc};
 /// Larger blocks stay: a copy would delay clients, and the allocator has few of them in a page.
 const MOVED_MAX: usize = 256 << 10;
 
+/// See [`Mover::wants_index`].
+const REBUILT_MAX: usize = 256;
+
 /// Whether the global allocator has the block with this address in a sparse page.
 ///
 /// # Safety
@@ -69,6 +72,12 @@ impl Mover {
     pub(crate) fn wants_value<T: ?Sized>(&mut self, value: &T) -> bool {
         // SAFETY: a reference points into a live allocation.
         unsafe { self.wants_global(ptr::from_ref(value).cast(), size_of_val(value)) }
+    }
+
+    /// Whether to rebuild a collection of the standard library with these `items`. That cannot be done in steps, so a
+    /// large one stays.
+    pub(crate) fn wants_index<'a, T: 'a>(&mut self, mut items: impl ExactSizeIterator<Item = &'a T>) -> bool {
+        items.len() <= REBUILT_MAX && items.next().is_some_and(|first| self.wants_value(first))
     }
 
     fn count(&mut self, is_moved: bool) -> bool {

@@ -150,6 +150,9 @@ impl Large {
 
     /// See [`Table::defragment`].
     pub(super) fn defragment(&mut self, cursor: u64, mover: &mut Mover) -> u64 {
+        if cursor == 0 && mover.wants_index(self.order.iter()) {
+            self.order = self.order.clone();
+        }
         self.fields.defragment(cursor, mover, |field, mover| {
             let before = entry(field);
             field.defragment(mover);

@@ -410,6 +410,9 @@ impl Log {
 
     /// Moves the first node from `from` on if `mover` wants that. Returns the ID of the next node, if there is one.
     pub(super) fn defragment(&mut self, from: StreamId, mover: &mut Mover) -> Option<StreamId> {
+        if from == StreamId::MIN && mover.wants_index(self.nodes.keys()) {
+            self.nodes = std::mem::take(&mut self.nodes).into_iter().collect();
+        }
         let mut nodes = self.nodes.range_mut(from..);
         nodes.next()?.1.defragment(mover);
         nodes.next().map(|(id, _)| *id)
