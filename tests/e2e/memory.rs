@@ -89,9 +89,9 @@ fn one_core_uses_what_its_siblings_do_not_need() {
     // "b" is in the first half of the slots, "a" in the second.
     let [first, _] = fill(0, "b", 6000);
     assert!(first > 5000, "{first}: more than an even share");
-    wait_until("both have an even share, about", || {
+    wait_until("the keys that are in use have taken the place of the others", || {
         let [first, second] = fill(1, "a", 6000);
-        first > 2000 && second > 2000 && first.abs_diff(second) < 1500
+        first < 2500 && second > 5500
     });
 }
 

@@ -144,6 +144,19 @@ impl Client {
         bytes.truncate(len);
         bytes
     }
+
+    /// Sends the commands in pipelines, like [`Client::line`]. Panics if one of them fails.
+    pub fn lines(&mut self, lines: impl IntoIterator<Item = String>) {
+        let mut lines = lines.into_iter().map(|line| encode(&Vec::from_iter(line.split(' ')))).peekable();
+        while lines.peek().is_some() {
+            let batch: Vec<Vec<u8>> = lines.by_ref().take(200).collect();
+            self.send(&batch.concat());
+            for _ in batch {
+                let reply = self.read();
+                assert!(!matches!(reply, None | Some(Value::Error(_))), "{reply:?}");
+            }
+        }
+    }
 }
 
 /// Encodes a command in RESP.

@@ -1,4 +1,4 @@
-//! The background task of a core: active expiry, lazy freeing, timeouts, the end of pauses, and the
+//! The background task of a core: active expiry, lazy freeing, checks of memory, timeouts, the end of pauses, and the
 //! timers of the cluster.
 //!
 //! It wakes up several times a second. Long work is split into time slices, between which the event loop serves
@@ -33,6 +33,9 @@ pub async fn run(core: Rc<RefCell<Core>>) {
             core.borrow_mut().run_short_tasks(last.elapsed());
             expire(&core, start).await;
             free(&core).await;
+            if !core.borrow().loading.is_loading() {
+                defrag::start_if_due(&mut *core.borrow_mut());
+            }
         }
         last = start;
         let (interval, is_quiet) = {
@@ -102,9 +105,6 @@ impl Core {
         self.telemetry.sample_rates(ms);
         self.ingress.free_returned_replies();
         eviction::check_memory(self);
-        if !is_loading {
-            defrag::start_if_due(self);
-        }
         self.telemetry.note_memory(eviction::used_memory(&self.env));
         if self.env.now_ms() / 1000 != (self.env.now_ms() - ms.min(self.env.now_ms())) / 1000 {
             // A safety net: clients are resumed when what they wait for ends. Should that ever be missed, a client

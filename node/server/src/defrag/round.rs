@@ -22,7 +22,7 @@ pub fn start_if_due(host: &mut impl DefragHost) {
     let Defragmenter { env, data, defrag, .. } = host.defragmenter();
     // Pages of slots that have moved to a sibling are emptied by that one.
     store::slab::collect();
-    if defrag.has_round || !data.garbage().is_empty() {
+    if defrag.has_round {
         return;
     }
     let Some(waste) = Waste::measure(env) else { return };
@@ -71,11 +71,8 @@ async fn walk(host: &RefCell<impl DefragHost>) -> Option<()> {
             if mover.hits > 0 {
                 probe::mark(Mark::DefragMovesBlock);
             }
-            let counts = telemetry.defrag_mut();
-            counts.hits += mem::take(&mut mover.hits);
-            counts.misses += mem::take(&mut mover.misses);
-            counts.key_hits += mem::take(&mut walk.key_hits);
-            counts.key_misses += mem::take(&mut walk.key_misses);
+            let blocks = [&mut mover.hits, &mut mover.misses].map(mem::take);
+            telemetry.count_defrag_step(blocks, [&mut walk.key_hits, &mut walk.key_misses].map(mem::take));
             has_more
         };
         in_slices(host, step).await?;
@@ -117,7 +114,7 @@ impl Defragmenter<'_> {
 
     fn end_walk(&mut self) {
         if let Some((since, _)) = self.defrag.walk.take() {
-            self.telemetry.defrag_mut().rounds_ms += since.elapsed().as_millis() as u64;
+            self.telemetry.note_defrag_walk(since.elapsed(), 0);
         }
     }
 
@@ -144,7 +141,8 @@ impl Defragmenter<'_> {
             }
         };
         self.telemetry.note_latency(self.env, "active-defrag-cycle", spent);
-        let effort = self.defrag.walk.map_or(1, |(_, effort)| effort);
+        let (since, effort) = self.defrag.walk?;
+        self.telemetry.note_defrag_walk(start + spent - since, effort);
         // The thread may have been stopped, which must not be followed by a hundred times as long a pause.
         Some(spent.min(4 * limit.max(Duration::from_micros(250))) * (100 - effort) / effort)
     }

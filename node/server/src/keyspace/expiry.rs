@@ -67,7 +67,7 @@ pub async fn free(host: &Rc<RefCell<impl HasData>>) {
 
 /// Runs one slice of expiry and adds its duration to `spent`. Returns the time limit of all slices if another slice is
 /// worthwhile.
-fn expire_some(host: &mut impl ExpiryHost, spent: &mut Duration) -> Option<Duration> {
+pub(super) fn expire_some(host: &mut impl ExpiryHost, spent: &mut Duration) -> Option<Duration> {
     let KeyReader { env, cluster, data } = host.key_reader();
     // A replica leaves deleting expired keys to its master.
     if host.is_keyspace_frozen()

@@ -1,8 +1,14 @@
 //! Tests of changes that no data command makes, as the observers of keys see them.
 
+use std::time::Duration;
+
 use base::key_slot;
+use runtime::clock;
+use store::types::Limits;
+use store::types::hash::{ALL, Expiry, Hash};
 
 use crate::core::Core;
+use crate::keyspace::expiry::expire_some;
 use crate::keyspace::{delete_slots, in_database, key_exists};
 
 /// Whether a transaction of `client` runs.
@@ -45,4 +51,24 @@ fn looking_for_an_expired_key_deletes_it_and_announces_that() {
     core.env.set_clock(core.env.now_ms() + 2_000_000);
     assert!(!key_exists(&mut core, b"a") && core.data.keys().is_empty());
     assert_eq!(core.output(subscriber), "*3 $7 message $22 __keyevent@0__:expired $1 a");
+}
+
+#[test]
+fn active_expiry_goes_on_for_expired_fields_and_reaches_every_database() {
+    let mut core = Core::for_test();
+    let client = core.connect();
+    let at_ms = clock::unix_ms() + 3_600_000;
+    assert_eq!(core.request(client, &format!("SET stays 1 PXAT {at_ms}")), "+OK");
+    in_database(&mut core, 3, |core| {
+        for key in (0..20_000).map(|number| number.to_string().into_bytes()) {
+            let mut hash = Hash::new();
+            hash.set(b"field", b"value", Expiry::At(1), ALL, &Limits::default());
+            core.data.keys.set(key_slot(&key), &key, hash.into(), None);
+        }
+    });
+    // The first slices may end before it is the turn of that database.
+    let mut slice = || expire_some(&mut core, &mut Duration::default()).is_some();
+    assert!((0..100).any(|_| slice()));
+    while slice() {}
+    assert_eq!(core.data.keys.sum(store::Keyspace::len), 1);
 }

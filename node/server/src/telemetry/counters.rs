@@ -7,7 +7,6 @@ use acl::Reason;
 use crate::process::env::Env;
 use crate::telemetry::Telemetry;
 use crate::telemetry::cpu::Cpu;
-use crate::telemetry::stats::DefragCounts;
 
 /// Connections and their traffic.
 impl Telemetry {
@@ -133,13 +132,18 @@ impl Telemetry {
         self.stats.eviction_exceeded_us
     }
 
-    /// What active defragmentation has done.
-    pub fn defrag(&self) -> DefragCounts {
-        self.stats.defrag
+    /// Counts the allocations and the keys that defragmentation has moved and left.
+    pub fn count_defrag_step(&mut self, blocks: [u64; 2], keys: [u64; 2]) {
+        let counts = &mut self.stats.defrag;
+        counts.blocks = [0, 1].map(|i| counts.blocks[i] + blocks[i]);
+        counts.keys = [0, 1].map(|i| counts.keys[i] + keys[i]);
     }
 
-    pub fn defrag_mut(&mut self) -> &mut DefragCounts {
-        &mut self.stats.defrag
+    /// Defragmentation has been walking over the keys for `duration`, now with this `effort`. 0 ends the walk.
+    pub fn note_defrag_walk(&mut self, duration: Duration, effort: u32) {
+        let (counts, ms) = (&mut self.stats.defrag, duration.as_millis() as u64);
+        counts.ended_ms += if effort == 0 { ms } else { 0 };
+        (counts.effort, counts.current_ms) = (effort.into(), if effort == 0 { 0 } else { ms });
     }
 
     /// Notes that `used` bytes are in use, and returns the peak.

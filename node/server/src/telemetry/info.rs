@@ -59,6 +59,22 @@ impl TelemetryInfo<'_> {
         fields.sum("evicted_clients", stats.evicted_clients);
     }
 
+    /// The percentage of the time that defragmentation may take now.
+    pub fn add_defrag_effort(&self, fields: &mut Fields) {
+        fields.max("active_defrag_running", self.telemetry.stats.defrag.effort);
+    }
+
+    /// What it has done.
+    pub fn add_defrag(&self, fields: &mut Fields) {
+        let counts = self.telemetry.stats.defrag;
+        fields.sum("active_defrag_hits", counts.blocks[0]);
+        fields.sum("active_defrag_misses", counts.blocks[1]);
+        fields.sum("active_defrag_key_hits", counts.keys[0]);
+        fields.sum("active_defrag_key_misses", counts.keys[1]);
+        fields.max("total_active_defrag_time", counts.ended_ms + counts.current_ms);
+        fields.max("current_active_defrag_time", counts.current_ms);
+    }
+
     /// Lookups of keys.
     pub fn add_lookups(&self, fields: &mut Fields) {
         let stats = &self.telemetry.stats;

@@ -10,15 +10,16 @@ use crate::telemetry::run_times::RunTimes;
 
 /// What active defragmentation has done.
 #[derive(Default, Clone, Copy)]
-pub struct DefragCounts {
+pub(super) struct DefragCounts {
     /// Allocations that were moved, and those that were looked at and stayed.
-    pub hits: u64,
-    pub misses: u64,
+    pub(super) blocks: [u64; 2],
     /// The same for keys.
-    pub key_hits: u64,
-    pub key_misses: u64,
-    /// The duration of the rounds that have ended.
-    pub rounds_ms: u64,
+    pub(super) keys: [u64; 2],
+    /// The percentage of the time that the current walk may take, and its duration.
+    pub(super) effort: u64,
+    pub(super) current_ms: u64,
+    /// The duration of the walks that have ended.
+    pub(super) ended_ms: u64,
 }
 
 /// Maximum number of different error codes. Further codes are counted as [`OTHER_CODES`].

@@ -9,6 +9,7 @@ use scripting::Usage;
 use crate::admin::info::ReadInfo;
 use crate::client::connection::Client;
 use crate::client::info::ClientTotals;
+use crate::defrag::info::add_waste;
 use crate::eviction::used_memory;
 use crate::process::resident::Resident;
 use crate::telemetry::{Fields, Value};
@@ -95,7 +96,7 @@ impl Memory {
         fields.first("total_system_memory_human", system_memory().map(Value::Size));
         host.scripts_info().add_memory(fields);
         host.eviction_info().add_limit(fields);
-        host.defrag_info().add_waste(fields);
+        add_waste(host.env(), fields);
         fields.sum("mem_fragmentation_ratio", self.fragmentation());
         fields.sum("mem_fragmentation_bytes", self.fragmentation_bytes());
         fields.sum("mem_not_counted_for_evict", host.memory_exempt_from_eviction());
@@ -107,7 +108,7 @@ impl Memory {
         fields.sum("mem_aof_buffer", self.aof);
         fields.first("mem_allocator", "mimalloc");
         fields.sum("mem_overhead_db_hashtable_rehashing", 0);
-        host.defrag_info().add_running(fields);
+        host.telemetry_info().add_defrag_effort(fields);
         host.keyspace_info().add_lazy_free(fields);
     }
 

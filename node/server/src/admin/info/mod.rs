@@ -25,7 +25,6 @@ use crate::client::connection::Client;
 use crate::client::handlers::describe::HasInspector;
 use crate::client::info::{ClientTotals, HasClientInfo};
 use crate::cluster_node::info::HasClusterInfo;
-use crate::defrag::info::HasDefragInfo;
 use crate::eviction::info::HasEvictionInfo;
 use crate::keyspace::info::{DatabaseSizes, HasKeyspaceInfo, KeySizes};
 use crate::migration::info::HasMigrationInfo;
@@ -48,7 +47,6 @@ pub trait ReadInfo:
     + HasBlockingInfo
     + HasClientInfo
     + HasClusterInfo
-    + HasDefragInfo
     + HasEvictionInfo
     + HasKeyspaceInfo
     + HasMigrationInfo
@@ -251,7 +249,7 @@ fn add_stats(host: &impl ReadInfo, fields: &mut Fields) {
     fields.zeros(&["latest_fork_usec", "total_forks"]);
     host.migration_info().add_sockets(fields);
     fields.zeros(&["slave_expires_tracked_keys"]);
-    host.defrag_info().add_stats(fields);
+    telemetry.add_defrag(fields);
     host.tracking_info().add_table(fields);
     telemetry.add_activity(fields);
 }

@@ -1,0 +1,125 @@
+//! The cores of a process evict as one cache, and only for data.
+
+use kit::{Client, Process, Value, encode, free_ports, ringmaster, wait_until};
+
+const MIB: u64 = 1 << 20;
+
+/// A process that may use `megabytes` more than at its start, and a client of its ingress.
+fn cache(cores: u16, policy: &str, megabytes: u64) -> (Process, Client) {
+    let port = free_ports(1);
+    let server =
+        ringmaster(cores, &["--bootstrap", "yes", "--save", "", "--ingress-port", &port.to_string()]);
+    let mut client = Client::connect_when_ok(port);
+    let limit = client.info_number::<u64>("used_memory") + megabytes * MIB;
+    assert_eq!(client.line(&format!("CONFIG SET maxmemory-policy {policy} maxmemory {limit}")), Value::ok());
+    (server, client)
+}
+
+/// Sets `count` keys to 1,000 bytes each.
+fn fill(client: &mut Client, prefix: &str, count: u64, options: &str) {
+    let value = "v".repeat(1000);
+    client.lines((0..count).map(|n| format!("SET {prefix}{n} {value}{options}")));
+}
+
+fn existing(client: &mut Client, prefix: &str) -> usize {
+    match client.line(&format!("KEYS {prefix}*")) {
+        Value::Array(keys) => keys.len(),
+        other => panic!("{other}"),
+    }
+}
+
+#[test]
+fn the_worst_keys_go_whichever_core_has_most() {
+    let (_server, mut client) = cache(4, "volatile-ttl", 12);
+    fill(&mut client, "{tag}", 6000, " EX 9000");
+    fill(&mut client, "page", 30_000, " EX 1000");
+    let (tagged, pages) = (existing(&mut client, "{tag}"), existing(&mut client, "page"));
+    assert!(tagged > 5700 && (3000..7000).contains(&pages), "{tagged} and {pages}");
+}
+
+#[test]
+fn a_write_is_refused_only_when_no_core_has_a_key_to_evict() {
+    let (server, mut client) = cache(2, "volatile-lru", 10);
+    fill(&mut client, "{a}", 8000, " EX 1000");
+    let mut first = Client::connect(server.port);
+    fill(&mut first, "{b}", 8000, "");
+    let value = "v".repeat(1000);
+    let refusal = (0..4000)
+        .map(|n| first.line(&format!("SET {{b}}more{n} {value}")))
+        .find(|reply| *reply != Value::ok());
+    assert!(refusal.is_some_and(|reply| reply.text().starts_with("OOM")));
+    assert_eq!(existing(&mut client, "{a}"), 0);
+}
+
+#[test]
+fn a_burst_of_messages_for_a_slow_sibling_evicts_nothing() {
+    let (server, mut client) = cache(2, "allkeys-lru", 10);
+    fill(&mut client, "{b}", 4000, "");
+    let (mut publisher, mut subscriber) = (Client::connect(server.port), Client::connect(server.port + 1));
+    subscriber.lines((0..300).map(|n| format!("PSUBSCRIBE *:room{n}:*")));
+    let message = encode(&["PUBLISH", "news:of:the:day:for:all", &"m".repeat(1000)]);
+    publisher.send(&message.repeat(30_000));
+    assert!((0..30_000).all(|_| matches!(publisher.read(), Some(Value::Integer(_)))));
+    assert_eq!(client.info("evicted_keys"), "0");
+}
+
+#[test]
+fn a_subscriber_that_does_not_read_evicts_nothing() {
+    let (server, mut client) = cache(1, "allkeys-lru", 10);
+    fill(&mut client, "key", 6000, "");
+    let mut subscriber = Client::connect(server.port);
+    subscriber.line("SUBSCRIBE news");
+    let message = format!("PUBLISH news {}", "m".repeat(1000));
+    client.lines(vec![message; 25_000]);
+    assert!(client.info_number::<u64>("mem_not_counted_for_evict") > 10 * MIB);
+    assert!((0..25_000).all(|_| subscriber.read().is_some()));
+    wait_until("its buffer counts again", || client.info_number::<u64>("mem_not_counted_for_evict") < MIB);
+    assert_eq!(client.info("evicted_keys"), "0");
+}
+
+#[test]
+fn the_full_sync_of_a_replica_evicts_no_key_of_its_sibling() {
+    let args = [
+        "--save",
+        "",
+        "--repl-diskless-sync-delay",
+        "0",
+        "--repl-backlog-size",
+        "16kb",
+        "--enable-debug-command",
+        "yes",
+    ];
+    let (other, mixed) = (ringmaster(1, &args), ringmaster(2, &args));
+    let [mut source, mut master, mut replica] = [other.port, mixed.port, mixed.port + 1].map(Client::connect);
+    assert_eq!(master.line("CLUSTER ADDSLOTSRANGE 0 8191"), Value::ok());
+    assert_eq!(source.line("CLUSTER ADDSLOTSRANGE 8192 16383"), Value::ok());
+    assert_eq!(replica.line(&format!("CLUSTER MEET 127.0.0.1 {}", other.port)), Value::ok());
+    let follow = format!("CLUSTER REPLICATE {}", source.line("CLUSTER MYID").text());
+    wait_until("it follows", || replica.line(&follow) == Value::ok());
+    wait_until("both serve", || {
+        master.line("SET b 1") == Value::ok()
+            && source.line("SET a 1") == Value::ok()
+            && replica.info("master_link_status") == "up"
+    });
+    fill(&mut master, "{b}", 15_000, "");
+    fill(&mut source, "{a}", 15_000, "");
+    assert_eq!(source.line("WAIT 1 0"), Value::Integer(1));
+    let limit =
+        master.info_number::<u64>("used_memory") + replica.info_number::<u64>("used_memory") + 4 * MIB;
+    assert_eq!(
+        master.line(&format!("CONFIG SET maxmemory-policy allkeys-lru maxmemory {limit}")),
+        Value::ok()
+    );
+    let syncs = source.info("sync_full");
+    source.lines(
+        ["CONFIG SET rdb-key-save-delay 50", "DEBUG CHANGE-REPL-ID", "CLIENT KILL TYPE replica"]
+            .map(String::from),
+    );
+    wait_until("the replica has loaded the keys again", || {
+        master.line("GET {b}0");
+        source.info("sync_full") != syncs
+            && replica.info("master_link_status") == "up"
+            && replica.info("lazyfree_pending_objects") == "0"
+    });
+    assert_eq!(master.line("DBSIZE"), Value::Integer(15_001));
+}
