@@ -157,6 +157,16 @@ def wait_until(what, condition, seconds=120):
         time.sleep(0.02)
 
 
+def standalone(kind, options="", cores=1, binary=None):
+    """A server for a plain client: 'ours' by its ingress, or 'valkey', 'redis' or 'redis8' without cluster mode."""
+    if kind != "ours":
+        return Server(peer(kind, f"--cluster-enabled no {options}"))
+    server = Server(f"{ours(binary, cores)} --bootstrap yes --ingress-port {{other_port}} {options}", room=2 * cores + 2)
+    wait_until("the cluster is up", lambda: b"cluster_state:ok" in server.client.call("CLUSTER", "INFO"))
+    server.client = Client(server.other_port)
+    return server
+
+
 def own_all_slots(server):
     server.client.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
     wait_until("the cluster is up", lambda: b"cluster_state:ok" in server.client.call("CLUSTER", "INFO"))
