@@ -12,6 +12,8 @@ use crate::units::bytes;
 /// Maximum additional memory for a snapshot, as a share of `maxmemory`. While it is written, old versions of changed
 /// values are kept; there is no fork.
 const SNAPSHOT: f64 = 0.05;
+/// Memory that is free and not yet returned while the data changes, as a share of `maxmemory`; see `memory.md`.
+const FRAGMENTATION: f64 = 0.3;
 /// Memory for the system and its page cache: this share of the rest, but at least [`SYSTEM_MIN`].
 const SYSTEM: f64 = 0.05;
 const SYSTEM_MIN: u64 = 1 << 30;
@@ -110,10 +112,16 @@ pub fn plan(constants: &Constants, demand: &DataSpec) -> Plan {
     lines.add("backlogs", format!("{} cores x {}", demand.cores, bytes(demand.backlog)), bytes(backlog));
     let snapshot = (maxmemory as f64 * SNAPSHOT) as u64;
     lines.add("snapshot", format!("{} x {:.0} %", bytes(maxmemory), SNAPSHOT * 100.0), bytes(snapshot));
-    let resident = maxmemory + process + clients + backlog + snapshot;
+    let fragmentation = (maxmemory as f64 * FRAGMENTATION) as u64;
+    lines.add(
+        "fragmentation",
+        format!("{} x {:.0} %", bytes(maxmemory), FRAGMENTATION * 100.0),
+        bytes(fragmentation),
+    );
+    let resident = maxmemory + process + clients + backlog + snapshot + fragmentation;
     lines.add(
         "peak resident",
-        "maxmemory + overhead + clients + backlogs + snapshot".to_owned(),
+        "maxmemory + overhead + clients + backlogs + snapshot + fragmentation".to_owned(),
         bytes(resident),
     );
     let system = ((resident as f64 * SYSTEM) as u64).max(SYSTEM_MIN);
@@ -233,6 +241,7 @@ mod tests {
         assert!(plan.data_bytes > payload && plan.data_bytes < payload * 3 / 2, "{plan:?}");
         assert_eq!(plan.maxmemory_bytes, plan.data_bytes + plan.data_bytes / 5);
         assert_eq!(plan.maxmemory_core_bytes, plan.maxmemory_bytes / 16);
+        assert!(plan.resident_bytes > plan.maxmemory_bytes / 100 * 135, "{plan:?}");
         assert!(plan.ram_bytes > plan.resident_bytes + plan.resident_bytes / 21);
         assert_eq!(plan.memlock_bytes, 16 * constants.process.memlock_core_bytes);
         let again: Plan = serde_json::from_str(&serde_json::to_string(&plan).unwrap()).unwrap();
