@@ -75,7 +75,8 @@ def main():
             for _ in range(5):
                 client.drop_replies(b"".join(Client.encode(["SET", n, "v" * options.size]) + b"STRLEN %d\r\n" % n for n in range(BATCH)))
             client.call("FLUSHALL", "SYNC")
-            limit = int(client.info("memory")["used_memory"]) + (options.megabytes << 20)
+            empty = client.info("memory")
+            limit = int(empty["used_memory"]) - int(empty["mem_not_counted_for_evict"]) + (options.megabytes << 20)
             client.call("CONFIG", "SET", "maxmemory", limit, "maxmemory-policy", policy)
         rates = play(clients, TRACES[name](options, random.Random(1)), options)
         cells = (f"{rate:9.2f}{client.call('DBSIZE'):7}" for rate, client in zip(rates, clients))

@@ -18,6 +18,6 @@ group! {
     cycle_min: u32 = number("active-defrag-cycle-min", 1, 99, "1");
     /// Percentage of each core's time for defragmentation at the upper threshold.
     cycle_max: u32 = number("active-defrag-cycle-max", 1, 99, "25");
-    /// Microseconds for which defragmentation may delay clients at a time.
+    /// Microseconds for which defragmentation runs at a time, unless clients have kept it waiting.
     cycle_us: u32 = number("active-defrag-cycle-us", 0, 100000, "50");
 }

@@ -17,6 +17,9 @@ use crate::scheduler::INTERVAL;
 /// Steps between two looks at the clock.
 const STEPS: usize = 4;
 
+/// The longest slice that makes up for a late start.
+const CATCH_UP_MAX: Duration = Duration::from_millis(2);
+
 /// Begins a round if the process wastes memory. Called by the cron.
 pub fn start_if_due(host: &mut impl DefragHost) {
     let Defragmenter { env, data, defrag, .. } = host.defragmenter();
@@ -85,7 +88,7 @@ async fn in_slices(
     host: &RefCell<impl DefragHost>,
     mut step: impl FnMut(&mut Defragmenter<'_>) -> bool,
 ) -> Option<()> {
-    let mut adjusted = Instant::now();
+    let (mut adjusted, mut due) = (Instant::now(), Instant::now());
     loop {
         let pause = {
             let mut host = host.borrow_mut();
@@ -97,9 +100,10 @@ async fn in_slices(
                 adjusted = Instant::now();
                 work.raise_effort();
             }
-            let Some(pause) = work.slice(&mut step) else { return Some(()) };
+            let Some(pause) = work.slice(due.elapsed(), &mut step) else { return Some(()) };
             pause
         };
+        due = Instant::now() + pause;
         executor::sleep(pause).await;
     }
 }
@@ -126,24 +130,23 @@ impl Defragmenter<'_> {
         }
     }
 
-    /// Calls `step` for one time slice. Returns the pause before the next, or `None` if `step` has returned false.
-    fn slice(&mut self, step: &mut impl FnMut(&mut Self) -> bool) -> Option<Duration> {
+    /// Calls `step` for one time slice, which begins `late`. Returns the pause before the next, or `None` if `step` has
+    /// returned false.
+    fn slice(&mut self, late: Duration, step: &mut impl FnMut(&mut Self) -> bool) -> Option<Duration> {
         if self.scripting.is_busy() || self.scheduler.is_cron_paused() {
             return Some(INTERVAL);
         }
-        let (start, limit) =
-            (Instant::now(), Duration::from_micros(self.env.config().defrag.cycle_us.into()));
-        let spent = loop {
-            (0..STEPS).all(|_| step(self)).then_some(())?;
-            match start.elapsed() {
-                spent if spent >= limit => break spent,
-                _ => {}
-            }
-        };
-        self.telemetry.note_latency(self.env, "active-defrag-cycle", spent);
         let (since, effort) = self.defrag.walk?;
+        let usual = Duration::from_micros(self.env.config().defrag.cycle_us.max(1).into());
+        // Long pipelines leave few turns, just when the data changes fastest. Their clients wait that long anyway.
+        let (start, limit) = (Instant::now(), usual.max(CATCH_UP_MAX.min(late * effort / (100 - effort))));
+        let mut spent = Duration::ZERO;
+        while spent < limit {
+            (0..STEPS).all(|_| step(self)).then_some(())?;
+            spent = start.elapsed();
+        }
+        self.telemetry.note_latency(self.env, "active-defrag-cycle", spent);
         self.telemetry.note_defrag_walk(start + spent - since, effort);
-        // The thread may have been stopped, which must not be followed by a hundred times as long a pause.
-        Some(spent.min(4 * limit.max(Duration::from_micros(250))) * (100 - effort) / effort)
+        Some((usual + CATCH_UP_MAX.min(spent - limit)) * (100 - effort) / effort)
     }
 }

@@ -32,6 +32,7 @@ pub(super) fn settle(host: &mut impl EvictionHost, paid: i64) {
     // First, or a sibling might evict keys for garbage that it does not know of.
     let is_loading = host.is_loading();
     host.evictor().publish_offer(is_loading);
+    host.evictor().mesh.measure_buffers();
     let counted = counted_memory(host);
     host.eviction_mut().published = counted;
     host.env().process().memory().publish(host.env().index(), used_memory(host.env()), counted, paid);

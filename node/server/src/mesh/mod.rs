@@ -89,6 +89,8 @@ pub struct Mesh {
     spare: Vec<Vec<u8>>,
     /// The memory of the [notices](Message::is_notice) in all backlogs.
     notice_bytes: usize,
+    /// The memory of the buffers for frames, when it was last measured.
+    buffer_bytes: usize,
 }
 
 part!(pub trait HasMesh { fn mesh / mesh_mut -> Mesh });
@@ -180,6 +182,7 @@ impl Mesh {
             passed_over: VecDeque::new(),
             spare: Vec::new(),
             notice_bytes: 0,
+            buffer_bytes: 0,
         }
     }
 
@@ -285,13 +288,19 @@ impl Mesh {
         self.send(core, message);
     }
 
-    /// The memory of the published messages and other notices that siblings have no room for yet, in bytes.
+    /// The memory of the notices that siblings have no room for yet, and of the buffers for frames, in bytes.
     #[inline]
-    pub fn notice_bytes(&self) -> u64 {
-        self.notice_bytes as u64
+    pub fn memory(&self) -> u64 {
+        (self.notice_bytes + self.buffer_bytes) as u64
     }
 
-    /// Whether these are so many that their senders must wait.
+    /// Updates the buffers' part of [`Mesh::memory`].
+    pub fn measure_buffers(&mut self) {
+        let in_use = self.peers.iter().flatten().flat_map(|peer| [&peer.requests, &peer.replies]);
+        self.buffer_bytes = in_use.chain(&self.spare).map(Vec::capacity).sum();
+    }
+
+    /// Whether there are so many notices that their senders must wait.
     #[inline]
     pub fn is_congested(&self) -> bool {
         self.notice_bytes > 0 && self.notice_bytes > probe::limit(NOTICES_MAX, 1)

@@ -91,7 +91,7 @@ impl EvictionHost for Core {
             + self.data.snapshots().buffered_bytes() as u64
             + self.aof.buffered()
             + self.migration.duplicated_bytes()
-            + self.mesh.notice_bytes()
+            + self.mesh.memory()
             + self.postponed.frame_bytes()
             + self.clients.pushed_bytes()
     }
