@@ -168,6 +168,9 @@ pub trait RunScripts:
 
     /// Whether memory is over the limit and nothing can be evicted.
     fn is_out_of_memory(&self) -> bool;
+
+    /// Whether this core is a replica without a link, beside masters whose keys its clients of the ingress use.
+    fn may_lack_functions(&self) -> bool;
 }
 
 impl ScriptCalls<'_> {

@@ -19,6 +19,9 @@ const NO_SCRIPT: Error = Error::new("NOSCRIPT No matching script. Please use EVA
 
 const NO_FUNCTION: Error = Error::new("ERR Function not found");
 
+const NO_FUNCTION_YET: Error =
+    Error::new("TRYAGAIN Function not found, but this core has not synchronized with its primary");
+
 const BAD_KEYS: Error = Error::new("ERR Bad number of keys provided");
 
 const TOO_MANY_KEYS: Error = Error::new("ERR Number of keys can't be greater than number of args");
@@ -79,7 +82,8 @@ pub fn run_script(
             (Code::Script(find_script(host, command, args)?), keys)
         }
         ScriptKind::Function => {
-            let function = host.scripting().engine.find_function(args[1]).ok_or(NO_FUNCTION)?;
+            let missing = || if host.may_lack_functions() { NO_FUNCTION_YET } else { NO_FUNCTION };
+            let function = host.scripting().engine.find_function(args[1]).ok_or_else(missing)?;
             (Code::Function(function), count_keys(args, BAD_KEYS)?)
         }
     };

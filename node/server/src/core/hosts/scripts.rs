@@ -57,6 +57,12 @@ impl RunScripts for Core {
     fn is_out_of_memory(&self) -> bool {
         self.eviction.is_out_of_memory()
     }
+
+    fn may_lack_functions(&self) -> bool {
+        self.replication.is_replica()
+            && !self.replication.facts().link_up
+            && !self.cluster.is_process_of_replicas()
+    }
 }
 
 impl ResumeScripts for Core {
