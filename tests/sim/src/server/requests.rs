@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::books::{Books, Effect, Kind, Outcome, Reading, Record, Sent, Source, Stamp};
 use super::checks::{self, Judge};
 use super::connection::{Command, Connection, Node, Value};
+use super::setup::Shape;
 use super::world::World;
 
 /// Adds an element to both keys, and computes in between. Its arguments are the microseconds to compute, and the
@@ -413,11 +414,11 @@ impl Pending {
                 self.enter_job(world, reply.items().last().unwrap_or(reply).text()).is_some()
             }
             (Operation::Read { side, source }, _) if world.is_master_since(node.machine, self.sent.at) => {
-                self.enter_reading(world, side, source, reply).is_some()
+                self.enter_reading(world, node, side, source, reply).is_some()
             }
             (Operation::Read { side, .. }, _) => {
                 let source = Source::Follower { machine: node.machine, latest: 0 };
-                self.enter_reading(world, side, source, reply).is_some()
+                self.enter_reading(world, node, side, source, reply).is_some()
             }
             (Operation::Echo, _) => reply.text() == self.sent.at.tick.to_string(),
             (Operation::Wait { .. }, Value::Integer(_)) | (Operation::WaitAof(_), Value::Array(_)) => {
@@ -445,7 +446,14 @@ impl Pending {
         Some(())
     }
 
-    fn enter_reading(&self, world: &World, side: Option<usize>, source: Source, reply: &Value) -> Option<()> {
+    fn enter_reading(
+        &self,
+        world: &World,
+        node: Node,
+        side: Option<usize>,
+        source: Source,
+        reply: &Value,
+    ) -> Option<()> {
         let replies = if side.is_some() { std::slice::from_ref(reply) } else { reply.items() };
         if source == Source::Replica && judge(world, |judge| judge.replicas_may_lag()) {
             return Some(());
@@ -455,7 +463,10 @@ impl Pending {
             judge.reading(&reading);
             Some(reading)
         })?;
-        world.books.borrow_mut().confirm(&reading, world.stamp());
+        // The ingress of a process of replicas serves reads, and what it shows may be lost with the master.
+        if !node.is_ingress() || world.setup.shape != Shape::Pair || world.setup.is_synchronous {
+            world.books.borrow_mut().confirm(&reading, world.stamp());
+        }
         Some(())
     }
 
