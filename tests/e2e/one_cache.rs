@@ -69,10 +69,11 @@ fn a_subscriber_that_does_not_read_evicts_nothing() {
     fill(&mut client, "key", 6000, "");
     let mut subscriber = Client::connect(server.port);
     subscriber.line("SUBSCRIBE news");
-    let message = format!("PUBLISH news {}", "m".repeat(1000));
-    client.lines(vec![message; 25_000]);
-    assert!(client.info_number::<u64>("mem_not_counted_for_evict") > 10 * MIB);
-    assert!((0..25_000).all(|_| subscriber.read().is_some()));
+    for (len, count) in [(1000, 25_000), (10_000, 2500)] {
+        client.lines(vec![format!("PUBLISH news {}", "m".repeat(len)); count]);
+        assert!(client.info_number::<u64>("mem_not_counted_for_evict") > 10 * MIB);
+        assert!((0..count).all(|_| subscriber.read().is_some()));
+    }
     wait_until("its buffer counts again", || client.info_number::<u64>("mem_not_counted_for_evict") < MIB);
     assert_eq!(client.info("evicted_keys"), "0");
 }
@@ -122,4 +123,42 @@ fn the_full_sync_of_a_replica_evicts_no_key_of_its_sibling() {
             && replica.info("lazyfree_pending_objects") == "0"
     });
     assert_eq!(master.line("DBSIZE"), Value::Integer(15_001));
+}
+
+#[test]
+fn an_endless_pipeline_on_the_ingress_leaves_the_cache_full() {
+    let (_server, mut client) = cache(4, "allkeys-lru", 20);
+    let value = "v".repeat(100);
+    let requests: Vec<u8> = (0..400_000).flat_map(|n| encode(&["SET", &format!("key{n}"), &value])).collect();
+    client.send(&requests);
+    assert!((0..400_000).all(|_| client.read() == Some(Value::ok())));
+    assert!(existing(&mut client, "key") > 90_000);
+}
+
+#[test]
+fn a_pipeline_of_reads_of_one_large_value_evicts_nothing() {
+    let (_server, mut client) = cache(2, "allkeys-lru", 10);
+    // One of the two is on the other core.
+    for key in ["a", "b"] {
+        assert_eq!(client.call(&["SET", key, &"v".repeat(100_000)]), Value::ok());
+        client.send(&encode(&["GET", key]).repeat(300));
+        assert!((0..300).all(|_| client.read().is_some_and(|reply| reply.text().len() == 100_000)));
+    }
+    assert_eq!(client.info("evicted_keys"), "0");
+}
+
+#[test]
+fn slots_that_change_cores_in_a_full_process_evict_nothing() {
+    let (server, mut client) = cache(2, "allkeys-lru", 12);
+    fill(&mut client, "{b}", 9000, "");
+    let ids = server.node_ids(2);
+    for turn in 0..10 {
+        let mut source = Client::connect(server.port + turn % 2);
+        let order =
+            format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {}", ids[1 - usize::from(turn % 2)]);
+        wait_until("the move begins", || source.line(&order) == Value::ok());
+        let mut target = Client::connect(server.port + 1 - turn % 2);
+        wait_until("the slot has moved", || target.line("EXISTS {b}0") == Value::Integer(1));
+    }
+    assert_eq!(client.info("evicted_keys"), "0");
 }

@@ -127,6 +127,8 @@ marks! {
     WritesWaitForEviction,
     /// Writes wait until the siblings have taken published messages.
     WritesWaitForMesh,
+    /// A client has sent so much to siblings that it waits for their replies.
+    PipelineWaitsForSiblings,
     /// A full synchronization waits for that of a sibling.
     SyncWaitsForMemory,
     /// Defragmentation moves a key or a part of a value.

@@ -17,7 +17,7 @@ mod short;
 pub use base::number::{IntegerText, format_digits, format_double, parse_double, parse_integer};
 pub use command::{write_command, write_header, write_words};
 pub use inline::{quote, split_line, word};
-pub use reply::{Deferred, Mark, Proto, Reply, Segment};
+pub use reply::{BLOB_MIN, Deferred, Mark, Proto, Reply, Segment};
 pub use reply_parser::{NotResp, ParsedReply, ReplyHeader, parse_header, parse_reply};
 pub use request::{Limits, Parsed, Parser, ProtocolError, parse_complete, peek_key};
 pub use short::append_short;

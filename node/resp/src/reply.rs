@@ -17,7 +17,7 @@ use crate::short::{SHORT_MAX, append_short, append_short_bulk};
 
 /// Shared values of at least this many bytes are sent without a copy. For smaller values, a copy is cheaper
 /// than one more segment in the send.
-const BLOB_MIN: usize = 8 * 1024;
+pub const BLOB_MIN: usize = 8 * 1024;
 
 /// Approximate size in bytes of the pieces that long output is split into. The buffer has room for one more
 /// reply without a shared value.

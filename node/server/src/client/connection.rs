@@ -76,6 +76,8 @@ pub struct Client {
     awaited_save: u64,
     /// The memory of its unsent push messages, if an output buffer limit bounds it.
     pub(super) pushed_bytes: usize,
+    /// The size of its requests since it last had all replies of the siblings.
+    pub(super) sent_ahead: usize,
     /// When its output buffer exceeded the soft limit, unix ms; 0 if it does not.
     pub(super) soft_limit_ms: u64,
     /// Its part of the memory that `maxmemory-clients` limits.
@@ -113,6 +115,7 @@ impl Client {
             is_importing: false,
             awaited_save: 0,
             pushed_bytes: 0,
+            sent_ahead: 0,
             soft_limit_ms: 0,
             counted_bytes: 0,
             input: None,

@@ -167,6 +167,9 @@ impl Input {
     fn compact(&mut self) {
         self.bytes.drain(..self.start);
         self.start = 0;
+        if self.bytes.capacity() > GROWTH * (self.bytes.len() + FIRST_RESERVE) {
+            self.bytes.shrink_to_fit();
+        }
     }
 
     /// If the parser stopped inside a large bulk string, moves its payload to a buffer of its own.

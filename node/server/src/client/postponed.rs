@@ -26,7 +26,7 @@ pub struct PostponedWork {
     items: Vec<Postponed>,
     /// The clients whose commands are in it.
     sessions: HashSet<SessionId>,
-    /// The size of their frames.
+    /// The memory of their frames, also of those that are being tried again.
     frame_bytes: usize,
     is_due: bool,
 }
@@ -37,11 +37,19 @@ impl PostponedWork {
     /// Keeps a forwarded command.
     pub fn push_frames(&mut self, session: SessionId, frames: &[u8]) {
         self.sessions.insert(session);
-        self.frame_bytes += frames.len();
-        match self.items.last_mut() {
-            Some(Postponed::Frames(earlier)) => earlier.extend_from_slice(frames),
-            _ => self.items.push(Postponed::Frames(frames.to_vec())),
+        if !matches!(self.items.last(), Some(Postponed::Frames(_))) {
+            self.items.push(Postponed::Frames(Vec::new()));
         }
+        if let Some(Postponed::Frames(earlier)) = self.items.last_mut() {
+            let before = earlier.capacity();
+            earlier.extend_from_slice(frames);
+            self.frame_bytes += earlier.capacity() - before;
+        }
+    }
+
+    /// Frees frames from [`PostponedWork::take`].
+    pub fn free_frames(&mut self, frames: Vec<u8>) {
+        self.frame_bytes -= frames.capacity();
     }
 
     /// Keeps a blocked client or a barrier.
@@ -60,7 +68,7 @@ impl PostponedWork {
         self.sessions.len()
     }
 
-    /// The size of those commands, in bytes.
+    /// The memory of those commands, in bytes.
     #[inline]
     pub fn frame_bytes(&self) -> u64 {
         self.frame_bytes as u64
@@ -79,7 +87,7 @@ impl PostponedWork {
 
     /// Takes everything, to try it again.
     pub fn take(&mut self) -> Vec<Postponed> {
-        mem::take(self).items
+        mem::replace(self, PostponedWork { frame_bytes: self.frame_bytes, ..PostponedWork::default() }).items
     }
 }
 
@@ -105,5 +113,6 @@ mod tests {
             [Postponed::Frames(b"ab".into()), barrier(), Postponed::Frames(b"c".into())]
         );
         assert!(!queue.is_due() && !queue.has_commands_of(one));
+        assert!(queue.frame_bytes() >= 3, "they take memory until they are freed");
     }
 }

@@ -85,13 +85,19 @@ impl Pusher<'_> {
         if client.ready().capacity() == 0 {
             client.ready_mut().adopt_buffer(self.clients.spare_buffers.pop().unwrap_or_default());
         }
-        let ((), bytes) = allocator::measure_allocation(|| {
+        let unsent = client.unsent();
+        let ((), allocated) = allocator::measure_allocation(|| {
             client.push(write);
             client.ready_mut().split_long_output();
         });
-        if bytes > 0 && limits[client.class()].hard_bytes != 0 {
-            client.pushed_bytes += bytes as usize;
-            self.clients.pushed_bytes += bytes as usize;
+        if limits[client.class()].hard_bytes != 0 {
+            // A long message is shared, and was allocated before.
+            let bytes = match client.unsent() - unsent {
+                len if len >= resp::BLOB_MIN => len.max(allocated.max(0) as usize),
+                _ => allocated.max(0) as usize,
+            };
+            client.pushed_bytes += bytes;
+            self.clients.pushed_bytes += bytes;
         }
         if limits[client.class()].is_over_hard(client.unsent()) {
             close_slow_reader(client);

@@ -4,6 +4,8 @@
 //! Then the client's own buffer holds replies that must wait for earlier ones, and the queue's `ready` those that may
 //! be sent. Without a queue, the client's own buffer may be sent.
 
+use base::probe;
+use commands::Args;
 use resp::{Mark, Reply};
 
 use crate::client::Clients;
@@ -11,6 +13,10 @@ use crate::client::connection::Client;
 use crate::client::pending_report::{PendingReport, ReportPart};
 use crate::client::reply_queue::{ReplyEntry, SpareQueues, to_bytes};
 use crate::process::session::SessionId;
+
+/// How many bytes of requests a client may run while a reply of a sibling is missing, and what each counts in addition.
+const SENT_AHEAD_MAX: usize = 1 << 20;
+const REQUEST_OVERHEAD: usize = 64;
 
 impl Clients {
     /// Reserves an entry for the reply of a command that other cores run. Returns its sequence number, which the reply
@@ -43,6 +49,18 @@ impl Clients {
 }
 
 impl Client {
+    /// Counts a request. Returns false if it must wait until the siblings have answered the earlier ones: a long pipeline
+    /// would otherwise pile up at the slowest core.
+    #[inline]
+    pub fn may_send_ahead(&mut self, args: &Args<'_>) -> bool {
+        if !self.has_reply_queue() {
+            self.sent_ahead = 0;
+            return true;
+        }
+        self.sent_ahead += args.request_len() + REQUEST_OVERHEAD;
+        self.sent_ahead <= probe::limit(SENT_AHEAD_MAX, 1000)
+    }
+
     /// Whether some of its replies have yet to come from other cores.
     #[inline]
     pub fn has_reply_queue(&self) -> bool {

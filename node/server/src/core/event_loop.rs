@@ -112,10 +112,10 @@ impl EventLoop {
         }
         core.attend_to_coordinator(Core::handle_messages);
         core.resume_script();
-        core.limit_memory();
         core.run_postponed();
         core.serve_blocked();
         core.resume_clients();
+        core.limit_memory();
         if core.tracking.has_pending_broadcasts() {
             core.invalidator().broadcast();
         }

@@ -99,6 +99,9 @@ impl Core {
     pub fn limit_memory(&mut self) {
         if self.eviction.is_due() {
             eviction::continue_eviction(self);
+        } else if self.env.config().limits.maxmemory != 0 {
+            // Siblings must not evict for memory that is free again, or that is about to move to them.
+            eviction::publish_change(self);
         }
         let is_congested = self.mesh.is_congested();
         match self.pause.set_throttle(Throttle::Mesh, is_congested) {

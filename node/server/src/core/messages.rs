@@ -109,7 +109,10 @@ impl Core {
         }
         for held in self.postponed.take() {
             match held {
-                Postponed::Frames(frames) => ingress::run_postponed_frames(self, &frames),
+                Postponed::Frames(frames) => {
+                    ingress::run_postponed_frames(self, &frames);
+                    self.postponed.free_frames(frames);
+                }
                 Postponed::Wait(session) => blocking::rerun_blocked(self, session),
                 Postponed::Barrier { origin, id, to } => self.pass_barrier(origin, id, to),
             }

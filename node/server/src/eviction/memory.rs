@@ -43,15 +43,22 @@ pub(super) fn counted_memory(host: &impl EvictionHost) -> i64 {
     used_memory(host.env()) as i64 - host.not_counted_for_eviction() as i64
 }
 
+/// Publishes this core's memory if it has changed by a step. Returns the change that is not published.
+#[inline]
+pub fn publish_change(host: &mut impl EvictionHost) -> i64 {
+    let change = counted_memory(host) - host.eviction().published;
+    if change.abs() < host.eviction().limit.step {
+        return change;
+    }
+    publish_memory(host);
+    0
+}
+
 /// By how many bytes the process will exceed the limit when all debts are paid; 0 or less if it will not.
 #[inline]
 pub(super) fn excess(host: &mut impl EvictionHost) -> i64 {
-    let (mut unpublished, limit) = (counted_memory(host) - host.eviction().published, host.eviction().limit);
-    if unpublished.abs() >= limit.step {
-        publish_memory(host);
-        unpublished = 0;
-    }
-    (host.env().process().memory().balance() + unpublished).saturating_sub(limit.bytes)
+    let unpublished = publish_change(host);
+    (host.env().process().memory().balance() + unpublished).saturating_sub(host.eviction().limit.bytes)
 }
 
 /// `maxmemory` and what follows from it, in bytes.

@@ -32,7 +32,7 @@ use cluster::Cluster;
 use config::MaxmemoryPolicy;
 pub use evict::{check_memory, continue_eviction, make_room};
 use memory::Limit;
-pub use memory::{publish_memory, used_memory};
+pub use memory::{publish_change, publish_memory, used_memory};
 use pool::Pool;
 
 use crate::client::pause::Pause;

@@ -118,6 +118,10 @@ impl Core {
                 return Ok(());
             }
         }
+        if client.is_ingress() && !client.may_send_ahead(args) {
+            probe::mark(Mark::PipelineWaitsForSiblings);
+            return self.turn_away(client, command, Obstacle::Later);
+        }
         let place = match client.is_ingress() && ingress::may_use_any_core(&self.env, command, args, keys) {
             true => Ok(Place::AnyCore),
             false => self.router().place(client, command, args, keys, asking),

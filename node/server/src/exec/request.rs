@@ -209,7 +209,9 @@ impl Core {
 
     fn resume_client(&mut self, index: u32) {
         let Some(client) = self.clients.get(index) else { return };
-        let runs = client.may_run() && client.has_input() && !client.has_reply_queue();
+        // To receive more instead would let the input grow faster than it runs.
+        let is_due = !client.has_reply_queue() || client.is_receiving_paused();
+        let runs = client.may_run() && client.has_input() && is_due;
         if !runs && !client.is_receiving_paused() {
             return;
         }

@@ -4,6 +4,7 @@
 //! keep their order and wait for the disk like any reply. Each core counts the memory that it frees, so the lender keeps
 //! the pieces until the other core has let go of them.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use base::probe;
@@ -14,6 +15,9 @@ use crate::process::session::SessionId;
 
 /// Replies of this many bytes or more are lent.
 const LEND_MIN: usize = 256 * 1024;
+
+/// The same for replies that share a value with the keyspace. Copies for a pipeline of GETs could fill `maxmemory`.
+const LEND_SHARED_MIN: usize = 16 * 1024;
 
 /// The pieces of a reply.
 #[derive(Clone)]
@@ -32,12 +36,12 @@ pub struct LentReplies {
     /// See [`LEND_MIN`].
     min_len: usize,
     lent: Vec<LentReply>,
-    borrowed: Vec<(SessionId, u32, LentReply)>,
+    borrowed: VecDeque<(SessionId, u32, LentReply)>,
 }
 
 impl Default for LentReplies {
     fn default() -> LentReplies {
-        LentReplies { min_len: probe::limit(LEND_MIN, 256), lent: Vec::new(), borrowed: Vec::new() }
+        LentReplies { min_len: probe::limit(LEND_MIN, 256), lent: Vec::new(), borrowed: VecDeque::new() }
     }
 }
 
@@ -46,6 +50,8 @@ impl LentReplies {
     #[inline]
     pub fn is_large(&self, reply: &Reply) -> bool {
         reply.len() >= self.min_len
+            || reply.len() >= LEND_SHARED_MIN
+                && reply.segments().any(|segment| matches!(segment, Segment::Blob(_)))
     }
 
     pub fn lend(&mut self, reply: &Reply) -> LentReply {
@@ -73,13 +79,13 @@ impl LentReplies {
     }
 
     pub fn borrow(&mut self, session: SessionId, reply_seq: u32, lent: LentReply) {
-        self.borrowed.push((session, reply_seq, lent));
+        self.borrowed.push_back((session, reply_seq, lent));
     }
 
     /// The borrowed reply that an empty frame stands for, if it does.
     pub fn take(&mut self, session: SessionId, reply_seq: u32) -> Option<Reply> {
         let at = self.borrowed.iter().position(|(own, seq, _)| (*own, *seq) == (session, reply_seq))?;
-        let (lent, mut reply) = (self.borrowed.remove(at).2, Reply::default());
+        let (lent, mut reply) = (self.borrowed.remove(at)?.2, Reply::default());
         (0..lent.0.len()).for_each(|piece| reply.shared(Bytes::from_owner(Piece(lent.clone(), piece))));
         Some(reply)
     }

@@ -70,6 +70,14 @@ struct PeerQueue {
     has_sent: bool,
 }
 
+/// The memory of some kinds of messages in backlogs, in bytes.
+#[derive(Default)]
+struct Unsent {
+    /// See [`Message::is_notice`].
+    notices: usize,
+    handovers: usize,
+}
+
 /// One core's ends of all queues.
 pub struct Mesh {
     /// The node IDs of all cores, by core number.
@@ -87,8 +95,7 @@ pub struct Mesh {
     passed_over: VecDeque<(u16, Message)>,
     /// Empty buffers for reuse.
     spare: Vec<Vec<u8>>,
-    /// The memory of the [notices](Message::is_notice) in all backlogs.
-    notice_bytes: usize,
+    unsent: Unsent,
     /// The memory of the buffers for frames, when it was last measured.
     buffer_bytes: usize,
 }
@@ -134,7 +141,7 @@ impl PeerQueue {
         &mut self,
         sender: CoreBits,
         spare: &mut Vec<Vec<u8>>,
-        notice_bytes: &mut usize,
+        unsent: &mut Unsent,
         with_replies: bool,
     ) -> bool {
         let mut fresh = || spare.pop().unwrap_or_else(|| Vec::with_capacity(NEW_BUFFER));
@@ -145,11 +152,13 @@ impl PeerQueue {
             self.backlog.push_back(SizedMessage::replies(std::mem::replace(&mut self.replies, fresh())));
         }
         while let Some(message) = self.backlog.pop_front() {
-            let (bytes, of_notice) = (message.bytes(), message.notice_bytes());
+            let (bytes, of_notice, of_handover) =
+                (message.bytes(), message.notice_bytes(), message.handover_bytes());
             match self.sender.push(message) {
                 Ok(()) => {
                     allocator::add_held_bytes(-bytes);
-                    *notice_bytes -= of_notice;
+                    unsent.notices -= of_notice;
+                    unsent.handovers -= of_handover;
                     self.has_sent = true;
                 }
                 Err(rtrb::PushError::Full(message)) => {
@@ -181,7 +190,7 @@ impl Mesh {
             peers,
             passed_over: VecDeque::new(),
             spare: Vec::new(),
-            notice_bytes: 0,
+            unsent: Unsent::default(),
             buffer_bytes: 0,
         }
     }
@@ -272,10 +281,11 @@ impl Mesh {
     /// during this event loop iteration.
     pub fn send(&mut self, core: u16, message: impl Into<SizedMessage>) {
         let message = message.into();
-        let of_notice = message.notice_bytes();
+        let (of_notice, of_handover) = (message.notice_bytes(), message.handover_bytes());
         if let Some(peer) = self.address(core) {
             peer.backlog.push_back(message);
-            self.notice_bytes += of_notice;
+            self.unsent.notices += of_notice;
+            self.unsent.handovers += of_handover;
         }
     }
 
@@ -288,13 +298,13 @@ impl Mesh {
         self.send(core, message);
     }
 
-    /// The memory of the notices that siblings have no room for yet, and of the buffers for frames, in bytes.
+    /// The memory of the notices and handovers that are not in a queue yet, and of the buffers for frames, in bytes.
     #[inline]
     pub fn memory(&self) -> u64 {
-        (self.notice_bytes + self.buffer_bytes) as u64
+        (self.unsent.notices + self.unsent.handovers + self.buffer_bytes) as u64
     }
 
-    /// Updates the buffers' part of [`Mesh::memory`].
+    /// Updates the part of [`Mesh::memory`] that is in buffers.
     pub fn measure_buffers(&mut self) {
         let in_use = self.peers.iter().flatten().flat_map(|peer| [&peer.requests, &peer.replies]);
         self.buffer_bytes = in_use.chain(&self.spare).map(Vec::capacity).sum();
@@ -303,7 +313,7 @@ impl Mesh {
     /// Whether there are so many notices that their senders must wait.
     #[inline]
     pub fn is_congested(&self) -> bool {
-        self.notice_bytes > 0 && self.notice_bytes > probe::limit(NOTICES_MAX, 1)
+        self.unsent.notices > 0 && self.unsent.notices > probe::limit(NOTICES_MAX, 1)
     }
 
     /// The next received message, with the sender's core number.
@@ -316,7 +326,7 @@ impl Mesh {
     pub fn send_early(&mut self) {
         for core in cores_in(self.addressed, self.cores()) {
             let Some(peer) = &mut self.peers[core] else { continue };
-            peer.has_sent = peer.flush(self.own, &mut self.spare, &mut self.notice_bytes, false);
+            peer.has_sent = peer.flush(self.own, &mut self.spare, &mut self.unsent, false);
         }
     }
 
@@ -368,7 +378,7 @@ impl Mesh {
     pub fn flush(&mut self, mut wake: impl FnMut(RawFd)) {
         for core in cores_in(std::mem::take(&mut self.addressed), self.cores()) {
             let Some(peer) = &mut self.peers[core] else { continue };
-            if peer.flush(self.own, &mut self.spare, &mut self.notice_bytes, true)
+            if peer.flush(self.own, &mut self.spare, &mut self.unsent, true)
                 && let Some(ring_fd) = peer.waker.claim_wake_up()
             {
                 wake(ring_fd);

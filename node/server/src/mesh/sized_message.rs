@@ -74,6 +74,11 @@ impl SizedMessage {
         if self.message.is_notice() { self.bytes.max(0) as usize + size_of::<SizedMessage>() } else { 0 }
     }
 
+    /// The memory of a handover, and 0 for any other message.
+    pub(super) fn handover_bytes(&self) -> usize {
+        if matches!(self.message, Message::Handover(_)) { self.bytes.max(0) as usize } else { 0 }
+    }
+
     /// The message, without taking over its memory.
     pub(super) fn peek(&self) -> &Message {
         &self.message

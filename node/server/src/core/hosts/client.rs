@@ -11,6 +11,9 @@ use crate::client::sockets::ServeClients;
 use crate::core::Core;
 use crate::replication::{self, HasReplicaFeed};
 
+/// A client that waits for siblings is read until this many bytes of further requests are buffered.
+const POSTPONED_READ_AHEAD_MAX: usize = 256 * 1024;
+
 impl ClientDetails for Core {
     fn describe_client(&self, client: &Client) -> String {
         self.inspector().describe(client)
@@ -47,7 +50,11 @@ impl ServeClients for Core {
 
     #[inline]
     fn has_received_enough(&self, client: &Client) -> bool {
-        self.blocked.has_read_enough(&self.data, client) || self.pause.is_throttled() && client.is_postponed()
+        // Both waits end without the client, so it may well be stuck in a send.
+        let waits_for_siblings =
+            client.is_postponed() && (self.pause.is_throttled() || client.has_reply_queue());
+        waits_for_siblings && client.input_len() >= POSTPONED_READ_AHEAD_MAX
+            || self.blocked.has_read_enough(&self.data, client)
     }
 
     fn free_client(&mut self, index: u32) {
