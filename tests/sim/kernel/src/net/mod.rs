@@ -270,15 +270,20 @@ impl Kernel {
         }
     }
 
-    /// Drops what a socket has sent and what has not arrived. A peer whose handshake is lost with it tries again.
+    /// Drops what a socket has sent and what has not arrived. A peer whose handshake is lost with it tries again, and so
+    /// does one whose data was answered by a reset.
     fn lose_segments(&mut self, id: usize) {
         let lost = take(&mut self.sockets[id].on_the_way);
-        if let (Some((_, Segment::Accept | Segment::Reset)), Some(peer)) =
-            (lost.front(), self.sockets[id].peer)
-            && self.sockets[peer].is_connecting()
-        {
-            self.sockets[peer].peer = None;
-            self.transmit(peer, Segment::Connect);
+        let (Some((_, first)), Some(peer)) = (lost.front(), self.sockets[id].peer) else { return };
+        match (first, self.sockets[peer].state) {
+            (Segment::Accept | Segment::Reset, State::Connecting) => {
+                self.sockets[peer].peer = None;
+                self.transmit(peer, Segment::Connect);
+            }
+            (Segment::Reset, State::Connected) if self.sockets[peer].unread_bytes > 0 => {
+                self.transmit(peer, Segment::Data(Vec::new()));
+            }
+            _ => {}
         }
     }
 
