@@ -94,7 +94,9 @@ fn the_full_sync_of_a_replica_evicts_no_key_of_its_sibling() {
     let [mut source, mut master, mut replica] = [other.port, mixed.port, mixed.port + 1].map(Client::connect);
     assert_eq!(master.line("CLUSTER ADDSLOTSRANGE 0 8191"), Value::ok());
     assert_eq!(source.line("CLUSTER ADDSLOTSRANGE 8192 16383"), Value::ok());
-    assert_eq!(replica.line(&format!("CLUSTER MEET 127.0.0.1 {}", other.port)), Value::ok());
+    for port in [mixed.port, mixed.port + 1] {
+        assert_eq!(source.line(&format!("CLUSTER MEET 127.0.0.1 {port}")), Value::ok());
+    }
     let follow = format!("CLUSTER REPLICATE {}", source.line("CLUSTER MYID").text());
     wait_until("it follows", || replica.line(&follow) == Value::ok());
     wait_until("both serve", || {

@@ -18,6 +18,7 @@ use crate::client::input::Input;
 use crate::client::options::Options;
 use crate::client::output::{HeldOutput, PendingSend};
 use crate::client::permissions::Login;
+use crate::client::push::Pushed;
 use crate::client::reply_queue::ReplyQueue;
 use crate::client::transaction::Transaction;
 use crate::client::wait::Wait;
@@ -74,8 +75,7 @@ pub struct Client {
     is_importing: bool,
     /// The number of the save of `nodes.conf` that its replies wait for.
     awaited_save: u64,
-    /// The memory of its unsent push messages, if an output buffer limit bounds it.
-    pub(super) pushed_bytes: usize,
+    pub(super) pushed: Pushed,
     /// The size of its requests since it last had all replies of the siblings.
     pub(super) sent_ahead: usize,
     /// When its output buffer exceeded the soft limit, unix ms; 0 if it does not.
@@ -114,7 +114,7 @@ impl Client {
             queued: false,
             is_importing: false,
             awaited_save: 0,
-            pushed_bytes: 0,
+            pushed: Pushed::default(),
             sent_ahead: 0,
             soft_limit_ms: 0,
             counted_bytes: 0,

@@ -63,7 +63,7 @@ use acl::User;
 use crate::client::connection::{Client, Role};
 use crate::client::endpoint::Endpoint;
 use crate::client::permissions::Login;
-use crate::client::push::{DeferredPushes, ResumedPushes};
+use crate::client::push::{DeferredPushes, Pushed, ResumedPushes};
 use crate::client::reply_queue::SpareQueues;
 use crate::client::table::ClientTable;
 use crate::process::listen::addresses;
@@ -94,8 +94,7 @@ pub struct Clients {
     missed_kills: Vec<Vec<Vec<u8>>>,
     /// Memory of all connections in bytes; counted only if `maxmemory-clients` limits it.
     client_bytes: u64,
-    /// The sum of their `pushed_bytes`.
-    pushed_bytes: usize,
+    pushed: Pushed,
 }
 
 part!(pub trait HasClients { fn clients / clients_mut -> Clients });
@@ -114,7 +113,7 @@ impl Clients {
             resumed_pushes: ResumedPushes::default(),
             missed_kills: Vec::new(),
             client_bytes: 0,
-            pushed_bytes: 0,
+            pushed: Pushed::default(),
         }
     }
 
@@ -227,7 +226,7 @@ impl Clients {
     /// Frees a closed client that was taken out.
     pub fn remove(&mut self, mut client: Box<Client>) {
         self.client_bytes = self.client_bytes.saturating_sub(client.counted_bytes as u64);
-        self.pushed_bytes -= client.pushed_bytes;
+        self.pushed.own -= client.pushed.own;
         self.give_buffer(std::mem::take(&mut client.reply).into_buffer());
         self.table.remove(client);
     }

@@ -8,7 +8,7 @@
 //! checked only between commands, one command could fill the memory.
 
 use config::BufferLimit;
-use resp::Reply;
+use resp::{BLOB_MIN, Reply};
 use runtime::allocator;
 
 use crate::client::Clients;
@@ -28,20 +28,36 @@ view! {
     pub trait HasPusher { fn pusher(&mut self); }
 }
 
+/// The memory of unsent messages, in bytes. Only that which an output buffer limit bounds is counted.
+#[derive(Default, Clone, Copy)]
+pub(super) struct Pushed {
+    /// In the buffers of the client.
+    pub(super) own: usize,
+    /// In long messages, which all their receivers share. So the figure for a core is the maximum, and not the sum.
+    shared: usize,
+}
+
 impl Clients {
-    /// The memory of unsent messages to clients that have an output buffer limit, in bytes.
+    /// See [`Pushed`].
     #[inline]
     pub fn pushed_bytes(&self) -> u64 {
-        self.pushed_bytes as u64
+        (self.pushed.own + self.pushed.shared) as u64
     }
 
     /// Corrects that figure after a send to `client`. A buffer is at least half full when it has grown.
     #[inline]
     pub(super) fn count_sent_pushes(&mut self, client: &mut Client) {
-        if client.pushed_bytes > 0 {
-            let sent = client.pushed_bytes.saturating_sub(2 * client.unsent());
-            client.pushed_bytes -= sent;
-            self.pushed_bytes -= sent;
+        let Pushed { own, shared } = client.pushed;
+        if own + shared > 0 {
+            client.pushed = Pushed { own: own.min(2 * client.unsent()), shared: shared.min(client.unsent()) };
+            self.pushed.own -= own - client.pushed.own;
+        }
+    }
+
+    /// Lowers the maximum of the shared messages to what it is now.
+    pub fn count_shared_pushes(&mut self) {
+        if self.pushed.shared > 0 {
+            self.pushed.shared = self.iter().map(|client| client.pushed.shared).max().unwrap_or(0);
         }
     }
 
@@ -91,13 +107,13 @@ impl Pusher<'_> {
             client.ready_mut().split_long_output();
         });
         if limits[client.class()].hard_bytes != 0 {
-            // A long message is shared, and was allocated before.
-            let bytes = match client.unsent() - unsent {
-                len if len >= resp::BLOB_MIN => len.max(allocated.max(0) as usize),
-                _ => allocated.max(0) as usize,
-            };
-            client.pushed_bytes += bytes;
-            self.clients.pushed_bytes += bytes;
+            let len = client.unsent() - unsent;
+            let added =
+                Pushed { own: allocated.max(0) as usize, shared: if len >= BLOB_MIN { len } else { 0 } };
+            client.pushed =
+                Pushed { own: client.pushed.own + added.own, shared: client.pushed.shared + added.shared };
+            self.clients.pushed.own += added.own;
+            self.clients.pushed.shared = self.clients.pushed.shared.max(client.pushed.shared);
         }
         if limits[client.class()].is_over_hard(client.unsent()) {
             close_slow_reader(client);

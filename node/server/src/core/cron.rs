@@ -113,6 +113,8 @@ impl Core {
                 self.resume_paused();
             }
             limits::close_idle_clients(self);
+            self.clients.count_shared_pushes();
+            self.mesh.free_large_buffers();
             self.migration.close_idle_connections(self.env.now_ms());
             if is_whole {
                 if let Some(since) = self.node.promoted_at() {

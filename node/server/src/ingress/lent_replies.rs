@@ -9,15 +9,12 @@ use std::sync::Arc;
 
 use base::probe;
 use bytes::Bytes;
-use resp::{Reply, Segment};
+use resp::{BLOB_MIN, Reply, Segment};
 
 use crate::process::session::SessionId;
 
 /// Replies of this many bytes or more are lent.
 const LEND_MIN: usize = 256 * 1024;
-
-/// The same for replies that share a value with the keyspace. Copies for a pipeline of GETs could fill `maxmemory`.
-const LEND_SHARED_MIN: usize = 16 * 1024;
 
 /// The pieces of a reply.
 #[derive(Clone)]
@@ -46,12 +43,12 @@ impl Default for LentReplies {
 }
 
 impl LentReplies {
-    /// Whether `reply` is large enough to be lent.
+    /// Whether `reply` is large enough to be lent, or shares a value with the keyspace: the copies for a pipeline of GETs
+    /// could fill `maxmemory`.
     #[inline]
     pub fn is_large(&self, reply: &Reply) -> bool {
         reply.len() >= self.min_len
-            || reply.len() >= LEND_SHARED_MIN
-                && reply.segments().any(|segment| matches!(segment, Segment::Blob(_)))
+            || reply.len() >= BLOB_MIN && reply.segments().any(|segment| matches!(segment, Segment::Blob(_)))
     }
 
     pub fn lend(&mut self, reply: &Reply) -> LentReply {

@@ -365,6 +365,15 @@ impl Mesh {
         }
     }
 
+    /// Frees the unused buffers that a burst has enlarged.
+    pub fn free_large_buffers(&mut self) {
+        let is_large = |buffer: &Vec<u8>| buffer.is_empty() && buffer.capacity() > 4 * NEW_BUFFER;
+        self.spare.retain(|buffer| !is_large(buffer));
+        let in_use = self.peers.iter_mut().flatten().flat_map(|peer| [&mut peer.requests, &mut peer.replies]);
+        in_use.filter(|buffer| is_large(buffer)).for_each(|buffer| *buffer = Vec::new());
+        self.measure_buffers();
+    }
+
     /// Calls `each` with the reply frames of this iteration for each sibling that gets any. It may take them.
     pub fn for_each_replies(&mut self, mut each: impl FnMut(u16, &mut Vec<u8>)) {
         for core in cores_in(self.addressed, self.cores()) {
