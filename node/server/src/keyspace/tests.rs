@@ -66,9 +66,9 @@ fn active_expiry_goes_on_for_expired_fields_and_reaches_every_database() {
             core.data.keys.set(key_slot(&key), &key, hash.into(), None);
         }
     });
-    // The first slices may end before it is the turn of that database.
+    // A slice may end before it is the turn of that database.
     let mut slice = || expire_some(&mut core, &mut Duration::default()).is_some();
     assert!((0..100).any(|_| slice()));
-    while slice() {}
+    (0..100).for_each(|_| while slice() {});
     assert_eq!(core.data.keys.sum(store::Keyspace::len), 1);
 }
