@@ -305,7 +305,8 @@ impl Cluster {
                 ));
             }
         }
-        if !taken.from_me.is_empty() {
+        // Only its master changes the keys of a replica, whatever an old file has said about its slots.
+        if !taken.from_me.is_empty() && self.myself().is_master() {
             self.effects.push_back(Effect::DeleteKeys(taken.from_me));
         }
     }

@@ -118,6 +118,12 @@ impl Cluster {
         view.config = core.config.clone();
         view.update_myself();
         view.slots.close_all();
+        // This node may have heard of a failover before it has heard the claim of the new master.
+        if let Some(master) = view.myself().master {
+            for slot in view.myself().slots.iter().collect::<Vec<_>>() {
+                view.slots.rebind(&mut view.nodes, slot, master);
+            }
+        }
         // It may have voted in any epoch so far.
         view.last_vote_epoch = view.current_epoch;
         view.used_epochs = UsedEpochs::up_to(view.current_epoch);

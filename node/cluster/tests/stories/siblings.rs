@@ -343,3 +343,20 @@ fn a_core_learns_the_master_of_a_sibling_as_soon_as_it_knows_that_master() {
     }
     assert!(net.nodes[1].find_node(net.id(0)).unwrap().master.is_some());
 }
+
+#[test]
+fn a_replica_that_is_restored_from_its_sibling_has_no_slots() {
+    let [me, lost, master] = ["a", "b", "c"].map(|digit| digit.repeat(40));
+    let text = format!(
+        "{me} 127.0.0.1:7000@17000 myself,master - 0 0 1 connected 0-99\n\
+         {lost} 127.0.0.1:7001@17001 slave {master} 0 0 2 connected 100-16383\n\
+         {master} 127.0.0.1:7002@17002 master - 0 0 3 connected\n\
+         vars currentEpoch 3 lastVoteEpoch 0\n"
+    );
+    let mut cores = Net::new(2).nodes;
+    cores[0] = Cluster::load(&text, config(0), Random::from_number(1), 0).unwrap();
+    let found = [true, false].map(|state| cluster::Found { state, data: false });
+    assert_eq!(cluster::restore_identities(&mut cores, &found, 0), [1]);
+    assert!(cores[1].myself().is_replica() && cores[1].myself().slots.is_empty());
+    assert_eq!(cores[1].find_node(master.parse().unwrap()).unwrap().slots.len(), 16284);
+}
