@@ -293,6 +293,10 @@ async fn load_and_serve(core: Rc<RefCell<Core>>) {
         }
         core.settle_loaded_aof();
         storage::reconcile_slots(core);
+        if core.cluster.myself().is_master() && !core.cluster.offered_slots().is_empty() {
+            // Their keys must go if the offers lapse, as they would have without the restart.
+            core.node.note_promotion(now);
+        }
         // The link to the master waited for this, because the files hold the replication offset to resume from.
         replication::reconnect(core);
         (core.env.process().core_is_ready(), imports)
