@@ -64,10 +64,16 @@ fn sparse_pages_are_returned_beside_a_save_and_no_value_changes() {
 
 #[test]
 fn freed_memory_is_returned_also_without_defragmentation() {
-    let (_server, mut client) = server(&["--activedefrag", "no", "--save", ""]);
-    let (empty, value) = (client.info_number::<u64>("used_memory_rss"), "v".repeat(20_000));
+    let (server, mut client) = server(&["--activedefrag", "no", "--save", ""]);
+    // Not by INFO, because the allocator returns some memory by itself while it is being used.
+    let resident = || {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
+        let kilobytes = status.split("VmRSS:").nth(1).and_then(|rest| rest.split_whitespace().next());
+        kilobytes.unwrap().parse::<u64>().unwrap() * 1024
+    };
+    let (empty, value) = (resident(), "v".repeat(20_000));
     client.lines((0..5000).map(|n| format!("SET {n} {value}")));
-    assert!(client.info_number::<u64>("used_memory_rss") > empty + 90 * MIB);
+    assert!(resident() > empty + 90 * MIB);
     assert_eq!(client.line("FLUSHALL ASYNC"), Value::ok());
-    wait_until("the memory is back", || client.info_number::<u64>("used_memory_rss") < empty + 30 * MIB);
+    wait_until("the memory is back", || resident() < empty + 30 * MIB);
 }
