@@ -19,5 +19,5 @@ group! {
     /// Percentage of each core's time for defragmentation at the upper threshold.
     cycle_max: u32 = number("active-defrag-cycle-max", 1, 99, "25");
     /// Microseconds for which defragmentation runs at a time, unless clients have kept it waiting.
-    cycle_us: u32 = number("active-defrag-cycle-us", 0, 100000, "50");
+    cycle_us: u32 = number("active-defrag-cycle-us", 0, 100000, "25");
 }

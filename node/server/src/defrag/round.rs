@@ -14,10 +14,8 @@ use crate::defrag::trigger::Waste;
 use crate::defrag::{DefragHost, Defragmenter};
 use crate::scheduler::INTERVAL;
 
-/// Steps between two looks at the clock.
-const STEPS: usize = 4;
-
-/// The longest slice that makes up for a late start.
+/// A slice that begins later than this makes up for it, and is then at most that long.
+const LATE: Duration = Duration::from_micros(500);
 const CATCH_UP_MAX: Duration = Duration::from_millis(2);
 
 /// Begins a round if the process wastes memory. Called by the cron.
@@ -42,7 +40,7 @@ async fn round(host: Rc<RefCell<impl DefragHost>>, before: Waste) {
     let waste = measure();
     if host.borrow_mut().defragmenter().begin_walk(waste) {
         walk(&host).await;
-        while Evacuation::reopen_some() {
+        while Evacuation::end_some() {
             executor::yield_now().await;
         }
         host.borrow_mut().defragmenter().end_walk();
@@ -139,10 +137,13 @@ impl Defragmenter<'_> {
         let (since, effort) = self.defrag.walk?;
         let usual = Duration::from_micros(self.env.config().defrag.cycle_us.max(1).into());
         // Long pipelines leave few turns, just when the data changes fastest. Their clients wait that long anyway.
-        let (start, limit) = (Instant::now(), usual.max(CATCH_UP_MAX.min(late * effort / (100 - effort))));
+        let (start, limit) = (
+            Instant::now(),
+            usual.max(CATCH_UP_MAX.min(late.saturating_sub(LATE) * effort / (100 - effort))),
+        );
         let mut spent = Duration::ZERO;
         while spent < limit {
-            (0..STEPS).all(|_| step(self)).then_some(())?;
+            (Evacuation::release_one() || step(self)).then_some(())?;
             spent = start.elapsed();
         }
         self.telemetry.note_latency(self.env, "active-defrag-cycle", spent);

@@ -22,7 +22,6 @@ pub struct Evacuation {
     class: usize,
     /// The gaps in the pages of the current class that stay, without those that chosen pages will fill.
     room: usize,
-    pages: usize,
 }
 
 impl Evacuation {
@@ -46,19 +45,19 @@ impl Evacuation {
             if self.room < capacity || page.used() * 16 > capacity * FULL_SIXTEENTHS {
                 break;
             }
-            (self.room, self.pages) = (self.room - capacity, self.pages + 1);
+            self.room -= capacity;
             heap.evacuate(*page);
         }
         !pages.is_empty()
     }
 
-    /// The number of pages that were chosen.
-    pub fn pages(&self) -> usize {
-        self.pages
+    /// Returns one page that has become empty to the kernel. Returns false if there is none.
+    pub fn release_one() -> bool {
+        heap::own().is_some_and(|heap| heap.release_emptied())
     }
 
-    /// Makes some of the pages that were not emptied available again. Returns false when none is left.
-    pub fn reopen_some() -> bool {
-        heap::own().is_some_and(|heap| (0..BATCH).all(|_| heap.reopen_page()))
+    /// A step of the end: returns an empty page, or makes some others available again. Returns false when none is left.
+    pub fn end_some() -> bool {
+        Evacuation::release_one() || heap::own().is_some_and(|heap| (0..BATCH).all(|_| heap.reopen_page()))
     }
 }

@@ -19,6 +19,8 @@ pub(super) struct Heap {
     pages: [Cell<Option<PageRef>>; CLASS_COUNT],
     /// The first of the pages of all classes that are being emptied.
     evacuated: Cell<Option<PageRef>>,
+    /// Those of them that are empty: a stack, linked by `next`.
+    emptied: Cell<Option<PageRef>>,
     /// Where a walk through the list of a class goes on.
     cursor: Cell<Option<PageRef>>,
     page_count: Cell<usize>,
@@ -128,6 +130,7 @@ impl Heap {
         Heap {
             pages: [const { Cell::new(None) }; CLASS_COUNT],
             evacuated: Cell::new(None),
+            emptied: Cell::new(None),
             cursor: Cell::new(None),
             page_count: Cell::new(0),
             pending: AtomicPtr::new(ptr::null_mut()),
@@ -155,17 +158,29 @@ impl Heap {
             self.link(page);
         }
         let alone = page.next.get().is_none() && page.previous.get().is_none();
-        if page.is_unused() && (!alone || page.is_evacuated.get()) {
+        if page.is_unused() && page.is_evacuated.get() {
+            // Most become empty together at the end of a walk, and each release is a system call.
+            self.unlink(page);
+            page.next.set(self.emptied.replace(Some(page)));
+        } else if page.is_unused() && !alone {
+            self.unlink(page);
             self.release(page);
         }
     }
 
-    /// Returns an unused page of a list to the pool.
+    /// Returns an unused page that is in no list to the pool.
     fn release(&self, page: PageRef) {
-        self.unlink(page);
         self.page_count.set(self.page_count.get() - 1);
         // SAFETY: this thread owns the heap, and the page was just removed from it.
         unsafe { page.return_to_pool() };
+    }
+
+    /// Returns one of the evacuated pages that are empty to the pool. Returns false if there is none.
+    pub(super) fn release_emptied(&self) -> bool {
+        let Some(page) = self.emptied.get() else { return false };
+        self.emptied.set(page.next.take());
+        self.release(page);
+        true
     }
 
     /// The head of the list in which `page` belongs.
@@ -208,7 +223,7 @@ impl Heap {
         self.cursor.get().inspect(|page| self.cursor.set(page.next.get()))
     }
 
-    /// Stops allocating from a page of that walk. It is gone at once if it is unused.
+    /// Stops allocating from a page of that walk.
     pub(super) fn evacuate(&self, page: PageRef) {
         self.unlink(page);
         page.is_evacuated.set(true);

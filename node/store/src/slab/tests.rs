@@ -208,7 +208,7 @@ fn defragment(held: &mut Vec<Filled>, mut between: impl FnMut(&mut Vec<Filled>))
             std::mem::replace(filled, Filled::new(filled.size, filled.fill)).free();
         }
     }
-    while Evacuation::reopen_some() {}
+    while Evacuation::end_some() {}
     mover.hits
 }
 
