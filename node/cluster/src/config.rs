@@ -94,7 +94,8 @@ pub struct Config {
     pub fast_failure_detection: bool,
     /// The time limit of a manual failover, ms (Redis: 5000, Valkey 9: `cluster-manual-failover-timeout`).
     pub manual_failover_timeout: u64,
-    /// Whether SETSLOT waits for the fsync of `nodes.conf`, as writes do with `appendfsync always`.
+    /// Whether SETSLOT waits for the fsync of `nodes.conf`, as writes do with `appendfsync always`. A replica then
+    /// also stores its offers (see `offers`).
     pub syncs_set_slot: bool,
     /// `synchronous-replication`.
     pub synchronous: bool,

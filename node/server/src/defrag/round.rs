@@ -14,8 +14,10 @@ use crate::defrag::trigger::Waste;
 use crate::defrag::{DefragHost, Defragmenter};
 use crate::scheduler::INTERVAL;
 
-/// A slice that begins later than this makes up for it, and is then at most that long.
+/// A slice that begins more than this after its time runs longer, to keep the share of defragmentation.
 const LATE: Duration = Duration::from_micros(500);
+
+/// The maximum length of such a slice.
 const CATCH_UP_MAX: Duration = Duration::from_millis(2);
 
 /// Begins a round if the process wastes memory. Called by the cron.
@@ -52,7 +54,7 @@ async fn round(host: Rc<RefCell<impl DefragHost>>, before: Waste) {
     defrag.has_round = false;
 }
 
-/// Returns the free pages of the global allocator. The kernel takes a tenth of a second for a gigabyte.
+/// Returns the free pages of the global allocator. The helper thread does it, because there may be gigabytes of them.
 async fn purge() {
     executor::run_on_helper(allocator::purge).await;
     allocator::collect();

@@ -50,7 +50,7 @@ impl ServeClients for Core {
 
     #[inline]
     fn has_received_enough(&self, client: &Client) -> bool {
-        // Both waits end without the client, so it may well be stuck in a send.
+        // These waits end even if the client reads no reply, so a pause in receiving cannot deadlock it.
         let waits_for_siblings =
             client.is_postponed() && (self.pause.is_throttled() || client.has_reply_queue());
         waits_for_siblings && client.input_len() >= POSTPONED_READ_AHEAD_MAX
