@@ -221,6 +221,8 @@ marks! {
     ImportIsSaved,
     /// A node takes a new epoch while it has granted a slot.
     EpochSparesGrantedSlot,
+    /// The sibling to which slots are granted has become a replica.
+    GrantOutlivesSibling,
     /// A replica is promoted while its master has granted a slot.
     SuccessorDoubtsGrant,
     /// A promoted replica takes a slot whose claim it had not heard from its master.

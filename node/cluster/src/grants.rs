@@ -10,7 +10,8 @@
 //!
 //! If the claim does not come, the source cannot know whether the target's shard serves the slots. It stops claiming
 //! them, which lets a successor of the target take them (see `offers`), and holds their commands until the grant lapses
-//! (see `lapse`). Only with a sibling, which answers or hangs up, and with a Valkey node does the server end the grant.
+//! (see `lapse`). The server ends the grant itself only with a Valkey node, and with a sibling, which answers or hangs up
+//! as long as it is a master.
 //!
 //! The replicas of the source and its `nodes.conf` learn of a grant before the target does. For a successor, and for the
 //! source after a restart, the slots are *in doubt*: it keeps their keys, and claims them when the doubt lapses.
@@ -84,12 +85,18 @@ impl Cluster {
         self.slots.grants.iter().any(|grant| grant.slots.contains(slot))
     }
 
+    /// Whether `slot` is granted until the grant lapses.
+    pub fn is_granted_until_lapse(&self, slot: Slot) -> bool {
+        self.slots.grants.iter().any(|grant| grant.must_lapse && grant.slots.contains(slot))
+    }
+
     /// The slots that this node still claims, but must not serve after a restart: the target may have taken them, and be
     /// down before it could say so. Siblings settle that when they start, unless a replica has taken over meanwhile.
     pub(crate) fn slots_to_doubt_after_restart(&self) -> SlotSet {
         let is_settled = |grant: &&Grant| {
             self.find_node(grant.to).is_some_and(|node| node.sibling && node.replicas.is_empty())
                 && !self.has_replicas()
+                && !grant.must_lapse
         };
         let grants = self.slots.grants.iter().filter(|grant| !is_settled(grant));
         grants
@@ -110,7 +117,13 @@ impl Cluster {
 
     /// Stops claiming the slots whose target is late, and ends the grants that have lapsed.
     pub(crate) fn settle_grants(&mut self, now: u64) {
-        for grant in std::mem::take(&mut self.slots.grants) {
+        for mut grant in std::mem::take(&mut self.slots.grants) {
+            // A sibling that was replaced will not announce its claim, and its successor may or may not take the slots.
+            if !grant.must_lapse && self.find_node(grant.to).is_some_and(|to| to.sibling && to.is_replica()) {
+                probe::mark(Mark::GrantOutlivesSibling);
+                (grant.must_lapse, grant.since) = (true, now);
+                self.save_later(true);
+            }
             let is_ours = |slot| self.slots.owner(slot).is_some_and(|owner| self.same_shard(owner, self.me));
             // A target without slots is no voter, so `lapse` does not wait for it.
             let is_missing = |to: &Node| to.is_failed() && to.is_master() && !self.has_successor(to);

@@ -28,6 +28,13 @@ pub fn has_lone_master(processes: &[Process], cores: usize) -> bool {
 /// Checks that all replicas are in the sets of their masters, and know it.
 pub async fn all_are_in_sync(world: &'static World, views: &[View]) -> Result<(), Unmet> {
     for view in views {
+        // Until a failover is known to both, a shard has two masters, and neither has a replica.
+        let is_rival = |other: &&View| {
+            other.node != view.node && other.myself.slots.iter().any(|(first, _)| view.owns(*first))
+        };
+        if let Some(rival) = views.iter().find(is_rival) {
+            return Err((HEALS, format!("{} and {} claim the same slots", view.node, rival.node)));
+        }
         let master = view.myself.master.as_ref().unwrap_or(&view.myself.id);
         let replicas = views.iter().filter(|other| other.myself.master.as_ref() == Some(master));
         let is_spread =

@@ -66,7 +66,7 @@ impl<H: ExportHost> Grant<'_, H> {
     /// Grants the slots. Returns whether the target has taken them. Only a target of another kind of server is given up
     /// at the `deadline`.
     pub async fn make(&self, link: &mut Link, deadline: Instant) -> Result<bool, MigrationError> {
-        let (shard, must_lapse, save) = {
+        let (shard, mut must_lapse, save) = {
             let host = &mut *self.host.borrow_mut();
             let now = host.env().bus_now();
             let must_lapse = host.cluster_mut().grant_slots(self.slots, self.target, now);
@@ -89,6 +89,10 @@ impl<H: ExportHost> Grant<'_, H> {
         let _ = executor::with_deadline(patience, link.send_word("FAILOVER-GRANTED")).await;
         let is_sibling = self.host.borrow().mesh().core_of(self.target).is_some();
         while !self.have_left(shard) {
+            if !must_lapse && self.host.borrow().cluster().is_granted_until_lapse(self.slots[0]) {
+                must_lapse = true;
+                self.hold_reads(true);
+            }
             let is_late = Instant::now() >= deadline;
             let is_over = match () {
                 () if must_lapse => !self.host.borrow().cluster().is_granted(self.slots[0]),
