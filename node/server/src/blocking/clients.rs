@@ -1,6 +1,7 @@
 //! The blocked commands of a core, and the order in which they run again.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::time::Duration;
 
 use base::{Slot, key_slot};
 use bytes::Bytes;
@@ -9,6 +10,7 @@ use commands::{Block, TimeoutReply};
 use resp::Proto;
 use store::Type;
 
+use crate::blocking::queues::{Queues, Want};
 use crate::client::exec_context::ExecContext;
 use crate::process::session::SessionId;
 
@@ -56,12 +58,16 @@ pub struct Blocked {
 #[derive(Default)]
 pub struct BlockedClients {
     sessions: HashMap<SessionId, Blocked>,
-    /// The clients of each key, in the order in which they blocked.
-    by_key: HashMap<Bytes, VecDeque<SessionId>>,
-    /// Keys that were written and have blocked clients, oldest first.
-    ready: VecDeque<Bytes>,
-    /// Clients to run again, in order, if their key has what they wait for. Those without a key run in any case.
+    queues: Queues,
+    /// Clients to run again before those of the `queues`, if their key has what they wait for. Those without a key run
+    /// in any case.
     due: VecDeque<(SessionId, Option<Bytes>)>,
+    /// The timeouts, unix ms. This and the next two keep idle clients from costing time in each run of the background task.
+    deadlines: BTreeSet<(u64, SessionId)>,
+    /// See [`BlockedClients::claimers`].
+    claimers: BTreeSet<SessionId>,
+    /// The number of waits that have keys in each slot.
+    slots: BTreeMap<Slot, usize>,
     /// Cross-core waits that a pause or a migration kept from running again.
     postponed: Vec<SessionId>,
     /// The number of the last cross-core wait of a client of this core.
@@ -142,12 +148,45 @@ impl Blocked {
     /// one leave the command blocked, and so does a missing key. Only XREADGROUP runs again then, to reply with an
     /// error.
     pub fn accepts_type(&self, kind: Option<Type>) -> bool {
+        self.is_xreadgroup() || kind.map(Type::name) == Some(self.wanted_type())
+    }
+
+    fn wanted_type(&self) -> &'static str {
         // A group of commands is named after its type, except that of sorted sets.
-        let wanted = match self.command.group {
+        match self.command.group {
             Group::SortedSet => Type::Zset.name(),
             group => group.name(),
-        };
-        self.is_xreadgroup() || kind.map(Type::name) == Some(wanted)
+        }
+    }
+
+    /// Whether it is XREADGROUP with CLAIM.
+    fn claims(&self) -> bool {
+        self.is_xreadgroup() && self.args.iter().any(|arg| arg.eq_ignore_ascii_case(b"claim"))
+    }
+
+    /// The consumer group of an XREADGROUP that gets something only if any other reader of that group would.
+    pub(super) fn shared_group(&self) -> Option<&Bytes> {
+        let is_group = |arg: &&Bytes| arg.eq_ignore_ascii_case(b"group");
+        // The option may stand anywhere, and more than once.
+        let is_plain = self.is_xreadgroup()
+            && !self.claims()
+            && self.args.get(1).is_some_and(|arg| is_group(&arg))
+            && self.args.iter().filter(is_group).count() == 1;
+        self.args.get(2).filter(|_| is_plain)
+    }
+
+    fn want(&self) -> Want {
+        Want {
+            db: self.context.db,
+            kind: self.wanted_type(),
+            group: self.shared_group().cloned(),
+            needs_key: self.is_xreadgroup(),
+        }
+    }
+
+    fn slots(&self) -> impl Iterator<Item = Slot> {
+        let keys = self.keys.iter().filter(|_| self.is_cross_core());
+        keys.map(|key| key_slot(key)).chain((!self.is_cross_core()).then_some(self.slot))
     }
 
     /// Whether it is the copy of a wait on another core.
@@ -179,13 +218,12 @@ impl BlockedClients {
 
     /// The number of keys with blocked clients.
     pub fn keys(&self) -> usize {
-        self.by_key.len()
+        self.queues.count_keys(|_| true)
     }
 
     /// The number of keys with clients that are also unblocked by a deletion; see [`Blocked::is_xreadgroup`].
     pub fn keys_unblocked_by_deletion(&self) -> usize {
-        let is_reader = |session: &SessionId| self.sessions.get(session).is_some_and(Blocked::is_xreadgroup);
-        self.by_key.values().filter(|queue| queue.iter().any(is_reader)).count()
+        self.queues.count_keys(|want| want.needs_key)
     }
 
     /// The number of the cross-core wait of a client of this core, and the cores that have it or a copy. If the client
@@ -214,7 +252,8 @@ impl BlockedClients {
         if let Some(old) = self.sessions.get_mut(&session).filter(is_same) {
             blocked.deadline_ms = old.deadline_ms;
             if old.keys == blocked.keys {
-                return *old = blocked;
+                blocked.serial = old.serial;
+                return self.insert(session, blocked);
             }
         }
         self.add(session, blocked);
@@ -229,16 +268,19 @@ impl BlockedClients {
 
     /// Adds a blocked client, in place of the copy of an earlier wait.
     pub fn add(&mut self, session: SessionId, blocked: Blocked) {
-        self.remove(session);
-        for key in &blocked.keys {
-            let queue = self.by_key.entry(key.clone()).or_default();
-            // The command may name a key twice.
-            if queue.back() != Some(&session) {
-                queue.push_back(session);
-            }
-        }
         self.last_serial += 1;
-        self.sessions.insert(session, Blocked { serial: self.last_serial, ..blocked });
+        self.insert(session, Blocked { serial: self.last_serial, ..blocked });
+    }
+
+    /// Adds a blocked client at the place of its serial number.
+    fn insert(&mut self, session: SessionId, blocked: Blocked) {
+        self.remove(session);
+        let want = blocked.want();
+        blocked.keys.iter().for_each(|key| self.queues.add(key, &want, blocked.serial, session));
+        self.deadlines.extend(blocked.deadline_ms.map(|deadline| (deadline, session)));
+        self.claimers.extend(blocked.claims().then_some(session));
+        blocked.slots().for_each(|slot| *self.slots.entry(slot).or_default() += 1);
+        self.sessions.insert(session, blocked);
     }
 
     /// Adds a blocked client whose keys may already have what it waits for.
@@ -250,12 +292,16 @@ impl BlockedClients {
     /// Removes a blocked client.
     pub fn remove(&mut self, session: SessionId) -> Option<Blocked> {
         let blocked = self.sessions.remove(&session)?;
-        for key in &blocked.keys {
-            if let Some(queue) = self.by_key.get_mut(key) {
-                queue.retain(|waiting| *waiting != session);
-                if queue.is_empty() {
-                    self.by_key.remove(key);
-                }
+        let want = blocked.want();
+        blocked.keys.iter().for_each(|key| self.queues.remove(key, &want, blocked.serial));
+        if let Some(deadline) = blocked.deadline_ms {
+            self.deadlines.remove(&(deadline, session));
+        }
+        self.claimers.remove(&session);
+        for slot in blocked.slots() {
+            match self.slots.get_mut(&slot) {
+                Some(count @ 2..) => *count -= 1,
+                _ => _ = self.slots.remove(&slot),
             }
         }
         Some(blocked)
@@ -273,36 +319,40 @@ impl BlockedClients {
 
     /// Notes that `key` was written.
     pub fn written(&mut self, key: &Bytes) {
-        if self.by_key.contains_key(key) && !self.ready.contains(key) {
-            self.ready.push_back(key.clone());
-        }
+        self.queues.written(key);
     }
 
     /// Notes that every key with blocked clients may have changed.
     pub fn all_written(&mut self) {
-        self.ready = self.by_key.keys().cloned().collect();
+        self.queues.all_written();
     }
 
     /// Whether a client may have to run again.
     #[inline]
     pub fn has_due(&self) -> bool {
-        !self.ready.is_empty() || !self.due.is_empty()
+        self.queues.has_ready() || !self.due.is_empty()
     }
 
     /// The next client to run again, with the key that was written. It stays the next until [`BlockedClients::take_due`].
     pub fn next_due(&mut self) -> Option<(SessionId, Option<Bytes>)> {
-        while self.due.is_empty() {
-            let key = self.ready.pop_front()?;
-            self.due.extend(
-                self.by_key.get(&key).into_iter().flatten().map(|session| (*session, Some(key.clone()))),
-            );
-        }
-        self.due.front().cloned()
+        self.due.front().cloned().or_else(|| self.queues.peek().map(|(session, key)| (session, Some(key))))
     }
 
     /// Takes the client of [`BlockedClients::next_due`].
     pub fn take_due(&mut self) -> Option<SessionId> {
-        self.due.pop_front().map(|(session, _)| session)
+        let Some((session, _)) = self.due.pop_front() else { return self.queues.take() };
+        self.queues.forget_taken();
+        Some(session)
+    }
+
+    /// The client that was just taken got nothing from its key. Leaves out those that want the same.
+    pub fn skip_alike(&mut self) {
+        self.queues.skip_queue();
+    }
+
+    /// Whether any client waits for a key of a slot that `is_so`.
+    pub fn waits_in_any(&self, is_so: impl Fn(Slot) -> bool) -> bool {
+        self.slots.keys().copied().any(is_so)
     }
 
     /// Keeps a cross-core wait until [`BlockedClients::retry_postponed`].
@@ -327,21 +377,19 @@ impl BlockedClients {
 
     /// Clients whose timeout has passed at `now_ms`.
     pub fn timed_out(&self, now_ms: u64) -> Vec<SessionId> {
-        let over = |blocked: &Blocked| blocked.deadline_ms.is_some_and(|deadline| deadline <= now_ms);
-        self.sessions.iter().filter(|(_, blocked)| over(blocked)).map(|(session, _)| *session).collect()
+        let over = self.deadlines.iter().take_while(|(deadline, _)| *deadline <= now_ms);
+        over.map(|(_, session)| *session).collect()
     }
 
     /// The clients in XREADGROUP with CLAIM, for which entries become due without any write.
     pub fn claimers(&self) -> impl Iterator<Item = SessionId> {
-        let claims = |blocked: &Blocked| {
-            blocked.is_xreadgroup() && blocked.args.iter().any(|arg| arg.eq_ignore_ascii_case(b"claim"))
-        };
-        self.sessions.iter().filter(move |(_, blocked)| claims(blocked)).map(|(session, _)| *session)
+        self.claimers.iter().copied()
     }
 
-    /// The earliest timeout, unix ms.
-    pub fn next_deadline_ms(&self) -> Option<u64> {
-        self.sessions.values().filter_map(|blocked| blocked.deadline_ms).min()
+    /// The time from `now_ms` to the earliest timeout.
+    pub fn time_to_timeout(&self, now_ms: u64) -> Duration {
+        let first = self.deadlines.first();
+        first.map_or(Duration::MAX, |(deadline, _)| Duration::from_millis(deadline.saturating_sub(now_ms)))
     }
 
     /// Clients blocked on keys of the slots for which `wrong` returns true, oldest first, without cross-core waits.

@@ -8,7 +8,7 @@
 //! each other core with one of its keys has a copy. Each lists its own keys only. `ingress::cross_core::blocked` runs
 //! such commands again.
 //!
-//! - `clients`: the blocked commands and their order.
+//! - `clients`, `queues`: the blocked commands, and their order at each key.
 //! - `serve`: blocks a command, and runs it again ([`ServeBlocked`]).
 //! - `unblock`: ends a wait and sends its reply ([`Unblock`]).
 //! - `moving`: what happens to a wait when its slot moves.
@@ -17,6 +17,7 @@
 mod clients;
 pub mod info;
 mod moving;
+mod queues;
 pub mod restore_offload;
 mod serve;
 #[cfg(test)]

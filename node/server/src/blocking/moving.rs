@@ -98,7 +98,11 @@ pub fn end_unwanted_wait(host: &mut impl Unblock, session: SessionId, core: u16)
 /// longer serves the slot. Cross-core waits with such a key run again: they follow it, or fail.
 pub fn end_hopeless_waits(host: &mut impl Unblock) {
     let Waiters { cluster, blocked, .. } = host.waiters();
-    for (session, slot) in blocked.in_slots(|slot| !cluster.is_ok() || cluster.owner(slot) != Owner::Me) {
+    let is_gone = |slot| !cluster.is_ok() || !cluster.serves(slot);
+    if !blocked.waits_in_any(is_gone) {
+        return;
+    }
+    for (session, slot) in blocked.in_slots(is_gone) {
         end_wait_if_hopeless(host, session, slot);
     }
     let Waiters { cluster, blocked, .. } = host.waiters();

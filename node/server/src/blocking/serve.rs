@@ -56,9 +56,14 @@ pub fn serve_local_waiters(host: &mut impl ServeBlocked) -> bool {
             return true;
         }
         let can_serve = servable.is_some();
+        let reads_for_group =
+            servable.is_some_and(|wait| wait.shared_group().is_some() && !is_held_back(host, wait));
         host.blocked_mut().take_due();
         if can_serve {
             rerun_blocked(host, session);
+        }
+        if !can_serve || reads_for_group && host.blocked().get(session).is_some() {
+            host.blocked_mut().skip_alike();
         }
     }
     false

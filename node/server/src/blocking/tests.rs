@@ -112,3 +112,56 @@ fn a_wait_ends_by_its_timeout_or_by_client_unblock() {
     unblock(&mut core, session, true);
     assert!(core.output(endless).starts_with("-UNBLOCKED") && core.blocked.is_empty());
 }
+
+#[test]
+fn clients_that_want_different_things_of_a_key_keep_their_order() {
+    let mut blocked = BlockedClients::default();
+    for (index, name) in [(1, "bzpopmin"), (2, "blpop"), (3, "bzpopmin"), (4, "blpop"), (5, "bzpopmin")] {
+        blocked.add(session(index), wait(name, &["a"], None));
+    }
+    blocked.written(&"a".into());
+    assert_eq!(take_due(&mut blocked), [1, 2, 3, 4, 5]);
+    blocked.written(&"a".into());
+    assert_eq!(blocked.take_due(), Some(session(1)));
+    blocked.skip_alike();
+    assert_eq!(take_due(&mut blocked), [2, 4]);
+}
+
+#[test]
+fn a_new_entry_runs_two_readers_of_each_group_again_and_all_plain_readers() {
+    let mut core = Core::for_test();
+    let writer = core.connect();
+    let mut readers = Vec::new();
+    for group in ["one", "other"] {
+        core.request(writer, &format!("XGROUP CREATE s {group} $ MKSTREAM"));
+    }
+    for _ in 0..20 {
+        for request in [
+            "XREADGROUP GROUP one c BLOCK 0 STREAMS s >",
+            "XREADGROUP GROUP other c BLOCK 0 STREAMS s >",
+            "XREAD BLOCK 0 STREAMS s $",
+        ] {
+            readers.push(core.connect());
+            assert_eq!(core.request(readers[readers.len() - 1], request), "");
+        }
+    }
+    let lookups = core.telemetry.lookups();
+    core.request(writer, "XADD s * field value");
+    let served = Vec::from_iter((0..60).filter(|at| !core.output(readers[*at]).is_empty()));
+    assert_eq!(served, Vec::from_iter((0..60).filter(|at| *at < 2 || at % 3 == 2)));
+    let lookups = core.telemetry.lookups() - lookups;
+    assert!(lookups <= 2 * (20 + 6), "{lookups} lookups");
+}
+
+#[test]
+fn waits_that_have_ended_leave_no_timeout_and_no_slot_behind() {
+    let mut blocked = BlockedClients::default();
+    blocked.add(session(1), wait("blpop", &["a"], Some(300)));
+    blocked.add(session(2), wait("blpop", &["a"], Some(100)));
+    assert_eq!(blocked.time_to_timeout(40).as_millis(), 60);
+    blocked.remove(session(2));
+    assert_eq!(blocked.time_to_timeout(40).as_millis(), 260);
+    assert!(blocked.waits_in_any(|slot| slot == Slot::ZERO));
+    blocked.remove(session(1));
+    assert!(blocked.timed_out(u64::MAX).is_empty() && !blocked.waits_in_any(|_| true) && blocked.keys() == 0);
+}

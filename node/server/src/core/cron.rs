@@ -45,7 +45,8 @@ pub async fn run(core: Rc<RefCell<Core>>) {
             (interval.saturating_sub(start.elapsed()), commands == before && core.is_quiet())
         };
         let to_tick = core.borrow().time_to_cluster_tick().max(SHORT_INTERVAL);
-        let time = if is_quiet { to_tick } else { interval.min(to_tick) };
+        let to_timeout = core.borrow().blocked.time_to_timeout(core.borrow().env.now_ms());
+        let time = if is_quiet { to_tick.min(to_timeout) } else { interval.min(to_tick) };
         match is_quiet {
             true => idle_sleep(&core, time).await,
             false => executor::sleep(time).await,
@@ -71,10 +72,10 @@ impl Core {
         Duration::from_millis(self.cluster.next_deadline().saturating_sub(self.env.bus_now()))
     }
 
-    /// Whether a client waits for a deadline: a pause, a blocking command or WAIT.
+    /// Whether a client waits for a deadline: a pause, WAIT, or a timeout of a blocking command that is near.
     fn has_client_deadline(&self) -> bool {
         self.pause.until_ms(self.env.now_ms()).is_some()
-            || self.blocked.next_deadline_ms().is_some()
+            || self.blocked.time_to_timeout(self.env.now_ms()) <= INTERVAL
             || self.blocked.claimers().next().is_some()
             || !self.replication.waits().is_empty()
     }

@@ -1,9 +1,10 @@
 //! Keys under WATCH, on one core.
 //!
 //! EXEC runs a transaction only if none of the client's watched keys has changed. A write marks the clients that watch
-//! the key. EXEC checks that mark, and whether a watched key has expired since.
+//! the key and are not marked yet, so it costs the same with any number of them. EXEC checks that mark, and whether a
+//! watched key has expired since.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use base::Slot;
 use bytes::Bytes;
@@ -16,8 +17,16 @@ use crate::process::session::SessionId;
 /// The watched keys, and the clients that watch them.
 #[derive(Default)]
 pub struct Watch {
-    by_key: HashMap<Bytes, Vec<(SessionId, DbIndex)>>,
+    by_key: HashMap<Bytes, Watchers>,
     by_session: HashMap<SessionId, Watched>,
+}
+
+/// The clients that watch a key of one name, each with the database of the key.
+#[derive(Default)]
+struct Watchers {
+    all: BTreeSet<(DbIndex, SessionId)>,
+    /// Those for which the key has not changed yet.
+    unmarked: BTreeSet<(DbIndex, SessionId)>,
 }
 
 /// A key that a client watches.
@@ -75,8 +84,8 @@ impl Watch {
     /// `session` watches `key`.
     pub fn add(&mut self, session: SessionId, key: WatchedKey) {
         let watchers = self.by_key.entry(key.key.clone()).or_default();
-        if !watchers.contains(&(session, key.db)) {
-            watchers.push((session, key.db));
+        if watchers.all.insert((key.db, session)) {
+            watchers.unmarked.insert((key.db, session));
             let watched = self.by_session.entry(session).or_default();
             watched.bytes += size_of::<WatchedKey>() + size_of::<(SessionId, DbIndex)>() + key.key.len();
             watched.keys.push(key);
@@ -96,11 +105,12 @@ impl Watch {
     }
 
     fn mark_watchers(&mut self, db: DbIndex, key: &[u8], is_change: impl Fn(&[WatchedKey]) -> bool) {
-        for (session, _) in self.by_key.get(key).into_iter().flatten().filter(|(_, own)| *own == db) {
-            if let Some(watched) = self.by_session.get_mut(session) {
-                watched.dirty |= is_change(&watched.keys);
-            }
-        }
+        let Some(watchers) = self.by_key.get_mut(key) else { return };
+        watchers.unmarked.retain(|(own, session)| {
+            let Some(watched) = self.by_session.get_mut(session).filter(|_| *own == db) else { return true };
+            watched.dirty |= is_change(&watched.keys);
+            !watched.dirty
+        });
     }
 
     /// Every watched key for which `has_changed` returns true has changed (FLUSHALL).
@@ -129,12 +139,13 @@ impl Watch {
 
     /// Ends all watches of `session`.
     pub fn forget(&mut self, session: SessionId) {
-        for WatchedKey { key, .. } in
+        for WatchedKey { key, db, .. } in
             self.by_session.remove(&session).map(|watched| watched.keys).unwrap_or_default()
         {
             if let Some(watchers) = self.by_key.get_mut(&key) {
-                watchers.retain(|(watcher, _)| *watcher != session);
-                if watchers.is_empty() {
+                watchers.all.remove(&(db, session));
+                watchers.unmarked.remove(&(db, session));
+                if watchers.all.is_empty() {
                     self.by_key.remove(&key);
                 }
             }
@@ -209,5 +220,17 @@ mod tests {
         assert!(!watch.is_empty());
         watch.forget(session(2));
         assert!(watch.is_empty());
+    }
+
+    #[test]
+    fn a_write_visits_only_the_watchers_that_it_marks() {
+        let mut watch = Watch::default();
+        (1..100).for_each(|index| watch.add(session(index), key(0, false)));
+        watch.written(0, b"k");
+        watch.add(session(100), key(0, false));
+        assert!(watch.is_dirty(session(99)) && !watch.is_dirty(session(100)));
+        let visits = std::cell::Cell::new(0);
+        watch.mark_watchers(0, b"k", |_| visits.replace(visits.get() + 1) == 0);
+        assert!(visits.get() == 1 && watch.is_dirty(session(100)));
     }
 }
