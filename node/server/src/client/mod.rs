@@ -55,6 +55,7 @@ mod tests;
 pub mod transaction;
 mod wait;
 
+use std::collections::VecDeque;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
@@ -86,6 +87,8 @@ pub struct Clients {
     flush_queue: Vec<u32>,
     /// Clients, by index, whose further requests run in the next event loop iteration.
     yielded: Vec<u32>,
+    /// Clients whose TLS handshake waits for its turn.
+    handshakes: VecDeque<SessionId>,
     /// Push messages for the client whose command is running.
     deferred_pushes: DeferredPushes,
     /// Push messages for a blocked client whose command runs again.
@@ -109,6 +112,7 @@ impl Clients {
             recv_rearm: Vec::new(),
             flush_queue: Vec::new(),
             yielded: Vec::new(),
+            handshakes: VecDeque::new(),
             deferred_pushes: DeferredPushes::default(),
             resumed_pushes: ResumedPushes::default(),
             missed_kills: Vec::new(),

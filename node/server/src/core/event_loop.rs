@@ -106,6 +106,7 @@ impl EventLoop {
         core.run_postponed();
         self.acceptor.update_listeners(core.env.process().listeners(), core.env.index(), &mut self.ring);
         let has_events = self.handle_completions(core);
+        sockets::continue_handshakes(core);
         let has_messages = core.handle_messages();
         if has_messages {
             core.scheduler.sibling_message();

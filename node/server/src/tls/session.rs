@@ -24,6 +24,8 @@ pub struct TlsSession {
     session: Connection,
     /// Whether `close_notify` was sent.
     sent_close_notify: bool,
+    /// Received bytes that were not fed yet.
+    kept: Vec<u8>,
 }
 
 impl TlsSession {
@@ -46,12 +48,27 @@ impl TlsSession {
     fn new(mut session: Connection) -> TlsSession {
         // No limit here: the limits on output buffers and links apply, as without TLS.
         session.set_buffer_limit(None);
-        TlsSession { session, sent_close_notify: false }
+        TlsSession { session, sent_close_notify: false, kept: Vec::new() }
     }
 
     /// Whether the handshake is still in progress.
     pub fn is_handshaking(&self) -> bool {
         self.session.is_handshaking()
+    }
+
+    /// Keeps received bytes, to be fed later.
+    pub fn keep(&mut self, received: &[u8]) {
+        self.kept.extend_from_slice(received);
+    }
+
+    /// The number of bytes that are kept.
+    pub fn kept_len(&self) -> usize {
+        self.kept.len()
+    }
+
+    /// Takes the bytes that were kept.
+    pub fn take_kept(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.kept)
     }
 
     /// Decrypts received bytes and calls `hear` with the result. Returns false at the end of the session.

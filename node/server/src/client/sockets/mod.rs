@@ -1,16 +1,18 @@
 //! The clients' part of the event loop: what happens on their sockets.
 //!
 //! - `accept`: new connections.
-//! - `receive`: received bytes.
+//! - `receive`: received bytes. `handshakes`: those that wait for their turn.
 //! - `send`: replies, and the end of closed connections.
 
 mod accept;
+mod handshakes;
 mod receive;
 mod send;
 
 use cluster::Cluster;
 
 pub use self::accept::Acceptor;
+pub use self::handshakes::continue_handshakes;
 pub use self::receive::received;
 pub use self::send::{Flusher, end_sends};
 use crate::client::Clients;

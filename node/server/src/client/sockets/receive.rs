@@ -5,6 +5,7 @@ use runtime::log::verbose;
 use runtime::ring::{ClientRing, Completion, Op};
 
 use crate::client::connection::Client;
+use crate::client::sockets::handshakes::{receive_encrypted, run_kept};
 use crate::client::sockets::{ServeClients, Sockets, put_back};
 use crate::tls::session::TlsSession;
 
@@ -22,7 +23,7 @@ pub fn received(host: &mut impl ServeClients, ring: &mut ClientRing, completion:
         clients.ensure_reply_buffer(&mut client);
         match client.endpoint.secure.take() {
             None => host.run_received(&mut client, ring.bytes(completion)),
-            Some(secure) => run_encrypted(host, &mut client, secure, ring.bytes(completion)),
+            Some(secure) => receive_encrypted(host, &mut client, secure, ring.bytes(completion)),
         }
         ring.release(completion);
         if !client.endpoint.recv_paused && host.has_received_enough(&client) {
@@ -45,15 +46,18 @@ pub fn received(host: &mut impl ServeClients, ring: &mut ClientRing, completion:
             false => client.start_receive(ring),
         }
     } else if completion.result == 0 {
+        // Its first requests may have come with the end of its handshake.
+        run_kept(host, &mut client);
         client.peer_closed();
     } else {
+        run_kept(host, &mut client);
         client.shut();
     }
     put_back(host, client);
 }
 
 /// Decrypts received bytes and runs the requests in them.
-fn run_encrypted(
+pub(super) fn run_encrypted(
     host: &mut impl ServeClients,
     client: &mut Client,
     mut secure: Box<TlsSession>,

@@ -1,0 +1,64 @@
+//! TLS handshakes take turns with the requests of connected clients.
+//!
+//! One step of a handshake costs as much as hundreds of requests, and after a failover all clients connect at once. So
+//! what arrives during a handshake is kept, and each iteration of the event loop handles only a part of it.
+
+use runtime::clock::TscInstant;
+
+use crate::client::connection::Client;
+use crate::client::sockets::receive::run_encrypted;
+use crate::client::sockets::{ServeClients, put_back};
+use crate::tls::session::TlsSession;
+
+/// No further handshake is continued in an iteration after this time, in nanoseconds.
+const TURN_NS: u64 = 500_000;
+
+/// A client that has sent more bytes than this is served at once.
+const KEPT_MAX: usize = 64 * 1024;
+
+/// Handles received bytes of a TLS client, or keeps them for the turn of its handshake.
+pub(super) fn receive_encrypted(
+    host: &mut impl ServeClients,
+    client: &mut Client,
+    mut secure: Box<TlsSession>,
+    data: &[u8],
+) {
+    if !secure.is_handshaking() {
+        return run_encrypted(host, client, secure, data);
+    }
+    if secure.kept_len() == 0 {
+        host.sockets().clients.handshakes.push_back(client.session());
+    }
+    secure.keep(data);
+    let is_too_much = secure.kept_len() > KEPT_MAX;
+    client.endpoint.secure = Some(secure);
+    if is_too_much {
+        run_kept(host, client);
+    }
+}
+
+/// Handles the bytes that were kept for a client, if there are any.
+pub(super) fn run_kept(host: &mut impl ServeClients, client: &mut Client) {
+    if let Some(mut secure) = client.endpoint.secure.take_if(|secure| secure.kept_len() > 0) {
+        host.sockets().clients.ensure_reply_buffer(client);
+        let kept = secure.take_kept();
+        run_encrypted(host, client, secure, &kept);
+    }
+}
+
+/// Continues the handshakes that have waited longest.
+#[inline]
+pub fn continue_handshakes(host: &mut impl ServeClients) {
+    let mut start = None;
+    while let Some(session) = host.sockets().clients.handshakes.pop_front() {
+        let start = *start.get_or_insert_with(TscInstant::now);
+        let Some(mut client) = host.sockets().clients.take(session) else { continue };
+        if !client.is_closed() {
+            run_kept(host, &mut client);
+        }
+        put_back(host, client);
+        if start.elapsed_ns() >= TURN_NS {
+            break;
+        }
+    }
+}
