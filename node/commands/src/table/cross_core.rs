@@ -1,7 +1,7 @@
 //! What a command does on the ingress, the port on which the cores of a process act as one server.
 
 use crate::args::Args;
-use crate::table::Command;
+use crate::table::{BLOCKING, Command, Group};
 
 /// How a command runs on the ingress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -175,6 +175,12 @@ impl Command {
     pub fn has_patterns(&self, args: &Args<'_>) -> bool {
         matches!(self.cross_core, CrossCore::Lend(Lend::Patterns))
             && args[2..].iter().any(|word| word.contains(&b'*'))
+    }
+
+    /// Whether this call may wait for a key. The commands of streams do so only with BLOCK.
+    #[inline]
+    pub fn may_block(&self, args: &Args<'_>) -> bool {
+        self.has(BLOCKING) && (self.group != Group::Stream || (1..args.len()).any(|at| args.is(at, "block")))
     }
 
     /// Whether this call of a server command needs all cores at one moment.

@@ -23,6 +23,7 @@ use crate::client::handlers::acl::is_log_reset;
 use crate::client::pending_report::{PendingReport, ReportPart};
 use crate::client::reply_queue::ReplyEntry;
 use crate::command::Execute;
+use crate::coordinator::Cores;
 use crate::ingress::{HasAnswerer, HasCallCounter, HasForwarder};
 use crate::mesh::frame::{Kind, Words};
 use crate::process::env::{Env, HasEnv};
@@ -119,7 +120,7 @@ pub(super) fn run_on_process(
     outcome
 }
 
-/// Runs a command on all cores, and merges the replies.
+/// Runs a command on all cores, or PUBLISH on those that may have subscribers, and merges the replies.
 fn gather_parts(
     host: &mut impl FanOut,
     client: &mut Client,
@@ -127,10 +128,16 @@ fn gather_parts(
     args: &Args<'_>,
     merge: ReplyMerge,
 ) {
-    let gather = PartialReply::new(merge, host.env().process().core_count());
+    let (process, own) = (host.env().process(), host.env().index());
+    let is_publish = matches!(command.run, Run::Server(ServerCommand::Publish));
+    let is_needed =
+        |core: &u16| *core != own && (!is_publish || process.directory(*core).may_receive(args[1]));
+    let siblings: Cores = (0..process.core_count() as u16).filter(is_needed).collect();
+    let gather = PartialReply::new(merge, 1 + siblings.len());
     let mut forwarder = host.forwarder();
     let reply_seq = forwarder.reserve_reply(client, ReplyEntry::Gather(Box::new(gather)));
-    forwarder.send_to_all(&forwarder.header(client, Kind::Part, command, Slot::ZERO, reply_seq), args);
+    let header = forwarder.header(client, Kind::Part, command, Slot::ZERO, reply_seq);
+    siblings.into_iter().for_each(|core| forwarder.send(&header, args, core));
     run_part(host, client, command, args, None, reply_seq, true);
     publish_once(host, command, args);
 }

@@ -56,7 +56,7 @@ pub fn forward(
         return host.forwarder().telemetry.reject_command(command, NOT_FORWARDED);
     }
     let is_large = args.was_received_apart(LARGE_REQUEST);
-    let may_block = command.has(table::BLOCKING) || is_large && is_restore(command);
+    let may_block = command.may_block(args) || is_large && is_restore(command);
     notify_monitors(host, client, command, args, core);
     // A command that may block is counted when its wait ends, and only then does its client run the next one.
     if may_block {

@@ -128,6 +128,29 @@ fn the_replies_of_all_cores_are_merged() {
 }
 
 #[test]
+fn a_message_goes_only_to_cores_that_may_have_subscribers() {
+    let mut pair = Pair::new(|_| ());
+    let subscriber = pair.cores[1].connect();
+    for (subscribe, unsubscribe) in [("SUBSCRIBE news", "UNSUBSCRIBE"), ("PSUBSCRIBE n*", "RESET")] {
+        assert_eq!(pair.send("PUBLISH news early"), ":0", "the sibling is not asked");
+        pair.cores[1].request(subscriber, subscribe);
+        assert_eq!((pair.send("PUBLISH news text"), pair.exchange()), (String::new(), ":1".into()));
+        assert!(pair.cores[1].output(subscriber).ends_with("$4 news $4 text"));
+        pair.cores[1].request(subscriber, unsubscribe);
+    }
+    assert_eq!(pair.send("PUBLISH news late"), ":0");
+}
+
+#[test]
+fn a_read_of_a_stream_holds_up_its_pipeline_only_if_it_may_block() {
+    for (read, replies) in [("XREAD STREAMS a 0", "*-1 :1"), ("XREAD BLOCK 0 STREAMS a 0", "")] {
+        let mut pair = Pair::new(|_| ());
+        assert_eq!(pair.send(read) + &pair.send("INCR d"), "");
+        assert_eq!(pair.exchange(), replies, "{read}");
+    }
+}
+
+#[test]
 fn a_busy_sibling_does_not_refuse_what_has_already_taken_effect() {
     let mut pair = Pair::new(|config| config.limits.busy_reply_threshold = 1);
     let runner = pair.cores[1].connect();

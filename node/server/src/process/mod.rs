@@ -52,6 +52,7 @@ use crate::process::listeners::Listeners;
 use crate::process::reload::Reload;
 use crate::process::users::SharedUsers;
 use crate::propagation::journal::TransactionCommands;
+use crate::pubsub::directory::Directory;
 use crate::replication::process::ProcessReplication;
 use crate::shutdown::Shutdown;
 use crate::storage::aof::progress::AofProgress;
@@ -111,6 +112,8 @@ pub struct Process {
     /// The number of cores with slots whose state forbids some commands.
     cores_refusing: AtomicUsize,
     memory: SharedMemory,
+    /// The subscriptions of each core.
+    directories: Vec<Arc<Directory>>,
     stopping: AtomicBool,
     /// The number of cores that are still loading their data.
     loading: AtomicUsize,
@@ -147,6 +150,7 @@ impl Process {
             cores_holding_writes: AtomicUsize::new(0),
             cores_refusing: AtomicUsize::new(0),
             memory: SharedMemory::new(cores.len()),
+            directories: cores.iter().map(|_| Arc::default()).collect(),
             run_id,
             executable,
             config_file,
@@ -384,6 +388,11 @@ impl Process {
     #[inline]
     pub fn memory(&self) -> &SharedMemory {
         &self.memory
+    }
+
+    /// What `core` has published of its subscriptions.
+    pub fn directory(&self, core: u16) -> &Arc<Directory> {
+        &self.directories[usize::from(core)]
     }
 
     /// Wakes the main thread up, so that it sees a change in the shared state.

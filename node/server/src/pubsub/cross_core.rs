@@ -60,7 +60,9 @@ impl Publisher<'_> {
         if self.mesh.cores() == 1 {
             return;
         }
-        for core in self.mesh.siblings() {
+        for core in
+            self.mesh.siblings().filter(|core| self.env.process().directory(*core).may_receive(channel))
+        {
             let Some(audience) = self.audience_at(core, kind) else { continue };
             self.mesh.send(core, || published(kind, channel, message, audience));
         }

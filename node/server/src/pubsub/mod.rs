@@ -1,6 +1,6 @@
 //! Pub/Sub, keyspace notifications and MONITOR: messages for clients that have asked for them in advance.
 //!
-//! - `subscriptions`: who has subscribed to what.
+//! - `subscriptions`: who has subscribed to what. `directory`: what the siblings see of that.
 //! - `deliver`: sends messages to the subscribers on this core.
 //! - `cross_core`: sends them to other cores and other nodes.
 //! - `interests`: what each core wants to receive from its siblings.
@@ -12,6 +12,7 @@
 
 mod cross_core;
 mod deliver;
+pub mod directory;
 pub mod handlers;
 pub mod info;
 pub mod interests;

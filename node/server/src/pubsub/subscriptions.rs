@@ -6,11 +6,14 @@
 //! because a subscription ends with the connection.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
 
 use base::{Slot, key_slot};
 use bytes::Bytes;
 use commands::glob;
 use commands::glob::Case;
+
+use crate::pubsub::directory::Directory;
 
 /// The three kinds of subscription.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -104,9 +107,15 @@ pub struct PubSub {
     clients: HashMap<u32, Subscriptions>,
     /// The number of subscriptions to channels and patterns that clients of the ingress port have.
     of_ingress: usize,
+    directory: Arc<Directory>,
 }
 
 impl PubSub {
+    /// No subscriptions yet. They will be counted in `directory`.
+    pub fn new(directory: Arc<Directory>) -> PubSub {
+        PubSub { directory, ..PubSub::default() }
+    }
+
     /// The subscriptions of a client.
     pub fn of(&self, client: u32) -> Option<&Subscriptions> {
         self.clients.get(&client)
@@ -147,6 +156,7 @@ impl PubSub {
         subscriptions.ingress = ingress;
         if subscriptions.names_mut(kind).insert(name.clone()) {
             subscriptions.bytes += bytes_of(name);
+            self.directory.add(kind, name);
             self.of_ingress += usize::from(ingress && kind != Kind::Shard);
             self.table(kind, name).entry(name.clone()).or_default().insert(client);
         }
@@ -167,6 +177,7 @@ impl PubSub {
 
     /// Removes a client from the subscribers of a name.
     fn remove_subscriber(&mut self, client: u32, kind: Kind, name: &[u8]) {
+        self.directory.remove(kind, name);
         let table = self.table(kind, name);
         if let Some(subscribers) = table.get_mut(name) {
             subscribers.remove(&client);

@@ -1,0 +1,50 @@
+//! Where a message may have subscribers, so that PUBLISH need not wake the other cores.
+//!
+//! A core counts a subscription here before it confirms it. So whoever publishes after that confirmation finds it.
+
+use std::sync::atomic::AtomicU32;
+use std::sync::atomic::Ordering::SeqCst;
+
+use base::key_slot;
+
+use crate::pubsub::Kind;
+
+/// Channels share this many counters. A collision only costs a message that nobody gets.
+const COUNTERS: usize = 1024;
+
+/// The numbers of subscriptions on one core. All cores read them.
+pub struct Directory {
+    channels: Box<[AtomicU32]>,
+    patterns: AtomicU32,
+}
+
+impl Default for Directory {
+    fn default() -> Directory {
+        Directory {
+            channels: (0..COUNTERS).map(|_| AtomicU32::new(0)).collect(),
+            patterns: AtomicU32::new(0),
+        }
+    }
+}
+
+impl Directory {
+    fn counter(&self, kind: Kind, name: &[u8]) -> &AtomicU32 {
+        match kind {
+            Kind::Pattern => &self.patterns,
+            Kind::Channel | Kind::Shard => &self.channels[key_slot(name).index() % COUNTERS],
+        }
+    }
+
+    pub(super) fn add(&self, kind: Kind, name: &[u8]) {
+        self.counter(kind, name).fetch_add(1, SeqCst);
+    }
+
+    pub(super) fn remove(&self, kind: Kind, name: &[u8]) {
+        self.counter(kind, name).fetch_sub(1, SeqCst);
+    }
+
+    /// Whether a message to `channel` may have a subscriber on this core.
+    pub fn may_receive(&self, channel: &[u8]) -> bool {
+        self.patterns.load(SeqCst) > 0 || self.counter(Kind::Channel, channel).load(SeqCst) > 0
+    }
+}
