@@ -360,3 +360,21 @@ fn a_replica_that_is_restored_from_its_sibling_has_no_slots() {
     assert!(cores[1].myself().is_replica() && cores[1].myself().slots.is_empty());
     assert_eq!(cores[1].find_node(master.parse().unwrap()).unwrap().slots.len(), 16284);
 }
+
+#[test]
+fn a_grant_to_a_sibling_lapses_once_that_sibling_is_a_replica() {
+    let mut net = process(3, 0);
+    let (slot, target, master) = ([Slot::ZERO], net.id(1), net.id(2));
+    net.with(0, |node, now| assert!(!node.grant_slots(&slot, target, now)));
+    net.advance(20_000);
+    assert!(net.nodes[0].is_granted(slot[0]), "a master answers or hangs up");
+    let own = Vec::from_iter(net.nodes[1].myself().slots.iter());
+    net.with(1, |node, now| node.give_slots(&own, master, now).unwrap());
+    net.with(2, |node, now| node.take_slots(&own, target, now));
+    net.with(1, |node, now| node.slots_were_taken(now));
+    net.ok(1, &format!("replicate {master}"));
+    net.advance(2000);
+    assert!(net.nodes[0].is_granted_until_lapse(slot[0]), "its successor may still take the slot");
+    net.advance(20_000);
+    assert!(!net.nodes[0].is_granted(slot[0]) && net.nodes[0].serves(slot[0]));
+}
