@@ -19,6 +19,7 @@ mod half_closed;
 mod handover;
 mod hotkeys;
 mod ingress;
+mod ingress_scripts;
 mod large_values;
 mod listeners;
 mod memory;

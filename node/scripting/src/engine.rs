@@ -105,6 +105,11 @@ impl Engine {
         self.scripts.of_sha(sha)
     }
 
+    /// Finds a script by its text, without compiling it.
+    pub fn script_of_body(&self, body: &[u8]) -> Option<Rc<Script>> {
+        self.scripts.of_body(body)
+    }
+
     /// Compiles a script. With `keep` it stays until SCRIPT FLUSH, otherwise it may be evicted.
     ///
     /// # Errors

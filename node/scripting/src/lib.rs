@@ -6,7 +6,8 @@
 //!
 //! Layers, from the bottom: `lua` is a safe wrapper of the C library. `sandbox` defines the environment of scripts.
 //! `api` and `libs` implement Redis's functions. `convert` converts between RESP and Lua values. `fiber` is the stack
-//! that scripts run on. `scripts` and `functions` store compiled code.
+//! that scripts run on. `scripts` and `functions` store compiled code, and `outline` reads
+//! which commands a script can call.
 
 mod api;
 mod convert;
@@ -19,6 +20,7 @@ mod job;
 mod libs;
 mod lua;
 mod number;
+mod outline;
 mod rand48;
 mod sandbox;
 mod scripts;
@@ -27,6 +29,7 @@ mod step;
 pub use engine::{Engine, Settings, Usage};
 pub use flags::Flags;
 pub use functions::{Function, Library};
+pub use outline::Argument;
 pub use sandbox::Version;
 pub use scripts::Script;
 pub use step::{Answer, Call, Finished, LogLevel, PropagateTo, Step};

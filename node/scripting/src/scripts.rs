@@ -4,7 +4,7 @@
 //! their scripts would otherwise fill the memory. The least recently run one is evicted. Scripts from SCRIPT LOAD are
 //! never evicted.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::collections::HashMap;
 use std::rc::Rc;
 
@@ -14,6 +14,7 @@ use store::hash::Seeded;
 
 use crate::flags::{Flags, read_shebang};
 use crate::lua::{RegistryRef, Stack};
+use crate::outline::{self, Argument};
 
 /// Maximum number of cached scripts that were not loaded by SCRIPT LOAD.
 const EVALUATED_MAX: usize = 500;
@@ -32,6 +33,20 @@ pub struct Script {
     pub flags: Option<Flags>,
     pub(crate) function: RegistryRef,
     last_run: Cell<u64>,
+    /// Where its code begins in `body`.
+    code_at: usize,
+    is_confined: OnceCell<bool>,
+}
+
+impl Script {
+    /// Whether its text shows that it ends soon, and that each of its calls of a command `is_allowed`. The first answer
+    /// is kept.
+    pub fn is_confined(&self, is_allowed: fn(&[Argument<'_>]) -> bool) -> bool {
+        let calls = || outline::calls(&self.body[self.code_at..]);
+        *self
+            .is_confined
+            .get_or_init(|| calls().is_some_and(|calls| calls.iter().all(|call| is_allowed(call))))
+    }
 }
 
 /// All scripts of a core.
@@ -60,6 +75,11 @@ impl Scripts {
         self.by_digest.get(&read_digest(sha)?).cloned()
     }
 
+    /// Finds a script by its text.
+    pub fn of_body(&self, body: &[u8]) -> Option<Rc<Script>> {
+        self.by_body.get(body).cloned()
+    }
+
     /// Compiles a script, unless it is cached. `keep` is set for SCRIPT LOAD and protects it from eviction.
     ///
     /// # Errors
@@ -82,6 +102,8 @@ impl Scripts {
             flags: shebang.map(|(flags, _)| flags),
             function: stack.push_to_registry(),
             last_run: Cell::new(0),
+            code_at: body.len() - code.len(),
+            is_confined: OnceCell::new(),
         });
         if !keep {
             self.evict_oldest(stack);

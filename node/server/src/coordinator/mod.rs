@@ -20,6 +20,7 @@ use std::mem;
 
 use base::Slot;
 pub use protocol::Coordinate;
+use runtime::clock::TscInstant;
 use smallvec::SmallVec;
 
 use crate::mesh::Mesh;
@@ -52,8 +53,8 @@ pub struct Share {
 pub struct Coordinator {
     /// The commands that run now belong to a transaction of this core.
     is_open: bool,
-    /// This core has the coordinator lock.
-    has_lock: bool,
+    /// Since when this core has the coordinator lock.
+    locked_at: Option<TscInstant>,
     /// The siblings that this core holds.
     held: Cores,
     /// Slots that any command of the transaction may use, with the cores that have confirmed this.
@@ -84,7 +85,7 @@ impl Coordinator {
     /// Whether this core has the coordinator lock. It keeps it while a script of its transaction is suspended.
     #[inline]
     pub fn has_lock(&self) -> bool {
-        self.has_lock
+        self.locked_at.is_some()
     }
 
     /// Whether this core runs the jobs of a sibling now.

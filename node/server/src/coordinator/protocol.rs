@@ -7,6 +7,7 @@ use std::sync::{Mutex, PoisonError};
 
 use commands::{Error, ExpiredKeys};
 use resp::Reply;
+use runtime::clock::TscInstant;
 use smallvec::SmallVec;
 
 use crate::coordinator::{Cores, HasCoordinator, Share, distinct};
@@ -15,11 +16,14 @@ use crate::mesh::HasMesh;
 use crate::process::env::HasEnv;
 use crate::process::session::SessionId;
 use crate::propagation::Propagate;
+use crate::telemetry::HasTelemetry;
 
 const STOPPING: Error = Error::new("ERR The server is shutting down");
 
 /// Runs cross-core transactions. A job gets its core as `Self`, so it may touch there what its caller may touch here.
-pub trait Coordinate: HasEnv + HasCoordinator + HasMesh + HasData + Propagate + Sized + 'static {
+pub trait Coordinate:
+    HasEnv + HasCoordinator + HasMesh + HasData + HasTelemetry + Propagate + Sized + 'static
+{
     /// The BUSY error, if a script keeps this core busy.
     fn busy_script_error(&self) -> Option<Error>;
 
@@ -78,7 +82,7 @@ pub trait Coordinate: HasEnv + HasCoordinator + HasMesh + HasData + Propagate + 
 
     /// Ends a transaction. If it `serves_blocked`, the clients that wait for keys it wrote come before anything else.
     fn end_cross_core(&mut self, serves_blocked: bool) {
-        if !self.coordinator().has_lock && has_siblings(self) {
+        if !self.coordinator().has_lock() && has_siblings(self) {
             close(self);
             if serves_blocked {
                 self.serve_waiters();
@@ -162,7 +166,7 @@ pub trait Coordinate: HasEnv + HasCoordinator + HasMesh + HasData + Propagate + 
     /// Continues the transaction of a suspended script.
     fn resume_cross_core(&mut self) {
         self.coordinator_mut().is_open = true;
-        let has_lock = self.coordinator().has_lock;
+        let has_lock = self.coordinator().has_lock();
         self.propagation_mut().set_in_transaction(has_lock);
     }
 
@@ -194,7 +198,7 @@ pub trait Coordinate: HasEnv + HasCoordinator + HasMesh + HasData + Propagate + 
 
     /// Waits, when the process stops, until no transaction can need this core any more.
     fn leave_transactions(&mut self) {
-        if self.coordinator().has_lock || lock(self, |_| false) {
+        if self.coordinator().has_lock() || lock(self, |_| false) {
             close(self);
         }
     }
@@ -209,7 +213,7 @@ fn lock<H: Coordinate>(host: &mut H, gives_up: fn(&H) -> bool) -> bool {
     host.coordinator_mut().is_held = true;
     let has_lock = host.env().process().clone().coordinator_lock().lock(host.env().index(), host, gives_up);
     let state = host.coordinator_mut();
-    (state.has_lock, state.is_held) = (has_lock, false);
+    (state.locked_at, state.is_held) = (has_lock.then(TscInstant::now), false);
     has_lock
 }
 
@@ -242,7 +246,8 @@ fn release(host: &mut impl Coordinate) {
 /// Releases the siblings and the lock.
 fn close(host: &mut impl Coordinate) {
     release(host);
-    if mem::take(&mut host.coordinator_mut().has_lock) {
+    if let Some(locked_at) = host.coordinator_mut().locked_at.take() {
+        host.telemetry_mut().count_lock(locked_at.elapsed_ns());
         host.env().process().coordinator_lock().unlock(host.env().index());
     }
 }

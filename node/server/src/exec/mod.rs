@@ -45,7 +45,7 @@ use crate::exec::place::{HasRouter, Place};
 use crate::exec::request::ResolvedRequest;
 use crate::ingress::Next;
 use crate::pubsub::{HasPubSub, monitor};
-use crate::telemetry::Telemetry;
+use crate::telemetry::{Telemetry, Way};
 use crate::{eviction, ingress, migration};
 
 impl Core {
@@ -122,7 +122,15 @@ impl Core {
             probe::mark(Mark::PipelineWaitsForSiblings);
             return self.turn_away(client, command, Obstacle::Later);
         }
-        let place = match client.is_ingress() && ingress::may_use_any_core(&self.env, command, args, keys) {
+        // The sibling of a process of replicas needs the flags of a script before it has the script.
+        let is_confined = || {
+            !client.in_multi()
+                && !self.cluster.is_process_of_replicas()
+                && self.scripting.confined_script(command, args).is_some()
+        };
+        let place = match client.is_ingress()
+            && ingress::may_use_any_core(&self.env, command, args, keys, is_confined)
+        {
             true => Ok(Place::AnyCore),
             false => self.router().place(client, command, args, keys, asking),
         };
@@ -145,6 +153,11 @@ impl Core {
             // A failover and a shutdown wait for what replicas acknowledge.
             Err(Obstacle::Later) if client.is_replica() => {}
             Err(obstacle) => return self.turn_away(client, command, obstacle),
+        }
+        match place {
+            Place::Here(Some(_)) if client.is_ingress() => self.telemetry.count_way(Way::Local),
+            Place::Sibling { .. } => self.telemetry.count_way(Way::Forwarded),
+            _ => {}
         }
         match (place, command.run) {
             (Place::Here(slot), Run::Data(_)) => self.call(client, command, args, slot),
@@ -174,6 +187,7 @@ impl Core {
             Next::RunHere => self.call(client, command, args, slot),
             Next::TurnAway(obstacle) => self.turn_away(client, command, obstacle),
             Next::RunCrossCore(request) => {
+                self.telemetry.count_way(if self.coordinator.has_lock() { Way::Locked } else { Way::Local });
                 let mark = client.reply().mark();
                 if let Err(error) = self.call(client, command, args, None) {
                     self.telemetry.fail(client.reply_mut(), mark, &error);
@@ -239,11 +253,17 @@ impl Core {
     fn run_exec(&mut self, client: &mut Client, command: CommandRef, args: &Args<'_>) -> CommandResult {
         match self.router().place_transaction(client, command, &self.admission()) {
             Ok(Some((core, slot))) => {
+                self.telemetry.count_way(Way::Forwarded);
                 ingress::forward_transaction(self, client, command, core, slot);
                 monitor::notify_monitors(self, client, command, args, core);
                 Ok(())
             }
-            Ok(None) => self.call(client, command, args, None),
+            Ok(None) => {
+                if client.is_ingress() {
+                    self.telemetry.count_way(Way::Local);
+                }
+                self.call(client, command, args, None)
+            }
             Err(obstacle) => self.turn_away(client, command, obstacle),
         }
     }

@@ -12,10 +12,12 @@ use crate::client::connection::Client;
 use crate::client::reply_queue::ReplyEntry;
 use crate::cluster_node::route;
 use crate::ingress::Ingress;
-use crate::mesh::frame::{Header, Kind};
+use crate::mesh::frame::{Header, Kind, Words};
 use crate::mesh::sized_message::SizedMessage;
 use crate::mesh::{Mesh, frame};
+use crate::process::env::HasEnv;
 use crate::pubsub::monitor::{FeedMonitors, notify_monitors, notify_monitors_of_script};
+use crate::scripts::HasScripts;
 use crate::telemetry::Telemetry;
 use crate::tracking::Tracking;
 
@@ -42,7 +44,7 @@ view! {
 
 /// Sends a command to `core`, which owns `slot`, and reserves the position of its reply.
 pub fn forward(
-    host: &mut (impl HasForwarder + FeedMonitors),
+    host: &mut (impl HasEnv + HasForwarder + HasScripts + FeedMonitors),
     client: &mut Client,
     command: CommandRef,
     args: &Args<'_>,
@@ -50,8 +52,12 @@ pub fn forward(
     core: u16,
     asking: bool,
 ) -> CommandResult {
+    let mut confined = None;
     if command.is_script() {
         notify_monitors_of_script(host, client, command, args, core);
+        if !host.env().config().ringmaster.ingress_parallel_scripts {
+            confined = host.scripting().confined_script(command, args);
+        }
     } else if !matches!(command.run, Run::Data(_)) {
         return host.forwarder().telemetry.reject_command(command, NOT_FORWARDED);
     }
@@ -68,7 +74,12 @@ pub fn forward(
     let reply_seq = forwarder.reserve_reply(client, ReplyEntry::Pending);
     let kind = if asking { Kind::Asking } else { Kind::Run };
     let header = forwarder.header(client, kind, command, slot, reply_seq);
-    if is_large {
+    if let Some(script) = confined {
+        // The sibling may lack a script that has come here by EVAL.
+        let body = if args[1] == script.body { &[] } else { &script.body[..] };
+        let words: Words<'_> = args.iter().copied().chain([body]).collect();
+        forwarder.send(&Header { is_confined: true, ..header }, &Args::new(&words), core);
+    } else if is_large {
         forwarder.ingress.large_request =
             Some((core, header, (0..args.len()).map(|i| args.to_bytes(i)).collect()));
     } else {
@@ -141,6 +152,7 @@ impl Forwarder<'_> {
             tracks: client.tracks_reads() && self.tracking.remembers(client.index()),
             counts: kind != Kind::Part,
             is_admitted: false,
+            is_confined: false,
             no_touch: client.is_no_touch(),
             hops: 0,
         }

@@ -323,6 +323,15 @@ fn run_frame(
         return Err(Error::text(String::from_utf8_lossy(args[0]).into_owned()));
     }
     let command = header.command();
+    let own_args;
+    let args = match args.split_last().filter(|_| header.is_confined) {
+        Some((body, words)) => {
+            host.scripting_mut().adopt_script(words[1], body);
+            own_args = Args::new(words);
+            &own_args
+        }
+        None => args,
+    };
     if may_block {
         // Only such a command has a request of its own; commands in a transaction do not.
         let CallCounter { env, telemetry, .. } = host.call_counter();
@@ -345,7 +354,8 @@ fn run_frame(
         Run::Server(_) if command.is_script() => {
             let (start, before) = (TscInstant::now(), reply.len());
             let was_suspended = host.scripting().is_suspended();
-            let caller = Caller { context, route_flags: route_flags_of(header) };
+            let caller =
+                Caller { context, route_flags: route_flags_of(header), is_confined: header.is_confined };
             let outcome = host.run_forwarded_script(caller, command, args, reply);
             if was_suspended || !host.scripting().is_suspended() {
                 host.call_counter().count_script(

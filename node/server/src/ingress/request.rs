@@ -34,13 +34,22 @@ pub enum Next {
     RunCrossCore(OpenRequest),
 }
 
-/// Whether a command of the ingress is not simply routed by the slot of its keys.
+/// Whether a command of the ingress is not simply routed by the slot of its keys. `is_confined` tells whether its script
+/// needs no other core.
 #[inline]
-pub fn may_use_any_core(env: &Env, command: CommandRef, args: &Args<'_>, keys: KeySlots) -> bool {
+pub fn may_use_any_core(
+    env: &Env,
+    command: CommandRef,
+    args: &Args<'_>,
+    keys: KeySlots,
+    is_confined: impl FnOnce() -> bool,
+) -> bool {
     match (command.cross_core, keys) {
         (CrossCore::Owner | CrossCore::OwnPort, _) => false,
         (CrossCore::Watch, _) | (_, KeySlots::Across) => true,
-        (CrossCore::Script, KeySlots::In(_)) => !env.config().ringmaster.ingress_parallel_scripts,
+        (CrossCore::Script, KeySlots::In(_)) => {
+            !env.config().ringmaster.ingress_parallel_scripts && !is_confined()
+        }
         (_, KeySlots::In(_)) => command.has_patterns(args),
         (_, KeySlots::None) => command.is_script() || command.is_on_all_keys(),
     }

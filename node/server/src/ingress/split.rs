@@ -15,6 +15,7 @@ use crate::ingress::cross_core::LocateKeys;
 use crate::ingress::fan_out::{FanOut, run_part};
 use crate::mesh::frame::{Header, Kind, Words};
 use crate::pubsub::monitor::notify_monitors;
+use crate::telemetry::Way;
 
 /// The slot of a part, the sibling that owns it unless this core does, and its arguments.
 type Part<'a> = (Slot, Option<u16>, &'a [&'a [u8]]);
@@ -95,6 +96,7 @@ fn run_parts(
     telemetry.set_log_client(noted, client.peer(), client.name());
     // The statistics count all parts as one call.
     telemetry.count_call(env, command, 0, false);
+    telemetry.count_way(Way::Split);
     client.count_commands(1);
     host.serve_blocked();
 }

@@ -151,6 +151,23 @@ fn a_read_of_a_stream_holds_up_its_pipeline_only_if_it_may_block() {
 }
 
 #[test]
+fn a_script_that_uses_only_its_key_runs_on_the_core_of_that_key_without_the_lock() {
+    const LIMITER: &str = "#!lua flags=no-cluster\nreturn redis.call('INCRBY', KEYS[1], #ARGV)";
+    let mut pair = Pair::new(|_| ());
+    let loader = pair.cores[0].connect();
+    let sha = pair.cores[0].request_words(loader, &["SCRIPT", "LOAD", LIMITER]).replace("$40 ", "");
+    // A cross-core transaction would wait for the second core, which has no thread.
+    assert_eq!(pair.send(&format!("EVALSHA {sha} 1 b x")), ":1");
+    assert_eq!(pair.request(&format!("EVALSHA {sha} 1 a x y")), ":2", "the sibling gets the text");
+    assert_eq!(pair.cores[0].request_words(pair.client, &["EVAL", LIMITER, "1", "a", "x"]), "");
+    assert_eq!((pair.exchange(), pair.key_counts()), (":3".into(), vec![":1".into(), ":1".into()]));
+    let stats = pair.cores[0].request(loader, "INFO stats");
+    for field in ["requests_local:1", "requests_forwarded:2", "requests_locked:0", "lock_acquisitions:0"] {
+        assert!(stats.contains(field), "{field}");
+    }
+}
+
+#[test]
 fn a_busy_sibling_does_not_refuse_what_has_already_taken_effect() {
     let mut pair = Pair::new(|config| config.limits.busy_reply_threshold = 1);
     let runner = pair.cores[1].connect();
@@ -182,7 +199,7 @@ fn the_arguments_can_decide_how_a_command_reaches_the_cores() {
 fn only_some_commands_leave_the_core_of_their_slot() {
     let leaves = |core: &Core, line| {
         with_command(line, |command, args| {
-            may_use_any_core(&core.env, command, args, route::keys_of(&command, args))
+            may_use_any_core(&core.env, command, args, route::keys_of(&command, args), || false)
         })
     };
     let core = Core::for_test();

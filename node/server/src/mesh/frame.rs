@@ -72,6 +72,8 @@ pub struct Header {
     pub counts: bool,
     /// Whether it is a part of a command that was admitted as a whole, and must not be refused.
     pub is_admitted: bool,
+    /// Whether it runs a confined script. The text of that is an extra last argument, which is empty if the call has it.
+    pub is_confined: bool,
     /// Whether it leaves the access times of keys unchanged (CLIENT NO-TOUCH).
     pub no_touch: bool,
     /// How often the command was forwarded because its slot had moved.
@@ -112,6 +114,9 @@ const NO_TOUCH: u8 = 8;
 /// Flag for [`Header::is_admitted`].
 const ADMITTED: u8 = 16;
 
+/// Flag for [`Header::is_confined`].
+const CONFINED: u8 = 32;
+
 /// Marks an invalidation. The bit is free because generations of sessions have 24 bits.
 const IS_INVALIDATION: u32 = 1 << 31;
 
@@ -143,6 +148,7 @@ pub fn write_request(out: &mut Vec<u8>, header: &Header, args: &Args<'_>) {
         (header.counts, COUNTS),
         (header.no_touch, NO_TOUCH),
         (header.is_admitted, ADMITTED),
+        (header.is_confined, CONFINED),
     ];
     fixed[1] = flags.into_iter().map(|(is_set, flag)| u8::from(is_set) * flag).sum();
     fixed[2..4].copy_from_slice(&header.command.to_le_bytes());
@@ -224,6 +230,7 @@ pub fn read_request_into<'a>(rest: &mut &'a [u8], words: &mut Words<'a>) -> Head
         tracks: flags & TRACKS != 0,
         counts: flags & COUNTS != 0,
         is_admitted: flags & ADMITTED != 0,
+        is_confined: flags & CONFINED != 0,
         no_touch: flags & NO_TOUCH != 0,
         hops: fixed[28],
         db: u16::from_le_bytes(number(fixed, 29)),
@@ -333,6 +340,7 @@ mod tests {
             tracks: true,
             counts: false,
             is_admitted: true,
+            is_confined: false,
             no_touch: false,
             db: 3,
             hops: 2,

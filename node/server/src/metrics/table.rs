@@ -195,6 +195,21 @@ pub(super) const METRICS: &[Metric] = &[
         Read::Info("ringmaster_commands_for_siblings"),
     ),
     counter(
+        "ingress_requests_total",
+        "Ingress requests that use keys, by `path`: local, forwarded, split or locked",
+        Read::Many(|core| core.telemetry.ways().request_samples()),
+    ),
+    counter(
+        "coordinator_lock_seconds_total",
+        "Time for which this core has held the coordinator lock",
+        Read::One(|core| core.telemetry.ways().lock_seconds()),
+    ),
+    counter(
+        "coordinator_lock_script_seconds_total",
+        "The part of scripts in that time, by `script`: a SHA-1 or the name of a function",
+        Read::Many(|core| core.telemetry.ways().script_samples()),
+    ),
+    counter(
         "command_calls_total",
         "Calls, by `command`",
         Read::Many(|core| core.telemetry.command_samples(|stats| stats.calls)),

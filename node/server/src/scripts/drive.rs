@@ -9,7 +9,7 @@ use runtime::log::warning;
 use scripting::{Answer, Call, Finished, LogLevel, Step};
 
 use crate::scripts::nested::{run_nested, script_may_run};
-use crate::scripts::{RunScripts, RunningScript, ScriptKind, Scripting, SuspendedScript};
+use crate::scripts::{RunScripts, RunningScript, ScriptCalls, ScriptKind, Scripting, SuspendedScript};
 
 /// The error raised in a script that is killed.
 const KILLED: &str = "ERR Script killed by user with SCRIPT KILL...";
@@ -47,6 +47,7 @@ pub fn drive_script(
     let threshold_ms = u64::try_from(host.env().config().limits.busy_reply_threshold).unwrap_or(0);
     let limit_ns = match threshold_ms {
         0 => u64::MAX,
+        _ if host.scripting().running().is_some_and(|running| running.caller.is_confined) => u64::MAX,
         ms => ms.saturating_mul(NANOSECONDS_A_MILLISECOND),
     };
     match run_steps(host, step, TimeLimit::new(limit_ns)) {
@@ -107,6 +108,11 @@ fn answer_permission(host: &mut impl RunScripts, call: &Call) -> Option<bool> {
 
 /// Counts the errors of a completed script, appends its reply, and ends its propagation batch.
 pub fn end_script(host: &mut impl RunScripts, finished: Finished, reply: &mut Reply) {
+    if host.coordinator().has_lock() {
+        let ScriptCalls { telemetry, scripting, .. } = host.script_calls();
+        let running = scripting.running().filter(|running| running.is_cross_core);
+        running.inspect(|running| telemetry.count_locked_script(&running.name, running.started.elapsed_ns()));
+    }
     host.script_calls().telemetry.count_script_errors(&finished.errors, finished.failed);
     reply.append(&finished.reply);
     host.scripting_mut().engine.recycle(finished);

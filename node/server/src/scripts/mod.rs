@@ -6,6 +6,7 @@
 //! - This file: [`Scripting`], the Lua engine with the script that runs, and [`RunScripts`], what a script needs.
 //! - `prepare` finds and starts a script, `drive` answers its steps, and `nested` checks and runs its commands.
 //! - `running`: the state of one script. `resume`: a script that was suspended.
+//! - `confined`: which scripts of the ingress need only the core of their key.
 //! - `libraries`: loading functions. `internal_client`: the client of server commands that have no connection.
 //!
 //! A script that exceeds `busy-reply-threshold` is suspended, so that the event loop goes on. Each iteration resumes it
@@ -21,6 +22,7 @@
 //!   gets an error, and the core synchronizes in full.
 //! - A replica keeps what its master sends (`replication::apply`).
 
+mod confined;
 mod drive;
 pub mod handlers;
 pub mod info;

@@ -212,6 +212,8 @@ impl ScriptCalls<'_> {
             RouteFlags { must_finish: !demand.may_refuse, on_replicas, ..running.caller.route_flags },
         ) {
             Route::Here => {}
+            // The script has deleted its key, which MIGRATE had not moved yet. So no other core has it.
+            Route::Ask(_) if running.caller.is_confined => {}
             Route::Node(_) | Route::Ask(_) => return Err(NOT_LOCAL),
             Route::Refuse(error) => return Err(route_error(command, &error)),
         }

@@ -87,7 +87,7 @@ pub fn run_script(
             (Code::Function(function), count_keys(args, BAD_KEYS)?)
         }
     };
-    check_flags(host, code.flags(), is_read_only)?;
+    check_flags(host, code.flags(), is_read_only, caller.is_confined)?;
     let (name, slot) = (code.name().clone(), (keys > 0).then(|| key_slot(args[3])));
     let mut running = RunningScript::new(origin, name, code.flags(), is_read_only, caller, slot);
     running.is_cross_core = host.coordinator().is_open();
@@ -125,9 +125,14 @@ fn fetch_script(host: &mut impl RunScripts, sha: &[u8]) -> Option<Rc<Script>> {
 }
 
 /// Checks whether a script with these flags may run now. Without flags, each of its commands is checked instead.
-fn check_flags(host: &impl RunScripts, flags: Option<Flags>, is_read_only: bool) -> CommandResult {
+fn check_flags(
+    host: &impl RunScripts,
+    flags: Option<Flags>,
+    is_read_only: bool,
+    is_confined: bool,
+) -> CommandResult {
     let Some(flags) = flags else { return Ok(()) };
-    if flags.has(Flags::NO_CLUSTER) && !host.coordinator().is_open() {
+    if flags.has(Flags::NO_CLUSTER) && !host.coordinator().is_open() && !is_confined {
         return Err(NOT_IN_CLUSTER);
     }
     if !flags.has(Flags::NO_WRITES) && is_read_only {

@@ -99,6 +99,8 @@ pub struct Caller {
     pub context: ExecContext,
     /// The caller's routing flags, such as READONLY.
     pub route_flags: RouteFlags,
+    /// The script runs without the lock because it is confined; see `scripts::confined`.
+    pub is_confined: bool,
 }
 
 /// Whether a script was started by EVAL or by FCALL.

@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use commands::table::CommandRef;
 
 use crate::process::env::Env;
+use crate::telemetry::Ways;
 use crate::telemetry::commandlog::LogReason;
 use crate::telemetry::cpu::Cpu;
 use crate::telemetry::run_times::RunTimes;
@@ -108,6 +109,12 @@ impl TelemetryInfo<'_> {
         fields.max("ringmaster_busy_share", stats.loop_stats.busy_share());
         fields.sum("ringmaster_forwarded_commands", stats.forwarded);
         fields.sum("ringmaster_commands_for_siblings", stats.run_for_siblings);
+        stats.ways.add_fields(fields);
+    }
+
+    /// The counters of the ingress and of the coordinator lock.
+    pub fn ways(&self) -> &Ways {
+        &self.telemetry.stats.ways
     }
 
     /// Section Debug.

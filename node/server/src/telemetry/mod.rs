@@ -5,7 +5,7 @@
 //! upwards; only the commands (`handlers`) read other subjects.
 //!
 //! - `record`, `counters`: the methods that count commands, and those that count other events.
-//! - `stats`, `loop_stats`, `run_times`, `cpu`: the counters.
+//! - `stats`, `loop_stats`, `run_times`, `cpu`, `ways`: the counters.
 //! - `commandlog`, `hotkeys`, `latency`, `slot_stats`: one feature each, with its commands.
 //! - `secrets`: hides passwords in commands that are shown to others.
 //! - `fields`, `value`, `sample`: the forms in which all subjects state their INFO fields and metrics.
@@ -28,6 +28,7 @@ pub mod stats;
 #[cfg(test)]
 mod tests;
 pub mod value;
+mod ways;
 
 use config::{Config, SlotBalance};
 use runtime::clock::CommandTimer;
@@ -41,6 +42,7 @@ pub use crate::telemetry::sample::{Sample, Samples};
 use crate::telemetry::slot_stats::SlotStats;
 use crate::telemetry::stats::Stats;
 pub use crate::telemetry::value::Value;
+pub use crate::telemetry::ways::{Way, Ways};
 
 /// The statistics and logs of a core.
 #[derive(Default)]

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use commands::table::CommandRef;
 
+use crate::telemetry::Ways;
 use crate::telemetry::loop_stats::LoopStats;
 use crate::telemetry::run_times::RunTimes;
 
@@ -144,6 +145,7 @@ pub struct Stats {
     pub(super) forwarded: u64,
     /// Commands run for the ingress clients of siblings.
     pub(super) run_for_siblings: u64,
+    pub(super) ways: Ways,
     /// Active expiry cycles that reached their time limit.
     pub(super) expire_time_cap_reached: u64,
     /// Maximum memory in bytes.

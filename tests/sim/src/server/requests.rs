@@ -211,6 +211,11 @@ impl Operation {
         let transaction =
             |commands: Vec<Command>| [vec!["MULTI".into()], commands, vec!["EXEC".into()]].concat();
         let line = match self {
+            // The ingress runs such a script without its lock, once it knows the text.
+            Operation::Add { side } if sent.at.tick.is_multiple_of(4) => {
+                let script = format!("return redis.call('{name}', KEYS[1], unpack(ARGV))");
+                return vec![eval(&script, &format!("1 {} {arguments}", record.keys[side]))];
+            }
             Operation::Add { side } => return vec![add(side)],
             Operation::Push => return vec![add(1)],
             Operation::SlowPush { micros } => {

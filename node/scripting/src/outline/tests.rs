@@ -1,0 +1,97 @@
+//! Tests of what is read from scripts. `K` is a key, `?` any value, and `*` after one of them any number of those.
+
+use super::{Argument, calls};
+
+fn outline(code: &str) -> Option<String> {
+    let word = |argument: &Argument<'_>| match argument {
+        Argument::Literal(text) => String::from_utf8_lossy(text).into_owned(),
+        Argument::Key => "K".into(),
+        Argument::Keys => "K*".into(),
+        Argument::Unknown => "?".into(),
+        Argument::Unknowns => "?*".into(),
+    };
+    let line = |call: &Vec<Argument<'_>>| Vec::from_iter(call.iter().map(word)).join(" ");
+    Some(Vec::from_iter(calls(code.as_bytes())?.iter().map(line)).join("; "))
+}
+
+#[test]
+fn the_keys_of_calls_are_followed_through_variables_and_loops() {
+    for (code, expected) in [
+        ("return 1", ""),
+        (
+            "if redis.call('get', KEYS[1]) == ARGV[1] then return server.pcall(\"del\", KEYS[1]) end",
+            "get K; del K",
+        ),
+        ("local key, n = KEYS[1], tonumber(ARGV[1]) n = n + 1e-3 redis.call('set', key, n)", "set K ?"),
+        ("local call = redis.call call('rpush', (KEYS[1]), unpack(ARGV, 2))", "rpush K ?*"),
+        ("redis.call('del', unpack(KEYS)) redis.call('set', unpack(KEYS), tostring(1))", "del K*; set K ?*"),
+        ("for _, key in ipairs(KEYS) do redis.call('incr', key) end", "incr K"),
+        (
+            "local n = #ARGV for i = 1, n, 2 do redis.call('hset', KEYS[1], ARGV[i], {a = 1, [2] = 3}) end",
+            "hset K ? ?",
+        ),
+        ("local t = {} t.a, t[1] = 1, 2 return redis.call('ttl', KEYS[#KEYS]), ('x'):upper()", "ttl K"),
+        (
+            "--[==[ ]] redis.call('a') ]==] local s = 'it\\'s --' -- redis.call('b')\rredis.call('c', [[x]])",
+            "c ?",
+        ),
+    ] {
+        assert_eq!(outline(code).as_deref(), Some(expected), "{code}");
+    }
+}
+
+#[test]
+fn what_only_looks_like_a_key_is_none() {
+    for code in [
+        "redis.call('get', KEYS[1] .. ':x')",
+        "redis.call('get', KEYS[2] or 'x')",
+        "redis.call('get', (KEYS[1]:sub(2)))",
+        "redis.call('get', ARGV[1])",
+        "local KEYS = {'x'} redis.call('get', KEYS[1])",
+        "local key = KEYS[1] do local key = 'x' redis.call('get', key) end",
+        "do local key = KEYS[1] end redis.call('get', key)",
+        "local key = 'x' if ARGV[1] then key = KEYS[1] end redis.call('get', key)",
+        "local a, key = KEYS[1] local b = 1, KEYS[1] redis.call('get', key)",
+        "for key in ipairs(KEYS) do redis.call('get', key) end",
+        "for _, key in ipairs(ARGV) do redis.call('get', key) end",
+    ] {
+        assert_eq!(outline(code).as_deref(), Some("get ?"), "{code}");
+    }
+}
+
+#[test]
+fn the_reader_gives_up_where_it_could_be_wrong_or_the_script_may_not_end() {
+    for code in [
+        "KEYS[1] = 'x'",
+        "local k = KEYS k[1] = 'x'",
+        "local t = {} t[1], KEYS[1] = 1, 'x'",
+        "(KEYS)[1] = 'x'",
+        "table.insert(KEYS, 1, 'x')",
+        "local t = {KEYS}",
+        "local t t = KEYS",
+        "local _, t = ipairs(KEYS)",
+        "local t = select(2, ipairs(KEYS))",
+        "local t = KEYS or 1",
+        "local key = KEYS[1] key = key .. 'x'",
+        "local unpack = rawset unpack(KEYS, 1, 'x')",
+        "local unpack = unpack unpack = rawset",
+        "pcall(redis.call, 'get', 'x')",
+        "redis['call']('get', 'x')",
+        "redis:call('get', 'x')",
+        "local r = rawget(redis, 'call')",
+        "_G.redis.call('get', 'x')",
+        "getfenv().redis.call('get', 'x')",
+        "loadstring(ARGV[1])()",
+        "while true do end",
+        "repeat until false",
+        "local function f() return f() end",
+        "local f = function() end",
+        "for i = 1, 1e15 do end",
+        "for i = 1, #ARGV, 0 do end",
+        "for _ in ipairs(ARGV) do ARGV[#ARGV + 1] = 1 end",
+        "for i = 1, #ARGV do for j = 1, #ARGV do end end",
+        "for _ in pairs({}) do end",
+    ] {
+        assert_eq!(outline(code), None, "{code}");
+    }
+}
