@@ -71,5 +71,6 @@ fn a_script_without_the_lock_follows_its_key_while_migrate_moves_the_slot() {
         assert_eq!(node.line(&format!("CLUSTER SETSLOT {SLOT_OF_A} NODE {}", ids[0])), Value::ok());
     }
     renew();
-    assert_eq!(Client::connect(port).info_number::<i64>(LOCKED), 0);
+    // On the ingress, INFO itself takes the lock just after MIGRATE.
+    assert_eq!([target, source].map(|mut node| node.info_number::<i64>(LOCKED)), [0, 0]);
 }

@@ -51,7 +51,7 @@ pub struct Ways {
 }
 
 impl Telemetry {
-    /// Counts a request of the ingress that uses keys.
+    /// Counts a request of the ingress that uses keys or the lock.
     #[inline]
     pub fn count_way(&mut self, way: Way) {
         self.stats.ways.requests[way as usize] += 1;
