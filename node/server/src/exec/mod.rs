@@ -122,7 +122,7 @@ impl Core {
             probe::mark(Mark::PipelineWaitsForSiblings);
             return self.turn_away(client, command, Obstacle::Later);
         }
-        // The sibling of a process of replicas needs the flags of a script before it has the script.
+        // In a process of replicas, routing depends on the flags of the script, which the sibling may not have loaded.
         let is_confined = || {
             !client.in_multi()
                 && !self.cluster.is_process_of_replicas()

@@ -2,8 +2,8 @@
 //!
 //! A subscription command replies with one push message per name, even if CLIENT REPLY has switched replies off.
 //!
-//! On the ingress port PUBLISH and PUBSUB run as a part on every core ([`Call::part`]). `pubsub::cross_core`
-//! delivers messages to other cores and nodes.
+//! On the ingress port PUBSUB runs as a part on every core ([`Call::part`]), and PUBLISH on those that may have
+//! subscribers. `pubsub::cross_core` delivers messages to other cores and nodes.
 //!
 //! Source: the command pages; "Pub/Sub", section "Sharded Pub/Sub".
 
