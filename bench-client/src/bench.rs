@@ -64,6 +64,11 @@ pub fn run(options: &Options) -> Result<Ending, String> {
     files::check(options)?;
     options.fail_if.iter().try_for_each(Limit::check_alone)?;
     let mut workload = read_workload(options)?;
+    if options.pipeline > 1 && !workload.can_pipeline() {
+        return Err(
+            "a workload with `then` or __cursor__ needs each reply first, so --pipeline must be 1".into()
+        );
+    }
     if options.verify {
         check_verify(options, &workload)?;
         let prefix = format!("verify:{}:", unix_seconds(start));
@@ -82,6 +87,7 @@ pub fn run(options: &Options) -> Result<Ending, String> {
         Some(path) => workload = traffic::replay(options, &target, path)?,
         None => target.describe_commands(&mut workload)?,
     }
+    target.load_script(&mut workload)?;
     let mut load = load(options, &target, &workload)?;
     let topology = Topology::start(target.map.clone(), target.login.clone());
     let turns = workload.runs();
@@ -293,7 +299,8 @@ fn load(options: &Options, target: &Target, workload: &Workload) -> Result<Load,
         Some(recording) => recording.clients * nodes,
         None => options.connections.max(nodes * options.threads),
     };
-    raise_file_limit(connections + target.map.nodes.len() * options.threads)?;
+    let subscribers = usize::from(workload.subscribers.count);
+    raise_file_limit(connections + subscribers + target.map.nodes.len() * options.threads)?;
     Ok(Load {
         threads: options.threads,
         own: 0..options.threads,
@@ -316,11 +323,11 @@ fn load(options: &Options, target: &Target, workload: &Workload) -> Result<Load,
 
 /// The settings that must be equal on all generators.
 fn facts(options: &Options, workload: &Workload) -> SharedSettings {
-    let Workload { commands, keys, values, expiry, .. } = workload;
+    let Workload { commands, keys, values, expiry, sha, subscribers, .. } = workload;
     let fact = |name: &str, value: String| (name.to_string(), value);
     vec![
         fact("version", env!("CARGO_PKG_VERSION").into()),
-        fact("workload", format!("{commands:?} {keys:?} {values:?} {expiry:?}")),
+        fact("workload", format!("{commands:?} {keys:?} {values:?} {expiry:?} {sha} {subscribers:?}")),
         fact("--connections", options.connections.to_string()),
         fact("--pipeline", options.pipeline.to_string()),
         fact("--arrivals", format!("{:?}", options.arrivals)),

@@ -6,7 +6,7 @@ use crate::compare;
 use crate::output::files;
 use crate::process::Ending;
 use crate::scale;
-use crate::workload::file::{self, Overrides, PRESETS};
+use crate::workload::file::{self, Overrides, presets};
 
 /// Runs what the command line requests. The error is one line for the user.
 pub fn execute(cli: Cli) -> Result<Ending, String> {
@@ -27,12 +27,12 @@ pub fn execute(cli: Cli) -> Result<Ending, String> {
 
 fn workloads(name: Option<&str>) -> Result<(), String> {
     let Some(name) = name else {
-        for (name, _) in PRESETS {
+        for (name, _) in presets() {
             println!("{name:<12} {}", file::load(name, &Overrides::default())?.about);
         }
         return Ok(());
     };
-    let preset = PRESETS.iter().find(|(preset, _)| *preset == name);
+    let preset = presets().find(|(preset, _)| *preset == name);
     print!("{}", preset.ok_or_else(|| format!("no built-in workload '{name}'"))?.1);
     Ok(())
 }

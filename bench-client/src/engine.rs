@@ -10,6 +10,7 @@ mod periodic;
 mod replies;
 mod retry;
 pub mod schedule;
+mod subscribers;
 mod worker;
 
 use std::io;

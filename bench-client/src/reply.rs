@@ -27,6 +27,8 @@ pub enum Reply {
     Integer(i64),
     /// The content of a string. Only if the scanner keeps values.
     Value(Vec<u8>),
+    /// The cursor of a reply such as that of SCAN. Only if the scanner keeps cursors.
+    Cursor(u64),
     /// An error, without the leading `-`.
     Error(Box<str>),
     /// A RESP3 push message, which is not the reply to a request.
@@ -46,12 +48,21 @@ pub struct Scanner {
     result: Option<Reply>,
     /// Whether top-level strings are copied.
     keep_values: bool,
+    /// Whether an array of two values is taken to begin with a cursor.
+    keep_cursors: bool,
+    /// Whether the current value is that cursor.
+    is_at_cursor: bool,
 }
 
 impl Scanner {
     /// Creates a scanner for a new connection. With `keep_values` it returns strings as [`Reply::Value`].
     pub fn new(keep_values: bool) -> Scanner {
         Scanner { keep_values, ..Scanner::default() }
+    }
+
+    /// Makes it return [`Reply::Cursor`].
+    pub fn keep_cursors(&mut self) {
+        self.keep_cursors = true;
     }
 
     /// Processes all of `bytes` and appends the replies that are now complete to `replies`.
@@ -94,6 +105,13 @@ impl Scanner {
 
     fn take_bulk(&mut self, bytes: &[u8]) {
         self.bulk_left -= bytes.len();
+        if self.is_at_cursor
+            && let Some(Reply::Cursor(cursor)) = &mut self.result
+        {
+            for digit in bytes.iter().filter(|byte| byte.is_ascii_digit()) {
+                *cursor = cursor.wrapping_mul(10).wrapping_add(u64::from(digit - b'0'));
+            }
+        }
         if let Some(Reply::Value(value)) = &mut self.result
             && self.open == 1
         {
@@ -108,6 +126,10 @@ impl Scanner {
     #[inline]
     fn take_header(&mut self, header: ReplyHeader<'_>, replies: &mut Vec<Reply>) -> Result<(), NotResp> {
         if self.open == 0 {
+            if self.keep_cursors && matches!(header, ReplyHeader::Array(2)) {
+                (self.open, self.result, self.is_at_cursor) = (2, Some(Reply::Cursor(0)), true);
+                return Ok(());
+            }
             self.open = 1;
             self.result = Some(self.reply_of(header));
         }
@@ -140,6 +162,7 @@ impl Scanner {
 
     /// Marks one value as complete. The last one completes the reply.
     fn close_value(&mut self, replies: &mut Vec<Reply>) {
+        self.is_at_cursor = false;
         self.open -= 1;
         if self.open == 0 {
             replies.push(self.result.take().unwrap_or(Reply::Done));
@@ -187,6 +210,18 @@ mod tests {
     fn values_are_kept_only_when_asked() {
         assert_eq!(scan(b"$1\r\nx\r\n", 100, false), Ok(vec![Reply::Done]));
         assert_eq!(scan(b"$1\r\nx\r\n", 100, true), Ok(vec![Reply::Value(b"x".to_vec())]));
+    }
+
+    #[test]
+    fn a_cursor_is_read_from_every_split() {
+        let bytes =
+            b"*2\r\n$20\r\n18446744073709551615\r\n*2\r\n$1\r\n7\r\n$1\r\n8\r\n*2\r\n$1\r\n0\r\n*0\r\n";
+        for chunk in 1..=bytes.len() {
+            let (mut scanner, mut replies) = (Scanner::default(), Vec::new());
+            scanner.keep_cursors();
+            bytes.chunks(chunk).for_each(|part| scanner.scan(part, &mut replies).unwrap());
+            assert_eq!(replies, [Reply::Cursor(u64::MAX), Reply::Cursor(0)], "in parts of {chunk}");
+        }
     }
 
     #[test]

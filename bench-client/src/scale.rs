@@ -2,9 +2,12 @@
 //!
 //! Each step divides the CPUs ([`cpus`]), starts fresh [`servers`], writes the keys and measures. The [`generator`] is
 //! this program as a process of its own, so that it runs the same way here and on a second host.
+//!
+//! Workloads ([`loads`]) run only on the ingress, and beside one standalone server.
 
 mod cpus;
 mod generator;
+mod loads;
 mod options;
 mod output;
 mod servers;
@@ -19,8 +22,8 @@ use crate::machine::{Machine, rfc3339};
 use crate::output::files;
 use crate::process::{Ending, INTERRUPTED, watch_interrupts};
 use crate::report::{Generator, Percentiles, RunReport};
-use crate::workload::file::{self, Overrides};
 use cpus::{Cpus, Step};
+use loads::Load;
 pub use options::Options;
 use servers::Servers;
 
@@ -53,6 +56,8 @@ enum Way {
     Ingress,
     /// The cluster of Redis or Valkey.
     Peer,
+    /// One process of Redis or Valkey.
+    Standalone,
 }
 
 /// Why a row may show less than the server can do.
@@ -69,6 +74,9 @@ enum Limit {
 /// One run.
 #[derive(Debug, Serialize)]
 struct Row {
+    /// The name of the workload, unless the load is that of `--command`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    workload: Option<String>,
     cores: usize,
     way: Way,
     server: String,
@@ -80,6 +88,9 @@ struct Row {
     /// The share of their CPUs that the servers used.
     server_busy: f64,
     server_us_per_request: f64,
+    /// The share of the requests of the ingress that took the coordinator lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    locked_share: Option<f64>,
     generator: Generator,
     limits: Vec<Limit>,
 }
@@ -88,21 +99,23 @@ struct Row {
 pub fn run(options: &Options) -> Result<Ending, String> {
     let cpus = Cpus::read()?;
     let steps = cpus.steps(options)?;
-    file::from_commands(&options.command, &Overrides::default())?;
+    let loads = loads::read(options)?;
     let (server, peer) = (options.server()?, options.peer()?);
     let paths = || options.json.iter().chain(&options.html);
     files::check_paths(paths())?;
     watch_interrupts();
-    let mut table = Table::new(options, &steps);
+    let mut table = Table::new(options, &steps, &loads);
     if peer.is_none() {
         table.notes.push("Neither valkey-server nor redis-server was found: specify one with --peer.".into());
     }
     if table.machine.cpus < cpus.count() {
         table.notes.push(format!("A CPU quota limits the run to {} CPUs.", table.machine.cpus));
     }
+    let start_peer = if options.workload.is_empty() { Servers::peers } else { Servers::standalone };
     let ended = steps.iter().try_for_each(|step| {
-        table.measure(options, step, Servers::ringmaster(&server, options, step)?)?;
-        peer.iter().try_for_each(|peer| table.measure(options, step, Servers::peers(peer, options, step)?))
+        table.measure(options, step, &loads, Servers::ringmaster(&server, options, step)?)?;
+        peer.iter()
+            .try_for_each(|peer| table.measure(options, step, &loads, start_peer(peer, options, step)?))
     });
     table.interrupted = INTERRUPTED.load(Ordering::Relaxed);
     match ended {
@@ -125,18 +138,21 @@ pub fn run(options: &Options) -> Result<Ending, String> {
 }
 
 impl Table {
-    fn new(options: &Options, steps: &[Step]) -> Table {
-        let (commands, keys) = (options.command.join(", "), crate::text::count(options.keys));
-        let Options { size, duration, .. } = options;
+    fn new(options: &Options, steps: &[Step], loads: &[Load]) -> Table {
+        let names: Vec<&str> =
+            loads.iter().map(|load| &load.name.as_ref().unwrap_or(&load.about)[..]).collect();
         let mut notes = vec!["Latency was measured in a closed loop at full load.".to_string()];
         if options.via.is_none() {
             notes.push("The generator ran on the same machine, so no network card was involved.".into());
         }
+        notes.extend(
+            loads.iter().filter_map(|load| Some(format!("{}: {}.", load.name.as_ref()?, load.about))),
+        );
         Table {
             date: rfc3339(unix_seconds(SystemTime::now())),
             command_line: command_line(std::env::args().skip(1)),
             machine: Machine::read(),
-            workload: format!("{commands}; {keys} keys, values of {size} bytes, {duration:?} per row"),
+            workload: format!("{}, {:?} per row", names.join(", "), options.duration),
             servers: Vec::new(),
             steps: steps.to_vec(),
             rows: Vec::new(),
@@ -147,39 +163,69 @@ impl Table {
     }
 
     /// Adds the rows of `servers`, and ends them.
-    fn measure(&mut self, options: &Options, step: &Step, mut servers: Servers) -> Result<(), String> {
-        let ways = servers.ways.clone();
-        generator::preload(options, step, &mut servers, ways[0])?;
-        for (way, port) in ways {
-            for &pipeline in &options.pipeline {
-                let before = servers.cpu_seconds()?;
-                let (server, run) = generator::measure(options, step, &mut servers, (way, port), pipeline)?;
-                let cpu_seconds = servers.cpu_seconds()? - before;
-                if !self.servers.contains(&server) {
-                    self.servers.push(server.clone());
+    fn measure(
+        &mut self,
+        options: &Options,
+        step: &Step,
+        loads: &[Load],
+        mut servers: Servers,
+    ) -> Result<(), String> {
+        for (index, load) in loads.iter().enumerate() {
+            if index > 0 {
+                servers.flush()?;
+            }
+            generator::preload(options, step, &mut servers, load)?;
+            for to in servers.ways.clone() {
+                for &pipeline in &load.depths {
+                    let row = Row::measure(options, step, &mut servers, to, load, pipeline)?;
+                    if !self.servers.contains(&row.server) {
+                        self.servers.push(row.server.clone());
+                    }
+                    if !options.quiet {
+                        eprintln!("{}", row.summary());
+                    }
+                    self.rows.push(row);
                 }
-                let server_busy = cpu_seconds / run.seconds / step.cores() as f64;
-                let row = Row {
-                    cores: step.cores(),
-                    way,
-                    server,
-                    pipeline,
-                    connections: step.connections,
-                    throughput: run.throughput,
-                    misses: run.counts.misses,
-                    server_busy,
-                    server_us_per_request: cpu_seconds * 1e6 / run.counts.answered.max(1) as f64,
-                    limits: limits(step, &run, server_busy),
-                    latency: run.latency,
-                    generator: run.generator,
-                };
-                if !options.quiet {
-                    eprintln!("{}", row.summary());
-                }
-                self.rows.push(row);
             }
         }
         Ok(())
+    }
+}
+
+impl Row {
+    fn measure(
+        options: &Options,
+        step: &Step,
+        servers: &mut Servers,
+        to: (Way, u16),
+        load: &Load,
+        pipeline: usize,
+    ) -> Result<Row, String> {
+        let (locked_before, cpu_before) = (servers.locked_requests(to)?, servers.cpu_seconds()?);
+        let (server, run) = generator::measure(options, step, servers, to, load, pipeline)?;
+        let cpu_seconds = servers.cpu_seconds()? - cpu_before;
+        let answered = run.counts.answered.max(1);
+        // The server does not count requests that use neither a key nor the lock, such as PUBLISH.
+        let share = |(before, after): ((u64, u64), (u64, u64))| {
+            after.0.saturating_sub(before.0) as f64 / after.1.saturating_sub(before.1).max(answered) as f64
+        };
+        let server_busy = cpu_seconds / run.seconds / servers.cpus() as f64;
+        Ok(Row {
+            workload: load.name.clone(),
+            cores: step.cores(),
+            way: to.0,
+            server,
+            pipeline,
+            connections: step.connections,
+            throughput: run.throughput,
+            misses: run.counts.misses,
+            server_busy,
+            server_us_per_request: cpu_seconds * 1e6 / answered as f64,
+            locked_share: locked_before.zip(servers.locked_requests(to)?).map(share),
+            limits: limits(step, &run, server_busy),
+            latency: run.latency,
+            generator: run.generator,
+        })
     }
 }
 

@@ -83,7 +83,19 @@ impl Target {
                 continue;
             };
             command.reads = flags.iter().any(|flag| flag.text() == "readonly");
-            command.template.set_first_key(usize::try_from(first_key.integer()).unwrap_or(0));
+            // COMMAND INFO has no position for the keys of a script. They follow the SHA-1 and their number.
+            let first_key = if command.template.has_sha() { 3 } else { first_key.integer() };
+            command.template.set_first_key(usize::try_from(first_key).unwrap_or(0));
+        }
+        Ok(())
+    }
+
+    /// Loads the script of `workload`, if it has one, on every master.
+    pub fn load_script(&self, workload: &mut Workload) -> Result<(), String> {
+        let Some(script) = &workload.script else { return Ok(()) };
+        for node in self.map.masters() {
+            let mut admin = self.admin(self.map.nodes[usize::from(node)])?;
+            workload.sha = admin.call(&["SCRIPT", "LOAD", script])?.text();
         }
         Ok(())
     }

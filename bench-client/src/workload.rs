@@ -11,6 +11,8 @@ pub mod template;
 
 use std::sync::Arc;
 
+use serde::Deserialize;
+
 use crate::random::Random;
 use crate::recording::{Recorded, Recording};
 use crate::text::count;
@@ -30,6 +32,8 @@ pub struct Command {
     pub label: String,
     /// The request to send.
     pub template: Template,
+    /// What its connection sends when the reply has arrived. The request ends with the reply to that.
+    pub then: Option<Template>,
     /// Its weight relative to the other commands.
     pub weight: u32,
     /// Whether it only reads, so that a replica can answer it.
@@ -45,6 +49,16 @@ pub struct Fill {
     pub template: Template,
     /// How often it runs if it does not. `None`: as often as the command that needs the data.
     pub count: Option<u64>,
+}
+
+/// Further connections, which only receive the messages of a channel.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Subscribers {
+    /// Their number, over all threads.
+    pub count: u16,
+    /// The channel.
+    pub channel: String,
 }
 
 /// A workload.
@@ -71,6 +85,12 @@ pub struct Workload {
     pub preload: Vec<Template>,
     /// The share of reads sent to replicas, 0 to 1.
     pub replica_share: f64,
+    /// A Lua script to load before the run.
+    pub script: Option<String>,
+    /// Its SHA-1, once a server has loaded it.
+    pub sha: String,
+    /// Who listens during the run.
+    pub subscribers: Subscribers,
     /// Recorded traffic to replay. If set, all other fields are ignored.
     pub recording: Option<Arc<Recording>>,
     pool: Vec<u8>,
@@ -91,6 +111,10 @@ pub struct Drawn {
     pub slot: Option<u16>,
     /// The recorded client that sends it.
     pub client: Option<u32>,
+    /// The cursor of the connection that sends it.
+    pub cursor: u64,
+    /// Whether its command has been answered, so that [`Command::then`] is next.
+    pub is_at_then: bool,
 }
 
 impl Workload {
@@ -109,6 +133,9 @@ impl Workload {
             verify_threads: None,
             preload: Vec::new(),
             replica_share: 0.0,
+            script: None,
+            sha: String::new(),
+            subscribers: Subscribers::default(),
             recording: None,
             pool: Vec::new(),
         };
@@ -124,7 +151,7 @@ impl Workload {
         let seconds = recording.seconds();
         workload.about =
             format!("{commands} recorded commands of {clients} connections, over {seconds:.1} s");
-        let plain = command(1, "PING")?;
+        let plain = command(1, &["PING"])?;
         let named = |name: &String| Command { label: name.clone(), ..plain.clone() };
         workload.commands = recording.names.iter().map(named).collect();
         workload.recording = Some(Arc::new(recording));
@@ -148,9 +175,9 @@ impl Workload {
     /// A workload that runs `template` once for each key.
     pub fn writing(&self, template: Template) -> Workload {
         let label = format!("preload {}", template.name());
-        let commands = vec![Command { label, template, weight: 1, reads: false, fill: None }];
+        let commands = vec![Command { label, template, then: None, weight: 1, reads: false, fill: None }];
         let keys = self.keys.in_order(self.keys.count());
-        Workload { commands, keys, replica_share: 0.0, ..self.clone() }
+        Workload { commands, keys, replica_share: 0.0, subscribers: Subscribers::default(), ..self.clone() }
     }
 
     /// A workload for verify mode. `reads` is the percentage of reads, and each of `threads` threads has its own keys.
@@ -177,12 +204,42 @@ impl Workload {
         self.commands.iter().map(alone).collect()
     }
 
+    /// Whether a command contains `__cursor__`.
+    pub fn has_cursor(&self) -> bool {
+        self.templates().any(Template::has_cursor)
+    }
+
+    /// Whether a connection may send several requests at once. A cursor is known only from the previous reply, and a
+    /// `then` would be stuck behind the next request if that blocks.
+    pub fn can_pipeline(&self) -> bool {
+        !self.has_cursor() && self.commands.iter().all(|command| command.then.is_none())
+    }
+
+    fn templates(&self) -> impl Iterator<Item = &Template> {
+        self.commands.iter().flat_map(|command| [&command.template].into_iter().chain(&command.then))
+    }
+
+    /// What `draw` sends next.
+    pub fn template(&self, draw: &Drawn) -> &Template {
+        let command = &self.commands[usize::from(draw.command)];
+        command.then.as_ref().filter(|_| draw.is_at_then).unwrap_or(&command.template)
+    }
+
     /// Creates request `number` of the run with this seed.
     pub fn draw(&self, seed: u64, number: u64) -> Drawn {
         let mut random = Random::of(seed, number);
         if let Some(recording) = &self.recording {
             let Recorded { name: command, slot, client, .. } = recording.commands[number as usize];
-            return Drawn { number, key: 0, random, command, slot, client: Some(client) };
+            return Drawn {
+                number,
+                key: 0,
+                random,
+                command,
+                slot,
+                client: Some(client),
+                cursor: 0,
+                is_at_then: false,
+            };
         }
         let command = self.pick_command(&mut random);
         let has_key = self.commands[command].template.has_key();
@@ -192,7 +249,16 @@ impl Workload {
             let any = random.below(self.keys.count());
             key = any - any % threads + number % threads;
         }
-        Drawn { number, key, random, command: command as u16, slot: None, client: None }
+        Drawn {
+            number,
+            key,
+            random,
+            command: command as u16,
+            slot: None,
+            client: None,
+            cursor: 0,
+            is_at_then: false,
+        }
     }
 
     /// Determines the slot of `draw`. Only needed in a cluster.
@@ -208,7 +274,7 @@ impl Workload {
         if let Some(recording) = &self.recording {
             return out.extend_from_slice(recording.encoded(draw.number));
         }
-        self.commands[usize::from(draw.command)].template.encode(self, draw, scratch, out);
+        self.template(draw).encode(self, draw, scratch, out);
     }
 
     /// Appends a value for `draw` to `out`: printable bytes that do not compress well.
@@ -245,16 +311,16 @@ fn parse_command(line: &str) -> Result<Command, String> {
         }
         _ => (1, line),
     };
-    command(weight, text)
+    command(weight, &[text])
 }
 
-fn command(weight: u32, text: &str) -> Result<Command, String> {
+fn command(weight: u32, lines: &[impl AsRef<str>]) -> Result<Command, String> {
+    let template = Template::parse_all(lines)?;
     if weight == 0 {
-        return Err(format!("'{text}': a weight must be at least 1"));
+        return Err(format!("'{}': a weight must be at least 1", lines[0].as_ref()));
     }
-    let template = Template::parse(text)?;
     let reads = template.name() == "GET"; // for other commands the server knows
-    Ok(Command { label: template.name(), template, weight, reads, fill: None })
+    Ok(Command { label: template.name(), template, then: None, weight, reads, fill: None })
 }
 
 #[cfg(test)]

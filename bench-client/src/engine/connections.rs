@@ -40,7 +40,11 @@ impl Worker<'_> {
         let (until, mut is_ready) = (Instant::now() + CONNECT_MAX, false);
         self.run_periodic()?;
         while !self.run.has_begun() {
-            let is_settled = |lane: &Lane| matches!(lane.state, State::Up | State::Down(_));
+            let is_settled = |lane: &Lane| match lane.state {
+                // The first message must reach all subscribers.
+                State::Up => !lane.is_subscriber || lane.flights.is_empty(),
+                state => matches!(state, State::Down(_)),
+            };
             if !is_ready && self.lanes.iter().all(is_settled) {
                 is_ready = true;
                 self.run.note_ready();
@@ -65,6 +69,9 @@ impl Worker<'_> {
         let keep_values = self.ledger.is_some();
         let state = &mut self.lanes[lane as usize];
         state.reset(keep_values);
+        if self.run.workload.has_cursor() {
+            state.scanner.keep_cursors();
+        }
         let Some(tls) = &self.run.load.login.tls else { return self.authenticate(lane) };
         match tls.session(self.map.nodes[usize::from(state.node)]) {
             Ok(session) => {
@@ -93,7 +100,7 @@ impl Worker<'_> {
             state.out.extend(command);
             state.flights.push_back(InFlight::Setup);
         }
-        self.fill(lane);
+        if state.is_subscriber { self.subscribe(lane) } else { self.fill(lane) }
     }
 
     /// Closes a connection. Its requests count as lost if `why` is empty, otherwise as failed for that reason.
@@ -106,6 +113,9 @@ impl Worker<'_> {
         state.state = State::Closing;
         let flights = std::mem::take(&mut state.flights);
         state.reset(false);
+        if state.is_subscriber {
+            self.lose_subscriber(node);
+        }
         if !matches!(why, "" | "timeout") {
             self.tick.count_error(why);
         }

@@ -29,6 +29,8 @@ pub struct Pending {
     pub floor: u64,
     /// Whether it must be preceded by ASKING (cluster specification, "ASK redirection").
     pub asking: bool,
+    /// Number of replies that still come before its last, if it has several commands.
+    pub leading: usize,
 }
 
 impl Pending {
@@ -45,6 +47,7 @@ impl Pending {
             why: "",
             floor: 0,
             asking: false,
+            leading: 0,
         }
     }
 }
@@ -52,7 +55,7 @@ impl Pending {
 /// What the next reply of a connection belongs to.
 #[derive(Debug, Clone)]
 pub enum InFlight {
-    /// AUTH, HELLO, READONLY or ASKING.
+    /// AUTH, HELLO, READONLY, ASKING or SUBSCRIBE.
     Setup,
     /// A request, and the time at which it was sent.
     Request(Pending, u64),
@@ -96,6 +99,12 @@ pub struct Lane {
     pub scanner: Scanner,
     /// Whether it is in its node's list of idle lanes.
     pub listed: bool,
+    /// Whether it sends no requests, but receives messages (see [`super::subscribers`]).
+    pub is_subscriber: bool,
+    /// The cursor that it received last.
+    pub cursor: u64,
+    /// The first error among the leading replies of the oldest request.
+    pub leading_error: Option<Box<str>>,
 }
 
 impl Lane {
@@ -112,6 +121,9 @@ impl Lane {
             secure: None,
             scanner: Scanner::default(),
             listed: false,
+            is_subscriber: false,
+            cursor: 0,
+            leading_error: None,
         }
     }
 
@@ -134,9 +146,26 @@ impl Lane {
         judged.map_err(|resp::NotResp| "not-RESP")
     }
 
+    /// Returns what ends the oldest request, or `None` if more replies belong to it. Its first error counts, because
+    /// later ones, such as EXECABORT, only follow from that.
+    #[inline]
+    pub fn last_reply(&mut self, reply: Reply) -> Option<Reply> {
+        match self.flights.front_mut() {
+            Some(InFlight::Request(pending, _)) if pending.leading > 0 => {
+                pending.leading -= 1;
+                if let Reply::Error(text) = reply {
+                    self.leading_error.get_or_insert(text);
+                }
+                None
+            }
+            _ => Some(self.leading_error.take().map_or(reply, Reply::Error)),
+        }
+    }
+
     /// Clears the state of a closed connection.
     pub fn reset(&mut self, keep_values: bool) {
         self.flights.clear();
+        self.leading_error = None;
         self.out.clear();
         self.sending = false;
         self.secure = None;

@@ -10,13 +10,19 @@ use crate::stats::{Counts, Tick};
 impl Worker<'_> {
     /// Handles the next reply of `lane`.
     pub(super) fn answer(&mut self, lane: u32, reply: Reply) {
-        if reply == Reply::Push {
-            return;
+        let state = &mut self.lanes[lane as usize];
+        match reply {
+            _ if state.is_subscriber => return self.hear(lane, &reply),
+            Reply::Push => return,
+            Reply::Cursor(cursor) => state.cursor = cursor,
+            _ => {}
         }
-        let node = self.lanes[lane as usize].node;
+        let Some(reply) = state.last_reply(reply) else { return };
+        let node = state.node;
         match self.pop_flight(lane) {
             Some(InFlight::Request(pending, sent_ns)) => match reply {
                 Reply::Error(text) => self.error(node, pending, &text),
+                _ if self.has_then(&pending) => self.send_then(lane, pending, sent_ns),
                 reply => self.success(node, &pending, sent_ns, &reply),
             },
             Some(InFlight::Wait(key, number)) => self.waited(key, number, &reply),
@@ -27,6 +33,18 @@ impl Worker<'_> {
             }
             None => self.break_lane(lane, "unasked-reply"),
         }
+    }
+
+    fn has_then(&self, Pending { draw, .. }: &Pending) -> bool {
+        !draw.is_at_then && self.run.workload.commands[usize::from(draw.command)].then.is_some()
+    }
+
+    /// Continues a request, even after the end of the run: other connections may be blocked until it does.
+    fn send_then(&mut self, lane: u32, mut pending: Pending, sent_ns: u64) {
+        pending.draw.is_at_then = true;
+        self.write(lane, &mut pending);
+        self.lanes[lane as usize].flights.push_back(InFlight::Request(pending, sent_ns));
+        self.in_flight += 1;
     }
 
     /// The tick in which a request is counted.

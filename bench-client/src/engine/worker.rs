@@ -117,7 +117,9 @@ impl<'a> Worker<'a> {
             None => QUEUE_CLOSED,
         };
         let mut worker = Worker {
-            ring: Ring::new(run.load.connections + SPARE_LANES)?,
+            ring: Ring::new(
+                run.load.connections + usize::from(run.workload.subscribers.count) + SPARE_LANES,
+            )?,
             version: run.topology.version(),
             tick: Tick::new(thread, run.now_ns(), run.workload.commands.len(), run.ranges.len()),
             left_over: Tick::new(thread, 0, run.workload.commands.len(), run.ranges.len()),
@@ -152,6 +154,7 @@ impl<'a> Worker<'a> {
             blocked: false,
         };
         worker.open_lanes();
+        worker.open_subscribers();
         Ok(worker)
     }
 
@@ -266,7 +269,7 @@ impl<'a> Worker<'a> {
         // A closed loop sends its pipeline as a whole and waits for all replies. A sliding window would degrade into
         // ever smaller writes.
         let wait_for_rest = !self.open_loop() && !state.flights.is_empty() && !state.out_is_greeting();
-        if state.state == State::Up && !wait_for_rest {
+        if state.state == State::Up && !wait_for_rest && !state.is_subscriber {
             while self.lanes[lane as usize].flights.len() < pipeline {
                 let Some(pending) = self.next_for(node) else {
                     self.list_idle(lane);
@@ -393,15 +396,7 @@ impl<'a> Worker<'a> {
         if !self.note_in_ledger(&mut pending) {
             return;
         }
-        let state = &mut self.lanes[lane as usize];
-        let before = state.out.len();
-        if pending.asking {
-            state.out.extend(encode_command(&["ASKING"]));
-            state.flights.push_back(InFlight::Setup);
-        }
-        self.run.workload.encode(&pending.draw, &mut self.scratch, &mut state.out);
-        let (node, len) = (state.node, state.out.len() - before);
-        self.tick.counts(node).bytes_out += len as u64;
+        let node = self.write(lane, &mut pending);
         if pending.attempts == 0 {
             self.retries.note_fresh();
         } else {
@@ -416,6 +411,23 @@ impl<'a> Worker<'a> {
             state.flights.push_back(InFlight::Wait(key, number));
             self.in_flight += 1;
         }
+    }
+
+    /// Encodes a request into the output of a lane. Returns the lane's node.
+    #[inline]
+    pub(super) fn write(&mut self, lane: u32, pending: &mut Pending) -> u16 {
+        let state = &mut self.lanes[lane as usize];
+        let before = state.out.len();
+        if pending.asking {
+            state.out.extend(encode_command(&["ASKING"]));
+            state.flights.push_back(InFlight::Setup);
+        }
+        pending.draw.cursor = state.cursor;
+        pending.leading = self.run.workload.template(&pending.draw).leading();
+        self.run.workload.encode(&pending.draw, &mut self.scratch, &mut state.out);
+        let (node, len) = (state.node, state.out.len() - before);
+        self.tick.counts(node).bytes_out += len as u64;
+        node
     }
 
     pub(super) fn flush(&mut self, lane: u32) {

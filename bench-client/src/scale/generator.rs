@@ -3,13 +3,17 @@
 use std::fs::{self, File};
 use std::process::{Command, Stdio};
 
-use super::{Options, Servers, Step, Way, pause};
+use super::{Load, Options, Servers, Step, Way, pause};
 use crate::process::Child;
 use crate::report::{Report, RunReport};
 
 /// Writes all keys. This is a run of its own, so that its CPU time is in no row.
-pub fn preload(options: &Options, step: &Step, servers: &mut Servers, to: (Way, u16)) -> Result<(), String> {
-    run(options, step, servers, to, &format!("--preload -n {}", step.connections)).map(drop)
+pub fn preload(options: &Options, step: &Step, servers: &mut Servers, load: &Load) -> Result<(), String> {
+    if !load.has_preload {
+        return Ok(());
+    }
+    let to = servers.ways[0];
+    run(options, step, servers, to, load, &format!("--preload -n {}", step.connections)).map(drop)
 }
 
 /// Measures one row. Returns the name of the server too.
@@ -18,10 +22,17 @@ pub fn measure(
     step: &Step,
     servers: &mut Servers,
     to: (Way, u16),
+    load: &Load,
     pipeline: usize,
 ) -> Result<(String, RunReport), String> {
-    let mut report =
-        run(options, step, servers, to, &format!("-P {pipeline} -D {}", options.duration.as_secs_f64()))?;
+    let mut report = run(
+        options,
+        step,
+        servers,
+        to,
+        load,
+        &format!("-P {pipeline} -D {}", options.duration.as_secs_f64()),
+    )?;
     let run = report.runs.pop().filter(|run| !run.interrupted).ok_or("the generator was interrupted")?;
     Ok((report.server, run))
 }
@@ -31,21 +42,21 @@ fn run(
     step: &Step,
     servers: &mut Servers,
     (way, port): (Way, u16),
+    load: &Load,
     more: &str,
 ) -> Result<Report, String> {
-    let Options { bind, keys, size, .. } = options;
+    let bind = options.bind;
     let cpus: Vec<String> = step.generator_cpus.0.iter().map(usize::to_string).collect();
-    let cluster = if way == Way::Ingress { "no" } else { "yes" };
+    let cluster = if matches!(way, Way::Ingress | Way::Standalone) { "no" } else { "yes" };
     let line = format!(
         "-q --json - --end-with-stdin --fail-if errors>0 -h {bind} -p {port} -a {} --cluster {cluster} \
-         --threads {} --cpus {} -c {} -r {keys} -d {size} {more}",
+         --threads {} --cpus {} -c {} {more}",
         servers.password,
         cpus.len(),
         cpus.join(","),
         step.connections,
     );
-    let commands = options.command.iter().flat_map(|command| ["--command", command]);
-    let mut command = command(options, line.split(' ').chain(commands))?;
+    let mut command = command(options, line.split(' ').chain(load.arguments.iter().map(String::as_str)))?;
     let json = servers.folder.join("generator.json");
     let failed = |e: std::io::Error| format!("{}: {e}", json.display());
     command.stdin(Stdio::piped()).stdout(File::create(&json).map_err(failed)?);
@@ -64,7 +75,8 @@ fn run(
     let Some(problem) = report.problems.first() else { return Ok(report) };
     let kinds: String =
         report.runs.iter().flat_map(|run| run.errors.keys()).map(|kind| format!(" ({kind})")).collect();
-    Err(format!("{} at {}, cores {}: {problem}{kinds}", report.server, report.target, step.cores()))
+    let name = load.name.as_ref().map_or(String::new(), |name| format!(", {name}"));
+    Err(format!("{} at {}, cores {}{name}: {problem}{kinds}", report.server, report.target, step.cores()))
 }
 
 fn command<'a>(options: &Options, words: impl Iterator<Item = &'a str>) -> Result<Command, String> {

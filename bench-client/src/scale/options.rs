@@ -40,12 +40,15 @@ pub struct Options {
     /// Command to send. Repeat the option for a mix. Every key initially holds a string.
     #[arg(long, default_value = "GET __key__", help_heading = "Load")]
     pub command: Vec<String>,
-    /// Number of keys.
-    #[arg(short = 'r', long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..), help_heading = "Load")]
-    pub keys: u64,
-    /// Value size in bytes.
-    #[arg(short = 'd', long, default_value_t = 32, help_heading = "Load")]
-    pub size: usize,
+    /// Built-in workloads or TOML files to run on the ingress, beside one standalone peer. The name ingress stands for ten common uses.
+    #[arg(short = 't', long, value_delimiter = ',', conflicts_with = "command", help_heading = "Load")]
+    pub workload: Vec<String>,
+    /// Number of keys. [default: 1000000, or that of the workload]
+    #[arg(short = 'r', long, value_parser = clap::value_parser!(u64).range(1..), help_heading = "Load")]
+    pub keys: Option<u64>,
+    /// Value size in bytes. [default: 32, or that of the workload]
+    #[arg(short = 'd', long, help_heading = "Load")]
+    pub size: Option<usize>,
     /// Connections per core, rounded up to a multiple of the generator's threads.
     #[arg(short = 'c', long, default_value_t = 50, value_parser = within::<1, 10_000>, help_heading = "Load")]
     pub connections: usize,

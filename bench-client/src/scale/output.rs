@@ -7,9 +7,22 @@ use crate::output::chart::{Chart, Line, bars, escape};
 use crate::output::html::{self, paragraphs};
 use crate::text::{count, milliseconds, wrap};
 
-const HEADS: [&str; 10] =
-    ["cores", "", "requests/s", "p50", "p99", "max", "server", "us/req", "gen.", "limits"];
-const WIDTHS: [usize; 10] = [5, 10, 11, 6, 6, 6, 6, 7, 5, 7];
+/// The head and the width of each column.
+type Columns = &'static [(&'static str, usize)];
+
+#[rustfmt::skip]
+const COLUMNS: Columns = &[
+    ("cores", 5), ("", 10), ("requests/s", 11), ("p50", 6), ("p99", 6), ("max", 6), ("server", 6), ("us/req", 7),
+    ("gen.", 5), ("limits", 7),
+];
+/// The rows of a workload have shorter names, which leaves room for one more column.
+#[rustfmt::skip]
+const WORKLOAD_COLUMNS: Columns = &[
+    ("cores", 5), ("", 7), ("requests/s", 10), ("p50", 6), ("p99", 6), ("max", 6), ("server", 6), ("us/req", 7),
+    ("locked", 6), ("gen.", 5), ("limits", 6),
+];
+const WORKLOAD_LEGEND: &str = "locked: the share of requests that took the coordinator lock. A peer is one standalone \
+                               process on one CPU, with the connections of that number of cores.";
 const LEGEND: &str = "Latencies are in ms. server: the share of their CPUs that the servers used; us/req: their CPU \
                       time for a request; gen.: the CPU share of the generator's busiest thread.";
 
@@ -40,14 +53,15 @@ impl Row {
         match self.way {
             Way::CorePorts => "core ports",
             Way::Ingress => "ingress",
-            Way::Peer => self.server.split(' ').next().unwrap_or_default(),
+            Way::Peer | Way::Standalone => self.server.split(' ').next().unwrap_or_default(),
         }
     }
 
     /// The row as a line of progress.
     pub fn summary(&self) -> String {
+        let workload = self.workload.as_ref().map_or(String::new(), |name| format!("{name}, "));
         format!(
-            "cores {}, {}, pipeline {}: {}/s",
+            "{workload}cores {}, {}, pipeline {}: {}/s",
             self.cores,
             self.name(),
             self.pipeline,
@@ -55,9 +69,9 @@ impl Row {
         )
     }
 
-    fn cells(&self) -> [String; 10] {
+    fn cells(&self) -> Vec<String> {
         let ms = |value: f64| milliseconds((value * 1e6) as u64);
-        [
+        let mut cells = vec![
             self.cores.to_string(),
             self.name().into(),
             count(self.throughput as u64),
@@ -66,9 +80,13 @@ impl Row {
             ms(self.latency.max),
             format!("{:.0}%", self.server_busy * 100.0),
             format!("{:.2}", self.server_us_per_request),
-            format!("{:.0}%", self.generator.busiest * 100.0),
-            self.limits.iter().map(|limit| limit.words().0).collect(),
-        ]
+        ];
+        if self.workload.is_some() {
+            cells.push(self.locked_share.map_or("-".into(), |share| format!("{:.0}%", share * 100.0)));
+        }
+        cells.push(format!("{:.0}%", self.generator.busiest * 100.0));
+        cells.push(self.limits.iter().map(|limit| limit.words().0).collect());
+        cells
     }
 }
 
@@ -78,13 +96,27 @@ impl Table {
         interrupted.into_iter().chain(self.problems.iter().map(|problem| format!("FAILED: {problem}")))
     }
 
-    /// The rows of each depth of the pipeline, with a heading.
-    fn parts(&self) -> impl Iterator<Item = (String, Vec<&Row>)> {
-        let depths: BTreeSet<usize> = self.rows.iter().map(|row| row.pipeline).collect();
-        depths.into_iter().map(|depth| {
-            let heading = if depth == 1 { "Without pipelining".into() } else { format!("Pipeline {depth}") };
-            (heading, self.rows.iter().filter(|row| row.pipeline == depth).collect())
-        })
+    fn has_workloads(&self) -> bool {
+        self.rows.iter().any(|row| row.workload.is_some())
+    }
+
+    fn columns(&self) -> Columns {
+        if self.has_workloads() { WORKLOAD_COLUMNS } else { COLUMNS }
+    }
+
+    /// The rows of each workload and depth of the pipeline, with a heading.
+    fn parts(&self) -> Vec<(String, Vec<&Row>)> {
+        let mut rows: Vec<&Row> = self.rows.iter().collect();
+        rows.sort_by_key(|row| {
+            (self.rows.iter().position(|first| first.workload == row.workload), row.pipeline)
+        });
+        let heading = |row: &Row| match (&row.workload, row.pipeline) {
+            (None, 1) => "Without pipelining".into(),
+            (None, depth) => format!("Pipeline {depth}"),
+            (Some(name), 1) => format!("{name}, without pipelining"),
+            (Some(name), depth) => format!("{name}, pipeline {depth}"),
+        };
+        rows.chunk_by(|a, b| heading(a) == heading(b)).map(|rows| (heading(rows[0]), rows.to_vec())).collect()
     }
 
     /// How it was measured.
@@ -96,7 +128,8 @@ impl Table {
                 step.cores()
             )
         };
-        [LEGEND.to_string()].into_iter().chain(self.notes.clone()).chain(self.steps.iter().map(step))
+        let legends = [LEGEND].into_iter().chain(self.has_workloads().then_some(WORKLOAD_LEGEND));
+        legends.map(String::from).chain(self.notes.clone()).chain(self.steps.iter().map(step))
     }
 }
 
@@ -108,15 +141,18 @@ fn limits<'a>(rows: impl IntoIterator<Item = &'a Row>) -> impl Iterator<Item = S
 
 /// Renders the text.
 pub fn text(table: &Table) -> String {
-    let line = |cells: [String; 10]| {
-        let padded = cells.iter().zip(WIDTHS).map(|(cell, width)| format!("{cell:>width$} "));
+    let line = |cells: Vec<String>| {
+        let padded = cells.iter().zip(table.columns()).map(|(cell, &(_, width))| format!("{cell:>width$} "));
         padded.collect::<String>().trim_end().to_string() + "\n"
     };
     let machine = format!("{} x {}, Linux {}", table.machine.cpus, table.machine.cpu, table.machine.kernel);
     let head = table.failures().chain([table.servers.join(" beside "), machine, table.workload.clone()]);
     let mut out: String = head.map(|text| wrap(&text)).collect();
     for (heading, rows) in table.parts() {
-        out += &format!("\n{heading}\n{}", line(HEADS.map(String::from)));
+        out += &format!(
+            "\n{heading}\n{}",
+            line(table.columns().iter().map(|(head, _)| head.to_string()).collect())
+        );
         out.extend(rows.iter().map(|row| line(row.cells())));
     }
     out.push('\n');
@@ -136,12 +172,14 @@ pub fn page(table: &Table) -> String {
         paragraphs("failed", table.failures())
     );
     for (heading, rows) in table.parts() {
-        let head = HEADS.map(|name| format!("<th>{name}</th>")).concat();
+        let head: String = table.columns().iter().map(|(name, _)| format!("<th>{name}</th>")).collect();
         let line = |row: &&Row| {
-            format!("<tr>{}</tr>", row.cells().map(|cell| format!("<td>{}</td>", escape(&cell))).concat())
+            let cells: String = row.cells().iter().map(|cell| format!("<td>{}</td>", escape(cell))).collect();
+            format!("<tr>{cells}</tr>")
         };
         body += &format!(
-            "<section><h2>{heading}</h2>{}<div class='wide'><table><tr>{head}</tr>{}</table></div>{}</section>\n",
+            "<section><h2>{}</h2>{}<div class='wide'><table><tr>{head}</tr>{}</table></div>{}</section>\n",
+            escape(&heading),
             chart(&rows),
             rows.iter().map(line).collect::<String>(),
             paragraphs("warn", limits(rows.iter().copied()))
@@ -165,7 +203,12 @@ fn chart(rows: &[&Row]) -> String {
         let points = own().map(|row| (row.cores as f64, row.throughput)).collect();
         Some(Line { name: own().next()?.name(), class, points, filled: false })
     };
-    let ways = [(Way::CorePorts, "main"), (Way::Ingress, "second"), (Way::Peer, "third")];
+    let ways = [
+        (Way::CorePorts, "main"),
+        (Way::Ingress, "second"),
+        (Way::Peer, "third"),
+        (Way::Standalone, "third"),
+    ];
     Chart {
         class: "rates",
         height: 280.0,

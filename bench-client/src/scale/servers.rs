@@ -1,4 +1,4 @@
-//! The servers of one step: one Ringmaster, or a cluster with a process of Redis or Valkey on each CPU.
+//! The servers of one step: one Ringmaster, a cluster with a process of Redis or Valkey on each CPU, or one such process.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -19,6 +19,7 @@ const START_LIMIT: Duration = Duration::from_secs(60);
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 /// How long a port may stay in use. The kernel closes the sockets of an io_uring a little after its process has ended.
 const PORT_LIMIT: Duration = Duration::from_secs(5);
+const CLUSTER_INFO: &[&str] = &["CLUSTER", "INFO"];
 const BUS_OFFSET: u16 = 10_000;
 /// `maxclients`, unless the load needs more.
 const CLIENTS_MIN: usize = 10_000;
@@ -41,21 +42,31 @@ impl Servers {
     pub fn ringmaster(program: &Path, options: &Options, step: &Step) -> Result<Servers, String> {
         let ingress = options.port + step.cores() as u16;
         wait_for_port(SocketAddr::new(options.bind, ingress))?;
-        let mut servers =
-            Servers::new(options, step, vec![(Way::CorePorts, options.port), (Way::Ingress, ingress)])?;
+        // The keys of a workload may be in several slots, which the ports of the cores refuse.
+        let core_ports = options.workload.is_empty().then_some((Way::CorePorts, options.port));
+        let ways = core_ports.into_iter().chain([(Way::Ingress, ingress)]).collect();
+        let mut servers = Servers::new(options, step.cores(), ways)?;
         let more = format!("--cores {} --bootstrap yes --ingress-port {ingress}", step.cores());
         servers.start(program, &step.server_cpus.0, step.connections, &more)?;
-        servers.wait_for("cluster_state:ok")?;
+        servers.wait_for(CLUSTER_INFO, "cluster_state:ok")?;
+        Ok(servers)
+    }
+
+    /// Starts what the ingress replaces: one process without cluster mode, on one CPU.
+    pub fn standalone(program: &Path, options: &Options, step: &Step) -> Result<Servers, String> {
+        let mut servers = Servers::new(options, 1, vec![(Way::Standalone, options.port)])?;
+        servers.start(program, &step.server_cpus.0[..1], step.connections, "--cluster-enabled no")?;
+        servers.wait_for(&["PING"], "PONG")?;
         Ok(servers)
     }
 
     /// Starts a process on each CPU, and makes them a cluster with equal shares of the slots.
     pub fn peers(program: &Path, options: &Options, step: &Step) -> Result<Servers, String> {
-        let mut servers = Servers::new(options, step, vec![(Way::Peer, options.port)])?;
+        let mut servers = Servers::new(options, step.cores(), vec![(Way::Peer, options.port)])?;
         for cpu in &step.server_cpus.0 {
             servers.start(program, &[*cpu], step.connections / step.cores(), "--cluster-enabled yes")?;
         }
-        servers.wait_for("cluster_state:")?;
+        servers.wait_for(CLUSTER_INFO, "cluster_state:")?;
         for (index, node) in servers.nodes.iter().enumerate() {
             let mut admin = servers.admin(*node)?;
             let [first, end] = [index, index + 1].map(|index| index * SLOT_COUNT / step.cores());
@@ -66,13 +77,12 @@ impl Servers {
                 admin.call(&["CLUSTER", "MEET", &other.ip().to_string(), &other.port().to_string()])?;
             }
         }
-        servers.wait_for("cluster_state:ok")?;
+        servers.wait_for(CLUSTER_INFO, "cluster_state:ok")?;
         Ok(servers)
     }
 
-    fn new(options: &Options, step: &Step, ways: Vec<(Way, u16)>) -> Result<Servers, String> {
-        let addresses =
-            |first: u16| (first..).take(step.cores()).map(|port| SocketAddr::new(options.bind, port));
+    fn new(options: &Options, cores: usize, ways: Vec<(Way, u16)>) -> Result<Servers, String> {
+        let addresses = |first: u16| (first..).take(cores).map(|port| SocketAddr::new(options.bind, port));
         addresses(options.port).chain(addresses(options.port + BUS_OFFSET)).try_for_each(wait_for_port)?;
         let password = random_word()?;
         let folder = std::env::temp_dir().join(format!("ringmaster-bench-{}", random_word()?));
@@ -114,13 +124,13 @@ impl Servers {
         Admin::connect(node, &login, ANSWER_LIMIT)
     }
 
-    /// Waits until `CLUSTER INFO` of every node contains `text`.
-    fn wait_for(&mut self, text: &str) -> Result<(), String> {
+    /// Waits until the reply of every node to `command` contains `text`.
+    fn wait_for(&mut self, command: &[&str], text: &str) -> Result<(), String> {
         let until = Instant::now() + START_LIMIT;
         for node in self.nodes.clone() {
             loop {
                 self.check()?;
-                match self.admin(node).and_then(|mut admin| admin.call(&["CLUSTER", "INFO"])) {
+                match self.admin(node).and_then(|mut admin| admin.call(command)) {
                     Ok(info) if info.text().contains(text) => break,
                     _ if Instant::now() < until => pause()?,
                     Ok(_) => return Err(format!("{node}: the cluster did not form in {START_LIMIT:?}")),
@@ -134,6 +144,35 @@ impl Servers {
     /// Fails if a server has ended.
     pub fn check(&mut self) -> Result<(), String> {
         self.processes.iter_mut().find_map(Child::ending).map_or(Ok(()), Err)
+    }
+
+    /// Number of CPUs that the servers run on.
+    pub fn cpus(&self) -> usize {
+        self.nodes.len()
+    }
+
+    fn admin_at(&self, port: u16) -> Result<Admin, String> {
+        self.admin(SocketAddr::new(self.nodes[0].ip(), port))
+    }
+
+    /// Removes the keys of the previous workload, which SCAN would find, and which could have another type.
+    pub fn flush(&self) -> Result<(), String> {
+        self.admin_at(self.ways[0].1)?.call(&["FLUSHALL", "SYNC"]).map(drop)
+    }
+
+    /// How many requests of the ingress have taken the coordinator lock, and how many it has counted in all. `None` for
+    /// another way, and for a server that does not count them.
+    pub fn locked_requests(&self, (way, port): (Way, u16)) -> Result<Option<(u64, u64)>, String> {
+        if way != Way::Ingress {
+            return Ok(None);
+        }
+        let info = self.admin_at(port)?.call(&["INFO"])?.text();
+        let counts = info.lines().filter_map(|line| {
+            let (name, count) = line.strip_prefix("ringmaster_ingress_requests_")?.split_once(':')?;
+            Some((name, count.parse::<u64>().ok()?))
+        });
+        let locked = counts.clone().find(|(name, _)| *name == "locked");
+        Ok(locked.map(|(_, locked)| (locked, counts.map(|(_, count)| count).sum())))
     }
 
     /// The CPU time of all processes so far, in user space and in the kernel.

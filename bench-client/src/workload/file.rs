@@ -8,13 +8,13 @@ use serde::Deserialize;
 use crate::workload::keys::Keys;
 use crate::workload::sizes::Sizes;
 use crate::workload::template::Template;
-use crate::workload::{Fill, Workload, command};
+use crate::workload::{Fill, Subscribers, Workload, command};
 
 /// Maximum size of a workload file, in bytes.
 const FILE_MAX: u64 = 1024 * 1024;
 
 /// The built-in workloads in `bench-client/workloads/`, by name.
-pub const PRESETS: [(&str, &str); 6] = [
+const PRESETS: [(&str, &str); 6] = [
     ("cache", include_str!("../../workloads/cache.toml")),
     ("session", include_str!("../../workloads/session.toml")),
     ("counter", include_str!("../../workloads/counter.toml")),
@@ -22,6 +22,25 @@ pub const PRESETS: [(&str, &str); 6] = [
     ("queue", include_str!("../../workloads/queue.toml")),
     ("classic", include_str!("../../workloads/classic.toml")),
 ];
+
+/// Those in `bench-client/workloads/ingress/`: what applications commonly do with a standalone server.
+pub const INGRESS: [(&str, &str); 10] = [
+    ("limiter", include_str!("../../workloads/ingress/limiter.toml")),
+    ("unlock", include_str!("../../workloads/ingress/unlock.toml")),
+    ("multi", include_str!("../../workloads/ingress/multi.toml")),
+    ("mget10", include_str!("../../workloads/ingress/mget10.toml")),
+    ("mget100", include_str!("../../workloads/ingress/mget100.toml")),
+    ("scan", include_str!("../../workloads/ingress/scan.toml")),
+    ("publish1", include_str!("../../workloads/ingress/publish1.toml")),
+    ("publish100", include_str!("../../workloads/ingress/publish100.toml")),
+    ("workers1", include_str!("../../workloads/ingress/workers1.toml")),
+    ("workers3", include_str!("../../workloads/ingress/workers3.toml")),
+];
+
+/// The name and text of every built-in workload.
+pub fn presets() -> impl Iterator<Item = (&'static str, &'static str)> {
+    PRESETS.into_iter().chain(INGRESS)
+}
 
 /// Options that override the settings of a workload file.
 #[derive(Debug, Clone, Default)]
@@ -58,6 +77,9 @@ struct File {
     preload: Option<Lines>,
     #[serde(default)]
     replica_share: f64,
+    script: Option<String>,
+    #[serde(default)]
+    subscribers: Subscribers,
     commands: Vec<CommandPart>,
 }
 
@@ -80,10 +102,19 @@ impl Amount {
 
 /// One command, or several.
 #[derive(Debug, Deserialize)]
-#[serde(untagged)]
+#[serde(untagged, expecting = "expected a command, or a list of commands")]
 enum Lines {
     One(String),
     Many(Vec<String>),
+}
+
+impl Lines {
+    fn all(&self) -> &[String] {
+        match self {
+            Lines::One(line) => std::slice::from_ref(line),
+            Lines::Many(lines) => lines,
+        }
+    }
 }
 
 #[derive(Debug, Deserialize)]
@@ -123,12 +154,13 @@ impl Default for ValuesPart {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct CommandPart {
-    run: String,
+    run: Lines,
+    then: Option<Lines>,
     #[serde(default = "one")]
     weight: u32,
     label: Option<String>,
     /// Command that writes the data it needs (see [`Fill`]).
-    fill: Option<String>,
+    fill: Option<Lines>,
     fill_count: Option<u64>,
 }
 
@@ -138,13 +170,13 @@ fn one() -> u32 {
 
 /// The text and name of a built-in workload, or of the file `name`.
 fn find(name: &str) -> Result<(String, String), String> {
-    if let Some((name, text)) = PRESETS.iter().find(|(preset, _)| *preset == name) {
+    if let Some((name, text)) = presets().find(|(preset, _)| *preset == name) {
         return Ok((name.to_string(), text.to_string()));
     }
     let path = Path::new(name);
-    let presets = || PRESETS.map(|(name, _)| name).join(", ");
+    let names = || presets().map(|(name, _)| name).collect::<Vec<_>>().join(", ");
     let unknown =
-        |e| format!("workload '{name}': {e} (built in: {}, or tests of classic such as set,get)", presets());
+        |e| format!("workload '{name}': {e} (built in: {}, or tests of classic such as set,get)", names());
     let size = fs::metadata(path).map_err(unknown)?.len();
     if size > FILE_MAX {
         return Err(format!("workload '{name}': larger than {FILE_MAX} bytes"));
@@ -171,7 +203,7 @@ pub fn read(name: &str, text: &str, flags: &Overrides) -> Result<Workload, Strin
 
 /// Selects tests of the workload `classic` by name, such as `set,get`, like redis-benchmark's `-t`.
 fn classic_tests(names: &str, flags: &Overrides) -> Result<Option<Workload>, String> {
-    if PRESETS.iter().any(|(preset, _)| *preset == names) || Path::new(names).exists() {
+    if presets().any(|(preset, _)| preset == names) || Path::new(names).exists() {
         return Ok(None);
     }
     let mut classic = load("classic", flags)?;
@@ -203,22 +235,21 @@ fn build(name: &str, file: File, flags: &Overrides) -> Result<Workload, String> 
     workload.name = name.into();
     workload.about = file.about;
     workload.in_turn = file.in_turn;
+    workload.script = file.script;
+    workload.subscribers = file.subscribers;
+    let request = |lines: Option<Lines>| lines.map(|lines| Template::parse_all(lines.all())).transpose();
     for part in file.commands {
-        let mut command = command(part.weight, &part.run)?;
+        let mut command = command(part.weight, part.run.all())?;
+        command.then = request(part.then)?;
         command.label = part.label.unwrap_or(command.label);
-        let fill = part.fill.as_deref().map(Template::parse).transpose()?;
-        command.fill = fill.map(|template| Fill { template, count: part.fill_count });
+        command.fill = request(part.fill)?.map(|template| Fill { template, count: part.fill_count });
         workload.commands.push(command);
     }
     workload.set_values(file.values.size.parse()?);
     if let Some(expiry) = file.expiry {
         workload.expiry = seconds(&expiry.parse()?)?;
     }
-    let preload = match file.preload {
-        None => Vec::new(),
-        Some(Lines::One(line)) => vec![line],
-        Some(Lines::Many(lines)) => lines,
-    };
+    let preload = file.preload.as_ref().map_or(&[][..], Lines::all);
     workload.preload = preload.iter().map(|line| Template::parse(line)).collect::<Result<_, _>>()?;
     workload.replica_share = share(file.replica_share)?;
     apply(&mut workload, &file.keys, flags)?;
@@ -226,6 +257,9 @@ fn build(name: &str, file: File, flags: &Overrides) -> Result<Workload, String> 
 }
 
 fn apply(workload: &mut Workload, keys: &KeysPart, flags: &Overrides) -> Result<(), String> {
+    if workload.script.is_none() && workload.templates().any(Template::has_sha) {
+        return Err("__sha__ needs a workload file with a script".into());
+    }
     workload.keys = Keys::new(
         flags.keys.unwrap_or(keys.count),
         flags.prefix.as_deref().unwrap_or(&keys.prefix),
@@ -274,7 +308,7 @@ mod tests {
 
     #[test]
     fn every_preset_can_be_loaded() {
-        for (name, _) in PRESETS {
+        for (name, _) in presets() {
             let workload = load(name, &Overrides::default()).unwrap();
             assert!(!workload.commands.is_empty() && !workload.about.is_empty(), "{name}");
         }
@@ -319,6 +353,8 @@ mod tests {
         assert!(mistake("about = ''\ncommands = []\n").contains("no [[commands]]"));
         assert!(mistake("about = ''\nexpiry = '0'\n[[commands]]\nrun = 'PING'\n").contains("expiry"));
         assert!(mistake("about = ''\n[[commands]]\nrun = 'GET __x__'\n").contains("__x__"));
+        assert!(mistake("about = ''\n[[commands]]\nrun = []\n").contains("empty"));
+        assert!(mistake("about = ''\n[[commands]]\nrun = 'EVALSHA __sha__ 0'\n").contains("script"));
         let missing = load("nowhere", &Overrides::default()).unwrap_err();
         assert!(missing.contains("cache") && !missing.contains('\n'), "{missing}");
     }

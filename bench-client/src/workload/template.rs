@@ -12,6 +12,8 @@
 //! | `__ttl__`      | a number in the workload's `expiry` range        |
 //! | `__rand:N__`   | a number below N                                 |
 //! | `__number__`   | the number of the request in the run             |
+//! | `__sha__`      | the SHA-1 of the workload's script               |
+//! | `__cursor__`   | the cursor that the connection received last     |
 
 use base::key_slot;
 
@@ -30,6 +32,8 @@ enum Part {
     Ttl,
     Rand(u64),
     Number,
+    Sha,
+    Cursor,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -40,12 +44,15 @@ enum Piece {
     Argument(Vec<Part>),
 }
 
-/// A command with placeholders.
+/// A command with placeholders, or several that are sent together as one request.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Template {
+    /// The words of the first command.
     words: Vec<String>,
     pieces: Vec<Piece>,
     has_key: bool,
+    /// Number of commands before the last.
+    leading: usize,
     slot: SlotRule,
 }
 
@@ -63,22 +70,37 @@ enum SlotRule {
 impl Template {
     /// Parses a command line. Words with spaces must be quoted.
     pub fn parse(line: &str) -> Result<Template, String> {
+        Template::parse_all(&[line])
+    }
+
+    /// Parses the command lines of one request. The first determines its name and its slot.
+    pub fn parse_all(lines: &[impl AsRef<str>]) -> Result<Template, String> {
+        let leading = lines.len().checked_sub(1).ok_or("a list of commands must not be empty")?;
+        let mut template =
+            Template { words: Vec::new(), pieces: Vec::new(), has_key: false, leading, slot: SlotRule::Any };
+        lines.iter().try_for_each(|line| template.add_command(line.as_ref()))?;
+        template.set_first_key(usize::from(template.words.len() > 1));
+        Ok(template)
+    }
+
+    fn add_command(&mut self, line: &str) -> Result<(), String> {
         let words = split_words(line)?;
         if words.is_empty() || words.len() > ARGUMENTS_MAX {
             return Err(format!("'{line}': a command must have 1 to {ARGUMENTS_MAX} words"));
         }
-        let mut template = Template { pieces: Vec::new(), has_key: false, slot: SlotRule::Any, words };
-        template.add_bytes(format!("*{}\r\n", template.words.len()).into_bytes());
-        for word in template.words.clone() {
-            let parts = parse_parts(&word)?;
-            template.has_key |= parts.contains(&Part::Key) || parts.contains(&Part::KeyNumber);
+        self.add_bytes(format!("*{}\r\n", words.len()).into_bytes());
+        for word in &words {
+            let parts = parse_parts(word)?;
+            self.has_key |= parts.contains(&Part::Key) || parts.contains(&Part::KeyNumber);
             match &parts[..] {
-                [Part::Text(text)] => template.add_bytes(encode_bulk(text)),
-                _ => template.pieces.push(Piece::Argument(parts)),
+                [Part::Text(text)] => self.add_bytes(encode_bulk(text)),
+                _ => self.pieces.push(Piece::Argument(parts)),
             }
         }
-        template.set_first_key(usize::from(template.words.len() > 1));
-        Ok(template)
+        if self.words.is_empty() {
+            self.words = words;
+        }
+        Ok(())
     }
 
     /// Sets the index of the first key (from `COMMAND INFO`), or 0 for none. The default is the word after the
@@ -125,6 +147,25 @@ impl Template {
         self.has_key
     }
 
+    /// Whether it contains `__sha__`.
+    pub fn has_sha(&self) -> bool {
+        self.has(&Part::Sha)
+    }
+
+    /// Whether it contains `__cursor__`.
+    pub fn has_cursor(&self) -> bool {
+        self.has(&Part::Cursor)
+    }
+
+    fn has(&self, part: &Part) -> bool {
+        self.pieces.iter().any(|piece| matches!(piece, Piece::Argument(parts) if parts.contains(part)))
+    }
+
+    /// Number of replies that come before the one that ends the request.
+    pub fn leading(&self) -> usize {
+        self.leading
+    }
+
     /// Appends the request `draw` to `out`. `scratch` is a temporary buffer.
     pub fn encode(&self, workload: &Workload, draw: &Drawn, scratch: &mut Vec<u8>, out: &mut Vec<u8>) {
         let mut draw = draw.clone();
@@ -169,6 +210,8 @@ fn write_part(part: &Part, workload: &Workload, draw: &mut Drawn, keys_used: &mu
         Part::Ttl => push_digits(draw.random.between(workload.expiry.0, workload.expiry.1), 1, out),
         Part::Rand(bound) => push_digits(draw.random.below(*bound), 1, out),
         Part::Number => push_digits(draw.number, 1, out),
+        Part::Sha => out.extend_from_slice(workload.sha.as_bytes()),
+        Part::Cursor => push_digits(draw.cursor, 1, out),
     }
 }
 
@@ -207,8 +250,8 @@ fn parse_parts(word: &str) -> Result<Vec<Part>, String> {
         }
         parts.push(placeholder(name).ok_or_else(|| {
             format!(
-                "unknown placeholder '__{name}__': the placeholders are __key__, __data__, __ttl__, __rand:N__, __number__ and \
-                 __rand_int__"
+                "unknown placeholder '__{name}__': the placeholders are __key__, __data__, __ttl__, __rand:N__, __number__, \
+                 __rand_int__, __sha__ and __cursor__"
             )
         })?);
         rest = &rest[start + len + 4..];
@@ -226,6 +269,8 @@ fn placeholder(name: &str) -> Option<Part> {
         "data" => Some(Part::Data),
         "ttl" => Some(Part::Ttl),
         "number" => Some(Part::Number),
+        "sha" => Some(Part::Sha),
+        "cursor" => Some(Part::Cursor),
         _ => name.strip_prefix("rand:")?.parse().ok().map(Part::Rand),
     }
 }

@@ -6,6 +6,7 @@
 mod outages;
 mod traffic;
 mod verdicts;
+mod workloads;
 
 use std::collections::HashMap;
 use std::io::{BufRead, BufReader, Write};

@@ -1,0 +1,26 @@
+//! The built-in workloads of `ringmaster-bench scale` on real servers.
+
+use std::process::Command;
+
+use kit::{binary, free_ports};
+use serde_json::Value;
+
+/// `scale` fails on any error reply, and stops its servers before it exits.
+#[test]
+fn scale_runs_every_workload_of_the_ingress() {
+    let port = free_ports(2);
+    let output = Command::new(binary("ringmaster-bench"))
+        .args(format!("scale -q -t ingress --cores 1 -r 200 -c 8 -P 2 -D 50ms --json - -p {port}").split(' '))
+        .args(["--peer", &std::env::var("VALKEY_SERVER").expect("tests/run sets it")])
+        .output()
+        .expect("it starts");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let table: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    let rows = table["rows"].as_array().expect("rows");
+    assert_eq!(rows.len(), 20, "{table}");
+    for (ours, peer) in rows[..10].iter().zip(&rows[10..]) {
+        assert!(ours["way"] == "ingress" && peer["way"] == "standalone", "{ours} {peer}");
+        assert!(ours["workload"].is_string() && ours["workload"] == peer["workload"], "{ours} {peer}");
+        assert!(ours["locked_share"].is_number() && peer["locked_share"].is_null(), "{ours} {peer}");
+    }
+}
