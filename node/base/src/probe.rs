@@ -67,6 +67,12 @@ marks! {
     ReplyIsLent,
     /// The barrier of a slot move waits behind postponed commands.
     BarrierIsPostponed,
+    /// A gate does not admit a transaction, which takes the lock then.
+    GateRefusesTransaction,
+    /// A core runs its piece of a transaction that writes without the lock.
+    QueuedTransactionWrites,
+    /// A call of SCAN goes on at the owner of the next slots.
+    ScanGoesToNextCore,
     /// A cross-core transaction asks a further core for a key.
     TransactionFollowsKey,
     /// A core makes a cross-core transaction wait.
@@ -99,6 +105,10 @@ marks! {
     BlockedClientIsTurnedAway,
     /// A command that waits for keys of several slots runs again.
     CrossCoreWaitRunsAgain,
+    /// One core serves a pop that waits on several.
+    ClaimIsTakenToPop,
+    /// A pop on keys of several cores meets one that leaves it to a cross-core transaction.
+    SearchNeedsLock,
 
     // Suspended scripts
     /// A script of a cross-core transaction is suspended.
@@ -269,6 +279,15 @@ pub fn mark(mark: Mark) {
     if let Some(probe) = PROBE.get() {
         (probe.on_mark)(mark);
     }
+}
+
+/// Checks in tests and in the simulator that a `rule` `holds`.
+///
+/// # Panics
+/// If it does not.
+#[inline]
+pub fn require(holds: impl FnOnce() -> bool, rule: &str) {
+    assert!(!cfg!(debug_assertions) && PROBE.get().is_none() || holds(), "broken rule: {rule}");
 }
 
 /// Returns `usual`, or `small` if the simulator has asked for small limits. The code must be correct with both.

@@ -143,6 +143,18 @@ impl SlotSet {
         true
     }
 
+    /// The number of the first slot from `slot` on that is not in the set, or 16384.
+    pub fn first_missing(&self, slot: Slot) -> usize {
+        if !self.contains(slot) {
+            return slot.index();
+        }
+        let (at, bit) = self.place(slot);
+        let words =
+            [self.words[at] | (bit - 1)].into_iter().chain(self.words[at + 1..].iter().copied()).chain([0]);
+        let (full, last) = words.enumerate().find(|(_, word)| *word != u64::MAX).unwrap_or_default();
+        (usize::from(self.skipped) + at + full) * 64 + last.trailing_ones() as usize
+    }
+
     /// All slots, in order.
     pub fn iter(&self) -> impl Iterator<Item = Slot> + '_ {
         slots_in(self.words.iter().copied(), self.skipped)
@@ -215,5 +227,12 @@ mod tests {
             assert!(set.iter().eq(model.iter().copied()) && slots_of(&set.bits()).eq(set.iter()));
             assert_eq!((set.len(), &set), (model.len(), &SlotSet::from_bits(&set.bits())));
         }
+    }
+
+    #[test]
+    fn a_range_ends_at_the_first_missing_slot() {
+        let set: SlotSet = (70..=319).chain([321]).chain(16_000..=16_383).map(slot).collect();
+        let ends = [0, 70, 319, 320, 321, 16_001].map(|from| set.first_missing(slot(from)));
+        assert_eq!(ends, [0, 320, 320, 320, 322, 16_384]);
     }
 }

@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use base::{Slot, key_slot};
 use bytes::Bytes;
+use commands::Args;
 use commands::table::{CommandRef, Group};
 use commands::{Block, TimeoutReply};
 use resp::Proto;
 use store::Type;
 
+use crate::blocking::Claim;
 use crate::blocking::queues::{Queues, Want};
 use crate::client::exec_context::ExecContext;
 use crate::process::session::SessionId;
@@ -32,6 +34,8 @@ pub struct Blocked {
     /// Its arguments.
     pub(super) args: Vec<Bytes>,
     pub(super) scope: Scope,
+    /// Set if any of the cores of a cross-core wait may end it.
+    claim: Option<Claim>,
     /// The slot of its keys, unless it is a cross-core wait.
     pub(super) slot: Slot,
     /// The keys it waits for; none if it is a RESTORE whose payload is being decoded.
@@ -92,6 +96,7 @@ impl Blocked {
             command,
             args,
             scope: Scope::OneSlot,
+            claim: None,
             slot,
             keys,
             deadline_ms,
@@ -112,7 +117,37 @@ impl Blocked {
 
     /// Makes this a copy of the cross-core wait with this `number`.
     pub fn into_copy(self, number: u64) -> Blocked {
-        Blocked { scope: Scope::Copy(number), ..self }
+        Blocked { scope: Scope::Copy(number), deadline_ms: None, ..self }
+    }
+
+    /// Gives it the claim of its cross-core wait.
+    pub fn with_claim(self, claim: Option<Claim>) -> Blocked {
+        Blocked { claim, ..self }
+    }
+
+    pub fn claim(&self) -> Option<&Claim> {
+        self.claim.as_ref()
+    }
+
+    /// Whether some core has ended it, although this one has not been told.
+    pub fn has_ended(&self) -> bool {
+        self.claim().is_some_and(Claim::is_taken)
+    }
+
+    fn is_searching(&self) -> bool {
+        self.claim().is_some_and(Claim::is_searching)
+    }
+
+    /// The keys that it waits for on this core.
+    pub(super) fn keys(&self) -> &[Bytes] {
+        &self.keys
+    }
+
+    /// All keys that its command names.
+    pub(super) fn all_keys(&self) -> Vec<Bytes> {
+        let (words, mut keys): (Vec<&[u8]>, _) = (self.args.iter().map(|arg| &arg[..]).collect(), Vec::new());
+        let _ = self.command.each_key(&Args::new(&words), &mut |at| keys.push(self.args[at].clone()));
+        keys
     }
 
     pub fn command(&self) -> CommandRef {
@@ -141,7 +176,13 @@ impl Blocked {
     /// A copy for another core, which shares no memory with this one.
     pub fn copied(&self) -> Blocked {
         let copy = |words: &[Bytes]| words.iter().map(|word| Bytes::copy_from_slice(word)).collect();
-        Blocked { args: copy(&self.args), keys: copy(&self.keys), scope: self.scope.clone(), ..*self }
+        Blocked {
+            args: copy(&self.args),
+            keys: copy(&self.keys),
+            scope: self.scope.clone(),
+            claim: self.claim.clone(),
+            ..*self
+        }
     }
 
     /// Whether to run again if one of its keys now has a value of type `kind`, or none. Other types than the expected
@@ -213,7 +254,7 @@ impl BlockedClients {
 
     /// The number of blocked clients.
     pub fn len(&self) -> usize {
-        self.sessions.values().filter(|blocked| !blocked.is_copy()).count()
+        self.sessions.values().filter(|blocked| !blocked.is_copy() && !blocked.is_searching()).count()
     }
 
     /// The number of keys with blocked clients.
@@ -238,7 +279,8 @@ impl BlockedClients {
 
     /// Whether a client is blocked here on keys, which may never be written. A RESTORE is not: its wait ends by itself.
     pub fn can_unblock(&self, session: SessionId) -> bool {
-        self.get(session).is_some_and(|blocked| blocked.payload().is_none() && !blocked.is_copy())
+        self.get(session)
+            .is_some_and(|blocked| blocked.payload().is_none() && !blocked.is_copy() && !blocked.has_ended())
     }
 
     /// The clients of which [`BlockedClients::can_unblock`] is true.
@@ -257,6 +299,25 @@ impl BlockedClients {
             }
         }
         self.add(session, blocked);
+    }
+
+    /// Has a wait that searches its keys wait for `keys` on this core. `copy` is a copy of it.
+    pub(super) fn extend_search(&mut self, session: SessionId, copy: &Blocked, keys: Vec<Bytes>) {
+        let is_here = self.get(session).is_some_and(Blocked::is_searching);
+        let wait = is_here.then(|| self.remove(session)).flatten().unwrap_or_else(|| copy.copied());
+        self.add(session, Blocked { keys, ..wait });
+    }
+
+    /// Changes when a wait times out.
+    pub(super) fn set_deadline(&mut self, session: SessionId, deadline_ms: Option<u64>) {
+        if let Some(wait) = self.remove(session) {
+            self.insert(session, Blocked { deadline_ms, ..wait });
+        }
+    }
+
+    /// Has a cross-core wait run again as a transaction.
+    pub(super) fn make_due(&mut self, session: SessionId) {
+        self.due.push_back((session, None));
     }
 
     /// Removes the copy of the wait with this number, if it is still here.

@@ -6,14 +6,16 @@
 //!
 //! A command of the ingress with keys in several slots is a *cross-core wait*. The core of its client has the wait, and
 //! each other core with one of its keys has a copy. Each lists its own keys only. `ingress::cross_core::blocked` runs
-//! such commands again.
+//! such commands again, as cross-core transactions.
 //!
 //! - `clients`, `queues`: the blocked commands, and their order at each key.
+//! - `claims`: how a pop on several cores waits and is served without such a transaction.
 //! - `serve`: blocks a command, and runs it again ([`ServeBlocked`]).
 //! - `unblock`: ends a wait and sends its reply ([`Unblock`]).
 //! - `moving`: what happens to a wait when its slot moves.
 //! - `restore_offload`: a RESTORE that waits until a helper thread has decoded its value.
 
+mod claims;
 mod clients;
 pub mod info;
 mod moving;
@@ -25,6 +27,7 @@ mod tests;
 pub mod unblock;
 
 use base::Slot;
+pub use claims::{Claim, Search, begin_search, continue_search, first_existing, with_one_key};
 pub use clients::{Blocked, BlockedClients};
 use cluster::Cluster;
 use commands::Error;
@@ -41,9 +44,12 @@ use crate::client::pause::HasPause;
 use crate::client::permissions::Authorize;
 use crate::client::postponed::HasPostponed;
 use crate::client::push::HasPusher;
+use crate::cluster_node::HasCluster;
 use crate::command::{Admit, Execute};
-use crate::keyspace::KeyEvents;
+use crate::coordinator::HasCoordinator;
+use crate::keyspace::{ChangeKeys, KeyEvents};
 use crate::mesh::Mesh;
+use crate::mesh::gates::RunPieces;
 use crate::process::env::{Env, HasEnv};
 use crate::process::session::SessionId;
 use crate::propagation::HasPropagation;
@@ -79,7 +85,7 @@ pub struct SlotTransfer {
 /// What it takes to end a wait.
 pub trait Unblock: HasEnv + HasBlocked + HasWaiters + KeyEvents {
     /// Sends the reply of a blocked command to its client, on this core or another, and lets the client continue.
-    /// `counts`: the command has run.
+    /// `counts`: the command has run. For the copy of a wait, the client's core ends the wait when it gets the reply.
     fn send_blocked_reply(&mut self, context: ExecContext, reply: &Reply, counts: bool);
 
     /// Ends the wait of a client for replicas, with `error` or as on timeout. Returns whether there was one.
@@ -106,6 +112,10 @@ pub trait ServeBlocked:
     + HasPropagation
     + HasInvalidator
     + HasScripts
+    + HasCluster
+    + HasCoordinator
+    + ChangeKeys
+    + RunPieces
 {
 }
 
@@ -123,5 +133,9 @@ impl<H> ServeBlocked for H where
         + HasPropagation
         + HasInvalidator
         + HasScripts
+        + HasCluster
+        + HasCoordinator
+        + ChangeKeys
+        + RunPieces
 {
 }

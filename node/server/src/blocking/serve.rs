@@ -2,10 +2,12 @@
 
 use base::key_slot;
 use base::probe::{self, Mark};
+use bytes::Bytes;
 use commands::{Args, ExpiredKeys};
 use resp::Reply;
 use smallvec::SmallVec;
 
+use crate::blocking::claims::{Pop, try_pop, with_one_key};
 use crate::blocking::moving::follow_migrated_keys;
 use crate::blocking::unblock::cancel_blocked;
 use crate::blocking::{Blocked, ServeBlocked, Unblock, WaitResult, Waiters, finish_blocked, offload_restore};
@@ -47,13 +49,20 @@ pub fn serve_local_waiters(host: &mut impl ServeBlocked) -> bool {
     host.env().update_clock();
     while let Some((session, key)) = host.blocked_mut().next_due() {
         let Some(key) = key else { return true };
+        if host.blocked().get(session).is_some_and(Blocked::has_ended) {
+            host.blocked_mut().take_due();
+            continue;
+        }
         let servable = host.blocked().get(session).filter(|wait| {
             let entry = host.data().keys().get_in(wait.context.db, key_slot(&key), &key);
             let entry = entry.filter(|entry| !entry.is_expired(host.env().now_ms()));
             wait.accepts_type(entry.map(|entry| entry.value_type()))
         });
         if servable.is_some_and(Blocked::is_cross_core) {
-            return true;
+            match try_pop(host, session) {
+                Pop::Done => continue,
+                Pop::Nothing | Pop::NeedsLock => return true,
+            }
         }
         let can_serve = servable.is_some();
         let reads_for_group =
@@ -99,11 +108,17 @@ fn rerun(host: &mut impl ServeBlocked, session: SessionId) {
         probe::mark(Mark::BlockedClientIsHeldBack);
         return host.postponed_mut().push(Postponed::Wait(session));
     }
+    run_again(host, session, None);
+}
+
+/// Runs a blocked command that nothing holds back: on its own keys, or on `only_key` if this core has taken its claim.
+pub(super) fn run_again(host: &mut impl ServeBlocked, session: SessionId, only_key: Option<&Bytes>) {
+    let Some(wait) = host.blocked().get(session) else { return };
     let Blocked { command, slot, proto, context, bytes: request_bytes, .. } = *wait;
     let args = wait.args.clone();
     let words: SmallVec<[&[u8]; 12]> = args.iter().map(|arg| &arg[..]).collect();
     let args = Args::from_buffers(&words, &args);
-    if follow_migrated_keys(host, session, slot, &args) {
+    if only_key.is_none() && follow_migrated_keys(host, session, slot, &args) {
         return;
     }
     let mut reply = Reply::new(proto);
@@ -113,7 +128,16 @@ fn rerun(host: &mut impl ServeBlocked, session: SessionId) {
     clients.begin_resumed(session);
     host.invalidator().hold_invalidations(session);
     let (outcome, end) = match permit_session(host, context, command, &args) {
-        Ok(()) => (host.run_data(&mut reply, command, &args, Some(slot), context), WaitResult::Ran),
+        Ok(()) => match only_key {
+            Some(key) => {
+                let words = with_one_key(command, &args, key);
+                (
+                    host.run_data(&mut reply, command, &Args::new(&words), Some(key_slot(key)), context),
+                    WaitResult::Ran,
+                )
+            }
+            None => (host.run_data(&mut reply, command, &args, Some(slot), context), WaitResult::Ran),
+        },
         Err(error) => (host.waiters().telemetry.reject_command(command, error), WaitResult::Refused),
     };
     if let Err(error) = outcome {
@@ -121,6 +145,7 @@ fn rerun(host: &mut impl ServeBlocked, session: SessionId) {
         host.waiters().telemetry.fail(&mut reply, mark, &error);
     }
     host.log_clients().set_log_client(session, log_mark);
+    assert!(only_key.is_none() || !reply.is_empty(), "a pop does not block on a key that exists");
     if !reply.is_empty() {
         finish_blocked(host, session, &reply, end);
     }

@@ -4,7 +4,7 @@ use commands::{Error, TimeoutReply};
 use resp::Reply;
 
 use crate::blocking::clients::Scope;
-use crate::blocking::{Blocked, Unblock, Waiters};
+use crate::blocking::{Blocked, Claim, Unblock, Waiters};
 use crate::mesh::message::Message;
 use crate::process::session::SessionId;
 
@@ -53,6 +53,15 @@ pub(super) fn cancel_blocked(host: &mut impl Unblock, session: SessionId, error:
         host.blocked_command_failed(session, error);
     }
     let Waiters { telemetry, blocked, .. } = host.waiters();
+    match blocked.get(session).and_then(Blocked::claim) {
+        // It times out as soon as it has seen all its keys.
+        Some(claim) if claim.is_searching() && error.is_none() => {
+            return blocked.set_deadline(session, Some(0));
+        }
+        // Its reply is on the way.
+        Some(claim) if !claim.take() => return blocked.set_deadline(session, None),
+        _ => {}
+    }
     let Some(wait) = blocked.get(session) else { return };
     let mut reply = Reply::new(wait.proto);
     match (error, wait.on_timeout) {
@@ -69,7 +78,10 @@ pub(super) fn cancel_blocked(host: &mut impl Unblock, session: SessionId, error:
 /// Removes a blocked command, counts it, and sends its reply.
 pub fn finish_blocked(host: &mut impl Unblock, session: SessionId, reply: &Reply, end: WaitResult) {
     let mut waiters = host.waiters();
-    let Some(Blocked { command, context, spent_ns, .. }) = waiters.remove_blocked(session) else { return };
+    // Only the core that has taken its claim finishes a copy.
+    let is_copy = waiters.blocked.get(session).is_some_and(Blocked::is_copy);
+    let wait = if is_copy { waiters.blocked.remove(session) } else { waiters.remove_blocked(session) };
+    let Some(Blocked { command, context, spent_ns, .. }) = wait else { return };
     let Waiters { env, telemetry, .. } = waiters;
     let us = match end {
         WaitResult::Ran => telemetry.add_run_time(command, spent_ns),
@@ -89,6 +101,7 @@ impl Waiters<'_> {
             Scope::OneSlot => {}
             Scope::Copy(_) => return None,
             Scope::Home(number, copies) => {
+                self.blocked.get(session)?.claim().map(Claim::take);
                 for core in copies {
                     self.mesh.send_in_order(*core, || Message::EndWait(session, *number));
                 }

@@ -5,7 +5,7 @@
 //! - `connection`: the client itself, its role and how it closes.
 //! - `endpoint`, `options`, `activity`, `wait`, `transaction`: the parts of its state.
 //! - `input`: received bytes of incomplete or waiting requests.
-//! - `reply_queue`, `replies`, `gather`, `pending_report`: replies that other cores have yet to send.
+//! - `reply_queue`, `replies`, `gather`, `assembly`, `pending_report`: replies that other cores have yet to send.
 //! - `output`: replies on their way to the socket.
 //!
 //! All of them are in [`Clients`]:
@@ -24,6 +24,7 @@
 //! [`limits::ReplicaOutput`] for the replication stream, and [`sockets::ServeClients`] to have requests run.
 
 mod activity;
+pub mod assembly;
 mod buffers;
 pub mod call;
 pub mod connection;

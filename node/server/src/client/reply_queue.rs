@@ -11,6 +11,7 @@ use std::collections::VecDeque;
 
 use resp::{Mark, Proto, Reply};
 
+use crate::client::assembly::Assembly;
 use crate::client::gather::PartialReply;
 use crate::client::pending_report::{PendingReport, ReportPart};
 
@@ -22,6 +23,8 @@ pub enum ReplyEntry {
     Element,
     /// Several cores will send parts of the reply.
     Gather(Box<PartialReply>),
+    /// The cores of a transaction will send the replies of their pieces.
+    Pieces(Box<Assembly>),
     /// Several cores will send parts of a report.
     Report(Box<PendingReport>),
     /// No reply. It precedes that of a cross-core transaction, until so many more cores have said that their append-only
@@ -186,6 +189,11 @@ impl ReplyQueue {
                 *entry = ReplyEntry::done(resp.strip_prefix(b"*1\r\n").unwrap_or(resp))
             }
             Some(&mut ReplyEntry::Commit(missing)) => self.expect_commits(reply_seq, missing - 1),
+            Some(ReplyEntry::Pieces(assembly)) => {
+                if let Some(whole) = assembly.add(resp) {
+                    self.entries[at] = ReplyEntry::Done(whole.into_buffer());
+                }
+            }
             Some(ReplyEntry::Gather(gather)) => {
                 if let Some(whole) = gather.add(resp, proto) {
                     self.entries[at] = ReplyEntry::Done(whole.into_buffer());
@@ -211,7 +219,8 @@ impl ReplyQueue {
         }
     }
 
-    /// Whether a command may still have to run on another core. None before the last cross-core transaction has.
+    /// Whether a transaction could overtake a command that is on its way to another core. None is from before the last
+    /// transaction, and that has its place in the order of its cores.
     pub fn awaits_commands(&self) -> bool {
         let last = self.entries.iter().rfind(|entry| {
             !matches!(
@@ -219,7 +228,7 @@ impl ReplyQueue {
                 ReplyEntry::Done(_) | ReplyEntry::Short(_) | ReplyEntry::Long(_) | ReplyEntry::Local(_)
             )
         });
-        last.is_some_and(|entry| !matches!(entry, ReplyEntry::Commit(_)))
+        last.is_some_and(|entry| !matches!(entry, ReplyEntry::Commit(_) | ReplyEntry::Pieces(_)))
     }
 
     /// Adds a core's part of a report. After the last part, returns the report, and the entry waits for the reply.
@@ -246,6 +255,7 @@ impl ReplyQueue {
                     | ReplyEntry::Long(_)
                     | ReplyEntry::Local(_)
                     | ReplyEntry::Gather(_)
+                    | ReplyEntry::Pieces(_)
                     | ReplyEntry::Report(_)
             )
         };

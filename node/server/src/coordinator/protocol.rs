@@ -5,6 +5,7 @@
 use std::mem;
 use std::sync::{Mutex, PoisonError};
 
+use cluster::Cluster;
 use commands::{Error, ExpiredKeys};
 use resp::Reply;
 use runtime::clock::TscInstant;
@@ -12,7 +13,8 @@ use smallvec::SmallVec;
 
 use crate::coordinator::{Cores, HasCoordinator, Share, distinct};
 use crate::keyspace::{HasData, with_expired_keys};
-use crate::mesh::HasMesh;
+use crate::mesh::Mesh;
+use crate::mesh::gates::RunPieces;
 use crate::process::env::HasEnv;
 use crate::process::session::SessionId;
 use crate::propagation::Propagate;
@@ -20,9 +22,18 @@ use crate::telemetry::HasTelemetry;
 
 const STOPPING: Error = Error::new("ERR The server is shutting down");
 
+view! {
+    /// The gate of a core, with the slots that it shows.
+    pub struct OwnGate<'a> {
+        mesh: &'a mut Mesh,
+        cluster: &'a Cluster,
+    }
+    pub trait HasOwnGate { fn own_gate(&mut self); }
+}
+
 /// Runs cross-core transactions. A job gets its core as `Self`, so it may touch there what its caller may touch here.
 pub trait Coordinate:
-    HasEnv + HasCoordinator + HasMesh + HasData + HasTelemetry + Propagate + Sized + 'static
+    HasEnv + HasCoordinator + HasOwnGate + RunPieces + HasData + HasTelemetry + Propagate + Sized + 'static
 {
     /// The BUSY error, if a script keeps this core busy.
     fn busy_script_error(&self) -> Option<Error>;
@@ -80,6 +91,27 @@ pub trait Coordinate:
         Ok(())
     }
 
+    /// Runs `work` at a moment at which no transaction holds any core. `None` if a script keeps the process busy.
+    fn between_transactions<R>(&mut self, work: impl FnOnce(&mut Self) -> R) -> Option<R> {
+        let gives_up = |host: &Self| host.busy_script_error().is_some();
+        self.publish_journal();
+        if gives_up(self) || !lock(self, gives_up) {
+            return None;
+        }
+        self.env().update_clock();
+        let result = (!self.env().process().is_stopping()).then(|| work(self));
+        close(self);
+        result
+    }
+
+    /// Makes the gate of this core show what it can promise now. Returns whether that is a change.
+    #[inline]
+    fn update_gate(&mut self) -> bool {
+        let admits = self.admits();
+        let OwnGate { mesh, cluster } = self.own_gate();
+        mesh.gates_mut().show(admits, &cluster.myself().slots)
+    }
+
     /// Ends a transaction. If it `serves_blocked`, the clients that wait for keys it wrote come before anything else.
     fn end_cross_core(&mut self, serves_blocked: bool) {
         if !self.coordinator().has_lock() && has_siblings(self) {
@@ -101,6 +133,7 @@ pub trait Coordinate:
                 let is_due = serves_blocked && host.serve_local_waiters();
                 host.propagation_mut().set_in_transaction(was_in_transaction);
                 host.publish_journal();
+                host.update_gate();
                 (is_due, host.aof_share())
             });
             let Some(place) = due.iter().position(|(is_due, _)| *is_due) else {
@@ -165,8 +198,11 @@ pub trait Coordinate:
 
     /// Continues the transaction of a suspended script.
     fn resume_cross_core(&mut self) {
-        self.coordinator_mut().is_open = true;
         let has_lock = self.coordinator().has_lock();
+        self.coordinator_mut().is_open = true;
+        if has_lock {
+            self.hold_gate();
+        }
         self.propagation_mut().set_in_transaction(has_lock);
     }
 
@@ -238,7 +274,12 @@ fn release(host: &mut impl Coordinate) {
     let state = host.coordinator_mut();
     state.is_open = false;
     state.owners.clear();
-    for core in mem::take(&mut state.held) {
+    let (held, has_lock) = (mem::take(&mut state.held), state.has_lock());
+    if has_lock {
+        host.mesh().gates().release(host.env().index());
+    }
+    for core in held {
+        host.mesh().gates().release(core);
         host.env().process().coordinator_lock().release(core);
     }
 }
@@ -265,8 +306,12 @@ fn send_job<H: Coordinate>(host: &mut H, cores: &[u16], job: &(dyn Fn(&mut H) + 
         if index == sender {
             return job(host);
         }
+        let is_first = !before.contains(&index);
+        if is_first {
+            host.hold_gate();
+        }
         host.env().set_clock(now_ms);
-        let joins_batch = host.prepare_for_job(!before.contains(&index)) && in_batch;
+        let joins_batch = host.prepare_for_job(is_first) && in_batch;
         if joins_batch && !mem::replace(&mut host.coordinator_mut().has_batch, true) {
             host.begin_batch();
         }

@@ -14,6 +14,7 @@ use crate::cluster_node::ClusterEvents;
 use crate::cluster_node::maintenance::HasMaintenanceNotifier;
 use crate::cluster_node::nodes_file::HasNodesWriter;
 use crate::core::Core;
+use crate::mesh::gates::RunPieces;
 use crate::mesh::message::Message;
 use crate::process::settings;
 use crate::pubsub::interests::Audience;
@@ -148,6 +149,7 @@ impl Core {
             self.scripting.postpone_pause(Some(until));
             return;
         }
+        self.close_gate();
         self.maintenance_notifier().notify_of_failover(true);
         // Pauses count by the wall clock, which may have stepped away from the clock of the bus.
         let now = self.env.bus_now();
@@ -190,6 +192,7 @@ impl Core {
         if version <= self.env.config_version() {
             return;
         }
+        self.close_gate();
         let cluster_config =
             settings::cluster_config(&config, usize::from(self.env.index()), self.env.location());
         // This writes `nodes.conf`, which a new folder needs too.
@@ -212,6 +215,9 @@ impl ClusterEvents for Core {
             migration::fail_hopeless_imports(self);
             log::set_replica(self.cluster.myself().is_replica());
             let effects: Vec<Effect> = iter::from_fn(|| self.cluster.poll_effect()).collect();
+            if !effects.iter().all(is_traffic) {
+                self.close_gate();
+            }
             // One save covers all effects of a batch, and it comes first: packets may leave only after the state that
             // they announce is saved.
             let saves = effects.iter().filter_map(|effect| match effect {
@@ -243,4 +249,19 @@ impl ClusterEvents for Core {
     fn update_cluster_facts(&mut self) {
         self.cluster.set_replication(self.replication.facts());
     }
+}
+
+/// Whether an effect leaves the slots, the keys and the role of this core alone.
+fn is_traffic(effect: &Effect) -> bool {
+    use Effect::{Close, Connect, Log, Module, Publish, Send, Sibling};
+    matches!(
+        effect,
+        Log { .. }
+            | Sibling { .. }
+            | Connect { .. }
+            | Send { .. }
+            | Close { .. }
+            | Module { .. }
+            | Publish { .. }
+    )
 }

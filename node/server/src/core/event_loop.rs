@@ -28,6 +28,7 @@ use crate::cluster_node::nodes_file::HasNodesWriter;
 use crate::command::Execute;
 use crate::coordinator::Coordinate;
 use crate::core::Core;
+use crate::mesh::gates::RunPieces;
 use crate::prefetch::{self, HasPrefetcher};
 use crate::scheduler::BACKGROUND_SLICE;
 use crate::storage::aof::commit::HasCommitter;
@@ -105,9 +106,10 @@ impl EventLoop {
         }
         core.run_postponed();
         self.acceptor.update_listeners(core.env.process().listeners(), core.env.index(), &mut self.ring);
-        let has_events = self.handle_completions(core);
+        let mut has_messages = false;
+        let has_events = self.handle_completions(core, &mut has_messages);
         sockets::continue_handshakes(core);
-        let has_messages = core.handle_messages();
+        has_messages |= core.handle_messages();
         if has_messages {
             core.scheduler.sibling_message();
         }
@@ -117,6 +119,11 @@ impl EventLoop {
         core.serve_blocked();
         core.resume_clients();
         core.limit_memory();
+        core.mesh.gates_mut().end_closure();
+        if core.update_gate() {
+            core.run_queued_pieces();
+            core.serve_blocked();
+        }
         if core.tracking.has_pending_broadcasts() {
             core.invalidator().broadcast();
         }
@@ -149,11 +156,17 @@ impl EventLoop {
     }
 
     /// Handles what the ring has completed. Returns whether that was more than wake-ups.
-    fn handle_completions(&mut self, core: &mut Core) -> bool {
+    fn handle_completions(&mut self, core: &mut Core, has_messages: &mut bool) -> bool {
         let (ring, completions) = (&mut self.ring, &mut self.completions);
         completions.clear();
         completions.extend(iter::from_fn(|| ring.next_completion()));
         sockets::end_sends(core, ring, completions);
+        // These requests may have been sent by clients that know of a transaction from its other cores.
+        if core.mesh.gates().has_pieces() {
+            core.handle_messages();
+            core.serve_blocked();
+            *has_messages = true;
+        }
         for batch in completions.chunks(prefetch::REQUESTS) {
             core.attend_to_coordinator(Core::handle_messages);
             if batch.len() > 1 {

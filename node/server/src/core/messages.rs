@@ -8,6 +8,7 @@ use crate::client::pause::{Resume, Throttle};
 use crate::client::postponed::Postponed;
 use crate::core::Core;
 use crate::keyspace::KeyEvents;
+use crate::mesh::gates::RunPieces;
 use crate::mesh::message::Message;
 use crate::pubsub::HasPublisher;
 use crate::pubsub::monitor::HasMonitorFeed;
@@ -15,11 +16,12 @@ use crate::tracking::HasInvalidator;
 use crate::{blocking, ingress, metrics, migration, pubsub, replication, tracking};
 
 impl Core {
-    /// Handles all received messages. Returns whether there were any.
+    /// Handles all received messages, and runs the queued pieces. Returns whether there were any.
     pub fn handle_messages(&mut self) -> bool {
         let mut any = false;
         while let Some((core, message)) = self.mesh.next() {
             any = true;
+            ingress::run_pieces(self, self.mesh.pieces_seen(), None);
             match message {
                 Message::Requests(frames) => {
                     prefetch::bytes(&frames);
@@ -78,6 +80,7 @@ impl Core {
                     self.telemetry.set_log_client_of(serials, &peer, &name)
                 }
                 Message::Wait(wait) => blocking::adopt_wait(self, *wait),
+                Message::Search(search) => blocking::continue_search(self, *search),
                 Message::ConfirmWait(session) => blocking::end_unwanted_wait(self, session, core),
                 Message::EndWait(session, number) => {
                     self.blocked.remove_copy(session, number);
@@ -98,7 +101,9 @@ impl Core {
                 Message::SlotsGone(slots) => self.publisher().end_shard_channels(&slots, true),
             }
         }
-        any
+        let has_pieces = self.mesh.gates().has_pieces();
+        self.run_queued_pieces();
+        any || has_pieces
     }
 
     /// Tries again what was held back, if that is due.

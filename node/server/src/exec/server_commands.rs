@@ -4,7 +4,7 @@
 //! compiler reports a row without a handler.
 
 use commands::CommandResult;
-use commands::table::ServerCommand;
+use commands::table::{self, Run, ServerCommand};
 
 use crate::admin::{command, config, debug, help, memory, modules, report, server};
 use crate::client::call::Call;
@@ -12,11 +12,15 @@ use crate::client::handlers::{acl, client, connection};
 use crate::cluster_node::maintenance;
 use crate::core::Core;
 use crate::exec::multi;
+use crate::mesh::gates::RunPieces;
 use crate::pubsub::{Kind, monitor};
 use crate::telemetry::{commandlog, hotkeys, latency};
 use crate::{cluster_node, keyspace, migration, pubsub, replication, scripts, storage, tracking};
 
 pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    if may_break_promise(call, core.coordinator.has_lock()) {
+        core.close_gate();
+    }
     match call.kind {
         ServerCommand::AclCat => acl::cat(call),
         ServerCommand::AclDeluser => acl::deluser(core, call),
@@ -208,4 +212,15 @@ fn reset(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     call.client.reset(&core.access);
     call.client.reply_mut().simple("RESET");
     Ok(())
+}
+
+/// Whether a call may change what the gate of the core can promise. A transaction must close the gate before it
+/// begins, unless it `has_lock` and so holds it.
+#[inline]
+fn may_break_promise(call: &Call<'_>, has_lock: bool) -> bool {
+    let mut queue = call.client.transaction().into_iter().flat_map(|transaction| transaction.queue());
+    call.command.flags & (table::ADMIN | table::WRITE) != 0
+        || call.kind == ServerCommand::Exec
+            && !has_lock
+            && queue.any(|queued| matches!(queued.command.run, Run::Server(_)))
 }

@@ -1,8 +1,9 @@
 //! Sends the replies of forwarded commands to the cores of their clients, and takes them there.
 
 use base::probe::{self, Mark};
-use resp::Reply;
+use resp::{Proto, Reply};
 
+use crate::blocking::{Unblock, WaitResult, finish_blocked};
 use crate::client::Clients;
 use crate::client::reply_queue::to_bytes;
 use crate::ingress::Ingress;
@@ -10,7 +11,7 @@ use crate::mesh::frame::Answer;
 use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
 use crate::mesh::{Mesh, frame};
-use crate::process::env::{Env, HasEnv};
+use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::tracking::HasInvalidator;
 
@@ -42,6 +43,11 @@ impl Answerer<'_> {
         self.mesh.reply(session, reply_seq, &Reply::default());
     }
 
+    /// Sends the reply of a cross-core wait, which this core has served, to the sibling that has the client.
+    pub fn end_wait(&mut self, session: SessionId, reply: &Reply) {
+        self.answer(frame::ending_wait(session), 0, reply);
+    }
+
     /// Stores a reply in the queue of a client of this core, with those to the same pipeline that follow in `frames`.
     fn store_replies(&mut self, session: SessionId, (reply_seq, resp): (u32, &[u8]), frames: &mut &[u8]) {
         let Some(mut client) = self.clients.take(session) else {
@@ -66,13 +72,18 @@ impl Answerer<'_> {
 }
 
 /// Takes replies and invalidations sent by a sibling.
-pub fn take_replies(host: &mut (impl HasEnv + HasAnswerer + HasInvalidator), mut frames: &[u8]) {
+pub fn take_replies(host: &mut (impl HasAnswerer + HasInvalidator + Unblock), mut frames: &[u8]) {
     while !frames.is_empty() {
         let (index, generation, answer) = frame::read_reply(&mut frames);
         let session = SessionId { core: host.env().index(), index, generation };
         match answer {
             Answer::Reply(reply_seq, resp) => {
                 host.answerer().store_replies(session, (reply_seq, resp), &mut frames)
+            }
+            Answer::EndOfWait(resp) => {
+                let lent = host.answerer().ingress.lent_replies.take(frame::ending_wait(session), 0);
+                let reply = lent.unwrap_or_else(|| Reply::from_encoded(resp.to_vec(), Proto::default()));
+                finish_blocked(host, session, &reply, WaitResult::Ran);
             }
             Answer::Invalidation(kind, keys) => host.invalidator().on_invalidation(session, kind, &keys),
         }

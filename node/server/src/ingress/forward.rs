@@ -8,11 +8,13 @@ use commands::{Args, CommandResult, Error, table};
 
 use crate::blocking::is_restore;
 use crate::client::Clients;
+use crate::client::assembly::Assembly;
 use crate::client::connection::Client;
 use crate::client::reply_queue::ReplyEntry;
 use crate::cluster_node::route;
 use crate::ingress::Ingress;
 use crate::mesh::frame::{Header, Kind, Words};
+use crate::mesh::gates::{Pieces, Refusal};
 use crate::mesh::sized_message::SizedMessage;
 use crate::mesh::{Mesh, frame};
 use crate::process::env::HasEnv;
@@ -110,6 +112,18 @@ impl Forwarder<'_> {
         self.clients.reserve_reply(client, entry)
     }
 
+    /// Queues the pieces of a request, and reserves the position of its reply; see [`Mesh::queue_pieces`].
+    pub(super) fn queue_pieces(
+        &mut self,
+        client: &mut Client,
+        pieces: &mut Pieces,
+        slots: &[(u16, Slot)],
+        assembly: impl FnOnce() -> Assembly,
+    ) -> Result<u64, Refusal> {
+        let reserve = || self.clients.reserve_reply(client, ReplyEntry::Pieces(Box::new(assembly())));
+        self.mesh.queue_pieces(pieces, slots, reserve)
+    }
+
     /// Sends a request, and counts it.
     #[inline]
     pub(super) fn send(&mut self, header: &Header, args: &Args<'_>, core: u16) {
@@ -156,6 +170,12 @@ impl Forwarder<'_> {
             no_touch: client.is_no_touch(),
             hops: 0,
         }
+    }
+
+    /// The core that serves `slot`, as far as this one, number `own`, knows.
+    #[inline]
+    pub(super) fn owner_of(&self, own: u16, slot: Slot) -> Option<u16> {
+        if self.cluster.serves(slot) { Some(own) } else { self.cluster.serving_sibling(slot) }
     }
 
     /// The sibling that has the keys of `slot`, or `None` for this core. Fails with a redirection if no core has them.

@@ -11,7 +11,7 @@ use resp::{Proto, Reply};
 use runtime::clock::TscInstant;
 
 use crate::admin::report::ReportRequest;
-use crate::blocking::{Unblock, confirm_wait};
+use crate::blocking::{ServeBlocked, confirm_wait};
 use crate::client::HasClients;
 use crate::client::exec_context::ExecContext;
 use crate::client::log_clients::HasLogClients;
@@ -22,7 +22,7 @@ use crate::cluster_node::route::{self, OnReplicas, Route, RouteFlags, TRY_AGAIN}
 use crate::command::{Admit, Demand, Execute, Obstacle};
 use crate::eviction::{EvictionHost, make_room};
 use crate::ingress::fan_out::{CollectReports, run_server_part};
-use crate::ingress::{CallCounter, HasAnswerer, HasCallCounter};
+use crate::ingress::{CallCounter, HasAnswerer, HasCallCounter, HasForwarder, HasGatekeeper};
 use crate::keyspace::{HasWatch, KeyEvents, end_watches, watch_key};
 use crate::mesh::frame::{Header, Kind, Words};
 use crate::mesh::message::Message;
@@ -59,7 +59,9 @@ pub trait RunForwarded:
     + EvictionHost
     + Execute
     + Propagate
-    + Unblock
+    + ServeBlocked
+    + HasForwarder
+    + HasGatekeeper
 {
     /// Runs a script whose keys are all on this core.
     fn run_forwarded_script(
@@ -312,6 +314,14 @@ fn run_forwarded(host: &mut impl RunForwarded, request: Forwarded<'_>, reply: &m
     Ok(())
 }
 
+/// On whose behalf a frame runs.
+#[inline]
+pub(super) fn context_of(header: &Header, may_block: bool) -> ExecContext {
+    let Header { session, db, no_touch, tracks, counts, .. } = *header;
+    let (reply_seq, user) = (Some(header.reply_seq), Some(header.user));
+    ExecContext { session, reply_seq, db, origin: Origin::Ingress, may_block, no_touch, user, tracks, counts }
+}
+
 fn run_frame(
     host: &mut impl RunForwarded,
     header: &Header,
@@ -337,19 +347,7 @@ fn run_frame(
         let CallCounter { env, telemetry, .. } = host.call_counter();
         telemetry.log_large_request(env, command, args);
     }
-    let (session, reply_seq, user) = (header.session, Some(header.reply_seq), Some(header.user));
-    let (tracks, counts) = (header.tracks, header.counts);
-    let context = ExecContext {
-        session,
-        reply_seq,
-        db: header.db,
-        origin: Origin::Ingress,
-        may_block,
-        no_touch: header.no_touch,
-        user,
-        tracks,
-        counts,
-    };
+    let (session, context) = (header.session, context_of(header, may_block));
     match command.run {
         Run::Server(_) if command.is_script() => {
             let (start, before) = (TscInstant::now(), reply.len());

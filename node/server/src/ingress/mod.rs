@@ -8,6 +8,7 @@
 //! - `answers`, `lent_replies`: bring the reply back, to its place among the other replies of the client.
 //! - `fan_out`: runs a command about the server on all cores, and merges the replies.
 //! - `split`: runs MGET, MSET and the like once for each key, if `ingress-split-commands` is set.
+//! - `queued`: runs MGET, MSET, transactions and the like atomically on several cores, without a lock.
 //! - `cross_core`: runs everything else that uses keys atomically, as a cross-core transaction.
 //! - `import`: takes over the files of a standalone server. `follow` makes the process a replica of one.
 //!
@@ -25,6 +26,7 @@ mod forwarded;
 pub mod import;
 pub mod lent_replies;
 mod multi;
+mod queued;
 mod request;
 mod split;
 #[cfg(test)]
@@ -42,6 +44,7 @@ pub use fan_out::{CollectReports, FanOut, on_report};
 pub use forward::{HasForwarder, forward};
 pub use forwarded::{RunForwarded, run_frames, run_large_request, run_postponed_frames};
 pub use multi::{forward_transaction, watch_on_process};
+pub use queued::{HasGatekeeper, run_pieces};
 pub use request::{Next, RunRequests, may_use_any_core, run_request};
 use runtime::clock::TscInstant;
 

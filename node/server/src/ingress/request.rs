@@ -4,7 +4,6 @@ use base::Slot;
 use commands::table::{self, CommandRef, CrossCore, Run};
 use commands::{Args, CommandResult};
 
-use crate::client::HasClients;
 use crate::client::connection::Client;
 use crate::client::transaction::Transaction;
 use crate::cluster_node::route::{self, KeySlots};
@@ -13,12 +12,12 @@ use crate::command::Obstacle;
 use crate::ingress::cross_core::{self, LocateKeys, Locator, OpenRequest, counts_moving_keys};
 use crate::ingress::fan_out::{FanOut, plan_of, run_on_process};
 use crate::ingress::split::{run_split, split_of};
-use crate::keyspace::KeyEvents;
+use crate::ingress::{RunForwarded, queued};
 use crate::process::env::Env;
 use crate::tracking::HasTracking;
 
 /// Starts a request in any of the ways of the ingress.
-pub trait RunRequests: FanOut + LocateKeys + HasClients + HasTracking + KeyEvents {}
+pub trait RunRequests: FanOut + LocateKeys + HasTracking + RunForwarded {}
 
 /// What is left for `exec` to do with a request.
 #[must_use]
@@ -73,7 +72,10 @@ pub fn run_request(
             None => return cross_core::begin(host, client, command, args),
         }
     } else if is_cross_core(host, client, command, args, slot) {
-        return cross_core::begin(host, client, command, args);
+        if !queued::start(host, client, command, args) {
+            return cross_core::begin(host, client, command, args);
+        }
+        Ok(())
     } else if command.has_rule(table::AFTER_EARLIER) && client.awaits_commands() {
         // WAIT must not confirm writes that are still on their way to their cores.
         client.postpone();

@@ -120,11 +120,21 @@ const CONFINED: u8 = 32;
 /// Marks an invalidation. The bit is free because generations of sessions have 24 bits.
 const IS_INVALIDATION: u32 = 1 << 31;
 
+/// In the generation of a reply: it ends a cross-core wait, and has no position.
+const ENDS_WAIT: u32 = 1 << 30;
+
+/// `session` as the receiver of a reply that ends its cross-core wait.
+pub fn ending_wait(session: SessionId) -> SessionId {
+    SessionId { generation: session.generation | ENDS_WAIT, ..session }
+}
+
 /// A frame read by [`read_reply`].
 #[derive(Debug, PartialEq, Eq)]
 pub enum Answer<'a> {
     /// The reply at this position, as RESP.
     Reply(u32, &'a [u8]),
+    /// The reply that ends the cross-core wait of the client.
+    EndOfWait(&'a [u8]),
     /// Keys that were invalidated.
     Invalidation(InvalidationKind, Vec<Bytes>),
 }
@@ -306,6 +316,9 @@ pub fn read_reply<'a>(rest: &mut &'a [u8]) -> (u32, u32, Answer<'a>) {
     let (index, generation) = (u32::from_le_bytes(take(rest)), u32::from_le_bytes(take(rest)));
     let number = u32::from_le_bytes(take(rest));
     let mut bytes = take_bytes(rest);
+    if generation & ENDS_WAIT != 0 {
+        return (index, generation ^ ENDS_WAIT, Answer::EndOfWait(bytes));
+    }
     if generation & IS_INVALIDATION == 0 {
         return (index, generation, Answer::Reply(number, bytes));
     }

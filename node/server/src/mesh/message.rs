@@ -7,7 +7,7 @@ use bytes::Bytes;
 use cluster::SiblingMessage;
 use config::Config;
 
-use crate::blocking::Blocked;
+use crate::blocking::{Blocked, Search};
 use crate::client::pending_report::ReportPart;
 use crate::ingress::lent_replies::LentReply;
 use crate::mesh::Mesh;
@@ -114,6 +114,8 @@ pub enum Message {
     },
     /// The blocked command of an ingress client, whose slot was copied to the receiver.
     Wait(Box<Blocked>),
+    /// A blocking pop whose next key the receiver should have.
+    Search(Box<Search>),
     /// Asks whether a client of the receiver still waits. If not, the answer is `Unblock`.
     ConfirmWait(SessionId),
     /// The wait with this number of a client of the sender has ended, so its copy is not needed any more.

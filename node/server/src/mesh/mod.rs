@@ -8,10 +8,12 @@
 //!
 //! - `message`: what cores send one another. It names the payload types of higher subjects.
 //! - `frame`: the format of forwarded commands and of their replies.
+//! - `gates`: the queues of transactions that need several cores, but not the coordinator lock.
 //! - `sized_message`: keeps the memory count of each core right.
 //! - `waker`: wakes up a core that sleeps.
 
 pub mod frame;
+pub mod gates;
 pub mod message;
 pub mod sized_message;
 mod waker;
@@ -20,13 +22,14 @@ use std::collections::VecDeque;
 use std::os::fd::RawFd;
 use std::sync::{self, Arc};
 
-use base::NodeId;
 use base::probe::{self, Mark};
+use base::{NodeId, Slot};
 use resp::Reply;
 use rtrb::{Consumer, Producer, RingBuffer};
 use runtime::allocator;
 use runtime::ring::ClientRing;
 
+use crate::mesh::gates::{Gate, Gates, Pieces, Refusal};
 use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
 use crate::mesh::waker::{CoreBits, CoreWaker};
@@ -57,9 +60,12 @@ const NOTICES_MAX: usize = 1 << 20;
 /// Initial capacity of a frame buffer, in bytes. It should rarely have to grow.
 const NEW_BUFFER: usize = 4096;
 
+/// A message, with the number of pieces that were queued for its receiver before it.
+type Stamped = (SizedMessage, u64);
+
 struct PeerQueue {
-    sender: Producer<SizedMessage>,
-    receiver: Consumer<SizedMessage>,
+    sender: Producer<Stamped>,
+    receiver: Consumer<Stamped>,
     waker: Arc<CoreWaker>,
     /// Request frames of this event loop iteration.
     requests: Vec<u8>,
@@ -89,6 +95,9 @@ pub struct Mesh {
     /// The siblings for which something may wait to be sent, or that must be woken.
     addressed: CoreBits,
     waker: Arc<CoreWaker>,
+    gates: Gates,
+    /// See [`Mesh::pieces_seen`].
+    pieces_seen: u64,
     /// By core number; `None` for the core itself.
     peers: Vec<Option<PeerQueue>>,
     /// Messages that [`Mesh::next_handover`] has passed over, with their senders.
@@ -105,8 +114,8 @@ part!(pub trait HasMesh { fn mesh / mesh_mut -> Mesh });
 /// Creates the connected meshes of all cores, in the order of their numbers.
 pub fn connect_cores(cores: usize) -> Vec<Mesh> {
     let wakers: Vec<Arc<CoreWaker>> = (0..cores).map(|_| Arc::new(CoreWaker::new())).collect();
-    let mut senders: Vec<Vec<Option<Producer<SizedMessage>>>> = Vec::new();
-    let mut receivers: Vec<Vec<Option<Consumer<SizedMessage>>>> =
+    let mut senders: Vec<Vec<Option<Producer<Stamped>>>> = Vec::new();
+    let mut receivers: Vec<Vec<Option<Consumer<Stamped>>>> =
         (0..cores).map(|_| (0..cores).map(|_| None).collect()).collect();
     for from in 0..cores {
         let mut row = Vec::new();
@@ -123,15 +132,13 @@ pub fn connect_cores(cores: usize) -> Vec<Mesh> {
             .collect()
     });
     let peers: Vec<Vec<Option<PeerQueue>>> = peers.collect();
-    peers.into_iter().enumerate().map(|(core, peers)| Mesh::new(core, wakers[core].clone(), peers)).collect()
+    let gates: Arc<[Gate]> = (0..cores).map(|_| Gate::default()).collect();
+    let mesh = |(core, peers)| Mesh::new(core, Arc::clone(&wakers[core]), gates.clone(), peers);
+    peers.into_iter().enumerate().map(mesh).collect()
 }
 
 impl PeerQueue {
-    fn new(
-        sender: Producer<SizedMessage>,
-        receiver: Consumer<SizedMessage>,
-        waker: Arc<CoreWaker>,
-    ) -> PeerQueue {
+    fn new(sender: Producer<Stamped>, receiver: Consumer<Stamped>, waker: Arc<CoreWaker>) -> PeerQueue {
         let (requests, replies) = (Vec::new(), Vec::new());
         PeerQueue { sender, receiver, waker, requests, replies, backlog: VecDeque::new(), has_sent: false }
     }
@@ -140,6 +147,7 @@ impl PeerQueue {
     fn flush(
         &mut self,
         sender: CoreBits,
+        gate: &Gate,
         spare: &mut Vec<Vec<u8>>,
         unsent: &mut Unsent,
         with_replies: bool,
@@ -154,14 +162,14 @@ impl PeerQueue {
         while let Some(message) = self.backlog.pop_front() {
             let (bytes, of_notice, of_handover) =
                 (message.bytes(), message.notice_bytes(), message.handover_bytes());
-            match self.sender.push(message) {
+            match self.sender.push((message, gate.queued())) {
                 Ok(()) => {
                     allocator::add_held_bytes(-bytes);
                     unsent.notices -= of_notice;
                     unsent.handovers -= of_handover;
                     self.has_sent = true;
                 }
-                Err(rtrb::PushError::Full(message)) => {
+                Err(rtrb::PushError::Full((message, _))) => {
                     probe::mark(Mark::MeshQueueIsFull);
                     self.backlog.push_front(message);
                     break;
@@ -175,18 +183,20 @@ impl PeerQueue {
     }
 
     fn has_outgoing(&self) -> bool {
-        !(self.backlog.is_empty() && self.requests.is_empty() && self.replies.is_empty())
+        self.has_sent || !(self.backlog.is_empty() && self.requests.is_empty() && self.replies.is_empty())
     }
 }
 
 impl Mesh {
-    fn new(core: usize, waker: Arc<CoreWaker>, peers: Vec<Option<PeerQueue>>) -> Mesh {
+    fn new(core: usize, waker: Arc<CoreWaker>, gates: Arc<[Gate]>, peers: Vec<Option<PeerQueue>>) -> Mesh {
         Mesh {
             node_ids: Vec::new(),
             own: bit_of(core),
             unread: 0,
             addressed: 0,
             waker,
+            gates: Gates::new(gates, core as u16),
+            pieces_seen: 0,
             peers,
             passed_over: VecDeque::new(),
             spare: Vec::new(),
@@ -326,14 +336,49 @@ impl Mesh {
     pub fn send_early(&mut self) {
         for core in cores_in(self.addressed, self.cores()) {
             let Some(peer) = &mut self.peers[core] else { continue };
-            peer.has_sent = peer.flush(self.own, &mut self.spare, &mut self.unsent, false);
+            peer.has_sent =
+                peer.flush(self.own, &self.gates.all[core], &mut self.spare, &mut self.unsent, false);
         }
     }
 
-    /// Whether there is a message to handle.
+    #[inline]
+    pub fn gates(&self) -> &Gates {
+        &self.gates
+    }
+
+    #[inline]
+    pub fn gates_mut(&mut self) -> &mut Gates {
+        &mut self.gates
+    }
+
+    /// How many pieces of this core must have run before the messages that it has received.
+    #[inline]
+    pub fn pieces_seen(&self) -> u64 {
+        self.pieces_seen
+    }
+
+    /// Queues a transaction; see [`Gates::queue`]. Its cores are woken by the next [`Mesh::flush`].
+    ///
+    /// # Errors
+    /// Nothing was queued, and `pieces` is unchanged.
+    pub fn queue_pieces(
+        &mut self,
+        pieces: &mut Pieces,
+        slots: &[(u16, Slot)],
+        reserve: impl FnOnce() -> u32,
+    ) -> Result<u64, Refusal> {
+        for piece in &*pieces {
+            self.address(piece.core).into_iter().for_each(|peer| peer.has_sent = true);
+        }
+        self.gates.queue(pieces, slots, reserve)
+    }
+
+    /// Whether there is a message to handle, or a piece.
     pub fn has_incoming(&self) -> bool {
         let senders = self.unread | self.waker.mail();
-        !self.passed_over.is_empty() || self.any_of(senders, |peer| !peer.receiver.is_empty())
+        self.gates.has_pieces()
+            || !self.passed_over.is_empty()
+            || self.any_of(senders, |peer| !peer.receiver.is_empty())
     }
 
     #[inline]
@@ -347,7 +392,10 @@ impl Mesh {
             }
             let first = 1 << self.unread.trailing_zeros();
             for core in cores_in(first, self.cores()) {
-                if let Some(message) = self.peers[core].as_mut().and_then(|peer| peer.receiver.pop().ok()) {
+                if let Some((message, pieces)) =
+                    self.peers[core].as_mut().and_then(|peer| peer.receiver.pop().ok())
+                {
+                    self.pieces_seen = self.pieces_seen.max(pieces);
                     return Some((core as u16, message.open()));
                 }
             }
@@ -387,7 +435,7 @@ impl Mesh {
     pub fn flush(&mut self, mut wake: impl FnMut(RawFd)) {
         for core in cores_in(std::mem::take(&mut self.addressed), self.cores()) {
             let Some(peer) = &mut self.peers[core] else { continue };
-            if peer.flush(self.own, &mut self.spare, &mut self.unsent, true)
+            if peer.flush(self.own, &self.gates.all[core], &mut self.spare, &mut self.unsent, true)
                 && let Some(ring_fd) = peer.waker.claim_wake_up()
             {
                 wake(ring_fd);

@@ -88,6 +88,10 @@ pub fn run_script(
         }
     };
     check_flags(host, code.flags(), is_read_only, caller.is_confined)?;
+    if !caller.is_confined && !host.coordinator().has_lock() {
+        // It may be suspended.
+        host.close_gate();
+    }
     let (name, slot) = (code.name().clone(), (keys > 0).then(|| key_slot(args[3])));
     let mut running = RunningScript::new(origin, name, code.flags(), is_read_only, caller, slot);
     running.is_cross_core = host.coordinator().is_open();

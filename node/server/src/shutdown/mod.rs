@@ -41,6 +41,7 @@ use steps::{Action, HasSteps};
 use crate::client::HasClients;
 use crate::client::pause::{HasPause, PauseReason, PauseScope, Resume};
 use crate::mesh::HasMesh;
+use crate::mesh::gates::RunPieces;
 use crate::migration::{AbortHost, cancel_migration};
 use crate::process::env::HasEnv;
 use crate::scheduler::HasScheduler;
@@ -50,9 +51,15 @@ use crate::storage::{AofState, HasAof, HasRewriter, SaveHost, Scope, cancel_save
 const FAILED: Error = Error::new("ERR Errors trying to SHUTDOWN. Check logs.");
 
 /// What it takes to pause writes for a shutdown, and to serve again if it is cancelled.
-pub trait PauseHost: HasShutdown + HasSteps + HasAof + HasClients + HasPause + HasScheduler + Resume {}
+pub trait PauseHost:
+    HasShutdown + HasSteps + HasAof + HasClients + HasPause + HasScheduler + Resume + RunPieces
+{
+}
 
-impl<H: HasShutdown + HasSteps + HasAof + HasClients + HasPause + HasScheduler + Resume> PauseHost for H {}
+impl<H: HasShutdown + HasSteps + HasAof + HasClients + HasPause + HasScheduler + Resume + RunPieces> PauseHost
+    for H
+{
+}
 
 /// What it takes to store the data for the last time.
 pub trait StoreHost: HasSteps + HasAof + HasRewriter + SaveHost {}
@@ -120,6 +127,7 @@ fn cancel_imports(host: &mut (impl AbortHost + HasMesh + HasShutdown)) {
 
 /// Pauses writes, and tells the other cores.
 fn pause_writes(host: &mut (impl PauseHost + HasEnv), plan: Plan) {
+    host.close_gate();
     host.steps().ask_lagging_replicas(plan);
     let now_ms = host.env().now_ms();
     host.pause_mut().start(PauseReason::Shutdown, u64::MAX, PauseScope::Writes, now_ms);

@@ -19,15 +19,18 @@ pub enum Way {
     Forwarded,
     /// On several cores, for each key separately.
     Split,
-    /// As a cross-core transaction.
+    /// On several cores, in the order of their queues.
+    Queued,
+    /// Under the coordinator lock.
     Locked,
 }
 
 /// The label and the INFO field of each [`Way`].
-const WAYS: [(&str, &str); 4] = [
+const WAYS: [(&str, &str); 5] = [
     ("local", "ringmaster_ingress_requests_local"),
     ("forwarded", "ringmaster_ingress_requests_forwarded"),
     ("split", "ringmaster_ingress_requests_split"),
+    ("queued", "ringmaster_ingress_requests_queued"),
     ("locked", "ringmaster_ingress_requests_locked"),
 ];
 

@@ -205,7 +205,8 @@ impl Operation {
         })
     }
 
-    fn commands(self, record: &Record, element: &str, sent: Sent) -> Vec<Command> {
+    /// `has_all_keys`: the connection is to an ingress that serves every slot.
+    fn commands(self, record: &Record, element: &str, sent: Sent, has_all_keys: bool) -> Vec<Command> {
         let ([a, b], (name, arguments)) = (&record.keys, adding(record.kind, element));
         let add = |side: usize| Command::from(format!("{name} {} {arguments}", record.keys[side]));
         let transaction =
@@ -235,7 +236,12 @@ impl Operation {
             Operation::Delete => format!("DEL {a} {b}"),
             Operation::Pop { side, blocks: None } => format!("LPOP {}", record.keys[side]),
             Operation::Pop { side, blocks: Some(time) } => {
-                format!("BLPOP {} {:.3}", record.keys[side], time.as_secs_f64())
+                // Keys that never exist make it wait on further cores.
+                let (tick, mut keys) = (sent.at.tick as usize, vec![record.keys[side].clone()]);
+                keys.extend((0..tick % 3).filter(|_| has_all_keys).map(|n| format!("none:{}", tick + n)));
+                let turns = tick / 3 % keys.len();
+                keys.rotate_left(turns);
+                format!("BLPOP {} {:.3}", keys.join(" "), time.as_secs_f64())
             }
             Operation::Advance { blocks: None } => format!("LMOVE {b} {a} LEFT RIGHT"),
             Operation::Advance { blocks: Some(time) } => {
@@ -280,7 +286,8 @@ impl Request {
             write.number
         });
         let element = write.map(|number| books.writes[number].element()).unwrap_or_default();
-        let commands = self.operation.commands(&books.records[self.record], &element, sent);
+        let has_all_keys = connection.node.is_ingress() && world.setup.is_standalone();
+        let commands = self.operation.commands(&books.records[self.record], &element, sent, has_all_keys);
         Pending { request: self, sent, commands, write }
     }
 }

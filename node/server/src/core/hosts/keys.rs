@@ -106,6 +106,9 @@ impl Unblock for Core {
         let offset = self.replication.offset();
         match context.reply_seq {
             Some(reply_seq) => self.answerer().answer(context.session, reply_seq, reply),
+            None if context.session.core != self.env.index() => {
+                self.answerer().end_wait(context.session, reply)
+            }
             None => self.waiters().resume_client(context.session, reply, counts, offset),
         }
     }

@@ -9,7 +9,7 @@ use base::probe::{self, Mark};
 use commands::{Args, Block, CommandResult};
 use resp::Reply;
 
-use crate::blocking::{Blocked, Unblock, WaitResult, finish_blocked};
+use crate::blocking::{Blocked, Claim, Unblock, WaitResult, finish_blocked};
 use crate::client::permissions::{Authorize, permit_session};
 use crate::client::reply_queue::{ReplyEntry, to_bytes};
 use crate::command::{Demand, Obstacle};
@@ -31,10 +31,12 @@ pub(super) fn block_across_cores(
     let Request { command, words, proto, context } = request;
     let (session, keys): (_, Words<'_>) = (context.session, block.keys.iter().map(|key| &key[..]).collect());
     let owners = locate(host, Demand::step(command), &keys, context).map_err(Obstacle::into_error)?;
-    let (number, earlier) = host.on_core(session.core, |home| {
+    let (number, claim, earlier) = host.on_core(session.core, |home| {
+        let claim = home.blocked().get(session).and_then(Blocked::claim).cloned();
         let (number, cores) = home.blocked_mut().cross_core_wait(session);
-        (number, Parcel::new(|| cores.to_vec()))
+        (number, claim, Parcel::new(|| cores.to_vec()))
     });
+    claim.iter().for_each(Claim::settle);
 
     let cores = distinct(owners.iter().copied().chain(earlier.open()).chain([session.core]));
     host.on_cores(&cores, |core| {
@@ -46,7 +48,8 @@ pub(super) fn block_across_cores(
             on_timeout: block.on_timeout,
             resume: block.resume.as_ref().map(copies),
         };
-        let wait = Blocked::new(command, copies(words), Slot::ZERO, block, proto, context);
+        let wait =
+            Blocked::new(command, copies(words), Slot::ZERO, block, proto, context).with_claim(claim.clone());
         let wait = if is_home { wait.at_home(number, cores.to_vec()) } else { wait.into_copy(number) };
         core.blocked_mut().add_cross_core(session, wait);
         core.update_event_recording();
@@ -57,7 +60,7 @@ pub(super) fn block_across_cores(
 /// Within a cross-core transaction: runs the command of such a wait again, if the client still waits.
 pub fn rerun_cross_core_wait(host: &mut (impl RunAcrossCores + Authorize + Unblock), session: SessionId) {
     let wait = host.on_core(session.core, |home| {
-        let wait = home.blocked().get(session).filter(|wait| wait.is_cross_core());
+        let wait = home.blocked().get(session).filter(|wait| wait.is_cross_core() && !wait.has_ended());
         Parcel::new(|| wait.map(Blocked::copied))
     });
     let Some(wait) = wait.open() else { return };
@@ -69,6 +72,9 @@ pub fn rerun_cross_core_wait(host: &mut (impl RunAcrossCores + Authorize + Unblo
     let flags = command.flags & !commands::table::DENYOOM;
     let admitted = match admit_across_cores(host, Demand::request(command, flags), args, context) {
         Err(Obstacle::Later | Obstacle::State(_)) => return host.blocked_mut().postpone(session),
+        // The owners of its keys are held now, unless one has refused.
+        Ok(()) if wait.has_ended() => return,
+        Err(Obstacle::Route(_)) if wait.claim().is_some_and(|claim| !claim.take()) => return,
         Err(Obstacle::Route(error)) => Err(error),
         Ok(()) => host
             .on_core(session.core, |home| {

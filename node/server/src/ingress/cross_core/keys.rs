@@ -5,10 +5,11 @@
 //! - Any other runs where it writes, and the other cores lend it their keys (`lend`).
 
 use bytes::Bytes;
-use commands::table::{CommandRef, Condition, CrossCore, Lend, Split, SplitReply};
+use commands::table::{CommandRef, Condition, CrossCore, Lend, Split};
 use commands::{Args, Block, CommandResult, Error, table};
 use resp::{IntegerText, ParsedReply, Proto, Reply};
 
+use crate::client::assembly::merge_split;
 use crate::client::exec_context::ExecContext;
 use crate::client::reply_queue::to_bytes;
 use crate::cluster_node::route::{self, KeySlots};
@@ -58,7 +59,7 @@ pub(super) struct Outcome {
 }
 
 /// The keys that a command names. Shard channels are routed like keys, but they are none.
-pub(super) fn keys_of<'a>(command: CommandRef, args: &'a Args<'_>) -> Words<'a> {
+pub(in crate::ingress) fn keys_of<'a>(command: CommandRef, args: &'a Args<'_>) -> Words<'a> {
     let mut keys = Words::new();
     // A command with a malformed number of keys names none. Its handler refuses it.
     if command.has(table::PUBSUB) || command.each_key(args, &mut |i| keys.push(args[i])).is_err() {
@@ -68,7 +69,7 @@ pub(super) fn keys_of<'a>(command: CommandRef, args: &'a Args<'_>) -> Words<'a> 
 }
 
 /// Copies that share no memory with `words`.
-pub(super) fn copies(words: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Vec<Bytes> {
+pub(in crate::ingress) fn copies(words: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Vec<Bytes> {
     words.into_iter().map(|word| Bytes::copy_from_slice(word.as_ref())).collect()
 }
 
@@ -191,19 +192,11 @@ fn run_in_pieces<H: RunAcrossCores>(
         }
     }
     let pieces = host.on_cores(&cores, |core| run_piece(core, core.env().index() == cores[0]));
-    let mut pieces: Vec<Outcome> = pieces.into_iter().map(Parcel::open).collect();
+    let pieces: Vec<Outcome> = pieces.into_iter().map(Parcel::open).collect();
+    let replies: Vec<(u16, &[u8])> =
+        cores.iter().zip(&pieces).map(|(core, piece)| (*core, &piece.resp[..])).collect();
     let mut reply = Reply::new(request.proto);
-    match split.reply {
-        SplitReply::Same => return pieces.swap_remove(0),
-        SplitReply::Values => {
-            let mut values: Vec<_> =
-                pieces.iter().filter_map(|piece| piece.parsed().map(ParsedReply::elements)).collect();
-            reply.array(owners.len());
-            let next = |owner| values[cores.binary_search(owner).ok()?].next();
-            owners.iter().filter_map(next).for_each(|value| reply.raw(value.raw()));
-        }
-        SplitReply::Sum => reply.integer(pieces.iter().filter_map(|piece| piece.parsed()?.integer()).sum()),
-    }
+    merge_split(split.reply, owners, &replies, &mut reply);
     reply.into()
 }
 
@@ -221,7 +214,7 @@ impl From<Reply> for Outcome {
 }
 
 /// The slot of all keys that a command uses, if they share one.
-fn slot_of(command: CommandRef, args: &Args<'_>) -> Option<base::Slot> {
+pub(in crate::ingress) fn slot_of(command: CommandRef, args: &Args<'_>) -> Option<base::Slot> {
     match route::keys_of(&command, args) {
         KeySlots::In(slot) if !command.has_patterns(args) => Some(slot),
         _ => None,

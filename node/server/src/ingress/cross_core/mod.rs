@@ -21,6 +21,7 @@ pub use blocked::rerun_cross_core_wait;
 use commands::Args;
 use commands::table::CommandRef;
 pub use keys::run_data_across_cores;
+pub(super) use keys::{copies, keys_of, slot_of};
 pub use locate::{LocateKeys, admit_across_cores};
 pub(super) use locate::{Locator, confirm_owners, counts_moving_keys};
 
@@ -32,7 +33,6 @@ use crate::client::reply_queue::ReplyEntry;
 use crate::client::transaction::Transaction;
 use crate::command::{Demand, Execute, Obstacle};
 use crate::coordinator::Coordinate;
-use crate::ingress::cross_core::keys::keys_of;
 use crate::ingress::fan_out::plan_of;
 use crate::ingress::{Next, RunRequests};
 use crate::keyspace::{ChangeKeys, end_watches};

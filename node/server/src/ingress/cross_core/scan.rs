@@ -1,11 +1,12 @@
-//! SCAN over all cores.
+//! SCAN over all cores, for transactions and for the times at which `ingress::queued::scan` cannot run.
 //!
 //! The cursor is that of a single core: a slot, and a position in it. So it stays valid when slots move, which a cursor
 //! that names a core would not. Every core scans from there. The reply goes as far as all of them have got.
 
 use base::{SLOT_COUNT, key_slot};
-use resp::{ParsedReply, Reply, parse_integer};
+use resp::{ParsedReply, Reply};
 
+use crate::client::assembly::read_page;
 use crate::ingress::cross_core::RunAcrossCores;
 use crate::ingress::cross_core::all_cores::run_on_each_core;
 use crate::ingress::cross_core::keys::{Outcome, Request, run_at};
@@ -16,17 +17,11 @@ fn progress(cursor: u64) -> usize {
     if cursor == 0 { usize::MAX } else { 2 * (cursor % slots) as usize + usize::from(cursor >= slots) }
 }
 
-/// The cursor and the array of keys of a reply; `None` if it is an error.
-fn read_page(page: &Outcome) -> Option<(u64, ParsedReply<'_>)> {
-    let mut parts = page.parsed()?.elements();
-    Some((parse_integer(parts.next()?.string()?)? as u64, parts.next()?))
-}
-
 /// Runs SCAN. All cores are held.
 pub(super) fn scan_cores(host: &mut impl RunAcrossCores, request: Request<'_>) -> Outcome {
     host.settle_moving_slots(&host.all_cores());
     let (cores, mut pages) = run_on_each_core(host, request);
-    let cursors: Option<Vec<u64>> = pages.iter().map(|page| Some(read_page(page)?.0)).collect();
+    let cursors: Option<Vec<u64>> = pages.iter().map(|page| Some(read_page(&page.resp)?.0)).collect();
     let Some(mut cursors) = cursors else { return pages.swap_remove(0) };
     let next = loop {
         let least = cursors.iter().copied().min_by_key(|cursor| progress(*cursor)).unwrap_or(0);
@@ -41,14 +36,15 @@ pub(super) fn scan_cores(host: &mut impl RunAcrossCores, request: Request<'_>) -
                 let text = cursors[core].to_string();
                 let words = [&[request.words[0], text.as_bytes()], &request.words[2..]].concat();
                 let page = run_at(host, cores[core], request.step(request.command, &words));
-                cursors[core] = read_page(&page).map_or(0, |(cursor, _)| cursor);
+                cursors[core] = read_page(&page.resp).map_or(0, |(cursor, _)| cursor);
                 pages.push(page);
             }
         }
     };
     let is_reached = |key: &&[u8]| 2 * key_slot(key).index() < progress(next);
-    let page_keys =
-        pages.iter().filter_map(|page| Some(read_page(page)?.1.elements().filter_map(ParsedReply::string)));
+    let page_keys = pages
+        .iter()
+        .filter_map(|page| Some(read_page(&page.resp)?.1.elements().filter_map(ParsedReply::string)));
     let keys: Vec<&[u8]> = page_keys.flat_map(|keys| keys.take_while(is_reached)).collect();
     let mut reply = Reply::new(request.proto);
     reply.array(2);

@@ -17,6 +17,7 @@ use config::SlotBalance;
 use runtime::log::{notice, warning};
 
 use crate::mesh::Mesh;
+use crate::mesh::gates::RunPieces;
 use crate::mesh::message::Message;
 use crate::migration::Migration;
 use crate::migration::balance::plan;
@@ -46,10 +47,11 @@ view! {
 }
 
 /// Measures the load, and moves slots if necessary. Called once a second.
-pub fn balance_slots(host: &mut (impl HasBalancer + HandoverHost)) {
+pub fn balance_slots(host: &mut (impl HasBalancer + HandoverHost + RunPieces)) {
     let may_move = !host.shutdown_forbids_moves();
     let Some(Move { to, slots, reason, .. }) = host.balancer().next_move(may_move) else { return };
     probe::mark(Mark::BalanceMovesSlots);
+    host.close_gate();
     let (count, id) = (slots.len(), host.mesh().node_ids()[to]);
     match move_slots(host, slots.into_iter().collect(), id) {
         Ok(()) => notice!("slot-balance: {count} slots to core {to} ({id}): {reason}"),

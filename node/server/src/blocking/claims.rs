@@ -1,0 +1,190 @@
+//! Blocking pops on keys of several cores, without the coordinator lock.
+//!
+//! The command *searches* its keys in their order, from owner to owner, and leaves a copy of its wait at each key that is
+//! missing. From then on, a write of that key serves it at once. So when it finds a later key, or that key is written,
+//! the earlier ones are still missing, and the owner may pop by itself. The wait and its copies share a [`Claim`], which
+//! only one core can take: to pop, or to end the wait for another reason.
+//!
+//! A core that cannot tell or cannot promise leaves the command to a cross-core transaction, like any cross-core wait.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU8;
+use std::sync::atomic::Ordering::SeqCst;
+
+use base::key_slot;
+use base::probe::{self, Mark};
+use bytes::Bytes;
+use commands::Args;
+use commands::table::CommandRef;
+use runtime::allocator;
+use store::DbIndex;
+
+use crate::blocking::clients::Scope;
+use crate::blocking::serve::run_again;
+use crate::blocking::{Blocked, ServeBlocked};
+use crate::command::Demand;
+use crate::coordinator::distinct;
+use crate::keyspace::{ChangeKeys, in_database, key_exists};
+use crate::mesh::frame::Words;
+use crate::mesh::gates::Admits;
+use crate::mesh::message::Message;
+use crate::process::session::SessionId;
+
+const SEARCHING: u8 = 0;
+const WAITING: u8 = 1;
+const TAKEN: u8 = 2;
+
+/// The right to end a wait. Any core may be the last to drop it, so its memory is counted on none.
+#[derive(Clone)]
+pub struct Claim(Option<Arc<AtomicU8>>);
+
+impl Claim {
+    fn new() -> Claim {
+        Claim(Some(allocator::uncounted(|| Arc::new(AtomicU8::new(SEARCHING)))))
+    }
+
+    fn state(&self) -> &AtomicU8 {
+        self.0.as_ref().expect("it is not dropped")
+    }
+
+    /// Whether the command has yet to look at some of its keys.
+    pub fn is_searching(&self) -> bool {
+        self.state().load(SeqCst) == SEARCHING
+    }
+
+    pub fn is_taken(&self) -> bool {
+        self.state().load(SeqCst) == TAKEN
+    }
+
+    /// Ends the search.
+    pub fn settle(&self) {
+        self.state().fetch_max(WAITING, SeqCst);
+    }
+
+    /// Returns false if another core has taken it.
+    pub fn take(&self) -> bool {
+        self.state().swap(TAKEN, SeqCst) != TAKEN
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        allocator::uncounted(|| self.0 = None);
+    }
+}
+
+/// A command on its way to the owner of its next key.
+pub struct Search {
+    /// A copy of its wait.
+    wait: Blocked,
+    /// The core of each key.
+    owners: Vec<u16>,
+    /// The number of keys that were missing.
+    passed: usize,
+}
+
+/// The first of `keys` that exists.
+pub fn first_existing<'a, K: AsRef<[u8]> + ?Sized>(
+    host: &mut impl ChangeKeys,
+    db: DbIndex,
+    keys: &[&'a K],
+) -> Option<&'a K> {
+    in_database(host, db, |host| keys.iter().copied().find(|key| key_exists(host, key.as_ref())))
+}
+
+/// The words of a pop with `key` in place of each of its keys.
+pub fn with_one_key<'a>(command: CommandRef, args: &'a Args<'_>, key: &'a [u8]) -> Words<'a> {
+    let mut words = Words::from_slice(args);
+    let _ = command.each_key(args, &mut |at| words[at] = key);
+    words
+}
+
+/// Keeps the wait of a client of this core, whose first keys are here and missing, and searches the others at their `owners`.
+pub fn begin_search(host: &mut impl ServeBlocked, wait: Blocked, owners: Vec<u16>) {
+    let (session, own, passed) = (wait.context.session, host.env().index(), wait.keys().len());
+    let number = host.blocked_mut().cross_core_wait(session).0;
+    let cores = distinct(owners.iter().copied().chain([own])).to_vec();
+    let wait = wait.at_home(number, cores).with_claim(Some(Claim::new()));
+    go_on(host, &wait, number, &owners, passed);
+    host.blocked_mut().add(session, wait);
+    host.update_event_recording();
+}
+
+fn go_on(host: &mut impl ServeBlocked, wait: &Blocked, number: u64, owners: &[u16], passed: usize) {
+    let Some(next) = owners.get(passed) else { return wait.claim().into_iter().for_each(Claim::settle) };
+    host.mesh_mut().send(*next, || {
+        Message::Search(Box::new(Search {
+            wait: wait.copied().into_copy(number),
+            owners: owners.to_vec(),
+            passed,
+        }))
+    });
+}
+
+/// Looks at the next keys of a search, which should be on this core.
+pub fn continue_search(host: &mut impl ServeBlocked, Search { wait, owners, passed }: Search) {
+    let (session, own) = (wait.context.session, host.env().index());
+    let (Some(claim), Scope::Copy(number)) = (wait.claim().cloned(), wait.scope.clone()) else { return };
+    if !claim.is_searching() {
+        return;
+    }
+    let end = passed + owners[passed..].iter().take_while(|core| **core == own).count();
+    let keys: Vec<Bytes> = wait
+        .all_keys()
+        .into_iter()
+        .zip(&owners[..end])
+        .filter(|(_, core)| **core == own)
+        .map(|(key, _)| key)
+        .collect();
+    if may_pop(host, &wait, &keys) {
+        host.blocked_mut().extend_search(session, &wait, keys);
+        host.update_event_recording();
+        match try_pop(host, session) {
+            Pop::Done => return host.serve_blocked(),
+            Pop::Nothing => return go_on(host, &wait, number, &owners, end),
+            Pop::NeedsLock => {}
+        }
+    }
+    probe::mark(Mark::SearchNeedsLock);
+    claim.settle();
+    host.blocked_mut().make_due(session);
+    host.serve_blocked();
+}
+
+/// What has come of [`try_pop`].
+pub(super) enum Pop {
+    /// The wait has ended, here or elsewhere.
+    Done,
+    /// No key of it exists here.
+    Nothing,
+    /// It takes a cross-core transaction to tell.
+    NeedsLock,
+}
+
+fn may_pop(host: &impl ServeBlocked, wait: &Blocked, keys: &[Bytes]) -> bool {
+    host.admits() != Admits::Nothing
+        && !host.coordinator().in_transaction()
+        && host.check_owner(Demand::resumed(wait.command), false).is_ok()
+        && keys.iter().all(|key| host.cluster().serves(key_slot(key)))
+}
+
+/// Serves a cross-core wait from the first of its keys on this core that exists.
+pub(super) fn try_pop(host: &mut impl ServeBlocked, session: SessionId) -> Pop {
+    let Some(wait) = host.blocked().get(session) else { return Pop::Done };
+    let Some(claim) = wait.claim().filter(|_| may_pop(host, wait, wait.keys())).cloned() else {
+        return Pop::NeedsLock;
+    };
+    let (db, own_keys, all_keys) = (wait.context.db, wait.keys().to_vec(), wait.all_keys());
+    let Some(key) = first_existing(host, db, &Vec::from_iter(&own_keys)) else { return Pop::Nothing };
+    // A queued transaction may have filled an earlier key, and another core may have told of it already.
+    let earlier = all_keys.iter().take_while(|other| *other != key);
+    let mut owners = earlier.filter_map(|key| host.cluster().serving_sibling(key_slot(key)));
+    if owners.any(|core| core != host.env().index() && host.mesh().gates().may_fill(core)) {
+        return Pop::NeedsLock;
+    }
+    if claim.take() {
+        probe::mark(Mark::ClaimIsTakenToPop);
+        run_again(host, session, Some(key));
+    }
+    Pop::Done
+}

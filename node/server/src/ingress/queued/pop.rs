@@ -1,0 +1,65 @@
+//! Starts a blocking pop on keys of several slots. `blocking::claims` has the rest of its way.
+
+use base::{Slot, key_slot};
+use commands::Args;
+use commands::table::CommandRef;
+
+use crate::blocking::{Blocked, begin_search, first_existing, with_one_key};
+use crate::client::connection::Client;
+use crate::client::exec_context::ExecContext;
+use crate::command::Demand;
+use crate::ingress::RunRequests;
+use crate::ingress::cross_core::{copies, keys_of};
+use crate::pubsub::monitor::notify_monitors;
+use crate::telemetry::Way;
+
+/// Returns false if some core may refuse the command or hold it back, and then nothing has happened.
+pub(super) fn start(
+    host: &mut impl RunRequests,
+    client: &mut Client,
+    command: CommandRef,
+    args: &Args<'_>,
+) -> bool {
+    let (own, keys) = (host.env().index(), keys_of(command, args));
+    let forwarder = host.forwarder();
+    let owners: Option<Vec<u16>> = keys.iter().map(|key| forwarder.owner_of(own, key_slot(key))).collect();
+    let Some(owners) = owners.filter(|owners| !owners.is_empty()) else { return false };
+    let here = owners.iter().take_while(|core| **core == own).count();
+    if host.process_refuses_commands()
+        || host.env().process().any_core_holds_writes()
+        || host.check_owner(Demand::request(command, command.flags), false).is_err()
+        || here == 0 && host.data().keys().total_in_slot(key_slot(keys[0])) > 0
+    {
+        return false;
+    }
+    host.telemetry_mut().count_way(if here == keys.len() { Way::Local } else { Way::Queued });
+    notify_monitors(host, client, command, args, own);
+    // If no key is here, the handler still checks the arguments and tells how to wait.
+    let context = host.exec_context(client);
+    let key = first_existing(host, context.db, &keys[..here]).unwrap_or(keys[0]);
+    let (words, mut block) = (with_one_key(command, args, key), None);
+    let (mark, noted) = (client.reply().mark(), host.telemetry().log_mark());
+    let slot = Some(key_slot(key)).filter(|_| here > 0);
+    let ran = host.run_data_then(client.reply_mut(), command, &Args::new(&words), slot, context, |host| {
+        block = host.data_mut().effects_mut().block.take();
+    });
+    if let Err(error) = ran {
+        host.telemetry_mut().fail(client.reply_mut(), mark, &error);
+    }
+    host.telemetry_mut().set_log_client(noted, client.peer(), client.name());
+    let Some(mut block) = block else {
+        client.count_commands(1);
+        host.serve_blocked();
+        return true;
+    };
+    block.keys = copies(&keys[..here]);
+    // The siblings cannot look at the client to find its user.
+    let context = ExecContext { user: Some(client.user().id()), ..context };
+    begin_search(
+        host,
+        Blocked::new(command, copies(args.iter()), Slot::ZERO, block, client.proto(), context),
+        owners,
+    );
+    client.block();
+    true
+}
