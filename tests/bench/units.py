@@ -19,14 +19,16 @@ REQUESTS = {
 BULLMQ = """
 import { Queue, Worker } from 'bullmq';
 import Redis from 'ioredis';
-const [port, count] = process.argv.slice(1).map(Number);
+const [port, count, ...names] = process.argv.slice(1);
 const options = () => ({ connection: new Redis({ host: '127.0.0.1', port, maxRetriesPerRequest: null }) });
-const start = performance.now();
+const start = performance.now(), each = Math.ceil(count / names.length);
 let done = 0;
-new Worker('jobs', async () => {}, { ...options(), concurrency: 50 }).on('completed', () => {
-  if (++done === count) { console.log(count / (performance.now() - start) * 1000); process.exit(0); }
-});
-await new Queue('jobs', options()).addBulk(Array.from({ length: count }, () => ({ name: 'job', data: {} })));
+await Promise.all(names.map((name) => {
+  new Worker(name, async () => {}, { ...options(), concurrency: 50 }).on('completed', () => {
+    if (++done === each * names.length) { console.log(done / (performance.now() - start) * 1000); process.exit(0); }
+  });
+  return new Queue(name, options()).addBulk(Array.from({ length: each }, () => ({ name: 'job', data: {} })));
+}));
 """
 
 
@@ -50,9 +52,9 @@ def throughput(port: int, line: str, count: int) -> float:
     return count / (time.perf_counter() - start)
 
 
-def jobs(port: int, count: int) -> float:
+def jobs(port: int, count: int, queues: list[str]) -> float:
     Client(port).call("FLUSHALL")
-    words = ["node", "--input-type=module", "-e", BULLMQ, str(port), str(count)]
+    words = ["node", "--input-type=module", "-e", BULLMQ, str(port), str(count), *queues]
     return float(subprocess.run(words, cwd=os.path.dirname(HERE), check=True, stdout=subprocess.PIPE).stdout)
 
 
@@ -75,7 +77,8 @@ def main() -> None:
     for split in ("no", "yes"):
         Client(ingress).call("CONFIG", "SET", "ingress-split-commands", split)
         show(f"MSET of 4 keys a second, split {split}", throughput, "MSET" + " __key__ __data__" * 4, 20 * options.requests)
-    show("BullMQ, jobs a second", jobs, options.jobs)
+    for queues in (["jobs"], ["{a}"], ["{a}", "{b}"]):
+        show(f"BullMQ, jobs a second in {' and '.join(queues)}", jobs, options.jobs, queues)
 
 
 if __name__ == "__main__":

@@ -6,6 +6,7 @@ mod aof;
 mod aof_rewrite;
 mod balance;
 mod bench;
+mod bench_scale;
 mod clients;
 mod cluster;
 mod containers;

@@ -67,6 +67,8 @@ marks! {
     ReplyIsLent,
     /// The barrier of a slot move waits behind postponed commands.
     BarrierIsPostponed,
+    /// A connection moves to another core.
+    ClientMoves,
     /// A gate does not admit a transaction, which takes the lock then.
     GateRefusesTransaction,
     /// A core runs its piece of a transaction that writes without the lock.

@@ -28,6 +28,9 @@ impl Server {
             "yes",
             "--repl-diskless-sync-delay",
             "0",
+            // Tests choose the core of a client, to have its requests forwarded.
+            "--ingress-move-clients",
+            "no",
             "--ingress-port",
             &ingress.to_string(),
         ];

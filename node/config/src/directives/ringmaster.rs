@@ -27,6 +27,8 @@ group! {
     /// Run a script whose keys are in one slot only on the core that owns the slot. Such scripts scale with the
     /// cores, but cannot access keys of other cores.
     ingress_parallel_scripts: bool = yes_no("ingress-parallel-scripts", "no");
+    /// Move a connection of the ingress to the core that has most of its keys. The client does not notice.
+    ingress_move_clients: bool = yes_no("ingress-move-clients", "yes");
     /// `direct` writes and reads snapshots with direct I/O where the system allows it. `buffered` uses ordinary system
     /// calls.
     storage_io: StorageIo = one_of("storage-io", StorageIo::WORDS, "direct");

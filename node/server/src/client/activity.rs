@@ -72,7 +72,13 @@ impl Client {
     /// Whether its replies may tell of keys. Those of a monitoring tool, or of a replica in its handshake, do not.
     #[inline]
     pub(super) fn has_used_keys(&self) -> bool {
-        self.activity.flags & (table::WRITE | table::READONLY | table::MAY_REPLICATE | table::PUBSUB) != 0
+        self.has_used(table::WRITE | table::READONLY | table::MAY_REPLICATE | table::PUBSUB)
+    }
+
+    /// Whether it has sent a command with one of these `flags`.
+    #[inline]
+    pub(super) fn has_used(&self, flags: Flags) -> bool {
+        self.activity.flags & flags != 0
     }
 
     /// The replication offset after its last command. WAIT waits until replicas have reached it.

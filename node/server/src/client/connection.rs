@@ -12,6 +12,7 @@ use commands::Origin;
 use resp::{Proto, Reply};
 
 use crate::client::activity::Activity;
+use crate::client::affinity::Affinity;
 use crate::client::endpoint::Endpoint;
 use crate::client::exec_context::ExecContext;
 use crate::client::input::Input;
@@ -57,7 +58,7 @@ const NO_INDEX: u32 = u32::MAX;
 
 /// One connection.
 pub struct Client {
-    /// The client ID: unique in the process and ascending on each core.
+    /// See [`Client::id`]. 0 until it enters a table.
     pub(super) id: u64,
     pub(super) session: SessionId,
     pub(super) role: Role,
@@ -65,6 +66,7 @@ pub struct Client {
     pub(super) login: Login,
     pub(super) options: Options,
     pub(super) activity: Activity,
+    pub(super) affinity: Affinity,
     pub(super) closing: Closing,
     pub(super) wait: Wait,
     /// It has used its time in this iteration of the event loop. That can happen during a wait, and outlast it.
@@ -108,6 +110,7 @@ impl Client {
             login,
             options: Options::default(),
             activity: Activity::new(now_ms),
+            affinity: Affinity::default(),
             closing: Closing::No,
             wait: Wait::Nothing,
             yielded: false,
@@ -256,7 +259,7 @@ impl Client {
             + self.transaction.as_ref().map_or(0, |transaction| transaction.memory())
     }
 
-    /// The client ID: unique in the process and ascending on each core.
+    /// The client ID: unique in the process, and ascending among the connections that one core has accepted.
     #[inline]
     pub fn id(&self) -> u64 {
         self.id

@@ -11,7 +11,7 @@
 //! All of them are in [`Clients`]:
 //!
 //! - `table`, `buffers`, `scheduling`: the connections by index, spare buffers, and when requests run.
-//! - `sockets`: their part of the event loop.
+//! - `sockets`: their part of the event loop. `affinity`: their moves to other cores.
 //! - `held_replies`: replies that wait for the disk or for replicas.
 //! - `push`: messages that answer no request.
 //! - `permissions`, `subscriber_rules`: which commands a client may run.
@@ -24,6 +24,7 @@
 //! [`limits::ReplicaOutput`] for the replication stream, and [`sockets::ServeClients`] to have requests run.
 
 mod activity;
+pub mod affinity;
 pub mod assembly;
 mod buffers;
 pub mod call;
@@ -61,7 +62,9 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 use acl::User;
+use resp::Reply;
 
+use crate::client::affinity::Moves;
 use crate::client::connection::{Client, Role};
 use crate::client::endpoint::Endpoint;
 use crate::client::permissions::Login;
@@ -99,6 +102,7 @@ pub struct Clients {
     /// Memory of all connections in bytes; counted only if `maxmemory-clients` limits it.
     client_bytes: u64,
     pushed: Pushed,
+    moves: Moves,
 }
 
 part!(pub trait HasClients { fn clients / clients_mut -> Clients });
@@ -119,6 +123,7 @@ impl Clients {
             missed_kills: Vec::new(),
             client_bytes: 0,
             pushed: Pushed::default(),
+            moves: Moves::default(),
         }
     }
 
@@ -228,11 +233,12 @@ impl Clients {
         self.queue_flush(index);
     }
 
-    /// Frees a closed client that was taken out.
-    pub fn remove(&mut self, mut client: Box<Client>) {
+    /// Frees the place of a client that was taken out.
+    pub fn remove(&mut self, client: &mut Client) {
         self.client_bytes = self.client_bytes.saturating_sub(client.counted_bytes as u64);
         self.pushed.own -= client.pushed.own;
-        self.give_buffer(std::mem::take(&mut client.reply).into_buffer());
+        let empty = Reply::new(client.proto());
+        self.give_buffer(std::mem::replace(&mut client.reply, empty).into_buffer());
         self.table.remove(client);
     }
 }

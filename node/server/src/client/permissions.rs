@@ -62,6 +62,11 @@ impl Login {
         self.access = if is_restricted { Access::Restricted } else { Access::Everything };
     }
 
+    /// Its user, and whether it has logged in.
+    pub(super) fn identity(&self) -> (UserId, bool) {
+        (self.user.id(), self.authenticated)
+    }
+
     fn new(user: Arc<User>, authenticated: bool, users: &Users) -> Login {
         let access = match () {
             () if !authenticated && users.requires_auth() => Access::NotLoggedIn,
@@ -100,6 +105,11 @@ impl AccessControl {
     /// The login of a new client: the default user.
     pub(super) fn default_login(&self) -> Login {
         Login::new(self.users.default_user().clone(), !self.users.requires_auth(), &self.users)
+    }
+
+    /// The login with this [`Login::identity`], unless its user has been deleted.
+    pub(super) fn login_as(&self, (user, authenticated): (UserId, bool)) -> Option<Login> {
+        Some(Login::new(self.users.by_id(user)?.clone(), authenticated, &self.users))
     }
 
     /// ACL LOG.

@@ -66,8 +66,10 @@ impl ClientTable {
             self.slots.len() as u32 - 1
         });
         let slot = &mut self.slots[index as usize];
-        client.id = self.next_id;
-        self.next_id += self.id_step;
+        if client.id == 0 {
+            client.id = self.next_id;
+            self.next_id += self.id_step;
+        }
         client.session = SessionId { core: self.core, index, generation: slot.generation };
         slot.client = Some(client);
         self.count += 1;
@@ -113,7 +115,7 @@ impl ClientTable {
     }
 
     /// Removes a client that was taken out, and frees its index.
-    pub fn remove(&mut self, client: Box<Client>) {
+    pub fn remove(&mut self, client: &Client) {
         let slot = &mut self.slots[client.index() as usize];
         slot.generation = (slot.generation + 1) & GENERATION_MASK;
         self.free.push(client.index());

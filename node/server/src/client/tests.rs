@@ -16,9 +16,9 @@ fn client(core: &mut Core, index: u32) -> &mut Client {
 fn a_session_does_not_name_the_next_client_of_its_index() {
     let mut core = Core::for_test();
     let index = core.connect();
-    let (session, first) = (core.clients.session_at(index), core.clients.take_at(index).unwrap());
+    let (session, mut first) = (core.clients.session_at(index), core.clients.take_at(index).unwrap());
     assert!(core.clients.is_current(session) && core.clients.of(session).is_none(), "it is taken out");
-    core.clients.remove(first);
+    core.clients.remove(&mut first);
     assert_eq!(core.connect(), index);
     assert!(!core.clients.is_current(session) && core.clients.of(session).is_none());
     core.pusher().push_to_client(session, Reply::ok);

@@ -17,6 +17,8 @@ pub(super) enum Wait {
     /// Its next request must run later, because of a pause or because keys or slots are moving. The request is still in its
     /// input.
     Postponed,
+    /// It is about to leave for another core, where its requests run.
+    Moving,
 }
 
 impl Client {

@@ -104,6 +104,7 @@ impl Core {
         self.invalidator().limit_tracking();
         let ms = since.as_millis() as u64;
         self.telemetry.sample_rates(ms);
+        self.clients.judge_load(&self.env, self.telemetry.busy_share());
         self.ingress.free_returned_replies();
         eviction::check_memory(self);
         self.telemetry.note_memory(eviction::used_memory(&self.env));

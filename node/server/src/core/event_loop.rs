@@ -21,6 +21,7 @@ use runtime::executor;
 use runtime::log::warning;
 use runtime::ring::{ClientRing, Completion, Op, Wait};
 
+use crate::client::affinity;
 use crate::client::permissions;
 use crate::client::sockets::{self, Acceptor, Flusher, HasAdmitter, HasSockets};
 use crate::cluster_node::ClusterEvents;
@@ -112,6 +113,9 @@ impl EventLoop {
         has_messages |= core.handle_messages();
         if has_messages {
             core.scheduler.sibling_message();
+        }
+        if core.clients.has_leaving() {
+            affinity::send_leaving(core);
         }
         core.attend_to_coordinator(Core::handle_messages);
         core.resume_script();

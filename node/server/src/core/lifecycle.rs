@@ -67,7 +67,7 @@ impl Core {
             // Commands of this client may be pending on any sibling.
             self.mesh.siblings().for_each(|core| self.forwarder().forget_remote(&client, core));
         }
-        self.clients.remove(client);
+        self.clients.remove(&mut client);
     }
 
     /// Whether replies, messages or replication data are waiting to be sent.

@@ -3,6 +3,7 @@
 use base::prefetch;
 use base::probe::{self, Mark};
 
+use crate::client::affinity;
 use crate::client::log_clients::HasLogClients;
 use crate::client::pause::{Resume, Throttle};
 use crate::client::postponed::Postponed;
@@ -44,6 +45,7 @@ impl Core {
                         }
                     }
                 }
+                Message::Client(client) => affinity::adopt_client(self, *client),
                 Message::Config(version, config) => self.adopt_config(version, *config),
                 Message::Cluster(message) => self.on_sibling_message(core, *message),
                 Message::Handover(handover) => migration::take_handover(self, core, handover),

@@ -36,6 +36,7 @@ use crate::client::connection::Client;
 use crate::client::handlers::client::apply_missed_kills;
 use crate::client::push::HasPusher;
 use crate::client::transaction::{Queued, exec_abort_for};
+use crate::cluster_node::route::KeySlots;
 use crate::command::{Admit, Demand, Execute, OUT_OF_MEMORY, Obstacle};
 use crate::coordinator::Coordinate;
 use crate::core::Core;
@@ -155,9 +156,16 @@ impl Core {
             Err(obstacle) => return self.turn_away(client, command, obstacle),
         }
         match place {
-            Place::Here(Some(_)) if client.is_ingress() => self.telemetry.count_way(Way::Local),
-            Place::Sibling { .. } => self.telemetry.count_way(Way::Forwarded),
-            _ => {}
+            Place::Here(Some(_)) if client.is_ingress() => {
+                count_way(&mut self.telemetry, client, self.env.index())
+            }
+            Place::Sibling { core, .. } => count_way(&mut self.telemetry, client, core),
+            Place::AnyCore => {
+                if let KeySlots::In(slot) = keys {
+                    client.vote(self.cluster.serving_sibling(slot).unwrap_or(self.env.index()));
+                }
+            }
+            Place::Here(_) => {}
         }
         match (place, command.run) {
             (Place::Here(slot), Run::Data(_)) => self.call(client, command, args, slot),
@@ -253,20 +261,27 @@ impl Core {
     fn run_exec(&mut self, client: &mut Client, command: CommandRef, args: &Args<'_>) -> CommandResult {
         match self.router().place_transaction(client, command, &self.admission()) {
             Ok(Some((core, slot))) => {
-                self.telemetry.count_way(Way::Forwarded);
+                count_way(&mut self.telemetry, client, core);
                 ingress::forward_transaction(self, client, command, core, slot);
                 monitor::notify_monitors(self, client, command, args, core);
                 Ok(())
             }
             Ok(None) => {
                 if client.is_ingress() {
-                    self.telemetry.count_way(Way::Local);
+                    count_way(&mut self.telemetry, client, self.env.index());
                 }
                 self.call(client, command, args, None)
             }
             Err(obstacle) => self.turn_away(client, command, obstacle),
         }
     }
+}
+
+/// Counts a request of the ingress that runs on `core` alone.
+#[inline(always)]
+fn count_way(telemetry: &mut Telemetry, client: &mut Client, core: u16) {
+    telemetry.count_way(if core == client.session().core { Way::Local } else { Way::Forwarded });
+    client.vote(core);
 }
 
 /// Handles a request without a table row: an unknown command or a wrong number of arguments. Closes the connection

@@ -98,6 +98,7 @@ impl Core {
         self.scheduler.received(client.active_ms() != self.env.now_ms());
         client.count_input(data.len(), self.env.now_ms());
         self.telemetry.count_input(data.len());
+        self.clients.consider_move(&self.env, client);
         if !client.has_input() && client.may_run() {
             self.run_in_place(client, data);
         } else if client.is_served() {

@@ -1,7 +1,7 @@
 //! Chooses the way of a request on the ingress that is not simply routed by the slot of its keys.
 
 use base::Slot;
-use commands::table::{self, CommandRef, CrossCore, Run};
+use commands::table::{self, CommandRef, CrossCore, Run, ServerCommand};
 use commands::{Args, CommandResult};
 
 use crate::client::connection::Client;
@@ -66,6 +66,9 @@ pub fn run_request(
     if standalone::refuses(host.env(), client.origin(), command) {
         return Next::RunHere;
     }
+    if is_census(client, command) && !host.env().process().client_moves().begin_census(host.env().bus_now()) {
+        return Next::TurnAway(Obstacle::Later);
+    }
     let outcome = if let Some(split) = split_of(host.env().config(), command) {
         match run_split(host, client, command, args, split) {
             Some(outcome) => outcome,
@@ -87,6 +90,16 @@ pub fn run_request(
     };
     host.clients_mut().release_ready(client);
     Next::Done(outcome)
+}
+
+/// Whether a request looks for clients on all cores.
+fn is_census(client: &Client, command: CommandRef) -> bool {
+    use ServerCommand::{ClientKill, ClientList, ClientTracking, ClientUnblock};
+    let looks = |row: CommandRef| {
+        matches!(row.run, Run::Server(ClientKill | ClientList | ClientTracking | ClientUnblock))
+    };
+    let mut queue = client.transaction().into_iter().flat_map(Transaction::queue);
+    looks(command) || command.cross_core == CrossCore::Exec && queue.any(|queued| looks(queued.command))
 }
 
 /// Whether a request runs as a cross-core transaction.

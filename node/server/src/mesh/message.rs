@@ -8,6 +8,7 @@ use cluster::SiblingMessage;
 use config::Config;
 
 use crate::blocking::{Blocked, Search};
+use crate::client::affinity::MovingClient;
 use crate::client::pending_report::ReportPart;
 use crate::ingress::lent_replies::LentReply;
 use crate::mesh::Mesh;
@@ -36,6 +37,8 @@ pub enum Message {
     LentReply(SessionId, u32, LentReply),
     /// The replies to these clients of the receiver must not be sent, because no replica will confirm them.
     CloseClients(Vec<SessionId>),
+    /// A connection that the receiver serves from now on.
+    Client(Box<MovingClient>),
     /// The configuration changed: its version and content.
     Config(u64, Box<Config>),
     /// A message from the sender's cluster state machine.
@@ -120,7 +123,7 @@ pub enum Message {
     ConfirmWait(SessionId),
     /// The wait with this number of a client of the sender has ended, so its copy is not needed any more.
     EndWait(SessionId, u64),
-    /// What made the sender postpone a cross-core transaction of the receiver may be over.
+    /// What made a request of the receiver wait for the sender may be over.
     RetryTransactions,
     /// The sender's AOF has more shares of cross-core transactions. It only wakes the receiver up, whose replies wait.
     ShareStored,

@@ -12,8 +12,9 @@
 //! - `resident`: the memory that the process takes.
 //! - `logging`: the settings of the log.
 //! - `supervisor`, `reload`: messages to systemd, and its request to read files again.
-//! - `session`: how cores refer to one another's clients.
+//! - `session`: how cores refer to one another's clients. `client_moves`: what they know of those that change cores.
 
+mod client_moves;
 pub mod descriptors;
 pub mod env;
 pub mod folders;
@@ -48,6 +49,7 @@ use runtime::storage::Storage;
 use runtime::{clock, executor};
 
 use crate::eviction::shared::SharedMemory;
+use crate::process::client_moves::ClientMoves;
 use crate::process::listeners::Listeners;
 use crate::process::reload::Reload;
 use crate::process::users::SharedUsers;
@@ -114,6 +116,7 @@ pub struct Process {
     memory: SharedMemory,
     /// The subscriptions of each core.
     directories: Vec<Arc<Directory>>,
+    client_moves: ClientMoves,
     stopping: AtomicBool,
     /// The number of cores that are still loading their data.
     loading: AtomicUsize,
@@ -151,6 +154,7 @@ impl Process {
             cores_refusing: AtomicUsize::new(0),
             memory: SharedMemory::new(cores.len()),
             directories: cores.iter().map(|_| Arc::default()).collect(),
+            client_moves: ClientMoves::new(cores.len()),
             run_id,
             executable,
             config_file,
@@ -294,6 +298,11 @@ impl Process {
     #[inline]
     pub fn core_count(&self) -> usize {
         self.cores.len()
+    }
+
+    /// The moves of connections between the cores.
+    pub fn client_moves(&self) -> &ClientMoves {
+        &self.client_moves
     }
 
     /// Whether the process has an ingress port.

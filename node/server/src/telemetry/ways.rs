@@ -48,6 +48,7 @@ impl Usage {
 #[derive(Default)]
 pub struct Ways {
     requests: [u64; WAYS.len()],
+    moved_clients: u64,
     lock: Usage,
     /// The part of scripts in that, by their SHA-1 or the name of their function.
     scripts: BTreeMap<String, Usage>,
@@ -58,6 +59,11 @@ impl Telemetry {
     #[inline]
     pub fn count_way(&mut self, way: Way) {
         self.stats.ways.requests[way as usize] += 1;
+    }
+
+    /// Counts a connection that has left for the core of its keys, or has been sent back.
+    pub fn count_moved_client(&mut self) {
+        self.stats.ways.moved_clients += 1;
     }
 
     /// Counts that this core has had the coordinator lock.
@@ -81,6 +87,7 @@ impl Ways {
     /// Adds the fields of INFO.
     pub(super) fn add_fields(&self, fields: &mut Fields) {
         WAYS.iter().zip(self.requests).for_each(|((_, field), count)| fields.sum(field, count));
+        fields.sum("ringmaster_ingress_clients_moved", self.moved_clients);
         fields.sum("ringmaster_coordinator_lock_acquisitions", self.lock.0);
         fields.sum("ringmaster_coordinator_lock_usec", self.lock.1 / 1000);
     }

@@ -61,6 +61,7 @@ pub fn tracking(host: &mut (impl Track + Coordinate + HasClients), call: &mut Ca
         let settings =
             TrackingMode { ingress, ..new_mode(options, host.tracking().of(call.client.index()))? };
         call.client.set_tracks_reads(!settings.is_broadcasting());
+        call.client.pin();
         start_tracking(host, call.client.session(), settings);
     } else if call.args.is(2, "off") {
         stop_tracking(host, call.client);
@@ -111,7 +112,9 @@ fn target(
     let id = u64::try_from(id).map_err(|_| NO_SUCH_TARGET)?;
     let cores = if host.coordinator().is_open() { host.all_cores() } else { host.cores_of_transaction() };
     let found = host.on_cores(&cores, |host| {
-        host.clients().iter().find(|client| client.id() == id).map(|client| client.session())
+        let session = host.clients().iter().find(|client| client.id() == id)?.session();
+        host.clients_mut().of_mut(session)?.pin();
+        Some(session)
     });
     let own = (call.client.id() == id).then(|| call.client.session());
     found.into_iter().fold(own, Option::or).map(|session| (id, session)).ok_or(NO_SUCH_TARGET)

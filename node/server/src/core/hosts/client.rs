@@ -54,6 +54,7 @@ impl ServeClients for Core {
         let waits_for_siblings =
             client.is_postponed() && (self.pause.is_throttled() || client.has_reply_queue());
         waits_for_siblings && client.input_len() >= POSTPONED_READ_AHEAD_MAX
+            || client.is_moving()
             || self.blocked.has_read_enough(&self.data, client)
     }
 

@@ -1,0 +1,263 @@
+//! Moves a connection of the ingress to the core that has most of its keys, so that its requests need no hop.
+//!
+//! Each request votes for the core of its keys. When one core has won, the connection leaves with its next request, at
+//! which nothing else refers to it. It keeps its ID and its options, and gets a new session.
+//!
+//! Reading and writing the socket is most of the work for a request, and that moves too. So a busy core takes no
+//! connections, and one that is overloaded sends them back to where they came from.
+
+use std::mem;
+use std::os::fd::OwnedFd;
+
+use acl::UserId;
+use base::probe::{self, Mark};
+use bytes::Bytes;
+use commands::table;
+use resp::Proto;
+use runtime::allocator;
+
+use crate::client::Clients;
+use crate::client::activity::Activity;
+use crate::client::connection::Client;
+use crate::client::endpoint::Endpoint;
+use crate::client::options::Options;
+use crate::client::pause::Resume;
+use crate::client::permissions::{self, AccessControl, Authorize};
+use crate::client::wait::Wait;
+use crate::mesh::Mesh;
+use crate::mesh::message::Message;
+use crate::mesh::sized_message::SizedMessage;
+use crate::process::env::Env;
+use crate::process::listeners::ListenerKind;
+use crate::process::session::SessionId;
+use crate::telemetry::Telemetry;
+
+/// The lead in votes at which a connection moves for the first time. It doubles with each move.
+const FIRST_LEAD: u16 = 32;
+
+/// A core takes connections up to this share of its time, and sends them back above the next.
+const ROOMY_SHARE: f64 = 0.6;
+const OVERLOADED_SHARE: f64 = 0.9;
+
+/// Where the keys of a connection are.
+#[derive(Default, Clone, Copy)]
+pub(super) struct Affinity {
+    /// The core that leads. A vote against it counts twice, so it needs two thirds of the requests to win.
+    favorite: u16,
+    lead: u16,
+    moves: u8,
+    /// Other clients or cores know it by its session.
+    is_pinned: bool,
+}
+
+/// The moves of the connections of one core.
+pub(super) struct Moves {
+    first_lead: u16,
+    /// Connections that leave for these cores when the ring has stopped receiving.
+    leaving: Vec<(SessionId, u16)>,
+    /// How many may still be sent back until the load is measured again.
+    surplus: usize,
+}
+
+impl Default for Moves {
+    fn default() -> Moves {
+        Moves { first_lead: probe::limit(FIRST_LEAD, 2), leaving: Vec::new(), surplus: 0 }
+    }
+}
+
+/// A connection on its way to another core.
+pub struct MovingClient {
+    socket: OwnedFd,
+    /// The addresses of the peer and of this end.
+    addresses: (Box<str>, Box<str>),
+    id: u64,
+    /// Its user, and whether it has logged in.
+    login: (UserId, bool),
+    options: Options,
+    activity: Activity,
+    affinity: Affinity,
+    proto: Proto,
+    /// The requests that have not run.
+    input: Vec<u8>,
+}
+
+impl Client {
+    /// Counts a request whose keys are on `core`.
+    #[inline]
+    pub fn vote(&mut self, core: u16) {
+        let Affinity { favorite, lead, .. } = &mut self.affinity;
+        match (*favorite == core, *lead) {
+            (true, _) => *lead = (*lead + 1).min(1 << 14),
+            (false, 0..=2) => (*favorite, *lead) = (core, 0),
+            // A long past must not outweigh the present.
+            (false, _) => *lead -= 2.max(*lead / 16),
+        }
+    }
+
+    /// Keeps it on this core for good.
+    pub fn pin(&mut self) {
+        self.affinity.is_pinned = true;
+    }
+
+    /// Whether its requests wait until it has moved.
+    #[inline]
+    pub fn is_moving(&self) -> bool {
+        self.wait == Wait::Moving
+    }
+
+    /// Whether nothing is under way for it. The state of a TLS session is counted on its core and cannot be measured.
+    /// Messages of a publisher would overtake each other, and operators look at the core that they have reached.
+    fn is_free_to_move(&self) -> bool {
+        self.may_run()
+            && self.is_open()
+            && self.is_answered()
+            && !(self.is_sending()
+                || self.has_input()
+                || self.transaction.is_some()
+                || self.is_receiving_paused())
+            && !(self.affinity.is_pinned || self.endpoint.tls || self.has_used(table::PUBSUB | table::ADMIN))
+    }
+
+    fn into_moving(self) -> MovingClient {
+        let copy = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
+        let Options { name, lib_name, lib_version, .. } = &self.options;
+        MovingClient {
+            addresses: (self.endpoint.peer.clone(), self.endpoint.local.clone()),
+            id: self.id,
+            login: self.login.identity(),
+            options: Options {
+                name: copy(name),
+                lib_name: copy(lib_name),
+                lib_version: copy(lib_version),
+                ..self.options
+            },
+            proto: self.reply.proto,
+            input: self.input.as_ref().and_then(|input| input.unparsed()).unwrap_or_default().to_vec(),
+            affinity: Affinity { lead: 0, moves: self.affinity.moves.saturating_add(1), ..self.affinity },
+            activity: self.activity,
+            socket: self.endpoint.descriptor,
+        }
+    }
+}
+
+impl Clients {
+    /// Lets `client` begin to leave if it should. Its next requests have just been received.
+    #[inline]
+    pub fn consider_move(&mut self, env: &Env, client: &mut Client) {
+        let Affinity { favorite, lead, moves, .. } = client.affinity;
+        let has_won = lead >= self.moves.first_lead << moves.min(9) && favorite != env.index();
+        if has_won || self.moves.surplus > 0 && moves > 0 {
+            let first_core = ((client.id - 1) % env.process().core_count() as u64) as u16;
+            self.begin_move(env, client, if has_won { favorite } else { first_core });
+        }
+    }
+
+    #[cold]
+    fn begin_move(&mut self, env: &Env, client: &mut Client, core: u16) {
+        if core != env.index()
+            && env.config().ringmaster.ingress_move_clients
+            && client.is_free_to_move()
+            && env.process().client_moves().may_move_to(core, env.bus_now())
+        {
+            client.wait = Wait::Moving;
+            self.moves.leaving.push((client.session(), core));
+            self.moves.surplus = self.moves.surplus.saturating_sub(1);
+        }
+    }
+
+    /// Whether a connection waits to leave.
+    #[inline]
+    pub fn has_leaving(&self) -> bool {
+        !self.moves.leaving.is_empty()
+    }
+
+    /// Decides whether this core takes connections or sends some back. It works for `busy_share` of its time.
+    pub fn judge_load(&mut self, env: &Env, busy_share: f64) {
+        // New connections come to each core alike, and must find room.
+        let has_room = busy_share < ROOMY_SHARE && self.count() < env.config().limits.maxclients as usize / 2;
+        env.process().client_moves().set_room(env.index(), has_room);
+        self.moves.surplus = if busy_share > OVERLOADED_SHARE { self.count().div_ceil(16) } else { 0 };
+    }
+}
+
+view! {
+    /// Sends connections to siblings, and takes theirs.
+    pub struct Mover<'a> {
+        env: &'a Env,
+        telemetry: &'a mut Telemetry,
+        mesh: &'a mut Mesh,
+        clients: &'a mut Clients,
+        access: &'a AccessControl,
+    }
+    pub trait HasMover { fn mover(&mut self); }
+}
+
+/// Sends the connections that the ring has let go of. The messages of the siblings must just have been handled: a census
+/// among them has seen these connections.
+pub fn send_leaving(host: &mut (impl HasMover + Resume)) {
+    for (session, core) in mem::take(&mut host.mover().clients.moves.leaving) {
+        let Mover { env, telemetry, mesh, clients, .. } = host.mover();
+        let Some(mut client) = clients.take(session) else { continue };
+        if client.is_open() && client.endpoint.receiving {
+            clients.moves.leaving.push((session, core));
+            clients.put(client);
+        } else if env.process().client_moves().begin(core, env.bus_now())
+            && client.is_open()
+            && !client.affinity.is_pinned
+        {
+            probe::mark(Mark::ClientMoves);
+            telemetry.count_moved_client();
+            clients.remove(&mut client);
+            mesh.send(core, client.into_moving().into_message());
+        } else {
+            client.wait = Wait::Nothing;
+            clients.put(client);
+            clients.queue_flush(session.index);
+            end_move(host);
+        }
+    }
+}
+
+impl MovingClient {
+    fn into_message(self) -> SizedMessage {
+        let Options { name, lib_name, lib_version, .. } = &self.options;
+        let texts = [
+            self.addresses.0.as_bytes(),
+            self.addresses.1.as_bytes(),
+            name,
+            lib_name,
+            lib_version,
+            &self.input,
+        ];
+        // Each was allocated as a copy, so a further copy has its size.
+        let bytes: isize = texts.iter().map(|text| allocator::bytes_of(&text.to_vec())).sum();
+        let (client, boxed) = allocator::measure_allocation(|| Box::new(self));
+        SizedMessage::with_size(Message::Client(client), bytes + boxed)
+    }
+}
+
+/// Takes a connection from a sibling. It is closed if its user has been deleted meanwhile.
+pub fn adopt_client(host: &mut (impl HasMover + Authorize + Resume), moving: MovingClient) {
+    permissions::update_users(host);
+    let MovingClient { socket, addresses, id, login, options, activity, affinity, proto, input } = moving;
+    let Mover { env, clients, access, .. } = host.mover();
+    if let Some(login) = access.login_as(login) {
+        let endpoint = Endpoint::new(socket, ListenerKind::Ingress, &addresses.0, &addresses.1);
+        let mut client = Client::new(endpoint, login, env.now_ms());
+        (client.id, client.options, client.activity, client.affinity) = (id, options, activity, affinity);
+        client.reply.proto = proto;
+        client.append_input(&input);
+        let index = clients.table.insert(Box::new(client));
+        clients.start_receiving(index);
+        clients.queue_flush(index);
+    }
+    end_move(host);
+}
+
+fn end_move(host: &mut (impl HasMover + Resume)) {
+    let Mover { env, mesh, .. } = host.mover();
+    if env.process().client_moves().end() {
+        mesh.send_to_all(|| Message::RetryTransactions);
+        host.resume_paused();
+    }
+}
