@@ -35,6 +35,11 @@ impl Value {
         Value::Simple("OK".into())
     }
 
+    /// The elements of an array. Other values have none.
+    pub fn items(&self) -> &[Value] {
+        if let Value::Array(items) = self { items } else { &[] }
+    }
+
     /// The text of a bulk string, simple string or error.
     pub fn text(&self) -> String {
         match self {

@@ -2,12 +2,14 @@
 //! `tests/model` compares the replies of single clients; here are several clients, files, replicas and moving slots.
 
 mod blocking;
+mod client_moves;
 mod databases;
 mod import;
 mod replicas;
 mod roles;
 mod scripts;
 mod transfers;
+mod without_lock;
 
 use kit::{Client, Process, Value, free_ports, ringmaster, wait_until};
 

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use commands::table;
 use resp::Proto;
 use runtime::allocator;
+use runtime::ring::{ClientRing, Op};
 
 use crate::client::Clients;
 use crate::client::activity::Activity;
@@ -111,10 +112,8 @@ impl Client {
         self.may_run()
             && self.is_open()
             && self.is_answered()
-            && !(self.is_sending()
-                || self.has_input()
-                || self.transaction.is_some()
-                || self.is_receiving_paused())
+            && !(self.is_sending() || self.transaction.is_some())
+            && self.input.as_ref().is_none_or(|input| input.as_received().is_some())
             && !(self.affinity.is_pinned || self.endpoint.tls || self.has_used(table::PUBSUB | table::ADMIN))
     }
 
@@ -132,7 +131,7 @@ impl Client {
                 ..self.options
             },
             proto: self.reply.proto,
-            input: self.input.as_ref().and_then(|input| input.unparsed()).unwrap_or_default().to_vec(),
+            input: self.input.as_ref().and_then(|input| input.as_received()).unwrap_or_default().to_vec(),
             affinity: Affinity { lead: 0, moves: self.affinity.moves.saturating_add(1), ..self.affinity },
             activity: self.activity,
             socket: self.endpoint.descriptor,
@@ -141,7 +140,7 @@ impl Client {
 }
 
 impl Clients {
-    /// Lets `client` begin to leave if it should. Its next requests have just been received.
+    /// Lets `client` begin to leave if it should. Its next requests are about to run.
     #[inline]
     pub fn consider_move(&mut self, env: &Env, client: &mut Client) {
         let Affinity { favorite, lead, moves, .. } = client.affinity;
@@ -192,13 +191,16 @@ view! {
     pub trait HasMover { fn mover(&mut self); }
 }
 
-/// Sends the connections that the ring has let go of. The messages of the siblings must just have been handled: a census
+/// Stops receiving from the connections that leave, and sends those that the ring has let go of. The messages of the siblings must just have been handled: a census
 /// among them has seen these connections.
-pub fn send_leaving(host: &mut (impl HasMover + Resume)) {
+pub fn send_leaving(host: &mut (impl HasMover + Resume), ring: &mut ClientRing) {
     for (session, core) in mem::take(&mut host.mover().clients.moves.leaving) {
         let Mover { env, telemetry, mesh, clients, .. } = host.mover();
         let Some(mut client) = clients.take(session) else { continue };
         if client.is_open() && client.endpoint.receiving {
+            if !mem::replace(&mut client.endpoint.recv_paused, true) {
+                ring.cancel_recv(client.token(Op::Recv));
+            }
             clients.moves.leaving.push((session, core));
             clients.put(client);
         } else if env.process().client_moves().begin(core, env.bus_now())
@@ -207,6 +209,7 @@ pub fn send_leaving(host: &mut (impl HasMover + Resume)) {
         {
             probe::mark(Mark::ClientMoves);
             telemetry.count_moved_client();
+            clients.recv_rearm.retain(|index| *index != session.index);
             clients.remove(&mut client);
             mesh.send(core, client.into_moving().into_message());
         } else {

@@ -89,6 +89,12 @@ impl Input {
         Some(&self.bytes[self.start..]).filter(|bytes| !bytes.is_empty() && !self.parser.has_begun())
     }
 
+    /// The bytes that have not run, unless a large argument has been taken out of them.
+    pub fn as_received(&self) -> Option<&[u8]> {
+        Some(&self.bytes[self.start..])
+            .filter(|_| self.big.is_none() && self.skip == 0 && self.cuts.is_empty())
+    }
+
     /// Skips whole requests at the start of [`Input::unparsed`].
     pub fn skip_unparsed(&mut self, len: usize) {
         self.start += len;

@@ -82,7 +82,10 @@ impl Clients {
     /// Whether the event loop has clients to look at, so that it must not sleep.
     #[inline]
     pub fn has_work(&self) -> bool {
-        !self.flush_queue.is_empty() || !self.recv_rearm.is_empty() || !self.handshakes.is_empty()
+        !self.flush_queue.is_empty()
+            || !self.recv_rearm.is_empty()
+            || !self.handshakes.is_empty()
+            || self.has_leaving()
     }
 
     /// Unblocks a client of this core and writes the reply of the command that has waited.

@@ -350,3 +350,9 @@ pub fn blocked_client_error(
         Owner::None => Some(NOT_SERVED),
     }
 }
+
+/// The core of the process that serves `slot`, as far as the core `own` knows.
+#[inline]
+pub fn serving_core(cluster: &Cluster, own: u16, slot: Slot) -> Option<u16> {
+    if cluster.serves(slot) { Some(own) } else { cluster.serving_sibling(slot) }
+}

@@ -59,6 +59,8 @@ pub struct Coordinator {
     held: Cores,
     /// Slots that any command of the transaction may use, with the cores that have confirmed this.
     owners: BTreeMap<Slot, u16>,
+    /// The cores that have confirmed this for all slots that this core takes for theirs.
+    trusted: Cores,
     /// The entry of a reply queue that waits for the files of the siblings, while the script is suspended.
     commit: Option<(SessionId, u32)>,
     /// This core runs the jobs of a sibling now.
@@ -108,6 +110,17 @@ impl Coordinator {
     /// The core that has confirmed, in the open transaction, that any command may use `slot`.
     pub fn confirmed_owner(&self, slot: Slot) -> Option<u16> {
         self.owners.get(&slot).copied()
+    }
+
+    /// Whether `core` has confirmed that for all slots that this core takes for its own.
+    #[inline]
+    pub fn trusts(&self, core: u16) -> bool {
+        self.trusted.contains(&core)
+    }
+
+    /// Notes such a core until the transaction ends or is suspended.
+    pub fn trust(&mut self, core: u16) {
+        self.trusted.push(core);
     }
 
     /// Notes owners of slots until the transaction ends or is suspended.

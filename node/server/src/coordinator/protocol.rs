@@ -274,6 +274,7 @@ fn release(host: &mut impl Coordinate) {
     let state = host.coordinator_mut();
     state.is_open = false;
     state.owners.clear();
+    state.trusted.clear();
     let (held, has_lock) = (mem::take(&mut state.held), state.has_lock());
     if has_lock {
         host.mesh().gates().release(host.env().index());

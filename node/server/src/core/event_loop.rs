@@ -115,7 +115,7 @@ impl EventLoop {
             core.scheduler.sibling_message();
         }
         if core.clients.has_leaving() {
-            affinity::send_leaving(core);
+            affinity::send_leaving(core, &mut self.ring);
         }
         core.attend_to_coordinator(Core::handle_messages);
         core.resume_script();

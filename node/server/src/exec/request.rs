@@ -218,6 +218,7 @@ impl Core {
         }
         let Some(mut client) = self.clients.take_at(index) else { return };
         if runs {
+            self.clients.consider_move(&self.env, &mut client);
             self.clients.ensure_reply_buffer(&mut client);
             self.run_input(&mut client);
         }

@@ -175,7 +175,7 @@ impl Forwarder<'_> {
     /// The core that serves `slot`, as far as this one, number `own`, knows.
     #[inline]
     pub(super) fn owner_of(&self, own: u16, slot: Slot) -> Option<u16> {
-        if self.cluster.serves(slot) { Some(own) } else { self.cluster.serving_sibling(slot) }
+        route::serving_core(self.cluster, own, slot)
     }
 
     /// The sibling that has the keys of `slot`, or `None` for this core. Fails with a redirection if no core has them.

@@ -6,8 +6,10 @@ use commands::Args;
 use commands::table::CommandRef;
 use config::Config;
 
+use crate::blocking;
 use crate::client::gather::ReplyMerge;
 use crate::cluster_node::route;
+use crate::coordinator::Coordinate;
 use crate::core::Core;
 use crate::ingress::fan_out::{Plan, plan_of};
 use crate::ingress::{may_use_any_core, take_replies};
@@ -222,4 +224,74 @@ fn a_client_that_waits_for_keys_of_several_slots_is_served_once() {
     assert_eq!(core.output(waiter), "*2 $1 b $1 x");
     assert_eq!(core.request(writer, "RPUSH a y"), ":1");
     assert_eq!(core.request(writer, "LLEN a"), ":1");
+}
+
+impl Pair {
+    fn with_open_gates() -> Pair {
+        let mut pair = Pair::new(|config| config.ringmaster.ingress_port = 6000);
+        pair.cores.iter_mut().for_each(|core| assert!(core.update_gate()));
+        pair
+    }
+
+    /// Sends a request to the port of the sibling.
+    fn ask_sibling(&mut self, line: &str) -> String {
+        let client = self.cores[1].connect();
+        self.cores[1].request(client, line)
+    }
+}
+
+#[test]
+fn a_pipeline_of_transactions_does_not_wait_for_the_sibling() {
+    let mut pair = Pair::with_open_gates();
+    for line in
+        ["MSET a 1 b 2", "INCR b", "MULTI", "INCR a", "MGET b a c", "LPOP a", "DEL b d", "EXEC", "EXISTS a b"]
+    {
+        assert_eq!(pair.send(line), "", "{line}");
+    }
+    let replies = pair.exchange().replace("+QUEUED ", "");
+    let wrong_type = "-WRONGTYPE Operation against a key holding the wrong kind of value";
+    assert_eq!(replies, format!("+OK :3 +OK *4 :2 *3 $1 3 $1 2 $-1 {wrong_type} :1 :1"));
+}
+
+#[test]
+fn a_core_runs_its_pieces_before_anything_that_could_refuse_them() {
+    for line in ["CLIENT PAUSE 1000 WRITE", "CONFIG SET maxmemory-samples 6", "EVAL return 0"] {
+        let mut pair = Pair::with_open_gates();
+        pair.send("MSET a 1 b 2");
+        assert_eq!(pair.key_counts(), [":1", ":0"]);
+        pair.ask_sibling(line);
+        assert_eq!(pair.key_counts(), [":1", ":1"], "{line}");
+        assert!(!pair.cores[1].update_gate(), "{line} leaves the gate closed");
+    }
+}
+
+#[test]
+fn a_pop_on_two_cores_takes_one_element_of_two_that_come_at_once() {
+    let mut pair = Pair::with_open_gates();
+    assert_eq!(pair.request("BLPOP b a 0"), "");
+    assert_eq!(pair.ask_sibling("RPUSH a first"), ":1");
+    let pusher = pair.cores[0].connect();
+    assert_eq!(pair.cores[0].request(pusher, "RPUSH b second"), ":1");
+    assert_eq!(pair.exchange(), "*2 $1 a $5 first");
+    assert_eq!(pair.key_counts(), [":1", ":0"]);
+}
+
+#[test]
+fn a_pop_that_a_sibling_has_served_cannot_be_unblocked() {
+    let mut pair = Pair::with_open_gates();
+    pair.request("BLPOP b a 0");
+    pair.ask_sibling("RPUSH a job");
+    let other = pair.cores[0].connect();
+    assert_eq!(pair.cores[0].request(other, "CLIENT UNBLOCK 1"), ":0");
+    assert_eq!(pair.exchange(), "*2 $1 a $3 job");
+}
+
+#[test]
+fn a_pop_does_not_time_out_before_it_has_seen_all_its_keys() {
+    let mut pair = Pair::with_open_gates();
+    pair.ask_sibling("RPUSH a job");
+    pair.send("BLPOP b a 0.001");
+    pair.cores[0].env.set_clock(u64::MAX / 2);
+    blocking::time_out_blocked(&mut pair.cores[0]);
+    assert_eq!(pair.exchange(), "*2 $1 a $3 job");
 }

@@ -64,6 +64,12 @@ impl Locator<'_> {
         self.cluster.serving_sibling(slot)
     }
 
+    /// The same, or this core.
+    #[inline]
+    fn owner_of(&self, slot: Slot) -> Option<u16> {
+        route::serving_core(self.cluster, self.env.index(), slot)
+    }
+
     /// Whether this core serves `slot`, and no keys of it are on their way out.
     pub fn serves_settled(&self, slot: Slot) -> bool {
         self.cluster.serves(slot) && self.cluster.migrating_to(slot).is_none()
@@ -207,7 +213,7 @@ pub(super) fn locate(
         return Ok(cores);
     }
     confirm_owners(host, &slots);
-    let owner = |(key, slot): (&&[u8], Slot)| match host.coordinator().confirmed_owner(slot) {
+    let owner = |(key, slot): (&&[u8], Slot)| match confirmed_owner(host, slot) {
         Some(core) => Ok(core),
         None => follow_key(host, question, key),
     };
@@ -232,23 +238,49 @@ fn ask_replicas(
     admitted.iter().all(|admitted| *admitted).then_some(guesses)
 }
 
-/// The usual case, in one job for all: the cores that this one takes for the owners are, and admit any command.
+/// The core that has confirmed, in the open transaction, that any command may use `slot`.
+#[inline]
+fn confirmed_owner(host: &impl LocateKeys, slot: Slot) -> Option<u16> {
+    let guess = host.locator().owner_of(slot).filter(|core| host.coordinator().trusts(*core));
+    guess.or_else(|| host.coordinator().confirmed_owner(slot))
+}
+
+/// The usual case, in one job for all: the cores that this one takes for the owners are, and admit any command. A core that
+/// has just the slots that this one thinks is not asked again, which halves the jobs of a script.
 pub fn confirm_owners(host: &mut impl LocateKeys, slots: &[Slot]) {
-    let new = slots.iter().filter(|slot| host.coordinator().confirmed_owner(**slot).is_none());
+    let new = slots.iter().filter(|slot| confirmed_owner(host, **slot).is_none());
     let guesses: SmallVec<[(Slot, u16); 12]> = new
         .map(|slot| (*slot, host.locator().serving_sibling(*slot).unwrap_or(host.env().index())))
         .collect();
-    let cores = distinct(guesses.iter().map(|(_, core)| *core));
-    let confirmed = host.on_cores(&cores, |core| {
-        core.locator().holds_nothing_back()
+    if guesses.is_empty() {
+        return;
+    }
+    let (own, cores) = (host.env().index(), distinct(guesses.iter().map(|(_, core)| *core)));
+    let slots_of = |core: &u16| {
+        let node = host.locator().cluster.find_node(host.mesh().node_id(*core)).filter(|_| *core != own)?;
+        Some((*core, node.slots.clone()))
+    };
+    let expected: SmallVec<[_; 4]> = cores.iter().filter_map(slots_of).collect();
+    let answers = host.on_cores(&cores, |core| {
+        let (index, locator) = (core.env().index(), core.locator());
+        let is_confirmed = locator.holds_nothing_back()
             && !core.refuses_commands()
-            && guesses
+            && guesses.iter().all(|(slot, owner)| *owner != index || locator.serves_settled(*slot));
+        let is_as_expected = index == own
+            || expected
                 .iter()
-                .all(|(slot, owner)| *owner != core.env().index() || core.locator().serves_settled(*slot))
+                .any(|(other, slots)| *other == index && *slots == locator.cluster.myself().slots);
+        (is_confirmed, is_as_expected && !locator.cluster.has_open_slots())
     });
-    let is_confirmed =
-        |(_, core): &(Slot, u16)| cores.binary_search(core).is_ok_and(|place| confirmed[place]);
-    host.coordinator_mut().confirm_owners(guesses.into_iter().filter(is_confirmed));
+    for (core, (is_confirmed, is_trusted)) in cores.into_iter().zip(answers) {
+        match (is_confirmed, is_trusted) {
+            (true, true) => host.coordinator_mut().trust(core),
+            (true, false) => {
+                host.coordinator_mut().confirm_owners(guesses.iter().copied().filter(|guess| guess.1 == core))
+            }
+            (false, _) => {}
+        }
+    }
 }
 
 /// Asks one core after another for `key`, as a cluster client follows MOVED and ASK.

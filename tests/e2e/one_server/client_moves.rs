@@ -1,0 +1,109 @@
+//! A connection moves to the core of its keys, and neither its client nor an operator notices.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use kit::{Client, wait_until};
+
+use super::{Server, expect, next, send};
+
+/// Of two cores, the first owns `b` and the second `a`.
+fn server() -> Server {
+    Server::start(2, &["--ingress-move-clients", "yes"])
+}
+
+fn moves(client: &mut Client) -> u64 {
+    client.info_number("ringmaster_ingress_clients_moved")
+}
+
+#[test]
+fn a_connection_keeps_its_state_and_needs_no_hop_after_its_move() {
+    let server = server();
+    expect(&mut server.client(), "ACL SETUSER worker on nopass ~a +@all", "+OK");
+    let mut client = server.client_on(0);
+    expect(
+        &mut client,
+        "HELLO 3 AUTH worker any SETNAME mine;SELECT 3;CLIENT SETINFO LIB-NAME own;SET a 0",
+        "+OK",
+    );
+    let describe = |client: &mut Client| -> Vec<String> {
+        let lasts = |field: &&str| {
+            ["id=", "addr=", "name=", "db=", "user=", "resp=", "lib-name="]
+                .iter()
+                .any(|name| field.starts_with(name))
+        };
+        client.line("CLIENT INFO").text().split(' ').filter(lasts).map(str::to_owned).collect()
+    };
+    let (before, mut count) = (describe(&mut client), 0);
+    // Each send ends within a request.
+    client.send(b"*2\r\n$4\r\nIN");
+    let mut observer = server.client();
+    wait_until("it has moved", || {
+        for _ in 0..20 {
+            client.send(b"CR\r\n$1\r\na\r\n*2\r\n$4\r\nIN");
+            count += 1;
+            assert_eq!(next(&mut client), format!(":{count}"));
+        }
+        moves(&mut observer) == 1
+    });
+    client.send(b"CR\r\n$1\r\na\r\n");
+    assert_eq!(next(&mut client), format!(":{}", count + 1));
+    let forwarded = observer.info("ringmaster_ingress_requests_forwarded");
+    expect(&mut client, "INCR a;GET b", "-NOPERM");
+    assert_eq!(observer.info("ringmaster_ingress_requests_forwarded"), forwarded);
+    assert_eq!((before.len(), describe(&mut client)), (7, before));
+}
+
+#[test]
+fn a_connection_that_others_know_by_its_place_stays() {
+    let server = server();
+    let [mut tracker, mut target, mut watcher] = [(); 3].map(|()| server.client_on(0));
+    let id = target.line("CLIENT ID").to_string();
+    expect(&mut tracker, &format!("CLIENT TRACKING ON REDIRECT {}", id.trim_start_matches(':')), "+OK");
+    expect(&mut watcher, "WATCH a", "+OK");
+    let mut free = server.client_on(0);
+    wait_until("another has moved", || {
+        for client in [&mut tracker, &mut target, &mut watcher, &mut free] {
+            (0..20).for_each(|_| expect(client, "EXISTS a", ":0"));
+        }
+        moves(&mut free) > 0
+    });
+    (0..20).for_each(|_| {
+        [&mut tracker, &mut target, &mut watcher]
+            .into_iter()
+            .for_each(|client| expect(client, "EXISTS a", ":0"))
+    });
+    assert_eq!(moves(&mut free), 1);
+    expect(&mut target, "SUBSCRIBE __redis__:invalidate", "*[subscribe");
+    expect(&mut free, "SET a 1", "+OK");
+    assert_eq!(next(&mut target), "*[message, __redis__:invalidate, *[a]]");
+    send(&mut watcher, "MULTI;EXEC");
+    assert_eq!([next(&mut watcher), next(&mut watcher)], ["+OK", "null"]);
+}
+
+#[test]
+fn client_list_shows_each_connection_once_while_they_move() {
+    const CLIENTS: usize = 8;
+    let (server, is_over) = (server(), AtomicBool::new(false));
+    let mut operator = server.client();
+    thread::scope(|scope| {
+        for mut client in [(); CLIENTS].map(|()| server.client()) {
+            expect(&mut client, "CLIENT SETNAME worker", "+OK");
+            let is_over = &is_over;
+            scope.spawn(move || {
+                for key in ["a", "b"].iter().cycle().take_while(|_| !is_over.load(Ordering::Relaxed)) {
+                    (0..300).for_each(|_| expect(&mut client, &format!("INCR {key}"), ":"));
+                }
+                client
+            });
+        }
+        let mut counts = Vec::new();
+        for _ in 0..3 {
+            let before = moves(&mut operator);
+            wait_until("connections move", || moves(&mut operator) > before);
+            counts.push(operator.line("CLIENT LIST").text().matches("name=worker").count());
+        }
+        is_over.store(true, Ordering::Relaxed);
+        assert_eq!(counts, [CLIENTS; 3]);
+    });
+}

@@ -1,0 +1,134 @@
+//! Transactions, SCAN and blocking pops on several cores take no lock, and are atomic all the same.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use kit::{Client, Value, wait_until};
+
+use super::{Server, expect, next, send};
+
+/// A key of each of four cores.
+const KEYS: [&str; 4] = ["b", "c", "d", "a"];
+
+fn lock_count(client: &mut Client) -> u64 {
+    client.info_number("ringmaster_coordinator_lock_acquisitions")
+}
+
+#[test]
+fn a_long_transaction_holds_up_only_the_core_that_computes() {
+    let server = Server::start(4, &[]);
+    let (mut slow, mut near, mut far) = (server.client_on(1), server.client_on(1), server.client_on(2));
+    assert_eq!(slow.call(&["MSET", "{b}1", &"x".repeat(10_000), "{b}2", &"y".repeat(10_000)]), Value::ok());
+    // Far longer than the test lasts.
+    send(&mut slow, &format!("MULTI;{}SET c begun;EXEC", "LCS {b}1 {b}2 LEN;".repeat(2000)));
+    wait_until("core 1 has done its part", || near.line("GET c").text() == "begun");
+    expect(&mut far, "MULTI;INCR d;INCR a;EXEC", "*[:1, :1]");
+    expect(&mut near, "SET {c}other 1;MGET {c}other d a", "*[1, 1, 1]");
+}
+
+#[test]
+fn everyday_requests_take_no_lock() {
+    let server = Server::start(4, &[]);
+    let (mut client, mut worker) = (server.client(), server.client());
+    // The gates open when the cluster is up.
+    wait_until("a request is queued", || {
+        client.line("MGET a b c d");
+        client.info("ringmaster_ingress_requests_queued") != "0"
+    });
+    let before = lock_count(&mut client);
+    expect(
+        &mut client,
+        "MSET a 1 b 2 c 3 d 4;MULTI;INCR a;MGET d c b a;UNLINK b c;EXEC",
+        "*[:2, *[4, 3, 2, 2], :2]",
+    );
+    expect(&mut client, "SCAN 0", "*[0, *[d, a]]");
+    expect(&mut client, "DEL a d;RPUSH d low;RPUSH c high", ":1");
+    expect(&mut client, "BRPOP b c d 0", "*[c, high]");
+    expect(&mut client, "BLMPOP 0 3 b c d LEFT", "*[d, *[low]]");
+    send(&mut worker, "BZPOPMIN b c d a 0");
+    wait_until("the worker waits", || client.info("blocked_clients") == "1");
+    expect(&mut client, "ZADD d 1 job", ":1");
+    assert_eq!(next(&mut worker), "*[d, job, 1]");
+    assert_eq!(lock_count(&mut client), before);
+}
+
+#[test]
+fn transactions_are_whole_beside_scripts_pauses_and_slot_moves() {
+    let server = Server::start(4, &[]);
+    let (is_over, all) = (AtomicBool::new(false), KEYS.join(" "));
+    let transaction = format!("MULTI;{}EXEC", KEYS.map(|key| format!("INCR {key};")).concat());
+    let script = format!("EVAL \"for _, key in ipairs(ARGV) do redis.call('INCR', key) end\" 0 {all}");
+    let write = |lines: &str| {
+        let (mut client, mut count) = (server.client(), 0);
+        while !is_over.load(Ordering::Relaxed) {
+            send(&mut client, lines);
+            count +=
+                usize::from(!lines.split(';').map(|_| next(&mut client)).last().unwrap().starts_with('-'));
+            let values = client.line(&format!("MGET {all}"));
+            assert!(values.items().iter().all(|value| *value == values.items()[0]), "{values}");
+        }
+        count
+    };
+    let count: usize = thread::scope(|scope| {
+        let writers =
+            [&transaction, &transaction, &transaction, &script].map(|lines| scope.spawn(|| write(lines)));
+        for round in 0..20 {
+            server.move_slot("b", round % 4, (round + 1) % 4);
+            expect(&mut server.core(round % 4), "CLIENT PAUSE 2 WRITE", "+OK");
+        }
+        is_over.store(true, Ordering::Relaxed);
+        writers.into_iter().map(|writer| writer.join().unwrap()).sum()
+    });
+    expect(&mut server.client(), &format!("MGET {all}"), &format!("*[{count}, {count}, {count}, {count}]"));
+}
+
+#[test]
+fn each_job_reaches_one_worker_while_their_waits_time_out() {
+    const JOBS: usize = 2000;
+    let server = Server::start(4, &[]);
+    let work = || {
+        let (mut worker, mut jobs) = (server.client(), Vec::new());
+        loop {
+            match worker.line("BLPOP b c d a 0.001").items() {
+                [_, job] if job.text() == "stop" => return jobs,
+                [_, job] => jobs.push(job.text()),
+                _ => {}
+            }
+        }
+    };
+    let jobs: Vec<String> = thread::scope(|scope| {
+        let (workers, mut client) = ([(); 6].map(|()| scope.spawn(work)), server.client());
+        for job in (0..JOBS).step_by(2) {
+            let [first, second] = [job / 2, job / 8].map(|number| KEYS[number % 4]);
+            expect(&mut client, &format!("MULTI;RPUSH {first} {job};RPUSH {second} {};EXEC", job + 1), "*[");
+        }
+        // The last key is served only when the others are empty.
+        expect(&mut client, &format!("RPUSH a{}", " stop".repeat(workers.len())), ":");
+        workers.into_iter().flat_map(|worker| worker.join().unwrap()).collect()
+    });
+    assert_eq!((jobs.len(), BTreeSet::from_iter(&jobs).len()), (JOBS, JOBS));
+}
+
+#[test]
+fn scan_returns_each_key_once_if_the_slots_of_the_cores_alternate() {
+    let server = Server::start(2, &[]);
+    let (mut client, id) = (server.client(), server.core(1).line("CLUSTER MYID").text());
+    let ranges: String = (0..80).map(|number| format!(" {} {}", 100 * number, 100 * number + 49)).collect();
+    expect(&mut server.core(0), &format!("CLUSTER MIGRATESLOTS SLOTSRANGE{ranges} NODE {id}"), "+OK");
+    let keys: BTreeSet<String> = (0..500).map(|number| format!("key:{number}")).collect();
+    expect(&mut client, &format!("MSET {} 1", Vec::from_iter(keys.clone()).join(" 1 ")), "+OK");
+    for count in [1, 10, 1000] {
+        let (mut cursor, mut found) = ("0".to_owned(), Vec::new());
+        loop {
+            let page = client.line(&format!("SCAN {cursor} COUNT {count}"));
+            found.extend(page.items()[1].items().iter().map(Value::text));
+            cursor = page.items()[0].text();
+            if cursor == "0" {
+                break;
+            }
+        }
+        found.sort();
+        assert!(found.iter().eq(&keys), "COUNT {count}: {} keys", found.len());
+    }
+}
