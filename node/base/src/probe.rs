@@ -69,6 +69,8 @@ marks! {
     BarrierIsPostponed,
     /// A connection moves to another core.
     ClientMoves,
+    /// A request that needs the lock waits until its core has the turn.
+    RequestWaitsForTurn,
     /// A gate does not admit a transaction, which takes the lock then.
     GateRefusesTransaction,
     /// A core runs its piece of a transaction that writes without the lock.

@@ -32,7 +32,14 @@ fn a_connection_keeps_its_state_and_needs_no_hop_after_its_move() {
                 .iter()
                 .any(|name| field.starts_with(name))
         };
-        client.line("CLIENT INFO").text().split(' ').filter(lasts).map(str::to_owned).collect()
+        client
+            .line("CLIENT INFO")
+            .text()
+            .trim_start_matches("txt:")
+            .split(' ')
+            .filter(lasts)
+            .map(str::to_owned)
+            .collect()
     };
     let (before, mut count) = (describe(&mut client), 0);
     // Each send ends within a request.

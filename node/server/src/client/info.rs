@@ -4,6 +4,7 @@ use crate::blocking::BlockedClients;
 use crate::client::connection::Client;
 use crate::client::handlers::describe::Inspector;
 use crate::client::postponed::PostponedWork;
+use crate::coordinator::Coordinator;
 use crate::process::env::Env;
 use crate::replication::Replication;
 use crate::shutdown::CoreShutdown;
@@ -50,6 +51,7 @@ view! {
     pub struct ClientInfo<'a> {
         env: &'a Env,
         postponed: &'a PostponedWork,
+        coordinator: &'a Coordinator,
         blocked: &'a BlockedClients,
         replication: &'a Replication,
         shutdown: &'a CoreShutdown,
@@ -72,6 +74,9 @@ impl ClientInfo<'_> {
         fields.sum("maxclients", self.env.config().limits.maxclients);
         fields.max("client_recent_max_input_buffer", totals.longest_input);
         fields.max("client_recent_max_output_buffer", totals.longest_output);
-        fields.sum("blocked_clients", waiting as u64 + totals.paused);
+        fields.sum(
+            "blocked_clients",
+            waiting as u64 + totals.paused.saturating_sub(self.coordinator.awaiting_turn() as u64),
+        );
     }
 }

@@ -107,6 +107,14 @@ impl Clients {
         postponed.into_iter().for_each(|index| self.queue_flush(index));
     }
 
+    /// The same for one client.
+    pub fn resume_postponed_one(&mut self, session: SessionId) {
+        if let Some(client) = self.of_mut(session).filter(|client| client.is_postponed()) {
+            client.wait = Wait::Nothing;
+            self.queue_flush(session.index);
+        }
+    }
+
     /// Has the event loop start to receive from the client at `index`.
     pub fn start_receiving(&mut self, index: u32) {
         self.recv_rearm.push(index);

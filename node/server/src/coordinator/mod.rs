@@ -8,12 +8,14 @@
 //!
 //! - This file: the state of a core, as a coordinator and as a participant.
 //! - `protocol`: [`Coordinate`], which begins and ends a transaction and runs its jobs.
+//! - `turns`: lets a core serve its other clients while some wait for the lock.
 //!
-//! `ingress::cross_core` runs the commands of clients this way.
+//! `ingress::cross_core` runs the commands of clients this way, unless `ingress::queued` can do without the lock.
 
 mod protocol;
 #[cfg(test)]
 mod tests;
+mod turns;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -22,6 +24,7 @@ use base::Slot;
 pub use protocol::Coordinate;
 use runtime::clock::TscInstant;
 use smallvec::SmallVec;
+pub use turns::Turns;
 
 use crate::mesh::Mesh;
 use crate::mesh::message::Message;
@@ -55,6 +58,11 @@ pub struct Coordinator {
     is_open: bool,
     /// Since when this core has the coordinator lock.
     locked_at: Option<TscInstant>,
+    has_turn: bool,
+    /// The clients that are postponed until this core has the turn. It has asked for that if there are any.
+    awaiting_turn: BTreeSet<SessionId>,
+    /// When this core last ran jobs, if that was recently.
+    attended_at: Option<TscInstant>,
     /// The siblings that this core holds.
     held: Cores,
     /// Slots that any command of the transaction may use, with the cores that have confirmed this.

@@ -69,6 +69,14 @@ pub trait Coordinate:
         distinct(self.coordinator().held.iter().copied().chain([self.env().index()]))
     }
 
+    /// Whether a request of this client may take the lock now. If not, it must be postponed until the turn comes.
+    fn take_turn(&mut self, session: SessionId) -> bool {
+        let process = self.env().process().clone();
+        !has_siblings(self)
+            || self.busy_script_error().is_some()
+            || self.coordinator_mut().take_turn(process.turns(), session)
+    }
+
     /// Begins a transaction. One that `needs_siblings` waits for the lock, and this core's keys may change meanwhile.
     ///
     /// # Errors
@@ -227,7 +235,8 @@ pub trait Coordinate:
                 .clone()
                 .coordinator_lock()
                 .attend(index, self, |host| !host.mesh().has_incoming());
-            self.coordinator_mut().is_held = false;
+            let state = self.coordinator_mut();
+            (state.is_held, state.attended_at) = (false, Some(TscInstant::now()));
             self.env().update_clock();
         }
     }

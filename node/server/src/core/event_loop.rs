@@ -122,6 +122,7 @@ impl EventLoop {
         core.run_postponed();
         core.serve_blocked();
         core.resume_clients();
+        core.coordinator.end_turn(&core.env, &mut core.mesh);
         core.limit_memory();
         core.mesh.gates_mut().end_closure();
         if core.update_gate() {
@@ -214,6 +215,7 @@ impl EventLoop {
         if wishes.keep_awake
             || core.has_work_for_clients()
             || executor::has_ready()
+            || core.coordinator.expects_job(&core.env)
             || !core.mesh.announce_wait()
         {
             return Duration::ZERO;

@@ -89,6 +89,7 @@ impl Core {
                     self.update_event_recording();
                 }
                 Message::RetryTransactions => self.resume_paused(),
+                Message::Turn => self.coordinator.begin_turn(&mut self.clients),
                 Message::Evict { waits } => self.eviction.note_charge(core, waits),
                 Message::Evicted => {
                     self.pause.set_throttle(Throttle::Eviction, false);

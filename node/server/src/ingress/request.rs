@@ -102,7 +102,7 @@ fn is_census(client: &Client, command: CommandRef) -> bool {
     looks(command) || command.cross_core == CrossCore::Exec && queue.any(|queued| looks(queued.command))
 }
 
-/// Whether a request runs as a cross-core transaction.
+/// Whether a request must be atomic on any cores.
 fn is_cross_core(
     host: &impl LocateKeys,
     client: &Client,

@@ -125,6 +125,8 @@ pub enum Message {
     EndWait(SessionId, u64),
     /// What made a request of the receiver wait for the sender may be over.
     RetryTransactions,
+    /// It is the receiver's turn at the coordinator lock.
+    Turn,
     /// The sender's AOF has more shares of cross-core transactions. It only wakes the receiver up, whose replies wait.
     ShareStored,
     /// The replication stream of the process has grown, or one of its replicas has acknowledged it or must be closed.

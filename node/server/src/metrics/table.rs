@@ -196,7 +196,7 @@ pub(super) const METRICS: &[Metric] = &[
     ),
     counter(
         "ingress_requests_total",
-        "Ingress requests that use keys or the lock, by `path`: local, forwarded, split or locked",
+        "Ingress requests that use keys or the lock, by `path`: local, forwarded, split, queued or locked",
         Read::Many(|core| core.telemetry.ways().request_samples()),
     ),
     counter(

@@ -48,6 +48,7 @@ use runtime::coordinator::{CoordinatorLock, CoreThreads};
 use runtime::storage::Storage;
 use runtime::{clock, executor};
 
+use crate::coordinator::Turns;
 use crate::eviction::shared::SharedMemory;
 use crate::process::client_moves::ClientMoves;
 use crate::process::listeners::Listeners;
@@ -117,6 +118,7 @@ pub struct Process {
     /// The subscriptions of each core.
     directories: Vec<Arc<Directory>>,
     client_moves: ClientMoves,
+    turns: Turns,
     stopping: AtomicBool,
     /// The number of cores that are still loading their data.
     loading: AtomicUsize,
@@ -155,6 +157,7 @@ impl Process {
             memory: SharedMemory::new(cores.len()),
             directories: cores.iter().map(|_| Arc::default()).collect(),
             client_moves: ClientMoves::new(cores.len()),
+            turns: Turns::new(cores.len()),
             run_id,
             executable,
             config_file,
@@ -298,6 +301,11 @@ impl Process {
     #[inline]
     pub fn core_count(&self) -> usize {
         self.cores.len()
+    }
+
+    /// The turns of the cores at the coordinator lock.
+    pub fn turns(&self) -> &Turns {
+        &self.turns
     }
 
     /// The moves of connections between the cores.

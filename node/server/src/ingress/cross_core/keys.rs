@@ -19,7 +19,7 @@ use crate::ingress::cross_core::RunAcrossCores;
 use crate::ingress::cross_core::all_cores::run_on_all_keys;
 use crate::ingress::cross_core::blocked::block_across_cores;
 use crate::ingress::cross_core::lend::run_with_lent_keys;
-use crate::ingress::cross_core::locate::locate;
+use crate::ingress::cross_core::locate::{confirmed_slot, locate};
 use crate::ingress::cross_core::scan::scan_cores;
 use crate::keyspace::{in_database, key_exists};
 use crate::mesh::frame::Words;
@@ -81,6 +81,12 @@ pub fn run_data_across_cores(
     args: &Args<'_>,
     context: ExecContext,
 ) -> CommandResult {
+    if let Some((slot, core)) = confirmed_slot(host, command, args)
+        && core == host.env().index()
+        && !context.may_block
+    {
+        return host.run_data(reply, command, args, Some(slot), context);
+    }
     if may_lose_value(host, command, args) {
         return Err(MOVE_IS_UNSAFE);
     }

@@ -7,7 +7,7 @@
 use base::probe::{self, Mark};
 use base::{Slot, key_slot};
 use cluster::Cluster;
-use commands::table::CommandRef;
+use commands::table::{CommandRef, Run};
 use commands::{Args, Error, table};
 use smallvec::SmallVec;
 
@@ -16,7 +16,7 @@ use crate::client::pause::{MAY_WRITE, Pause};
 use crate::cluster_node::route::{self, KeysPresent, OnReplicas, Route, RouteFlags};
 use crate::command::{Admit, Demand, Obstacle};
 use crate::coordinator::{Coordinate, Cores, distinct};
-use crate::ingress::cross_core::keys::keys_of;
+use crate::ingress::cross_core::keys::{keys_of, slot_of};
 use crate::ingress::fan_out::plan_of;
 use crate::keyspace::{Data, KeyReader};
 use crate::mesh::sized_message::Parcel;
@@ -165,6 +165,9 @@ pub fn admit_across_cores(
     context: ExecContext,
 ) -> Result<(), Obstacle> {
     let (command, question) = (demand.command, Question { coordinator: host.env().index(), demand, context });
+    if confirmed_slot(host, command, args).is_some() {
+        return Ok(());
+    }
     // A message touches no data, and scripts send many.
     let spans = plan_of(host.env(), command, args).is_some() && !command.has(table::PUBSUB);
     if spans || command.is_on_all_keys() || counts_moving_keys(host.env(), command) {
@@ -243,6 +246,17 @@ fn ask_replicas(
 fn confirmed_owner(host: &impl LocateKeys, slot: Slot) -> Option<u16> {
     let guess = host.locator().owner_of(slot).filter(|core| host.coordinator().trusts(*core));
     guess.or_else(|| host.coordinator().confirmed_owner(slot))
+}
+
+/// The slot of a data command and its confirmed owner, if it uses one slot only. That is the usual call of a script.
+#[inline]
+pub(super) fn confirmed_slot(
+    host: &impl LocateKeys,
+    command: CommandRef,
+    args: &Args<'_>,
+) -> Option<(Slot, u16)> {
+    let slot = slot_of(command, args).filter(|_| matches!(command.run, Run::Data(_)))?;
+    Some((slot, confirmed_owner(host, slot)?))
 }
 
 /// The usual case, in one job for all: the cores that this one takes for the owners are, and admit any command. A core that

@@ -19,7 +19,7 @@ use base::probe::{self, Mark};
 use base::{Random, key_slot};
 pub use blocked::rerun_cross_core_wait;
 use commands::Args;
-use commands::table::CommandRef;
+use commands::table::{CommandRef, CrossCore, Run};
 pub use keys::run_data_across_cores;
 pub(super) use keys::{copies, keys_of, slot_of};
 pub use locate::{LocateKeys, admit_across_cores};
@@ -85,6 +85,12 @@ pub(super) fn begin(
                     .any(|queued| needs_siblings(host, queued.command, &Args::new(&queued.words())))
         }
     };
+    // An operator's command does not queue up behind the scripts.
+    let is_on_keys =
+        matches!(command.run, Run::Data(_)) || command.is_script() || command.cross_core == CrossCore::Exec;
+    if needs_siblings && is_on_keys && !host.take_turn(client.session()) {
+        return Next::TurnAway(Obstacle::Later);
+    }
     if let Err(error) = host.begin_cross_core(needs_siblings) {
         return Next::TurnAway(Obstacle::State(error));
     }
