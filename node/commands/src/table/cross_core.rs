@@ -18,7 +18,7 @@ pub enum CrossCore {
     Lend(Lend),
     /// It covers whole databases, and runs on all cores at one moment.
     Database(Merge),
-    /// SCAN: like [`CrossCore::Database`], with one cursor for all cores.
+    /// SCAN: it has one cursor for all cores.
     Scan,
     /// A script or function, which may use any key.
     Script,
