@@ -39,7 +39,7 @@ unsafe impl Threads for CoreThreads {
         self.woken[usize::from(core)].notify();
     }
 
-    fn lingers(&self, _since: Instant, is_wanted: impl Fn() -> bool) -> bool {
+    fn lingers(&self, _since: Instant, _is_idle: bool, is_wanted: impl Fn() -> bool) -> bool {
         is_wanted()
     }
 }
@@ -138,7 +138,7 @@ impl Process {
         while self.working.load(Relaxed) > 0 {
             self.keys[core.index].increment();
             match self.lock.is_wanted(me) {
-                true => self.lock.attend(me, &mut core, |_| true),
+                true => self.lock.attend(me, &mut core, |_| true, |_| false),
                 false => self.lock.threads.woken[usize::from(me)].wait(),
             }
         }

@@ -96,10 +96,10 @@ fn on_ingress(cross_core: CrossCore) -> &'static str {
         CrossCore::Split(_) => "split",
         CrossCore::Lend(_) | CrossCore::Script | CrossCore::Exec | CrossCore::Watch => "any keys",
         CrossCore::Database(_)
-        | CrossCore::Scan
         | CrossCore::AllCores(..)
         | CrossCore::Report(_)
         | CrossCore::ReportOrReset => "all cores",
+        CrossCore::Scan => "cursor's core",
         CrossCore::Exclusive => "whole process",
         CrossCore::SlotOwner(_) => "slot's core",
         CrossCore::BySubcommand => "by subcommand",

@@ -28,7 +28,8 @@ pub unsafe trait Threads {
     fn wake(&self, core: u16);
 
     /// Whether a released core, which has run jobs `since` then, goes on because it `is_wanted` again within a moment.
-    fn lingers(&self, since: Instant, is_wanted: impl Fn() -> bool) -> bool;
+    /// One that `is_idle` has more time.
+    fn lingers(&self, since: Instant, is_idle: bool, is_wanted: impl Fn() -> bool) -> bool;
 }
 
 /// The values of [`Seat::order`]: the core does its own work; it is asked for a first job; it is held and waits; it is
@@ -86,11 +87,18 @@ impl<T: Threads> CoordinatorLock<T> {
     }
 
     /// Runs the coordinator's jobs until this core is released, and for a moment those that follow, if it `may_linger`.
-    pub fn attend<S: Any>(&self, me: u16, state: &mut S, may_linger: impl Fn(&mut S) -> bool) {
+    /// It `is_idle` if more jobs are to be expected, and it has nothing else to do.
+    pub fn attend<S: Any>(
+        &self,
+        me: u16,
+        state: &mut S,
+        may_linger: impl Fn(&mut S) -> bool,
+        mut is_idle: impl FnMut(&mut S) -> bool,
+    ) {
         let since = Instant::now();
         self.seat(me).attends.store(true, SeqCst);
         self.run_jobs(me, state);
-        while self.threads.lingers(since, || self.is_wanted(me)) && may_linger(state) {
+        while self.threads.lingers(since, is_idle(state), || self.is_wanted(me)) && may_linger(state) {
             self.run_jobs(me, state);
         }
         self.seat(me).attends.store(false, SeqCst);

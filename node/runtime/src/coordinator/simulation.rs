@@ -85,7 +85,7 @@ unsafe impl Threads for World {
         self.signal(&self.threads[usize::from(core)].woken);
     }
 
-    fn lingers(&self, _since: Instant, is_wanted: impl Fn() -> bool) -> bool {
+    fn lingers(&self, _since: Instant, _is_idle: bool, is_wanted: impl Fn() -> bool) -> bool {
         let lingers = self.below(2) == 0 && is_wanted();
         self.stop(Stop::Preempted);
         lingers
@@ -119,7 +119,7 @@ fn event_loop(lock: &CoordinatorLock<World>, me: u16) -> State {
     let mut left = 1 + world.below(6) as u64;
     while world.working.get() > 0 {
         if lock.is_wanted(me) {
-            lock.attend(me, &mut state, |_| true);
+            lock.attend(me, &mut state, |_| true, |_| false);
         }
         if left > 0 && !state.is_busy {
             if world.below(2) == 0 {

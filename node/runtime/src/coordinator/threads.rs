@@ -18,7 +18,10 @@ const SPIN_NS: u64 = 30_000;
 const LINGER_NS: u64 = 4_000;
 
 /// After this time a core serves its own clients before it is held again.
-const TURN: Duration = Duration::from_micros(100);
+const STAY: Duration = Duration::from_micros(100);
+
+/// The same for the timers of a core whose clients have sent nothing.
+const IDLE_STAY: Duration = Duration::from_millis(2);
 
 /// The threads of the cores of a process.
 pub struct CoreThreads {
@@ -70,7 +73,8 @@ unsafe impl Threads for CoreThreads {
         executor::signal(self.cores[usize::from(core)].0);
     }
 
-    fn lingers(&self, since: Instant, is_wanted: impl Fn() -> bool) -> bool {
-        since.elapsed() < TURN && spin(LINGER_NS, is_wanted)
+    fn lingers(&self, since: Instant, is_idle: bool, is_wanted: impl Fn() -> bool) -> bool {
+        let (longest, spin_ns) = if is_idle { (IDLE_STAY, self.spin_ns) } else { (STAY, LINGER_NS) };
+        since.elapsed() < longest && spin(spin_ns, is_wanted)
     }
 }

@@ -61,8 +61,6 @@ pub struct Coordinator {
     has_turn: bool,
     /// The clients that are postponed until this core has the turn. It has asked for that if there are any.
     awaiting_turn: BTreeSet<SessionId>,
-    /// When this core last ran jobs, if that was recently.
-    attended_at: Option<TscInstant>,
     /// The siblings that this core holds.
     held: Cores,
     /// Slots that any command of the transaction may use, with the cores that have confirmed this.

@@ -222,21 +222,23 @@ pub trait Coordinate:
         self.end_cross_core(true);
     }
 
-    /// Runs the jobs of a sibling's transaction, if one waits for this core.
+    /// Runs the jobs of a sibling's transaction, if one waits for this core. If the core `is_idle`, it stays for the
+    /// further transactions of that sibling's turn: to wake it takes as long as a script.
     #[inline]
-    fn attend_to_coordinator(&mut self, handle_messages: impl FnOnce(&mut Self) -> bool) {
+    fn attend_to_coordinator(
+        &mut self,
+        handle_messages: impl FnOnce(&mut Self) -> bool,
+        mut is_idle: impl FnMut(&mut Self) -> bool,
+    ) {
         let index = self.env().index();
         if self.env().process().coordinator_lock().is_wanted(index) {
             // A worker that takes a job from a queue must find what was sent before the job, in the same pipeline.
             handle_messages(self);
             self.coordinator_mut().is_held = true;
-            self.env()
-                .process()
-                .clone()
-                .coordinator_lock()
-                .attend(index, self, |host| !host.mesh().has_incoming());
-            let state = self.coordinator_mut();
-            (state.is_held, state.attended_at) = (false, Some(TscInstant::now()));
+            let process = self.env().process().clone();
+            let expects_job = |host: &mut Self| process.turns().is_taken() && is_idle(host);
+            process.coordinator_lock().attend(index, self, |host| !host.mesh().has_incoming(), expects_job);
+            self.coordinator_mut().is_held = false;
             self.env().update_clock();
         }
     }

@@ -19,10 +19,6 @@ use crate::mesh::message::Message;
 use crate::process::env::Env;
 use crate::process::session::SessionId;
 
-/// A core that has run jobs stays awake for so many nanoseconds if the turn goes on: to wake it takes longer than the next
-/// script needs to begin.
-const ALERT_NS: u64 = 30_000;
-
 /// Whose turn it is in a process.
 pub struct Turns {
     /// The core that has the turn, then those that wait.
@@ -37,6 +33,11 @@ impl Turns {
 
     fn queue(&self) -> MutexGuard<'_, VecDeque<u16>> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether some core has the turn, or has had it a moment ago.
+    pub(super) fn is_taken(&self) -> bool {
+        self.is_taken.load(Relaxed)
     }
 
     /// Returns false if `core` must wait until it is told.
@@ -90,13 +91,6 @@ impl Coordinator {
     /// The number of clients that wait for the turn.
     pub fn awaiting_turn(&self) -> usize {
         self.awaiting_turn.len()
-    }
-
-    /// Whether a further job is likely to come in a moment.
-    #[inline]
-    pub fn expects_job(&mut self, env: &Env) -> bool {
-        self.attended_at = self.attended_at.filter(|at| at.elapsed_ns() < ALERT_NS);
-        self.attended_at.is_some() && env.process().turns().is_taken.load(Relaxed)
     }
 }
 

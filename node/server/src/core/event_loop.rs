@@ -3,7 +3,7 @@
 //! Each iteration:
 //!
 //! - runs the tasks that are ready
-//! - takes all completions and runs the requests in them
+//! - takes all completions, runs the pieces at its gate, and then the requests in the completions
 //! - handles the messages of sibling cores, and the jobs of their cross-core transactions
 //! - writes the commands of this iteration to the append-only file
 //! - queues the replies, or holds them until the disk and the replicas have what they tell of
@@ -107,17 +107,19 @@ impl EventLoop {
         }
         core.run_postponed();
         self.acceptor.update_listeners(core.env.process().listeners(), core.env.index(), &mut self.ring);
-        let mut has_messages = false;
-        let has_events = self.handle_completions(core, &mut has_messages);
+        let has_pieces = self.take_completions(core);
+        let has_events = self.handle_completions(core);
         sockets::continue_handshakes(core);
-        has_messages |= core.handle_messages();
+        let has_messages = core.handle_messages() || has_pieces;
         if has_messages {
             core.scheduler.sibling_message();
         }
         if core.clients.has_leaving() {
             affinity::send_leaving(core, &mut self.ring);
         }
-        core.attend_to_coordinator(Core::handle_messages);
+        core.attend_to_coordinator(Core::handle_messages, |core| {
+            !core.clients.has_work() && !core.mesh.has_outgoing() && self.ring.is_quiet()
+        });
         core.resume_script();
         core.run_postponed();
         core.serve_blocked();
@@ -160,20 +162,28 @@ impl EventLoop {
         has_events || has_messages
     }
 
-    /// Handles what the ring has completed. Returns whether that was more than wake-ups.
-    fn handle_completions(&mut self, core: &mut Core, has_messages: &mut bool) -> bool {
+    /// Takes what the ring has completed. Returns whether pieces have run.
+    fn take_completions(&mut self, core: &mut Core) -> bool {
         let (ring, completions) = (&mut self.ring, &mut self.completions);
         completions.clear();
         completions.extend(iter::from_fn(|| ring.next_completion()));
         sockets::end_sends(core, ring, completions);
         // These requests may have been sent by clients that know of a transaction from its other cores.
-        if core.mesh.gates().has_pieces() {
+        let has_pieces = core.mesh.gates().has_pieces();
+        if has_pieces {
             core.handle_messages();
             core.serve_blocked();
-            *has_messages = true;
         }
+        has_pieces
+    }
+
+    /// Handles these completions. Returns whether they were more than wake-ups.
+    fn handle_completions(&mut self, core: &mut Core) -> bool {
+        let (ring, completions) = (&mut self.ring, &self.completions);
         for batch in completions.chunks(prefetch::REQUESTS) {
-            core.attend_to_coordinator(Core::handle_messages);
+            if batch.iter().any(|completion| completion.token.op == Op::Recv) {
+                core.attend_to_coordinator(Core::handle_messages, |_| false);
+            }
             if batch.len() > 1 {
                 core.prefetcher().prefetch_received(batch.iter().map(|completion| ring.bytes(completion)));
             }
@@ -215,7 +225,6 @@ impl EventLoop {
         if wishes.keep_awake
             || core.has_work_for_clients()
             || executor::has_ready()
-            || core.coordinator.expects_job(&core.env)
             || !core.mesh.announce_wait()
         {
             return Duration::ZERO;
