@@ -200,6 +200,8 @@ pub struct Reading {
     /// The jobs in the second list of a queue.
     pub waiting: Vec<usize>,
     pub source: Source,
+    /// The machine, if it was sent to an ingress.
+    pub ingress: Option<usize>,
 }
 
 impl Reading {

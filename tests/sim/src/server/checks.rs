@@ -67,6 +67,8 @@ pub const SPLIT: Exception = Exception("exception: a command that runs for each 
 pub const NOT_REPLICATED: Exception = Exception("exception: a failover loses what the replica lacks");
 pub const SEVERAL_FAULTS: Exception = Exception("exception: several faults lose what is not on disk");
 pub const STALE_READ: Exception = Exception("exception: a former owner still answers reads");
+pub const EMPTY_REPLICA: Exception =
+    Exception("exception: a process of replicas serves reads before its first sync");
 pub const KEY_BY_KEY: Exception = Exception("exception: a fault around a move by MIGRATE");
 
 /// Ends the run unless the promise `holds`.

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use super::books::{Outcome, Reading, Record, Source, Write};
 use super::checks::{
-    AOF_SWITCH, DISK_ERROR, EVICTED, Exception, Judge, KEY_BY_KEY, NOT_FOLLOWED, NOT_REPLICATED, NOT_SAVED,
-    NOT_SYNCED, SEVERAL_FAULTS, SPLIT, STALE_READ,
+    AOF_SWITCH, DISK_ERROR, EMPTY_REPLICA, EVICTED, Exception, Judge, KEY_BY_KEY, NOT_FOLLOWED,
+    NOT_REPLICATED, NOT_SAVED, NOT_SYNCED, SEVERAL_FAULTS, SPLIT, STALE_READ,
 };
 use super::history::{Aof, End, Ending, Files, Handover, History, Move};
 use super::topology::contains;
@@ -207,7 +207,12 @@ impl Judge<'_> {
         let has_new_owner = self.history.has_handovers || self.setup.has_replicas() && self.has_long_outage();
         let may_be_stale =
             reading.source == Source::Master && has_new_owner && is_fresh && !self.setup.is_synchronous;
-        self.loss(write).or(may_be_stale.then_some(STALE_READ))
+        let lacks_write =
+            |end: &End| Some(end.machine) == reading.ingress && self.not_on_disk(end, write).is_some();
+        let may_be_empty = self.setup.has_replicas()
+            && !self.setup.is_synchronous
+            && self.history.ends.iter().any(lacks_write);
+        self.loss(write).or(may_be_stale.then_some(STALE_READ)).or(may_be_empty.then_some(EMPTY_REPLICA))
     }
 
     /// With snapshots, a crash can bring back deleted keys of a slot that MIGRATE has moved between cores.

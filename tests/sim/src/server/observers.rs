@@ -71,7 +71,14 @@ fn check_ballast(world: &World, machine: usize, database: usize, sent: Sent, key
                 books.writes_of(record).filter(|write| write.adds() && write.outcome == Outcome::Applied);
             let found = fills.filter(|_| is_whole).map(|write| write.number).collect();
             let sides = [Some(found), None];
-            judge.reading(&Reading { record, sent, sides, waiting: Vec::new(), source: Source::Master });
+            judge.reading(&Reading {
+                record,
+                sent,
+                sides,
+                waiting: Vec::new(),
+                source: Source::Master,
+                ingress: None,
+            });
         }
     });
 }

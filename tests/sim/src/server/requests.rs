@@ -172,7 +172,8 @@ pub fn parse_reading(
     let numbers = |reply: &Value| -> Option<Vec<usize>> {
         Some(elements(kind, reply)?.iter().map(|element| judge.origin(record, element)).collect())
     };
-    let mut reading = Reading { record, sent, sides: [None, None], waiting: Vec::new(), source };
+    let mut reading =
+        Reading { record, sent, sides: [None, None], waiting: Vec::new(), source, ingress: None };
     match (side, replies) {
         (Some(side), [reply]) => reading.sides[side] = Some(numbers(reply)?),
         (None, [first, second]) if kind == Kind::Queue => {
@@ -472,6 +473,7 @@ impl Pending {
         }
         let reading = judge(world, |judge| {
             let reading = parse_reading(judge, self.request.record, side, self.sent, source, replies)?;
+            let reading = Reading { ingress: node.is_ingress().then_some(node.machine), ..reading };
             judge.reading(&reading);
             Some(reading)
         })?;
