@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use Step::{Job, Suspend};
+use Step::{Job, Suspend, Visit};
 use lock::{CoordinatorLock, Threads};
 use loom::cell::UnsafeCell;
 use loom::sync::Notify;
@@ -25,6 +25,20 @@ pub struct CoreThreads {
 
 // SAFETY: `wait` leaves its loop only when `is_over` is true. After a panic, loom resumes no other thread.
 unsafe impl Threads for CoreThreads {
+    type Locals = ();
+
+    fn lend_locals(&self, work: impl FnOnce(&mut ())) {
+        work(&mut ());
+    }
+
+    fn with_locals(&self, (): &mut (), work: impl FnOnce()) {
+        work();
+    }
+
+    fn stay(&self, _me: u16, _since: Instant, is_over: impl Fn() -> bool) -> bool {
+        is_over()
+    }
+
     fn wait(&self, me: u16, is_over: impl Fn() -> bool) {
         while !is_over() {
             self.unparked[usize::from(me)].wait();
@@ -39,7 +53,7 @@ unsafe impl Threads for CoreThreads {
         self.woken[usize::from(core)].notify();
     }
 
-    fn lingers(&self, _since: Instant, _is_idle: bool, is_wanted: impl Fn() -> bool) -> bool {
+    fn lingers(&self, _since: Instant, is_wanted: impl Fn() -> bool) -> bool {
         is_wanted()
     }
 }
@@ -72,6 +86,8 @@ struct Core {
 enum Step {
     /// These cores run a job.
     Job(&'static [u16]),
+    /// The same, but the coordinator runs it on their states if it can, and leaves them spare.
+    Visit(&'static [u16]),
     /// The coordinator releases the other cores and keeps the lock, as for a suspended script.
     Suspend,
 }
@@ -93,14 +109,19 @@ impl Process {
         0..self.lock.threads.woken.len() as u16
     }
 
-    fn run_job(&self, core: &mut Core, cores: &[u16]) {
+    fn run_job(&self, core: &mut Core, cores: &[u16], visits: bool) {
         let data: Vec<Counter> = self.cores().map(|_| Counter::default()).collect();
-        self.lock.run(core.index as u16, core, cores, &|state: &mut dyn Any| {
+        let job = &|state: &mut dyn Any| {
             let core = state.downcast_mut::<Core>().unwrap();
             core.jobs += 1;
             self.keys[core.index].increment();
             data[core.index].increment();
-        });
+        };
+        match visits {
+            // SAFETY: the job uses nothing of a thread.
+            true => unsafe { self.lock.visit(core.index as u16, core, cores, job) },
+            false => self.lock.run(core.index as u16, core, cores, job),
+        }
         for (other, counter) in self.cores().zip(&data) {
             assert_eq!(counter.increment(), 1 + usize::from(cores.contains(&other)), "core {other}");
         }
@@ -110,14 +131,17 @@ impl Process {
     }
 
     fn coordinate(&self, core: &mut Core, transaction: Transaction) {
-        let (me, mut held) = (core.index as u16, BTreeSet::new());
+        let (me, mut held, mut may_stay) = (core.index as u16, BTreeSet::new(), false);
         for step in transaction.iter().chain([&Suspend]) {
             match step {
-                Job(cores) => {
-                    self.run_job(core, cores);
+                Job(cores) | Visit(cores) => {
+                    may_stay = matches!(step, Visit(_));
+                    self.run_job(core, cores, may_stay);
                     held.extend(cores.iter().filter(|other| **other != me));
                 }
-                Suspend => std::mem::take(&mut held).into_iter().for_each(|other| self.lock.release(other)),
+                Suspend => {
+                    std::mem::take(&mut held).into_iter().for_each(|other| self.lock.release(other, may_stay))
+                }
             }
         }
         self.commits.increment();
@@ -138,7 +162,7 @@ impl Process {
         while self.working.load(Relaxed) > 0 {
             self.keys[core.index].increment();
             match self.lock.is_wanted(me) {
-                true => self.lock.attend(me, &mut core, |_| true, |_| false),
+                true => self.lock.attend(me, &mut core, |_| true),
                 false => self.lock.threads.woken[usize::from(me)].wait(),
             }
         }
@@ -188,4 +212,14 @@ fn a_core_gives_up_its_place_in_the_queue_and_is_held_again() {
 #[test]
 fn two_coordinators_need_a_third_core() {
     check(&[&[&[Job(&[2])]], &[&[Job(&[2])]], &[]], |_| false);
+}
+
+#[test]
+fn a_spare_core_is_visited_or_has_left() {
+    check(&[&[&[Visit(&[1]), Visit(&[1])], &[Visit(&[1])]], &[]], |_| false);
+}
+
+#[test]
+fn a_spare_core_becomes_the_coordinator() {
+    check(&[&[&[Visit(&[1])], &[Job(&[1])]], &[&[Visit(&[0])]]], |_| false);
 }

@@ -57,6 +57,11 @@ pub fn add_held_bytes(bytes: isize) {
     HELD.set(HELD.get() + bytes);
 }
 
+/// Replaces this thread's count, without that of the slab, and returns the old one.
+pub(crate) fn replace_own_count(bytes: isize) -> isize {
+    HELD.replace(bytes)
+}
+
 /// Moves `bytes` from this thread's count to that of all cores. The thread that frees the memory must reverse this
 /// with a negative number.
 pub fn move_to_shared(bytes: isize) {

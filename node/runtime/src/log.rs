@@ -33,6 +33,22 @@ thread_local! {
     static ROLE: Cell<char> = const { Cell::new('M') };
 }
 
+/// The core and the role that the lines of a thread name.
+pub(crate) struct Identity(Option<u16>, char);
+
+impl Default for Identity {
+    fn default() -> Identity {
+        Identity(None, 'M')
+    }
+}
+
+impl Identity {
+    /// Exchanges it with that of the calling thread.
+    pub(crate) fn swap(&mut self) {
+        *self = Identity(CORE.replace(self.0), ROLE.replace(self.1));
+    }
+}
+
 /// The form of a line (`log-format`).
 #[derive(Debug, Clone, Copy)]
 pub enum Format {

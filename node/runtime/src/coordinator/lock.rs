@@ -16,10 +16,23 @@ use super::sync::{Mutex, MutexGuard, PoisonError};
 /// # Safety
 /// A job lives on the stack of the core that sent it, which waits until the others have run it. So [`Threads::wait`] must
 /// return only after `is_over` has returned true, and no method may unwind while another core has a job. Otherwise that
-/// core would run a job that no longer exists.
+/// core would run a job that no longer exists. The same holds for the state that a waiting core has lent.
 pub unsafe trait Threads {
+    /// What belongs to a core, but is kept by its thread.
+    type Locals;
+
+    /// Lends what the calling thread keeps for its core while `work` runs, which must not use it.
+    fn lend_locals(&self, work: impl FnOnce(&mut Self::Locals));
+
+    /// Runs `work` with what another thread has lent.
+    fn with_locals(&self, locals: &mut Self::Locals, work: impl FnOnce());
+
     /// Waits until `is_over`. Whoever makes it true calls [`Threads::unpark`].
     fn wait(&self, me: u16, is_over: impl Fn() -> bool);
+
+    /// The same for a core that has been held `since` then, but only until it must look after its own work. Returns whether
+    /// `is_over`.
+    fn stay(&self, me: u16, since: Instant, is_over: impl Fn() -> bool) -> bool;
 
     /// Makes a core in [`Threads::wait`] look again.
     fn unpark(&self, core: u16);
@@ -28,20 +41,26 @@ pub unsafe trait Threads {
     fn wake(&self, core: u16);
 
     /// Whether a released core, which has run jobs `since` then, goes on because it `is_wanted` again within a moment.
-    /// One that `is_idle` has more time.
-    fn lingers(&self, since: Instant, is_idle: bool, is_wanted: impl Fn() -> bool) -> bool;
+    fn lingers(&self, since: Instant, is_wanted: impl Fn() -> bool) -> bool;
 }
 
 /// The values of [`Seat::order`]: the core does its own work; it is asked for a first job; it is held and waits; it is
-/// held and has a job.
+/// held and has a job; it is released, but can be held again without its help.
 const FREE: u8 = 0;
 const WANTED: u8 = 1;
 const HELD: u8 = 2;
 const JOB: u8 = 3;
+const SPARE: u8 = 4;
 
 struct Job<'a> {
     coordinator: u16,
     run: &'a (dyn Fn(&mut dyn Any) + Sync),
+}
+
+/// What a core lends while it is held or spare.
+struct Loan<'a, L> {
+    state: &'a mut dyn Any,
+    locals: &'a mut L,
 }
 
 /// Where a core gets its orders. Each has its own pair of cache lines, which CPUs fetch together.
@@ -50,10 +69,24 @@ struct Job<'a> {
 struct Seat {
     order: AtomicU8,
     job: AtomicPtr<()>,
+    loan: AtomicPtr<()>,
+    /// It has stayed long enough, and must not become spare again.
+    is_overdue: AtomicBool,
     /// It is the first in the queue.
     has_lock: AtomicBool,
     /// It watches `order`, so its event loop need not be woken.
     attends: AtomicBool,
+}
+
+impl Seat {
+    fn change(&self, from: u8, to: u8) -> bool {
+        self.order.compare_exchange(from, to, SeqCst, SeqCst).is_ok()
+    }
+
+    /// Holds the core if that needs no help from it. Only the coordinator calls this.
+    fn try_hold(&self) -> bool {
+        self.change(SPARE, HELD) || self.order.load(SeqCst) == HELD
+    }
 }
 
 /// The coordinator lock of a process. In all methods `me` is the calling core, and `state` is what jobs get there.
@@ -87,18 +120,11 @@ impl<T: Threads> CoordinatorLock<T> {
     }
 
     /// Runs the coordinator's jobs until this core is released, and for a moment those that follow, if it `may_linger`.
-    /// It `is_idle` if more jobs are to be expected, and it has nothing else to do.
-    pub fn attend<S: Any>(
-        &self,
-        me: u16,
-        state: &mut S,
-        may_linger: impl Fn(&mut S) -> bool,
-        mut is_idle: impl FnMut(&mut S) -> bool,
-    ) {
+    pub fn attend<S: Any>(&self, me: u16, state: &mut S, may_linger: impl Fn(&mut S) -> bool) {
         let since = Instant::now();
         self.seat(me).attends.store(true, SeqCst);
         self.run_jobs(me, state);
-        while self.threads.lingers(since, is_idle(state), || self.is_wanted(me)) && may_linger(state) {
+        while self.threads.lingers(since, || self.is_wanted(me)) && may_linger(state) {
             self.run_jobs(me, state);
         }
         self.seat(me).attends.store(false, SeqCst);
@@ -106,18 +132,36 @@ impl<T: Threads> CoordinatorLock<T> {
 
     fn run_jobs(&self, me: u16, state: &mut dyn Any) {
         let seat = self.seat(me);
-        let mut has_job = self.is_wanted(me);
+        if !self.is_wanted(me) {
+            return;
+        }
+        let (since, mut has_job) = (Instant::now(), true);
+        seat.is_overdue.store(false, SeqCst);
         while has_job {
             // SAFETY: the order says that `run` has stored a job and waits. By the contract of `Threads` it does so, and
             // the job lives, until HELD is stored.
             let job = unsafe { &*seat.job.load(Relaxed).cast::<Job<'_>>() };
             let coordinator = job.coordinator;
             (job.run)(state);
-            seat.order.store(HELD, SeqCst);
-            self.threads.unpark(coordinator);
-            self.threads.wait(me, || seat.order.load(SeqCst) != HELD);
+            self.threads.lend_locals(|locals| {
+                let mut loan = Loan { state, locals };
+                seat.loan.store((&raw mut loan).cast(), Relaxed);
+                seat.order.store(HELD, SeqCst);
+                self.threads.unpark(coordinator);
+                self.wait_for_return(me, since);
+            });
             has_job = seat.order.load(SeqCst) == JOB;
         }
+    }
+
+    /// Waits until this core is neither held nor spare. It never becomes so again without storing HELD itself.
+    fn wait_for_return(&self, me: u16, since: Instant) {
+        let seat = self.seat(me);
+        let is_back = || !matches!(seat.order.load(SeqCst), HELD | SPARE);
+        if !self.threads.stay(me, since, || is_back() || seat.has_lock.load(SeqCst)) {
+            seat.is_overdue.store(true, SeqCst);
+        }
+        self.threads.wait(me, || seat.change(SPARE, FREE) || is_back());
     }
 
     /// Waits for the lock, and runs the jobs of earlier coordinators meanwhile. Returns false without the lock if
@@ -152,7 +196,7 @@ impl<T: Threads> CoordinatorLock<T> {
         let others = || cores.iter().filter(|core| **core != me).map(|core| (*core, self.seat(*core)));
         for (core, seat) in others() {
             seat.job.store((&raw const job).cast_mut().cast(), Relaxed);
-            seat.order.store(if seat.order.load(Relaxed) == FREE { WANTED } else { JOB }, SeqCst);
+            seat.order.store(if seat.try_hold() { JOB } else { WANTED }, SeqCst);
             // A core that stops attending looks at its order once more before it sleeps.
             if seat.attends.load(SeqCst) { self.threads.unpark(core) } else { self.threads.wake(core) }
         }
@@ -163,10 +207,54 @@ impl<T: Threads> CoordinatorLock<T> {
         others().for_each(|(_, seat)| self.threads.wait(me, || seat.order.load(SeqCst) == HELD));
     }
 
-    /// Lets a held core go back to its own work.
-    pub fn release(&self, core: u16) {
-        self.seat(core).order.store(FREE, SeqCst);
-        self.threads.unpark(core);
+    /// Like [`CoordinatorLock::run`], but if the cores are held or spare already, the calling thread runs `run` on their
+    /// states, one after the other. That saves two thread switches for each.
+    ///
+    /// # Safety
+    /// What `run` does must be sound on any thread that has the [`Threads::Locals`] of the core, although the state is not
+    /// `Send`. The thread of the core does nothing meanwhile.
+    ///
+    /// # Panics
+    /// If `me` is not the coordinator.
+    pub unsafe fn visit(
+        &self,
+        me: u16,
+        state: &mut dyn Any,
+        cores: &[u16],
+        run: &(dyn Fn(&mut dyn Any) + Sync),
+    ) {
+        assert!(self.seat(me).has_lock.load(Relaxed), "only the coordinator visits cores");
+        if !cores.iter().all(|core| *core == me || self.seat(*core).try_hold()) {
+            return self.run(me, state, cores, run);
+        }
+        for core in cores {
+            if *core == me {
+                run(state);
+                continue;
+            }
+            // SAFETY: the core has stored its loan before HELD. By the contract of `Threads` it waits, and so keeps the loan
+            // alive and unused, until the order is neither HELD nor SPARE. Only this thread can change it from HELD.
+            let loan = unsafe { &mut *self.seat(*core).loan.load(Relaxed).cast::<Loan<'_, T::Locals>>() };
+            self.threads.with_locals(loan.locals, || run(loan.state));
+        }
+    }
+
+    /// Lets a held core go back to its own work. If it `may_stay`, it does so only after a while, or at
+    /// [`CoordinatorLock::dismiss`], and is *spare* until then.
+    pub fn release(&self, core: u16, may_stay: bool) {
+        let seat = self.seat(core);
+        let stays = may_stay && !seat.is_overdue.load(SeqCst);
+        seat.order.store(if stays { SPARE } else { FREE }, SeqCst);
+        if !stays || seat.is_overdue.load(SeqCst) {
+            self.threads.unpark(core);
+        }
+    }
+
+    /// Sends a core back to its own work if it is spare. Any core may call this.
+    pub fn dismiss(&self, core: u16) {
+        if self.seat(core).change(SPARE, FREE) {
+            self.threads.unpark(core);
+        }
     }
 
     /// Gives up the lock, or the place in the queue. All held cores must have been released.

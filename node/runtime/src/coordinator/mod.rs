@@ -1,8 +1,9 @@
 //! The coordinator lock, with which one core runs a transaction on several cores.
 //!
 //! The core that has the lock is the *coordinator*. It sends *jobs* to other cores and waits for them. From its first job
-//! on, a core is *held*: it runs nothing but these jobs until it is released. Each core runs its jobs itself, on its own
-//! state.
+//! on, a core is *held*: it runs nothing but these jobs until it is released. A job always works on the state of its
+//! core. The thread of that core runs it, unless the coordinator *visits* the core: then it borrows that state, while the
+//! thread sleeps.
 //!
 //! - **Serializable**: the coordinator releases no core before its last job. That is two-phase locking.
 //! - **No deadlock**: only the coordinator holds cores, and a core that waits for the lock runs jobs meanwhile.
@@ -11,6 +12,7 @@
 //!
 //! A core that nobody asks pays one load of a cache line that nobody writes ([`CoordinatorLock::is_wanted`]).
 
+mod locals;
 mod lock;
 #[cfg(test)]
 mod simulation;

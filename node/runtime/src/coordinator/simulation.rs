@@ -3,6 +3,7 @@
 //! The cores work alone and as coordinators, pick further cores as they go, and pause in the middle as a slow script does.
 //! A core sleeps until it is woken, so a lost wake-up or a deadlock leaves work undone.
 
+use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Instant;
@@ -69,6 +70,23 @@ impl World {
 
 // SAFETY: `wait` leaves its loop only when `is_over` is true. After a panic no coroutine is resumed.
 unsafe impl Threads for World {
+    type Locals = ();
+
+    fn lend_locals(&self, work: impl FnOnce(&mut ())) {
+        work(&mut ());
+    }
+
+    fn with_locals(&self, (): &mut (), work: impl FnOnce()) {
+        work();
+    }
+
+    fn stay(&self, _me: u16, _since: Instant, is_over: impl Fn() -> bool) -> bool {
+        (0..self.below(30)).any(|_| {
+            self.stop(Stop::Preempted);
+            is_over()
+        })
+    }
+
     fn wait(&self, me: u16, is_over: impl Fn() -> bool) {
         while !is_over() {
             self.stop(Stop::Parked);
@@ -85,7 +103,7 @@ unsafe impl Threads for World {
         self.signal(&self.threads[usize::from(core)].woken);
     }
 
-    fn lingers(&self, _since: Instant, _is_idle: bool, is_wanted: impl Fn() -> bool) -> bool {
+    fn lingers(&self, _since: Instant, is_wanted: impl Fn() -> bool) -> bool {
         let lingers = self.below(2) == 0 && is_wanted();
         self.stop(Stop::Preempted);
         lingers
@@ -95,12 +113,20 @@ unsafe impl Threads for World {
 fn coordinate(lock: &CoordinatorLock<World>, state: &mut State, transaction: Transaction) {
     let (world, me) = (&lock.threads, transaction.0);
     let all: Vec<u16> = (0..world.threads.len() as u16).collect();
-    let release =
-        |held: &[u16]| all.iter().filter(|c| **c != me && held.contains(c)).for_each(|c| lock.release(*c));
+    let release = |held: &[u16]| {
+        all.iter()
+            .filter(|c| **c != me && held.contains(c))
+            .for_each(|c| lock.release(*c, world.below(2) == 0))
+    };
     let mut held = Vec::new();
     for _ in 0..=world.below(3) {
         let cores: Vec<u16> = all.iter().copied().filter(|_| world.below(2) == 0).collect();
-        lock.run(me, state, &cores, &|state| state.downcast_mut::<State>().unwrap().writes.push(transaction));
+        let write = &|state: &mut dyn Any| state.downcast_mut::<State>().unwrap().writes.push(transaction);
+        match world.below(2) {
+            0 => lock.run(me, state, &cores, write),
+            // SAFETY: all cores share one thread.
+            _ => unsafe { lock.visit(me, state, &cores, write) },
+        }
         held.extend(cores);
         if world.below(10) == 0 {
             lock.run(me, state, &all, &|state| state.downcast_mut::<State>().unwrap().is_busy = true);
@@ -119,7 +145,7 @@ fn event_loop(lock: &CoordinatorLock<World>, me: u16) -> State {
     let mut left = 1 + world.below(6) as u64;
     while world.working.get() > 0 {
         if lock.is_wanted(me) {
-            lock.attend(me, &mut state, |_| true, |_| false);
+            lock.attend(me, &mut state, |_| true);
         }
         if left > 0 && !state.is_busy {
             if world.below(2) == 0 {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use std::{hint, thread};
 
 use super::Threads;
+use super::locals::Locals;
 use crate::clock::TscInstant;
 use crate::executor;
 
@@ -18,10 +19,11 @@ const SPIN_NS: u64 = 30_000;
 const LINGER_NS: u64 = 4_000;
 
 /// After this time a core serves its own clients before it is held again.
-const STAY: Duration = Duration::from_micros(100);
+const LINGER_MAX: Duration = Duration::from_micros(100);
 
-/// The same for the timers of a core whose clients have sent nothing.
-const IDLE_STAY: Duration = Duration::from_millis(2);
+/// The same for a core that is spare between the transactions of a sibling. To send it away and fetch it again takes about
+/// a tenth of this.
+const STAY_MAX: Duration = Duration::from_millis(1);
 
 /// The threads of the cores of a process.
 pub struct CoreThreads {
@@ -58,6 +60,25 @@ fn spin(limit_ns: u64, is_over: impl Fn() -> bool) -> bool {
 // SAFETY: `wait` leaves its loop only when `is_over` is true. The methods panic only for a core that does not exist, and
 // a panic ends the process.
 unsafe impl Threads for CoreThreads {
+    type Locals = Locals;
+
+    fn lend_locals(&self, work: impl FnOnce(&mut Locals)) {
+        Locals::lend(work);
+    }
+
+    fn with_locals(&self, locals: &mut Locals, work: impl FnOnce()) {
+        locals.enter(work);
+    }
+
+    fn stay(&self, _me: u16, since: Instant, is_over: impl Fn() -> bool) -> bool {
+        spin(self.spin_ns, &is_over);
+        while !is_over() {
+            let Some(rest) = STAY_MAX.checked_sub(since.elapsed()) else { return false };
+            thread::park_timeout(rest);
+        }
+        true
+    }
+
     fn wait(&self, _me: u16, is_over: impl Fn() -> bool) {
         spin(self.spin_ns, &is_over);
         while !is_over() {
@@ -73,8 +94,7 @@ unsafe impl Threads for CoreThreads {
         executor::signal(self.cores[usize::from(core)].0);
     }
 
-    fn lingers(&self, since: Instant, is_idle: bool, is_wanted: impl Fn() -> bool) -> bool {
-        let (longest, spin_ns) = if is_idle { (IDLE_STAY, self.spin_ns) } else { (STAY, LINGER_NS) };
-        since.elapsed() < longest && spin(spin_ns, is_wanted)
+    fn lingers(&self, since: Instant, is_wanted: impl Fn() -> bool) -> bool {
+        since.elapsed() < LINGER_MAX && spin(LINGER_NS, is_wanted)
     }
 }

@@ -21,6 +21,7 @@ pub use file::{File, remove, rename};
 pub(crate) use helper::stand_aside;
 pub use helper::{resolve, resolve_all, run_on_helper};
 pub use socket::{Listener, Stream};
+pub(crate) use tasks::Spawned;
 pub use tasks::{has_ready, has_yielded, init, run_ready, spawn_local, yield_now};
 pub use timers::{sleep, time_to_next, with_deadline, with_timeout};
 

@@ -36,6 +36,26 @@ struct Tasks {
     /// Tasks that yielded during long work.
     yielded: RefCell<Vec<Waker>>,
     inbox: RefCell<Option<Arc<Inbox>>>,
+    /// Set while this thread works for another core.
+    of_other_core: RefCell<Option<Vec<Task>>>,
+}
+
+/// Tasks that another thread has started for a core.
+#[derive(Default)]
+pub(crate) struct Spawned(Vec<Task>);
+
+impl Spawned {
+    /// Keeps the tasks that `work` starts.
+    pub(crate) fn collect(&mut self, work: impl FnOnce()) {
+        TASKS.with(|tasks| tasks.of_other_core.replace(Some(std::mem::take(&mut self.0))));
+        work();
+        self.0 = TASKS.with(|tasks| tasks.of_other_core.take()).unwrap_or_default();
+    }
+
+    /// Starts them on the calling thread.
+    pub(crate) fn start(self) {
+        self.0.into_iter().for_each(start);
+    }
 }
 
 /// Tasks of one thread that other threads have woken up.
@@ -91,10 +111,17 @@ pub fn init(event_fd: &OwnedFd) -> io::Result<()> {
 
 /// Starts a task on this core. It first runs in the next event loop iteration, never inside this call.
 pub fn spawn_local(task: impl Future<Output = ()> + 'static) {
+    start(Box::pin(task));
+}
+
+fn start(task: Task) {
     TASKS.with(|tasks| {
+        if let Some(others) = &mut *tasks.of_other_core.borrow_mut() {
+            return others.push(task);
+        }
         let id = tasks.last_id.get() + 1;
         tasks.last_id.set(id);
-        tasks.tasks.borrow_mut().insert(id, Some(Box::pin(task)));
+        tasks.tasks.borrow_mut().insert(id, Some(task));
         let inbox = tasks.inbox.borrow().clone().expect("tasks are for threads that have begun");
         tasks.ready.borrow_mut().push_back(Arc::new(TaskWaker { id, queued: AtomicBool::new(true), inbox }));
     });

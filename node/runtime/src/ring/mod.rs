@@ -122,14 +122,6 @@ impl ClientRing {
         self.ring.as_raw_fd()
     }
 
-    /// Whether nothing waits to be submitted or taken, as far as can be told without a system call.
-    pub fn is_quiet(&mut self) -> bool {
-        let submission = self.ring.submission();
-        let is_quiet = submission.is_empty() && !submission.taskrun();
-        drop(submission);
-        is_quiet && self.ring.completion().is_empty()
-    }
-
     fn push(&mut self, entry: &squeue::Entry) {
         // SAFETY: the memory of each entry lives until its completion; each caller explains why.
         while unsafe { self.ring.submission().push(entry) }.is_err() {

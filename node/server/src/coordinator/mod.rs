@@ -2,7 +2,7 @@
 //!
 //! A cross-core transaction runs on the core of its client, the *coordinator*. That core takes the coordinator lock of
 //! the process (`runtime::coordinator`), sends *jobs* to its siblings, and holds each sibling from its first job to the
-//! end. Keys change only on the core that owns them, so snapshots, WATCH, notifications and memory accounting work as
+//! end. Keys change only by jobs on the state of the core that owns them, so snapshots, WATCH, notifications and memory accounting work as
 //! for any command. Each core propagates its share as one batch. At the end the shares are tied together in the
 //! append-only files, so that a crash leaves all of them or none.
 //!
@@ -61,6 +61,8 @@ pub struct Coordinator {
     has_turn: bool,
     /// The clients that are postponed until this core has the turn. It has asked for that if there are any.
     awaiting_turn: BTreeSet<SessionId>,
+    /// The siblings that have stayed for the further transactions of this turn.
+    spare: Cores,
     /// The siblings that this core holds.
     held: Cores,
     /// Slots that any command of the transaction may use, with the cores that have confirmed this.

@@ -2,6 +2,7 @@
 //!
 //! While a script of the transaction is suspended, the siblings run their event loops and answer BUSY.
 
+use std::any::Any;
 use std::mem;
 use std::sync::{Mutex, PoisonError};
 
@@ -132,7 +133,7 @@ pub trait Coordinate:
         loop {
             self.publish_transaction();
             let cores = self.cores_of_transaction();
-            let due = self.on_cores(&cores, |host| {
+            let due = self.visit_cores(&cores, |host| {
                 if mem::take(&mut host.coordinator_mut().has_batch) {
                     host.end_batch();
                 }
@@ -165,16 +166,22 @@ pub trait Coordinate:
     /// Runs `job` on each of `cores`, which must be distinct, and returns the results in that order. A result with
     /// memory of its own must be a `Parcel`.
     fn on_cores<R: Send>(&mut self, cores: &[u16], job: impl Fn(&mut Self) -> R + Sync) -> SmallVec<[R; 4]> {
-        if cores.iter().all(|core| *core == self.env().index()) {
-            return cores.iter().map(|_| job(self)).collect();
-        }
-        let results: SmallVec<[Mutex<Option<R>>; 4]> = cores.iter().map(|_| Mutex::new(None)).collect();
-        send_job(self, cores, &|host| {
-            let place =
-                cores.iter().position(|one| *one == host.env().index()).expect("the job runs on these cores");
-            *results[place].lock().unwrap_or_else(PoisonError::into_inner) = Some(job(host));
-        });
-        results.into_iter().filter_map(|result| result.into_inner().ok().flatten()).collect()
+        collect_results(self, cores, Runner::OwnThreads, job)
+    }
+
+    /// Like [`Coordinate::on_cores`], for a short job, or one on a single core. If the cores are held already, this thread
+    /// runs it on their states. The job may run data commands and start tasks, but must not poll or drop a future, or run Lua.
+    fn visit_cores<R: Send>(
+        &mut self,
+        cores: &[u16],
+        job: impl Fn(&mut Self) -> R + Sync,
+    ) -> SmallVec<[R; 4]> {
+        collect_results(self, cores, Runner::Visitor, job)
+    }
+
+    /// Like [`Coordinate::visit_cores`], for one core.
+    fn visit_core<R: Send>(&mut self, core: u16, job: impl Fn(&mut Self) -> R + Sync) -> R {
+        self.visit_cores(&[core], job).pop().expect("each core has a result")
     }
 
     /// Like [`Coordinate::on_cores`], for one core.
@@ -187,7 +194,7 @@ pub trait Coordinate:
     fn request_commits(&mut self, session: SessionId, reply_seq: u32) -> usize {
         let mut cores = self.cores_of_transaction();
         cores.retain(|core| *core != session.core);
-        self.on_cores(&cores, |host| host.mesh_mut().reply(session, reply_seq, &Reply::default())).len()
+        self.visit_cores(&cores, |host| host.mesh_mut().reply(session, reply_seq, &Reply::default())).len()
     }
 
     /// Requests the commits for the entry `reply_seq` of a client when the suspended script has ended.
@@ -201,7 +208,7 @@ pub trait Coordinate:
         let cores = self.cores_of_transaction();
         let shares = self.on_cores(&cores, |host| host.aof_share());
         seal_shares(self, &cores, shares.iter().copied());
-        release(self);
+        release(self, false);
     }
 
     /// Continues the transaction of a suspended script.
@@ -222,22 +229,16 @@ pub trait Coordinate:
         self.end_cross_core(true);
     }
 
-    /// Runs the jobs of a sibling's transaction, if one waits for this core. If the core `is_idle`, it stays for the
-    /// further transactions of that sibling's turn: to wake it takes as long as a script.
+    /// Runs the jobs of a sibling's transaction, if one waits for this core.
     #[inline]
-    fn attend_to_coordinator(
-        &mut self,
-        handle_messages: impl FnOnce(&mut Self) -> bool,
-        mut is_idle: impl FnMut(&mut Self) -> bool,
-    ) {
+    fn attend_to_coordinator(&mut self, handle_messages: impl FnOnce(&mut Self) -> bool) {
         let index = self.env().index();
         if self.env().process().coordinator_lock().is_wanted(index) {
             // A worker that takes a job from a queue must find what was sent before the job, in the same pipeline.
             handle_messages(self);
             self.coordinator_mut().is_held = true;
             let process = self.env().process().clone();
-            let expects_job = |host: &mut Self| process.turns().is_taken() && is_idle(host);
-            process.coordinator_lock().attend(index, self, |host| !host.mesh().has_incoming(), expects_job);
+            process.coordinator_lock().attend(index, self, |host| !host.mesh().has_incoming());
             self.coordinator_mut().is_held = false;
             self.env().update_clock();
         }
@@ -275,44 +276,76 @@ fn seal_shares(
     if ends.len() > 1 && shares.flatten().any(|share| share.has_writes) {
         let (number, cores) =
             (host.env().process().next_transaction(), distinct(ends.iter().map(|(core, _)| *core)));
-        host.on_cores(&cores, |host| host.seal_aof_share(number, &ends));
+        host.visit_cores(&cores, |host| host.seal_aof_share(number, &ends));
     }
 }
 
-/// Lets the held cores go back to their own work.
-fn release(host: &mut impl Coordinate) {
+/// Lets the held cores go back to their own work. Those that `may_stay` are spare until the turn of this core ends.
+fn release(host: &mut impl Coordinate, may_stay: bool) {
     host.propagation_mut().set_in_transaction(false);
     let state = host.coordinator_mut();
     state.is_open = false;
     state.owners.clear();
     state.trusted.clear();
     let (held, has_lock) = (mem::take(&mut state.held), state.has_lock());
+    if may_stay {
+        state.spare = distinct(state.spare.iter().chain(&held).copied());
+    }
     if has_lock {
         host.mesh().gates().release(host.env().index());
     }
     for core in held {
         host.mesh().gates().release(core);
-        host.env().process().coordinator_lock().release(core);
+        host.env().process().coordinator_lock().release(core, may_stay);
     }
 }
 
 /// Releases the siblings and the lock.
 fn close(host: &mut impl Coordinate) {
-    release(host);
+    release(host, host.coordinator().has_turn);
     if let Some(locked_at) = host.coordinator_mut().locked_at.take() {
         host.telemetry_mut().count_lock(locked_at.elapsed_ns());
         host.env().process().coordinator_lock().unlock(host.env().index());
     }
 }
 
+/// Which threads run a job.
+#[derive(Clone, Copy)]
+enum Runner {
+    OwnThreads,
+    Visitor,
+}
+
+fn collect_results<H: Coordinate, R: Send>(
+    host: &mut H,
+    cores: &[u16],
+    runner: Runner,
+    job: impl Fn(&mut H) -> R + Sync,
+) -> SmallVec<[R; 4]> {
+    if cores.iter().all(|core| *core == host.env().index()) {
+        return cores.iter().map(|_| job(host)).collect();
+    }
+    let results: SmallVec<[Mutex<Option<R>>; 4]> = cores.iter().map(|_| Mutex::new(None)).collect();
+    send_job(host, cores, runner, &|host| {
+        let place =
+            cores.iter().position(|one| *one == host.env().index()).expect("the job runs on these cores");
+        *results[place].lock().unwrap_or_else(PoisonError::into_inner) = Some(job(host));
+    });
+    results.into_iter().filter_map(|result| result.into_inner().ok().flatten()).collect()
+}
+
 /// Runs a job on siblings with the clock and the modes of this core.
-fn send_job<H: Coordinate>(host: &mut H, cores: &[u16], job: &(dyn Fn(&mut H) + Sync)) {
+fn send_job<H: Coordinate>(host: &mut H, cores: &[u16], runner: Runner, job: &(dyn Fn(&mut H) + Sync)) {
     let (sender, now_ms, in_batch) = (host.env().index(), host.env().now_ms(), host.in_batch());
     let (targets, replays) = (host.propagation_targets(), host.data().is_replaying());
     let held = &mut host.coordinator_mut().held;
     let before = held.clone();
     held.extend(cores.iter().copied().filter(|core| *core != sender && !before.contains(core)));
-    host.env().process().clone().coordinator_lock().run(sender, host, cores, &|state| {
+    let process = host.env().process().clone();
+    // A spare core must first take what was sent to it, like any other.
+    let has_mail = |core: &&u16| !before.contains(core) && host.mesh().has_mail_for(**core);
+    cores.iter().filter(has_mail).for_each(|core| process.coordinator_lock().dismiss(*core));
+    let run = &|state: &mut dyn Any| {
         let host: &mut H = state.downcast_mut().expect("all cores are of one type");
         let index = host.env().index();
         if index == sender {
@@ -337,5 +370,11 @@ fn send_job<H: Coordinate>(host: &mut H, cores: &[u16], job: &(dyn Fn(&mut H) + 
         }
         host.set_propagation_targets(own_targets);
         host.propagation_mut().set_in_transaction(false);
-    });
+    };
+    match runner {
+        Runner::OwnThreads => process.coordinator_lock().run(sender, host, cores, run),
+        // SAFETY: a core is not `Send` because of its `Rc`s, which only its tasks share, and these wait with its thread. Of
+        // the variables of that thread, a job of `visit_cores` uses only those that the lock brings along.
+        Runner::Visitor => unsafe { process.coordinator_lock().visit(sender, host, cores, run) },
+    }
 }

@@ -6,8 +6,6 @@
 
 use std::collections::VecDeque;
 use std::mem;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use base::probe::{self, Mark};
@@ -23,28 +21,21 @@ use crate::process::session::SessionId;
 pub struct Turns {
     /// The core that has the turn, then those that wait.
     queue: Mutex<VecDeque<u16>>,
-    is_taken: AtomicBool,
 }
 
 impl Turns {
     pub fn new(cores: usize) -> Turns {
-        Turns { queue: Mutex::new(VecDeque::with_capacity(cores)), is_taken: AtomicBool::new(false) }
+        Turns { queue: Mutex::new(VecDeque::with_capacity(cores)) }
     }
 
     fn queue(&self) -> MutexGuard<'_, VecDeque<u16>> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether some core has the turn, or has had it a moment ago.
-    pub(super) fn is_taken(&self) -> bool {
-        self.is_taken.load(Relaxed)
-    }
-
     /// Returns false if `core` must wait until it is told.
     fn ask(&self, core: u16) -> bool {
         let mut queue = self.queue();
         queue.push_back(core);
-        self.is_taken.store(true, Relaxed);
         queue.len() == 1
     }
 
@@ -52,7 +43,6 @@ impl Turns {
     fn pass(&self) -> Option<u16> {
         let mut queue = self.queue();
         queue.pop_front();
-        self.is_taken.store(!queue.is_empty(), Relaxed);
         queue.front().copied()
     }
 }
@@ -81,9 +71,11 @@ impl Coordinator {
     /// Passes the turn on, if this core has it. The clients that have waited must have had their chance.
     #[inline]
     pub fn end_turn(&mut self, env: &Env, mesh: &mut Mesh) {
-        if mem::take(&mut self.has_turn)
-            && let Some(next) = env.process().turns().pass()
-        {
+        if !mem::take(&mut self.has_turn) {
+            return;
+        }
+        self.spare.drain(..).for_each(|core| env.process().coordinator_lock().dismiss(core));
+        if let Some(next) = env.process().turns().pass() {
             mesh.send(next, || Message::Turn);
         }
     }

@@ -117,9 +117,7 @@ impl EventLoop {
         if core.clients.has_leaving() {
             affinity::send_leaving(core, &mut self.ring);
         }
-        core.attend_to_coordinator(Core::handle_messages, |core| {
-            !core.clients.has_work() && !core.mesh.has_outgoing() && self.ring.is_quiet()
-        });
+        core.attend_to_coordinator(Core::handle_messages);
         core.resume_script();
         core.run_postponed();
         core.serve_blocked();
@@ -181,9 +179,7 @@ impl EventLoop {
     fn handle_completions(&mut self, core: &mut Core) -> bool {
         let (ring, completions) = (&mut self.ring, &self.completions);
         for batch in completions.chunks(prefetch::REQUESTS) {
-            if batch.iter().any(|completion| completion.token.op == Op::Recv) {
-                core.attend_to_coordinator(Core::handle_messages, |_| false);
-            }
+            core.attend_to_coordinator(Core::handle_messages);
             if batch.len() > 1 {
                 core.prefetcher().prefetch_received(batch.iter().map(|completion| ring.bytes(completion)));
             }

@@ -373,6 +373,11 @@ impl Mesh {
         self.gates.queue(pieces, slots, reserve)
     }
 
+    /// Whether messages have come for a sibling since it last looked.
+    pub fn has_mail_for(&self, core: u16) -> bool {
+        self.peers[usize::from(core)].as_ref().is_some_and(|peer| peer.waker.mail() != 0)
+    }
+
     /// Whether there is a message to handle, or a piece.
     pub fn has_incoming(&self) -> bool {
         let senders = self.unread | self.waker.mail();

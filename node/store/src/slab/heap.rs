@@ -28,7 +28,7 @@ pub(super) struct Heap {
     pending: AtomicPtr<Page>,
 }
 
-// SAFETY: only the thread that owns the heap accesses the cells, and ownership changes under a mutex. Other
+// SAFETY: only the thread that owns the heap accesses the cells, and ownership changes under a mutex or with a `Share`. Other
 // threads access only the atomic field.
 unsafe impl Sync for Heap {}
 
@@ -93,6 +93,11 @@ pub(super) unsafe fn free(block: NonNull<u8>) {
 #[inline]
 pub(super) fn own() -> Option<&'static Heap> {
     HEAP.get()
+}
+
+/// Gives this thread a heap that no thread has, or none, and returns the one that it had.
+pub(super) fn replace_own(heap: Option<&'static Heap>) -> Option<&'static Heap> {
+    HEAP.replace(heap)
 }
 
 /// Number of pages in this thread's heap.

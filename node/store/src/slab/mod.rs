@@ -47,6 +47,17 @@ thread_local! {
     static ALLOCATED: Cell<isize> = const { Cell::new(0) };
 }
 
+/// The heap of a thread with its count, while the thread does not have them. The default is that of a new thread.
+#[derive(Default)]
+pub struct Share(Option<&'static heap::Heap>, isize);
+
+impl Share {
+    /// Exchanges it with that of the calling thread. So a heap still has one user at a time.
+    pub fn swap(&mut self) {
+        *self = Share(heap::replace_own(self.0), ALLOCATED.replace(self.1));
+    }
+}
+
 /// Whether small blocks also come from the global allocator. A memory checker knows only the blocks of `malloc`, so it
 /// would not see a use after free or an overrun within a page. Release builds do not have this switch.
 #[inline]

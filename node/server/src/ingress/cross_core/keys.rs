@@ -28,6 +28,9 @@ use crate::mesh::sized_message::Parcel;
 const MOVE_IS_UNSAFE: Error =
     Error::new("CROSSSLOT With synchronous-replication, data can only move between keys of the same slot");
 
+/// From this number of keys on, it pays to wake the threads of the other cores.
+const PARALLEL_KEYS_MIN: usize = 256;
+
 /// A data command, in a form that every core can read.
 #[derive(Clone, Copy)]
 pub(super) struct Request<'a> {
@@ -125,7 +128,7 @@ fn may_lose_value(host: &impl RunAcrossCores, command: CommandRef, args: &Args<'
 
 /// Runs a command whose keys are all on `core`.
 pub(super) fn run_at(host: &mut impl RunAcrossCores, core: u16, request: Request<'_>) -> Outcome {
-    host.on_core(core, |core| run_as_job(core, request, &mut |_| ())).open()
+    host.visit_core(core, |core| run_as_job(core, request, &mut |_| ())).open()
 }
 
 /// Runs a command here, as a job. `amend` may change its effects.
@@ -192,12 +195,17 @@ fn run_in_pieces<H: RunAcrossCores>(
         // If the condition fails on one core, the reply of that core is the whole outcome.
         let fails =
             |core: &mut H| items_of(core.env().index()).any(|item| key_exists(core, item[0]) != must_exist);
-        let failed = host.on_cores(&cores, |core| in_database(core, request.context.db, fails));
+        let failed = host.visit_cores(&cores, |core| in_database(core, request.context.db, fails));
         if let Some(place) = failed.iter().position(|fails| *fails) {
             return host.on_core(cores[place], |core| run_piece(core, true)).open();
         }
     }
-    let pieces = host.on_cores(&cores, |core| run_piece(core, core.env().index() == cores[0]));
+    let job = |core: &mut H| run_piece(core, core.env().index() == cores[0]);
+    let pieces = if owners.len() < PARALLEL_KEYS_MIN {
+        host.visit_cores(&cores, job)
+    } else {
+        host.on_cores(&cores, job)
+    };
     let pieces: Vec<Outcome> = pieces.into_iter().map(Parcel::open).collect();
     let replies: Vec<(u16, &[u8])> =
         cores.iter().zip(&pieces).map(|(core, piece)| (*core, &piece.resp[..])).collect();

@@ -61,7 +61,7 @@ pub(super) fn run_with_lent_keys<H: RunAcrossCores>(
     let keys: Vec<&[u8]> = named.iter().copied().chain(unnamed.iter().map(Vec::as_slice)).collect();
     let owners = locate(host, Demand::step(command), &keys, context).map_err(Obstacle::into_error)?;
     let (loans, mut lenders) = (Loans::new(&keys, &owners)?, distinct(owners.iter().copied()));
-    let existing = host.on_cores(&lenders, |core| prepare_keys(core, request, &keys, &owners));
+    let existing = host.visit_cores(&lenders, |core| prepare_keys(core, request, &keys, &owners));
     let written = written_key(command, request.words)?;
     let place = match written {
         Some(key) => keys.iter().position(|one| *one == key),
@@ -78,15 +78,15 @@ pub(super) fn run_with_lent_keys<H: RunAcrossCores>(
             );
         })
     };
-    host.on_cores(&lenders, exchange);
-    let (outcome, rest) = host.on_core(borrower, |core| {
+    host.visit_cores(&lenders, exchange);
+    let (outcome, rest) = host.visit_core(borrower, |core| {
         in_database(core, context.db, |core| run_borrowing(core, request, &loans, written))
     });
-    host.on_cores(&lenders, exchange);
+    host.visit_cores(&lenders, exchange);
     if let Some(OwnersPart { words, event }) = rest.open() {
         let words: Words<'_> = words.iter().map(Vec::as_slice).collect();
         let step = request.step(table::find(words[0]).expect("handlers name commands of the table"), &words);
-        host.on_core(loans.0[&key_slot(words[1])].0, |core| {
+        host.visit_core(loans.0[&key_slot(words[1])].0, |core| {
             run_as_job(core, step, &mut |core| {
                 let first =
                     core.data_mut().effects_mut().touched.first_mut().and_then(|touch| touch.event.as_mut());
@@ -107,7 +107,7 @@ fn keys_of_patterns(host: &mut impl RunAcrossCores, request: Request<'_>, owner:
     if !request.command.has_patterns(&Args::new(request.words)) {
         return Vec::new();
     }
-    let keys = host.on_core(owner, |core| {
+    let keys = host.visit_core(owner, |core| {
         let sorted =
             core.data().keys().get_in(request.context.db, key_slot(request.words[1]), request.words[1]);
         Parcel::new(|| sorted.map(|entry| commands::keys_of_patterns(&Args::new(request.words), entry)))

@@ -275,7 +275,7 @@ pub fn confirm_owners(host: &mut impl LocateKeys, slots: &[Slot]) {
         Some((*core, node.slots.clone()))
     };
     let expected: SmallVec<[_; 4]> = cores.iter().filter_map(slots_of).collect();
-    let answers = host.on_cores(&cores, |core| {
+    let answers = host.visit_cores(&cores, |core| {
         let (index, locator) = (core.env().index(), core.locator());
         let is_confirmed = locator.holds_nothing_back()
             && !core.refuses_commands()
