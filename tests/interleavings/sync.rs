@@ -79,6 +79,11 @@ pub mod atomic {
             self.stored(self.bits.swap(value.into(), order), order)
         }
 
+        pub fn compare_exchange(&self, old: T, new: T, success: Ordering, failure: Ordering) -> Result<T, T> {
+            let exchanged = self.bits.compare_exchange(old.into(), new.into(), success, failure);
+            exchanged.map(|previous| self.stored(previous, success)).map_err(T::from_bits)
+        }
+
         pub fn fetch_or(&self, value: T, order: Ordering) -> T {
             self.stored(self.bits.fetch_or(value.into(), order), order)
         }

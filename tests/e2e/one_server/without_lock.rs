@@ -132,3 +132,44 @@ fn scan_returns_each_key_once_if_the_slots_of_the_cores_alternate() {
         assert!(found.iter().eq(&keys), "COUNT {count}: {} keys", found.len());
     }
 }
+
+#[test]
+fn a_pipeline_of_transactions_stops_at_maxmemory() {
+    let server = Server::start(4, &["--maxmemory", "20mb"]);
+    let mut client = server.client();
+    let transaction = |number| {
+        format!("MULTI;{}EXEC", KEYS.map(|key| format!("SETRANGE {{{key}}}{number} 500000 x;")).concat())
+    };
+    expect(&mut client, &Vec::from_iter((0..200).map(transaction)).join(";"), "-EXECABORT");
+    let used: u64 = client.info_number("used_memory");
+    assert!(used < 30 << 20, "{used} bytes");
+}
+
+#[test]
+fn clients_that_wait_on_several_cores_keep_their_order_when_a_slot_moves() {
+    let server = Server::start(4, &[]);
+    let mut client = server.client();
+    let block = |(before, keys): (usize, &str)| {
+        let mut worker = server.client();
+        send(&mut worker, &format!("BLPOP {keys} 0"));
+        wait_until("it waits", || client.info_number::<usize>("blocked_clients") > before);
+        worker
+    };
+    let workers: Vec<Client> =
+        ["c b", "b", "b d a", "a b", "b", "d b"].into_iter().enumerate().map(block).collect();
+    server.move_slot("b", 0, 2);
+    wait_until("all have followed", || server.core(0).info("total_blocking_keys") == "0");
+    expect(&mut client, "RPUSH b 0 1 2 3 4 5", ":6");
+    for (number, mut worker) in workers.into_iter().enumerate() {
+        assert_eq!(next(&mut worker), format!("*[b, {number}]"));
+    }
+}
+
+#[test]
+fn the_slow_log_has_the_keys_of_a_pop() {
+    let server = Server::start(4, &["--slowlog-log-slower-than", "0"]);
+    let mut client = server.client();
+    expect(&mut client, "RPUSH d job;BLPOP b c d a 0", "*[d, job]");
+    send(&mut client, "SLOWLOG GET 100");
+    assert!(next(&mut client).contains("*[BLPOP, b, c, d, a, 0]"));
+}

@@ -14,8 +14,6 @@ use std::sync::atomic::Ordering::SeqCst;
 use base::key_slot;
 use base::probe::{self, Mark};
 use bytes::Bytes;
-use commands::Args;
-use commands::table::CommandRef;
 use runtime::allocator;
 use store::DbIndex;
 
@@ -25,7 +23,6 @@ use crate::blocking::{Blocked, ServeBlocked};
 use crate::command::Demand;
 use crate::coordinator::distinct;
 use crate::keyspace::{ChangeKeys, in_database, key_exists};
-use crate::mesh::frame::Words;
 use crate::mesh::gates::Admits;
 use crate::mesh::message::Message;
 use crate::process::session::SessionId;
@@ -92,19 +89,12 @@ pub fn first_existing<'a, K: AsRef<[u8]> + ?Sized>(
     in_database(host, db, |host| keys.iter().copied().find(|key| key_exists(host, key.as_ref())))
 }
 
-/// The words of a pop with `key` in place of each of its keys.
-pub fn with_one_key<'a>(command: CommandRef, args: &'a Args<'_>, key: &'a [u8]) -> Words<'a> {
-    let mut words = Words::from_slice(args);
-    let _ = command.each_key(args, &mut |at| words[at] = key);
-    words
-}
-
 /// Keeps the wait of a client of this core, whose first keys are here and missing, and searches the others at their `owners`.
 pub fn begin_search(host: &mut impl ServeBlocked, wait: Blocked, owners: Vec<u16>) {
     let (session, own, passed) = (wait.context.session, host.env().index(), wait.keys().len());
     let number = host.blocked_mut().cross_core_wait(session).0;
     let cores = distinct(owners.iter().copied().chain([own])).to_vec();
-    let wait = wait.at_home(number, cores).with_claim(Some(Claim::new()));
+    let wait = wait.at_home(number, cores).sharing(host.blocked_mut().new_serial(), Some(Claim::new()));
     go_on(host, &wait, number, &owners, passed);
     host.blocked_mut().add(session, wait);
     host.update_event_recording();
@@ -176,15 +166,20 @@ pub(super) fn try_pop(host: &mut impl ServeBlocked, session: SessionId) -> Pop {
     };
     let (db, own_keys, all_keys) = (wait.context.db, wait.keys().to_vec(), wait.all_keys());
     let Some(key) = first_existing(host, db, &Vec::from_iter(&own_keys)) else { return Pop::Nothing };
-    // A queued transaction may have filled an earlier key, and another core may have told of it already.
-    let earlier = all_keys.iter().take_while(|other| *other != key);
-    let mut owners = earlier.filter_map(|key| host.cluster().serving_sibling(key_slot(key)));
-    if owners.any(|core| core != host.env().index() && host.mesh().gates().may_fill(core)) {
+    // The command runs with all its keys, so it must not find a leftover of an earlier one that is elsewhere. And a queued
+    // transaction may have filled that key, of which a third core may have told already.
+    let is_in_doubt = |other: &Bytes| {
+        let slot = key_slot(other);
+        !host.cluster().serves(slot)
+            && (host.data().keys().total_in_slot(slot) > 0
+                || host.cluster().serving_sibling(slot).is_none_or(|core| host.mesh().gates().may_fill(core)))
+    };
+    if all_keys.iter().take_while(|other| *other != key).any(is_in_doubt) {
         return Pop::NeedsLock;
     }
     if claim.take() {
         probe::mark(Mark::ClaimIsTakenToPop);
-        run_again(host, session, Some(key));
+        run_again(host, session, Some(key_slot(key)));
     }
     Pop::Done
 }

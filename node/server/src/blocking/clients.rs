@@ -1,7 +1,8 @@
 //! The blocked commands of a core, and the order in which they run again.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
-use std::time::Duration;
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
 
 use base::{Slot, key_slot};
 use bytes::Bytes;
@@ -26,6 +27,9 @@ pub enum Scope {
     /// A copy, which only keeps the client's place at the keys.
     Copy(u64),
 }
+
+/// The low bits of a serial number, which name a core. The others last for 140 years.
+const CORE_BITS: u32 = 12;
 
 /// A blocked command.
 pub struct Blocked {
@@ -54,7 +58,7 @@ pub struct Blocked {
     pub(super) bytes: usize,
     /// How often in a row it has come to a core that could not keep it.
     pub(super) hops: u8,
-    /// Its place among the waits that this core has had.
+    /// Its place among the waits of the process, which it keeps on any core; 0 until it has one.
     serial: u64,
 }
 
@@ -76,7 +80,9 @@ pub struct BlockedClients {
     postponed: Vec<SessionId>,
     /// The number of the last cross-core wait of a client of this core.
     last_cross_core: u64,
-    last_serial: u64,
+    /// The time of the last serial number.
+    last_us: u64,
+    core: u16,
 }
 
 impl Blocked {
@@ -120,9 +126,13 @@ impl Blocked {
         Blocked { scope: Scope::Copy(number), deadline_ms: None, ..self }
     }
 
-    /// Gives it the claim of its cross-core wait.
-    pub fn with_claim(self, claim: Option<Claim>) -> Blocked {
-        Blocked { claim, ..self }
+    /// Gives it what a cross-core wait shares with its copies.
+    pub fn sharing(self, serial: u64, claim: Option<Claim>) -> Blocked {
+        Blocked { serial, claim, ..self }
+    }
+
+    pub fn serial(&self) -> u64 {
+        self.serial
     }
 
     pub fn claim(&self) -> Option<&Claim> {
@@ -247,6 +257,18 @@ impl Blocked {
 }
 
 impl BlockedClients {
+    /// No waits yet, on this `core`.
+    pub fn new(core: u16) -> BlockedClients {
+        BlockedClients { core, ..BlockedClients::default() }
+    }
+
+    /// The serial number for a wait that begins now: the time, so that those of all cores can be compared, and the core.
+    pub fn new_serial(&mut self) -> u64 {
+        static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+        self.last_us = (START.elapsed().as_micros() as u64).max(self.last_us + 1);
+        self.last_us << CORE_BITS | u64::from(self.core)
+    }
+
     /// Whether no client is blocked.
     pub fn is_empty(&self) -> bool {
         self.sessions.is_empty()
@@ -288,15 +310,11 @@ impl BlockedClients {
         self.sessions.keys().copied().filter(|session| self.can_unblock(*session)).collect()
     }
 
-    /// Adds a cross-core wait or its copy. If it was here already, it keeps its timeout, and at the same keys its place.
+    /// Adds a cross-core wait or its copy. If it was here already, it keeps its timeout.
     pub fn add_cross_core(&mut self, session: SessionId, mut blocked: Blocked) {
         let is_same = |old: &&mut Blocked| !blocked.is_copy() || old.scope == blocked.scope;
         if let Some(old) = self.sessions.get_mut(&session).filter(is_same) {
             blocked.deadline_ms = old.deadline_ms;
-            if old.keys == blocked.keys {
-                blocked.serial = old.serial;
-                return self.insert(session, blocked);
-            }
         }
         self.add(session, blocked);
     }
@@ -311,7 +329,7 @@ impl BlockedClients {
     /// Changes when a wait times out.
     pub(super) fn set_deadline(&mut self, session: SessionId, deadline_ms: Option<u64>) {
         if let Some(wait) = self.remove(session) {
-            self.insert(session, Blocked { deadline_ms, ..wait });
+            self.add(session, Blocked { deadline_ms, ..wait });
         }
     }
 
@@ -328,13 +346,10 @@ impl BlockedClients {
     }
 
     /// Adds a blocked client, in place of the copy of an earlier wait.
-    pub fn add(&mut self, session: SessionId, blocked: Blocked) {
-        self.last_serial += 1;
-        self.insert(session, Blocked { serial: self.last_serial, ..blocked });
-    }
-
-    /// Adds a blocked client at the place of its serial number.
-    fn insert(&mut self, session: SessionId, blocked: Blocked) {
+    pub fn add(&mut self, session: SessionId, mut blocked: Blocked) {
+        if blocked.serial == 0 {
+            blocked.serial = self.new_serial();
+        }
         self.remove(session);
         let want = blocked.want();
         blocked.keys.iter().for_each(|key| self.queues.add(key, &want, blocked.serial, session));
@@ -431,9 +446,9 @@ impl BlockedClients {
         let is_hit = |blocked: &Blocked| {
             blocked.scope != Scope::OneSlot && blocked.keys.iter().any(|key| is_gone(key_slot(key)))
         };
-        self.due.extend(
-            self.sessions.iter().filter(|(_, blocked)| is_hit(blocked)).map(|(session, _)| (*session, None)),
-        );
+        let mut hit: Vec<_> = self.sessions.iter().filter(|(_, blocked)| is_hit(blocked)).collect();
+        hit.sort_by_key(|(_, blocked)| blocked.serial);
+        self.due.extend(hit.into_iter().map(|(session, _)| (*session, None)));
     }
 
     /// Clients whose timeout has passed at `now_ms`.

@@ -1,13 +1,12 @@
 //! Blocks a command, and runs it again when its keys are written.
 
-use base::key_slot;
 use base::probe::{self, Mark};
-use bytes::Bytes;
+use base::{Slot, key_slot};
 use commands::{Args, ExpiredKeys};
 use resp::Reply;
 use smallvec::SmallVec;
 
-use crate::blocking::claims::{Pop, try_pop, with_one_key};
+use crate::blocking::claims::{Pop, try_pop};
 use crate::blocking::moving::follow_migrated_keys;
 use crate::blocking::unblock::cancel_blocked;
 use crate::blocking::{Blocked, ServeBlocked, Unblock, WaitResult, Waiters, finish_blocked, offload_restore};
@@ -111,14 +110,14 @@ fn rerun(host: &mut impl ServeBlocked, session: SessionId) {
     run_again(host, session, None);
 }
 
-/// Runs a blocked command that nothing holds back: on its own keys, or on `only_key` if this core has taken its claim.
-pub(super) fn run_again(host: &mut impl ServeBlocked, session: SessionId, only_key: Option<&Bytes>) {
+/// Runs a blocked command that nothing holds back. If this core has taken its claim, it finds a key in the slot `claimed`.
+pub(super) fn run_again(host: &mut impl ServeBlocked, session: SessionId, claimed: Option<Slot>) {
     let Some(wait) = host.blocked().get(session) else { return };
     let Blocked { command, slot, proto, context, bytes: request_bytes, .. } = *wait;
     let args = wait.args.clone();
     let words: SmallVec<[&[u8]; 12]> = args.iter().map(|arg| &arg[..]).collect();
     let args = Args::from_buffers(&words, &args);
-    if only_key.is_none() && follow_migrated_keys(host, session, slot, &args) {
+    if claimed.is_none() && follow_migrated_keys(host, session, slot, &args) {
         return;
     }
     let mut reply = Reply::new(proto);
@@ -128,16 +127,11 @@ pub(super) fn run_again(host: &mut impl ServeBlocked, session: SessionId, only_k
     clients.begin_resumed(session);
     host.invalidator().hold_invalidations(session);
     let (outcome, end) = match permit_session(host, context, command, &args) {
-        Ok(()) => match only_key {
-            Some(key) => {
-                let words = with_one_key(command, &args, key);
-                (
-                    host.run_data(&mut reply, command, &Args::new(&words), Some(key_slot(key)), context),
-                    WaitResult::Ran,
-                )
-            }
-            None => (host.run_data(&mut reply, command, &args, Some(slot), context), WaitResult::Ran),
-        },
+        Ok(()) => {
+            claimed.inspect(|slot| host.waiters().telemetry.bill_slot(*slot));
+            let slot = claimed.is_none().then_some(slot);
+            (host.run_data(&mut reply, command, &args, slot, context), WaitResult::Ran)
+        }
         Err(error) => (host.waiters().telemetry.reject_command(command, error), WaitResult::Refused),
     };
     if let Err(error) = outcome {
@@ -145,7 +139,7 @@ pub(super) fn run_again(host: &mut impl ServeBlocked, session: SessionId, only_k
         host.waiters().telemetry.fail(&mut reply, mark, &error);
     }
     host.log_clients().set_log_client(session, log_mark);
-    assert!(only_key.is_none() || !reply.is_empty(), "a pop does not block on a key that exists");
+    assert!(claimed.is_none() || !reply.is_empty(), "a pop does not block on a key that exists");
     if !reply.is_empty() {
         finish_blocked(host, session, &reply, end);
     }

@@ -166,10 +166,10 @@ mod tests {
         steps.push(SplitReply::Values, &[5, 2, 5]);
         steps.push(SplitReply::Sum, &[2, 5]);
         steps.push(SplitReply::Same, &[2]);
-        let answers = [(5, "+OK *2 $1 a $-1 :1 "), (2, "*1 $1 b :2 -ERR no ")];
+        let answers = [(5, "+OK *2 $1 a $-1 :1 "), (2, "*1 $1 b :2 -ERR ")];
         assert_eq!(
             whole(Assembly::of_commands(steps, 2, Proto::Resp2), &answers),
-            "*4 +OK *3 $1 a $1 b $-1 :3 -ERR no "
+            "*4 +OK *3 $1 a $1 b $-1 :3 -ERR "
         );
     }
 

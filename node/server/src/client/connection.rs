@@ -188,6 +188,11 @@ impl Client {
         self.reply_queue.as_ref().is_some_and(|queue| queue.awaits_commands())
     }
 
+    /// Whether pieces of its last transaction may not have run.
+    pub fn awaits_pieces(&self) -> bool {
+        self.reply_queue.as_ref().is_some_and(|queue| queue.awaits_pieces())
+    }
+
     /// Starts to close it at once: nothing more is read or sent.
     pub fn shut(&mut self) {
         if self.closing == Closing::Now {

@@ -222,13 +222,21 @@ impl ReplyQueue {
     /// Whether a transaction could overtake a command that is on its way to another core. None is from before the last
     /// transaction, and that has its place in the order of its cores.
     pub fn awaits_commands(&self) -> bool {
-        let last = self.entries.iter().rfind(|entry| {
+        self.last_open().is_some_and(|entry| !matches!(entry, ReplyEntry::Commit(_) | ReplyEntry::Pieces(_)))
+    }
+
+    /// Whether the last request that is not answered is a transaction whose pieces may not have run.
+    pub fn awaits_pieces(&self) -> bool {
+        matches!(self.last_open(), Some(ReplyEntry::Pieces(_)))
+    }
+
+    fn last_open(&self) -> Option<&ReplyEntry> {
+        self.entries.iter().rfind(|entry| {
             !matches!(
                 entry,
                 ReplyEntry::Done(_) | ReplyEntry::Short(_) | ReplyEntry::Long(_) | ReplyEntry::Local(_)
             )
-        });
-        last.is_some_and(|entry| !matches!(entry, ReplyEntry::Commit(_) | ReplyEntry::Pieces(_)))
+        })
     }
 
     /// Adds a core's part of a report. After the last part, returns the report, and the entry waits for the reply.

@@ -140,7 +140,7 @@ impl Core {
             monitors: Monitors::default(),
             tracking: Tracking::default(),
             scripting: Scripting::new(&config),
-            blocked: BlockedClients::default(),
+            blocked: BlockedClients::new(index),
             eviction: Eviction::default(),
             defrag: Defrag::default(),
             saves: Saves::new(clock::unix_ms() / 1000),

@@ -1,6 +1,7 @@
 //! Which core evicts next, and which of its keys.
 
 use base::Slot;
+use config::Config;
 use config::MaxmemoryPolicy;
 use store::{DbIndex, EntryRef, Keyspace};
 
@@ -115,4 +116,10 @@ impl<'a> Evictor<'a> {
         };
         picked.map(|(slot, entry)| (db, slot, entry))
     }
+}
+
+/// Whether writes may be refused for lack of memory although there are keys.
+pub fn may_refuse_writes(config: &Config) -> bool {
+    let policy = config.limits.maxmemory_policy;
+    config.limits.maxmemory != 0 && (policy == MaxmemoryPolicy::NoEviction || only_expiring(policy))
 }

@@ -27,6 +27,7 @@ mod tests;
 
 use std::time::{Duration, Instant};
 
+pub use self::choice::may_refuse_writes;
 use base::Random;
 use cluster::Cluster;
 use config::MaxmemoryPolicy;

@@ -75,6 +75,9 @@ pub fn run_request(
             None => return cross_core::begin(host, client, command, args),
         }
     } else if is_cross_core(host, client, command, args, slot) {
+        if queued::awaits_memory_check(host.env(), client, command) {
+            return Next::TurnAway(Obstacle::Later);
+        }
         if !queued::start(host, client, command, args) {
             return cross_core::begin(host, client, command, args);
         }

@@ -31,10 +31,12 @@ pub(super) fn block_across_cores(
     let Request { command, words, proto, context } = request;
     let (session, keys): (_, Words<'_>) = (context.session, block.keys.iter().map(|key| &key[..]).collect());
     let owners = locate(host, Demand::step(command), &keys, context).map_err(Obstacle::into_error)?;
-    let (number, claim, earlier) = host.on_core(session.core, |home| {
+    let (number, serial, claim, earlier) = host.on_core(session.core, |home| {
         let claim = home.blocked().get(session).and_then(Blocked::claim).cloned();
+        let serial = home.blocked().get(session).map(Blocked::serial);
+        let serial = serial.unwrap_or_else(|| home.blocked_mut().new_serial());
         let (number, cores) = home.blocked_mut().cross_core_wait(session);
-        (number, claim, Parcel::new(|| cores.to_vec()))
+        (number, serial, claim, Parcel::new(|| cores.to_vec()))
     });
     claim.iter().for_each(Claim::settle);
 
@@ -48,8 +50,8 @@ pub(super) fn block_across_cores(
             on_timeout: block.on_timeout,
             resume: block.resume.as_ref().map(copies),
         };
-        let wait =
-            Blocked::new(command, copies(words), Slot::ZERO, block, proto, context).with_claim(claim.clone());
+        let wait = Blocked::new(command, copies(words), Slot::ZERO, block, proto, context)
+            .sharing(serial, claim.clone());
         let wait = if is_home { wait.at_home(number, cores.to_vec()) } else { wait.into_copy(number) };
         core.blocked_mut().add_cross_core(session, wait);
         core.update_event_recording();

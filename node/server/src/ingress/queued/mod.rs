@@ -17,13 +17,14 @@ mod scan;
 use base::probe::{self, Mark};
 use cluster::Cluster;
 use commands::Args;
-use commands::table::{CommandRef, CrossCore, Lend};
+use commands::table::{CommandRef, CrossCore, DENYOOM, Lend};
 pub use run::run_pieces;
 use runtime::clock::TscInstant;
 
 use crate::client::assembly::Assembly;
 use crate::client::connection::Client;
 use crate::client::pause::Pause;
+use crate::eviction::may_refuse_writes;
 use crate::ingress::queued::plan::Plan;
 use crate::ingress::{RunForwarded, RunRequests};
 use crate::mesh::gates::{Admits, Refusal};
@@ -87,6 +88,15 @@ impl Gatekeeper<'_> {
     }
 }
 
+/// Whether a request must wait until the earlier pieces of its client have run. A piece is never refused, so a whole pipeline
+/// of them could pass the gates before the first has filled the memory.
+pub(super) fn awaits_memory_check(env: &Env, client: &Client, command: CommandRef) -> bool {
+    let mut queue = client.transaction().into_iter().flat_map(|transaction| transaction.queue());
+    may_refuse_writes(env.config())
+        && client.awaits_pieces()
+        && (command.has(DENYOOM) || queue.any(|queued| queued.command.has(DENYOOM)))
+}
+
 /// Starts a request without the lock. Returns false if it cannot, and then nothing has happened.
 pub(super) fn start(
     host: &mut impl RunRequests,
@@ -146,6 +156,7 @@ pub(super) fn start(
 
 fn queue(host: &mut impl RunForwarded, client: &mut Client, plan: &mut Plan) -> Result<u64, Refusal> {
     let Plan { pieces, slots, steps } = plan;
+    host.env().update_clock();
     let (count, now_ms, proto) = (pieces.len(), host.env().now_ms(), client.proto());
     pieces.iter_mut().for_each(|piece| piece.now_ms = now_ms);
     host.forwarder().queue_pieces(client, pieces, slots, || match steps.take() {

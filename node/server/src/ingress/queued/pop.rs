@@ -4,14 +4,18 @@ use base::{Slot, key_slot};
 use commands::Args;
 use commands::table::CommandRef;
 
-use crate::blocking::{Blocked, begin_search, first_existing, with_one_key};
+use crate::blocking::{Blocked, begin_search, first_existing};
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
 use crate::command::Demand;
 use crate::ingress::RunRequests;
 use crate::ingress::cross_core::{copies, keys_of};
+use crate::mesh::frame::Words;
 use crate::pubsub::monitor::notify_monitors;
 use crate::telemetry::Way;
+
+/// A pop with more keys takes the lock, which asks all cores at once: each step of a search copies all its keys.
+const KEYS_MAX: usize = 16;
 
 /// Returns false if some core may refuse the command or hold it back, and then nothing has happened.
 pub(super) fn start(
@@ -23,7 +27,7 @@ pub(super) fn start(
     let (own, keys) = (host.env().index(), keys_of(command, args));
     let forwarder = host.forwarder();
     let owners: Option<Vec<u16>> = keys.iter().map(|key| forwarder.owner_of(own, key_slot(key))).collect();
-    let Some(owners) = owners.filter(|owners| !owners.is_empty()) else { return false };
+    let Some(owners) = owners.filter(|owners| (1..=KEYS_MAX).contains(&owners.len())) else { return false };
     let here = owners.iter().take_while(|core| **core == own).count();
     if host.process_refuses_commands()
         || host.env().process().any_core_holds_writes()
@@ -34,13 +38,15 @@ pub(super) fn start(
     }
     host.telemetry_mut().count_way(if here == keys.len() { Way::Local } else { Way::Queued });
     notify_monitors(host, client, command, args, own);
-    // If no key is here, the handler still checks the arguments and tells how to wait.
-    let context = host.exec_context(client);
-    let key = first_existing(host, context.db, &keys[..here]).unwrap_or(keys[0]);
-    let (words, mut block) = (with_one_key(command, args, key), None);
+    let (context, mut words, mut block) = (host.exec_context(client), Words::from_slice(args), None);
+    let found = first_existing(host, context.db, &keys[..here]);
+    if found.is_none() {
+        // On a key that is not here, the handler checks the arguments and tells how to wait.
+        let _ = command.each_key(args, &mut |at| words[at] = keys[0]);
+    }
+    found.inspect(|key| host.telemetry_mut().bill_slot(key_slot(key)));
     let (mark, noted) = (client.reply().mark(), host.telemetry().log_mark());
-    let slot = Some(key_slot(key)).filter(|_| here > 0);
-    let ran = host.run_data_then(client.reply_mut(), command, &Args::new(&words), slot, context, |host| {
+    let ran = host.run_data_then(client.reply_mut(), command, &Args::new(&words), None, context, |host| {
         block = host.data_mut().effects_mut().block.take();
     });
     if let Err(error) = ran {

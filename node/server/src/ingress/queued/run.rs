@@ -51,7 +51,7 @@ pub fn run_pieces(host: &mut impl RunForwarded, count: u64, mut client: Option<&
 fn run_piece(host: &mut impl RunForwarded, piece: &Piece, reply: &mut Reply) {
     make_room(host);
     let now_ms = host.env().now_ms();
-    // Keys with the same expiry are gone on all cores of the transaction, or on none.
+    // Keys that the transaction gives one time to live get one expiry.
     host.env().set_clock(piece.now_ms);
     host.begin_batch();
     let (mut frames, mut words) = (&piece.frames[..], Words::new());
