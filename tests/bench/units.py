@@ -4,7 +4,8 @@
 usage: units.py [--requests 5000] [--jobs 5000] [--runs 3]
 
 The round trip of a lone client, the requests a second of 50 connections, and the jobs a second of BullMQ (which tests/run
-installs). `a` and `b` are keys of different cores. Runs alternate; shown are medians.
+installs). `a` and `b` are keys of different cores. Runs alternate; shown are medians. BullMQ also runs on one
+core, and with hash tags on two cores that take no lock: beyond that, the client sets the pace.
 """
 import argparse, os, subprocess, time
 
@@ -58,27 +59,35 @@ def jobs(port: int, count: int, queues: list[str]) -> float:
     return float(subprocess.run(words, cwd=os.path.dirname(HERE), check=True, stdout=subprocess.PIPE).stdout)
 
 
+def ingress_of(cores: int, options: str = "") -> int:
+    return Server(ours(cores=cores) + " --bootstrap yes --ingress-port {other_port} " + options).other_port
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--requests", type=int, default=5000, help="of a lone client; 20 times as many over 50 connections")
     parser.add_argument("--jobs", type=int, default=5000)
     parser.add_argument("--runs", type=int, default=3)
     options = parser.parse_args()
-    ingress = Server(ours(cores=2) + " --bootstrap yes --ingress-port {other_port}").other_port
+    ingress = ingress_of(2)
     redis = Server(peer("redis", "--cluster-enabled no")).port
 
-    def show(what: str, measure, *arguments) -> None:
-        runs = [[measure(port, *arguments) for port in (ingress, redis)] for _ in range(options.runs)]
-        own, theirs = (median(figures) for figures in zip(*runs))
-        print(f"{what}: {own:.0f}, redis-server {theirs:.0f}, ratio {own / theirs:.2f}", flush=True)
+    def show(what: str, measure, *arguments, beside: dict[str, int] = {}) -> None:
+        runs = [[measure(port, *arguments) for port in (ingress, redis, *beside.values())] for _ in range(options.runs)]
+        own, theirs, *others = (median(figures) for figures in zip(*runs))
+        more = "".join(f"; {name} {other / theirs:.2f}" for name, other in zip(beside, others))
+        print(f"{what}: {own:.0f}, redis-server {theirs:.0f}, ratio {own / theirs:.2f}{more}", flush=True)
 
     for name, lines in REQUESTS.items():
         show(f"{name}, us", round_trip, lines, options.requests)
     for split in ("no", "yes"):
         Client(ingress).call("CONFIG", "SET", "ingress-split-commands", split)
         show(f"MSET of 4 keys a second, split {split}", throughput, "MSET" + " __key__ __data__" * 4, 20 * options.requests)
-    for queues in (["jobs"], ["{a}"], ["{a}", "{b}"]):
-        show(f"BullMQ, jobs a second in {' and '.join(queues)}", jobs, options.jobs, queues)
+    beside = {"one core": ingress_of(1)}
+    show("BullMQ, jobs a second", jobs, options.jobs, ["jobs"], beside=beside)
+    beside["two cores without the lock"] = ingress_of(2, "--ingress-parallel-scripts yes")
+    for queues in (["{a}"], ["{a}", "{b}"]):
+        show(f"BullMQ, jobs a second in {' and '.join(queues)}", jobs, options.jobs, queues, beside=beside)
 
 
 if __name__ == "__main__":

@@ -35,9 +35,7 @@ unsafe impl Threads for CoreThreads {
         work();
     }
 
-    fn stay(&self, _me: u16, _since: Instant, is_over: impl Fn() -> bool) -> bool {
-        is_over()
-    }
+    fn stay(&self, _me: u16, _since: Instant, _is_over: impl Fn() -> bool) {}
 
     fn wait(&self, me: u16, is_over: impl Fn() -> bool) {
         while !is_over() {
@@ -120,7 +118,10 @@ impl Process {
         match visits {
             // SAFETY: the job uses nothing of a thread.
             true => unsafe { self.lock.visit(core.index as u16, core, cores, job) },
-            false => self.lock.run(core.index as u16, core, cores, job),
+            false => {
+                cores.iter().for_each(|other| self.lock.recall(*other));
+                self.lock.run(core.index as u16, core, cores, job);
+            }
         }
         for (other, counter) in self.cores().zip(&data) {
             assert_eq!(counter.increment(), 1 + usize::from(cores.contains(&other)), "core {other}");
@@ -164,7 +165,7 @@ impl Process {
             self.keys[core.index].increment();
             match self.lock.is_wanted(me) {
                 true => self.lock.attend(me, &mut core, |_| true),
-                false => self.lock.threads.woken[usize::from(me)].wait(),
+                false => self.lock.sleep(me, &mut core, || self.lock.threads.woken[usize::from(me)].wait()),
             }
         }
     }

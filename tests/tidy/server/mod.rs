@@ -45,6 +45,7 @@ const PLAIN_VALUES: &[&str] = &[
     "OpenReply",
     "Options",
     "PendingReport",
+    "Piece",
     "Queued",
     "RemainingExec",
     "Report",

@@ -24,6 +24,8 @@ impl Locals {
         locals.swap();
         work(&mut locals);
         locals.swap();
+        // What `work` has allocated.
+        allocator::add_held_bytes(locals.held_bytes);
         locals.spawned.start();
     }
 

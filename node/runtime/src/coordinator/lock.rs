@@ -21,7 +21,7 @@ pub unsafe trait Threads {
     /// What belongs to a core, but is kept by its thread.
     type Locals;
 
-    /// Lends what the calling thread keeps for its core while `work` runs, which must not use it.
+    /// Lends what the calling thread keeps for its core while `work` runs, which may only use the global allocator.
     fn lend_locals(&self, work: impl FnOnce(&mut Self::Locals));
 
     /// Runs `work` with what another thread has lent.
@@ -30,9 +30,8 @@ pub unsafe trait Threads {
     /// Waits until `is_over`. Whoever makes it true calls [`Threads::unpark`].
     fn wait(&self, me: u16, is_over: impl Fn() -> bool);
 
-    /// The same for a core that has been held `since` then, but only until it must look after its own work. Returns whether
-    /// `is_over`.
-    fn stay(&self, me: u16, since: Instant, is_over: impl Fn() -> bool) -> bool;
+    /// The same for a core that has been held `since` then, but only until it must look after its own work.
+    fn stay(&self, me: u16, since: Instant, is_over: impl Fn() -> bool);
 
     /// Makes a core in [`Threads::wait`] look again.
     fn unpark(&self, core: u16);
@@ -83,6 +82,11 @@ impl Seat {
         self.order.compare_exchange(from, to, SeqCst, SeqCst).is_ok()
     }
 
+    /// Whether the core is neither held nor spare. Only the core itself makes this false.
+    fn is_back(&self) -> bool {
+        !matches!(self.order.load(SeqCst), HELD | SPARE)
+    }
+
     /// Holds the core if that needs no help from it. Only the coordinator calls this.
     fn try_hold(&self) -> bool {
         self.change(SPARE, HELD) || self.order.load(SeqCst) == HELD
@@ -123,45 +127,80 @@ impl<T: Threads> CoordinatorLock<T> {
     pub fn attend<S: Any>(&self, me: u16, state: &mut S, may_linger: impl Fn(&mut S) -> bool) {
         let since = Instant::now();
         self.seat(me).attends.store(true, SeqCst);
-        self.run_jobs(me, state);
+        self.run_jobs(me, state, WANTED);
         while self.threads.lingers(since, || self.is_wanted(me)) && may_linger(state) {
-            self.run_jobs(me, state);
+            self.run_jobs(me, state, WANTED);
         }
         self.seat(me).attends.store(false, SeqCst);
     }
 
-    fn run_jobs(&self, me: u16, state: &mut dyn Any) {
+    /// Calls `sleep`, which must return when this core is woken. The core is spare meanwhile, so that a coordinator need not
+    /// wait for its thread.
+    pub fn sleep<S: Any>(&self, me: u16, state: &mut S, sleep: impl FnOnce()) {
         let seat = self.seat(me);
-        if !self.is_wanted(me) {
+        seat.is_overdue.store(false, SeqCst);
+        self.lend(me, state, || {
+            seat.change(FREE, SPARE);
+            sleep();
+            if !seat.change(SPARE, FREE) {
+                seat.attends.store(true, SeqCst);
+                seat.is_overdue.store(true, SeqCst);
+                self.wait_for_return(me);
+            }
+        });
+        if seat.attends.load(Relaxed) {
+            self.run_jobs(me, state, JOB);
+            seat.attends.store(false, SeqCst);
+        }
+    }
+
+    /// Runs jobs until this core is released, if its order is `first`.
+    fn run_jobs(&self, me: u16, state: &mut dyn Any, first: u8) {
+        let seat = self.seat(me);
+        if seat.order.load(SeqCst) != first {
             return;
         }
         let (since, mut has_job) = (Instant::now(), true);
-        seat.is_overdue.store(false, SeqCst);
+        seat.is_overdue.store(first == JOB, SeqCst);
         while has_job {
             // SAFETY: the order says that `run` has stored a job and waits. By the contract of `Threads` it does so, and
             // the job lives, until HELD is stored.
             let job = unsafe { &*seat.job.load(Relaxed).cast::<Job<'_>>() };
             let coordinator = job.coordinator;
             (job.run)(state);
-            self.threads.lend_locals(|locals| {
-                let mut loan = Loan { state, locals };
-                seat.loan.store((&raw mut loan).cast(), Relaxed);
+            self.lend(me, state, || {
                 seat.order.store(HELD, SeqCst);
                 self.threads.unpark(coordinator);
-                self.wait_for_return(me, since);
+                self.threads.stay(me, since, || {
+                    seat.is_back() || seat.is_overdue.load(SeqCst) || seat.has_lock.load(SeqCst)
+                });
+                if !seat.is_back() {
+                    seat.is_overdue.store(true, SeqCst);
+                }
+                self.wait_for_return(me);
             });
             has_job = seat.order.load(SeqCst) == JOB;
         }
     }
 
-    /// Waits until this core is neither held nor spare. It never becomes so again without storing HELD itself.
-    fn wait_for_return(&self, me: u16, since: Instant) {
+    /// Lends the state of this core while `wait` runs, which must end with [`CoordinatorLock::wait_for_return`] unless the
+    /// core [is back](Seat::is_back).
+    fn lend(&self, me: u16, state: &mut dyn Any, wait: impl FnOnce()) {
+        self.threads.lend_locals(|locals| {
+            let mut loan = Loan { state, locals };
+            self.seat(me).loan.store((&raw mut loan).cast(), Relaxed);
+            wait();
+        });
+    }
+
+    fn wait_for_return(&self, me: u16) {
         let seat = self.seat(me);
-        let is_back = || !matches!(seat.order.load(SeqCst), HELD | SPARE);
-        if !self.threads.stay(me, since, || is_back() || seat.has_lock.load(SeqCst)) {
-            seat.is_overdue.store(true, SeqCst);
-        }
-        self.threads.wait(me, || seat.change(SPARE, FREE) || is_back());
+        self.threads.wait(me, || seat.change(SPARE, FREE) || seat.is_back());
+    }
+
+    /// Makes a core look at its order. One that stops attending does so once more before it sleeps.
+    fn rouse(&self, core: u16) {
+        if self.seat(core).attends.load(SeqCst) { self.threads.unpark(core) } else { self.threads.wake(core) }
     }
 
     /// Waits for the lock, and runs the jobs of earlier coordinators meanwhile. Returns false without the lock if
@@ -176,7 +215,7 @@ impl<T: Threads> CoordinatorLock<T> {
         while !seat.has_lock.load(SeqCst) && !gives_up(state) {
             seat.attends.store(true, SeqCst);
             self.threads.wait(me, || seat.has_lock.load(SeqCst) || self.is_wanted(me));
-            self.run_jobs(me, state);
+            self.run_jobs(me, state, WANTED);
             seat.attends.store(false, SeqCst);
         }
         let gives_up = gives_up(state);
@@ -197,8 +236,7 @@ impl<T: Threads> CoordinatorLock<T> {
         for (core, seat) in others() {
             seat.job.store((&raw const job).cast_mut().cast(), Relaxed);
             seat.order.store(if seat.try_hold() { JOB } else { WANTED }, SeqCst);
-            // A core that stops attending looks at its order once more before it sleeps.
-            if seat.attends.load(SeqCst) { self.threads.unpark(core) } else { self.threads.wake(core) }
+            self.rouse(core);
         }
         // A panic ends the process, so nothing returns from here while another core has the job.
         if cores.contains(&me) {
@@ -232,28 +270,39 @@ impl<T: Threads> CoordinatorLock<T> {
                 run(state);
                 continue;
             }
-            // SAFETY: the core has stored its loan before HELD. By the contract of `Threads` it waits, and so keeps the loan
+            // SAFETY: the core has stored its loan before HELD or SPARE. By the contract of `Threads` it waits, and so keeps the loan
             // alive and unused, until the order is neither HELD nor SPARE. Only this thread can change it from HELD.
             let loan = unsafe { &mut *self.seat(*core).loan.load(Relaxed).cast::<Loan<'_, T::Locals>>() };
             self.threads.with_locals(loan.locals, || run(loan.state));
         }
     }
 
-    /// Lets a held core go back to its own work. If it `may_stay`, it does so only after a while, or at
-    /// [`CoordinatorLock::dismiss`], and is *spare* until then.
+    /// Lets a held core go back to its own work. If it `may_stay`, it is spare for a while, and [`CoordinatorLock::dismiss`]
+    /// must follow.
     pub fn release(&self, core: u16, may_stay: bool) {
         let seat = self.seat(core);
         let stays = may_stay && !seat.is_overdue.load(SeqCst);
         seat.order.store(if stays { SPARE } else { FREE }, SeqCst);
         if !stays || seat.is_overdue.load(SeqCst) {
-            self.threads.unpark(core);
+            self.rouse(core);
         }
     }
 
-    /// Sends a core back to its own work if it is spare. Any core may call this.
+    /// Sends a core back to its own work if it is spare. It can still be held until its thread gets to that.
     pub fn dismiss(&self, core: u16) {
+        if self.seat(core).order.load(SeqCst) == SPARE {
+            // A sleeping core says so itself when it has woken.
+            if self.seat(core).attends.load(SeqCst) {
+                self.seat(core).is_overdue.store(true, SeqCst);
+            }
+            self.rouse(core);
+        }
+    }
+
+    /// The same, but it does some of its own work before its next job.
+    pub fn recall(&self, core: u16) {
         if self.seat(core).change(SPARE, FREE) {
-            self.threads.unpark(core);
+            self.rouse(core);
         }
     }
 

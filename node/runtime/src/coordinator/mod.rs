@@ -7,10 +7,10 @@
 //!
 //! - **Serializable**: the coordinator releases no core before its last job. That is two-phase locking.
 //! - **No deadlock**: only the coordinator holds cores, and a core that waits for the lock runs jobs meanwhile.
-//! - **No starvation**: cores get the lock in the order in which they asked, and a released core may do its own work
-//!   before it is held again.
+//! - **No starvation**: cores get the lock in the order in which they asked, and a released core goes back to its
+//!   own work within a millisecond, however often it is held.
 //!
-//! A core that nobody asks pays one load of a cache line that nobody writes ([`CoordinatorLock::is_wanted`]).
+//! A core that nobody asks uses only a cache line that no other core writes ([`CoordinatorLock::is_wanted`]).
 
 mod locals;
 mod lock;

@@ -80,11 +80,8 @@ unsafe impl Threads for World {
         work();
     }
 
-    fn stay(&self, _me: u16, _since: Instant, is_over: impl Fn() -> bool) -> bool {
-        (0..self.below(30)).any(|_| {
-            self.stop(Stop::Preempted);
-            is_over()
-        })
+    fn stay(&self, _me: u16, _since: Instant, is_over: impl Fn() -> bool) {
+        (0..self.below(30)).take_while(|_| !is_over()).for_each(|_| self.stop(Stop::Preempted));
     }
 
     fn wait(&self, me: u16, is_over: impl Fn() -> bool) {
@@ -121,6 +118,10 @@ fn coordinate(lock: &CoordinatorLock<World>, state: &mut State, transaction: Tra
     let mut held = Vec::new();
     for _ in 0..=world.below(3) {
         let cores: Vec<u16> = all.iter().copied().filter(|_| world.below(2) == 0).collect();
+        cores
+            .iter()
+            .filter(|core| !held.contains(*core) && world.below(4) == 0)
+            .for_each(|core| lock.recall(*core));
         let write = &|state: &mut dyn Any| state.downcast_mut::<State>().unwrap().writes.push(transaction);
         match world.below(2) {
             0 => lock.run(me, state, &cores, write),
@@ -138,6 +139,7 @@ fn coordinate(lock: &CoordinatorLock<World>, state: &mut State, transaction: Tra
     world.commits.borrow_mut().push(transaction);
     release(&held);
     lock.unlock(me);
+    held.into_iter().for_each(|core| lock.dismiss(core));
 }
 
 fn event_loop(lock: &CoordinatorLock<World>, me: u16) -> State {
@@ -160,8 +162,10 @@ fn event_loop(lock: &CoordinatorLock<World>, me: u16) -> State {
             world.working.set(world.working.get() - usize::from(left == 0));
             world.stop(Stop::Preempted);
         } else if !lock.is_wanted(me) {
-            world.stop(Stop::Asleep);
-            world.threads[usize::from(me)].woken.set(false);
+            lock.sleep(me, &mut state, || {
+                world.stop(Stop::Asleep);
+                world.threads[usize::from(me)].woken.set(false);
+            });
         }
     }
     state

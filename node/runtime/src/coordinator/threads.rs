@@ -70,13 +70,12 @@ unsafe impl Threads for CoreThreads {
         locals.enter(work);
     }
 
-    fn stay(&self, _me: u16, since: Instant, is_over: impl Fn() -> bool) -> bool {
+    fn stay(&self, _me: u16, since: Instant, is_over: impl Fn() -> bool) {
         spin(self.spin_ns, &is_over);
         while !is_over() {
-            let Some(rest) = STAY_MAX.checked_sub(since.elapsed()) else { return false };
+            let Some(rest) = STAY_MAX.checked_sub(since.elapsed()) else { return };
             thread::park_timeout(rest);
         }
-        true
     }
 
     fn wait(&self, _me: u16, is_over: impl Fn() -> bool) {

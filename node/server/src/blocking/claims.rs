@@ -2,7 +2,7 @@
 //!
 //! The command *searches* its keys in their order, from owner to owner, and leaves a copy of its wait at each key that is
 //! missing. From then on, a write of that key serves it at once. So when it finds a later key, or that key is written,
-//! the earlier ones are still missing, and the owner may pop by itself. The wait and its copies share a [`Claim`], which
+//! the earlier ones are still missing, and the owner may pop by itself. The wait and its copies share a [`WaitClaim`], which
 //! only one core can take: to pop, or to end the wait for another reason.
 //!
 //! A core that cannot tell or cannot promise leaves the command to a cross-core transaction, like any cross-core wait.
@@ -33,11 +33,11 @@ const TAKEN: u8 = 2;
 
 /// The right to end a wait. Any core may be the last to drop it, so its memory is counted on none.
 #[derive(Clone)]
-pub struct Claim(Option<Arc<AtomicU8>>);
+pub struct WaitClaim(Option<Arc<AtomicU8>>);
 
-impl Claim {
-    fn new() -> Claim {
-        Claim(Some(allocator::uncounted(|| Arc::new(AtomicU8::new(SEARCHING)))))
+impl WaitClaim {
+    fn new() -> WaitClaim {
+        WaitClaim(Some(allocator::uncounted(|| Arc::new(AtomicU8::new(SEARCHING)))))
     }
 
     fn state(&self) -> &AtomicU8 {
@@ -64,7 +64,7 @@ impl Claim {
     }
 }
 
-impl Drop for Claim {
+impl Drop for WaitClaim {
     fn drop(&mut self) {
         allocator::uncounted(|| self.0 = None);
     }
@@ -94,14 +94,14 @@ pub fn begin_search(host: &mut impl ServeBlocked, wait: Blocked, owners: Vec<u16
     let (session, own, passed) = (wait.context.session, host.env().index(), wait.keys().len());
     let number = host.blocked_mut().cross_core_wait(session).0;
     let cores = distinct(owners.iter().copied().chain([own])).to_vec();
-    let wait = wait.at_home(number, cores).sharing(host.blocked_mut().new_serial(), Some(Claim::new()));
+    let wait = wait.at_home(number, cores).sharing(host.blocked_mut().new_serial(), Some(WaitClaim::new()));
     go_on(host, &wait, number, &owners, passed);
     host.blocked_mut().add(session, wait);
     host.update_event_recording();
 }
 
 fn go_on(host: &mut impl ServeBlocked, wait: &Blocked, number: u64, owners: &[u16], passed: usize) {
-    let Some(next) = owners.get(passed) else { return wait.claim().into_iter().for_each(Claim::settle) };
+    let Some(next) = owners.get(passed) else { return wait.claim().into_iter().for_each(WaitClaim::settle) };
     host.mesh_mut().send(*next, || {
         Message::Search(Box::new(Search {
             wait: wait.copied().into_copy(number),

@@ -12,7 +12,7 @@ use commands::{Block, TimeoutReply};
 use resp::Proto;
 use store::Type;
 
-use crate::blocking::Claim;
+use crate::blocking::WaitClaim;
 use crate::blocking::queues::{Queues, Want};
 use crate::client::exec_context::ExecContext;
 use crate::process::session::SessionId;
@@ -39,7 +39,7 @@ pub struct Blocked {
     pub(super) args: Vec<Bytes>,
     pub(super) scope: Scope,
     /// Set if any of the cores of a cross-core wait may end it.
-    claim: Option<Claim>,
+    claim: Option<WaitClaim>,
     /// The slot of its keys, unless it is a cross-core wait.
     pub(super) slot: Slot,
     /// The keys it waits for; none if it is a RESTORE whose payload is being decoded.
@@ -127,7 +127,7 @@ impl Blocked {
     }
 
     /// Gives it what a cross-core wait shares with its copies.
-    pub fn sharing(self, serial: u64, claim: Option<Claim>) -> Blocked {
+    pub fn sharing(self, serial: u64, claim: Option<WaitClaim>) -> Blocked {
         Blocked { serial, claim, ..self }
     }
 
@@ -135,17 +135,17 @@ impl Blocked {
         self.serial
     }
 
-    pub fn claim(&self) -> Option<&Claim> {
+    pub fn claim(&self) -> Option<&WaitClaim> {
         self.claim.as_ref()
     }
 
     /// Whether some core has ended it, although this one has not been told.
     pub fn has_ended(&self) -> bool {
-        self.claim().is_some_and(Claim::is_taken)
+        self.claim().is_some_and(WaitClaim::is_taken)
     }
 
     fn is_searching(&self) -> bool {
-        self.claim().is_some_and(Claim::is_searching)
+        self.claim().is_some_and(WaitClaim::is_searching)
     }
 
     /// The keys that it waits for on this core.

@@ -27,7 +27,7 @@ mod tests;
 pub mod unblock;
 
 use base::Slot;
-pub use claims::{Claim, Search, begin_search, continue_search, first_existing};
+pub use claims::{Search, WaitClaim, begin_search, continue_search, first_existing};
 pub use clients::{Blocked, BlockedClients};
 use cluster::Cluster;
 use commands::Error;

@@ -4,7 +4,7 @@ use commands::{Error, TimeoutReply};
 use resp::Reply;
 
 use crate::blocking::clients::Scope;
-use crate::blocking::{Blocked, Claim, Unblock, Waiters};
+use crate::blocking::{Blocked, Unblock, WaitClaim, Waiters};
 use crate::mesh::message::Message;
 use crate::process::session::SessionId;
 
@@ -101,7 +101,7 @@ impl Waiters<'_> {
             Scope::OneSlot => {}
             Scope::Copy(_) => return None,
             Scope::Home(number, copies) => {
-                self.blocked.get(session)?.claim().map(Claim::take);
+                self.blocked.get(session)?.claim().map(WaitClaim::take);
                 for core in copies {
                     self.mesh.send_in_order(*core, || Message::EndWait(session, *number));
                 }

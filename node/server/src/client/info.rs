@@ -4,7 +4,7 @@ use crate::blocking::BlockedClients;
 use crate::client::connection::Client;
 use crate::client::handlers::describe::Inspector;
 use crate::client::postponed::PostponedWork;
-use crate::coordinator::Coordinator;
+use crate::client::wait::Wait;
 use crate::process::env::Env;
 use crate::replication::Replication;
 use crate::shutdown::CoreShutdown;
@@ -37,7 +37,7 @@ impl ClientTotals {
         for client in clients.iter().chain(running) {
             totals.count += 1;
             totals.replicas += u64::from(client.is_replica());
-            totals.paused += u64::from(client.is_postponed());
+            totals.paused += u64::from(client.wait == Wait::Postponed);
             totals.memory += inspector.memory(client) as u64;
             totals.longest_input = totals.longest_input.max(client.input_len() as u64);
             totals.longest_output = totals.longest_output.max(client.unsent() as u64);
@@ -51,7 +51,6 @@ view! {
     pub struct ClientInfo<'a> {
         env: &'a Env,
         postponed: &'a PostponedWork,
-        coordinator: &'a Coordinator,
         blocked: &'a BlockedClients,
         replication: &'a Replication,
         shutdown: &'a CoreShutdown,
@@ -74,9 +73,6 @@ impl ClientInfo<'_> {
         fields.sum("maxclients", self.env.config().limits.maxclients);
         fields.max("client_recent_max_input_buffer", totals.longest_input);
         fields.max("client_recent_max_output_buffer", totals.longest_output);
-        fields.sum(
-            "blocked_clients",
-            waiting as u64 + totals.paused.saturating_sub(self.coordinator.awaiting_turn() as u64),
-        );
+        fields.sum("blocked_clients", waiting as u64 + totals.paused);
     }
 }

@@ -17,6 +17,8 @@ pub(super) enum Wait {
     /// Its next request must run later, because of a pause or because keys or slots are moving. The request is still in its
     /// input.
     Postponed,
+    /// The same, until its core has the turn at the coordinator lock.
+    Turn,
     /// It is about to leave for another core, where its requests run.
     Moving,
 }
@@ -103,11 +105,16 @@ impl Client {
     /// Whether its next request must run later.
     #[inline]
     pub fn is_postponed(&self) -> bool {
-        matches!(self.wait, Wait::Postponed)
+        matches!(self.wait, Wait::Postponed | Wait::Turn)
     }
 
     /// The running request stays in its input and runs again later.
     pub fn postpone(&mut self) {
         self.wait = Wait::Postponed;
+    }
+
+    /// The same for a moment, for which it does not count as blocked.
+    pub fn await_turn(&mut self) {
+        self.wait = Wait::Turn;
     }
 }

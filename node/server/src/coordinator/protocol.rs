@@ -16,6 +16,7 @@ use crate::coordinator::{Cores, HasCoordinator, Share, distinct};
 use crate::keyspace::{HasData, with_expired_keys};
 use crate::mesh::Mesh;
 use crate::mesh::gates::RunPieces;
+use crate::process::Process;
 use crate::process::env::HasEnv;
 use crate::process::session::SessionId;
 use crate::propagation::Propagate;
@@ -244,6 +245,14 @@ pub trait Coordinate:
         }
     }
 
+    /// Calls `sleep`, which waits for events. A coordinator may visit this core meanwhile.
+    #[inline]
+    fn sleep_as_spare(&mut self, process: &Process, sleep: impl FnOnce()) {
+        self.coordinator_mut().is_held = true;
+        process.coordinator_lock().sleep(self.env().index(), self, sleep);
+        self.coordinator_mut().is_held = false;
+    }
+
     /// Waits, when the process stops, until no transaction can need this core any more.
     fn leave_transactions(&mut self) {
         if self.coordinator().has_lock() || lock(self, |_| false) {
@@ -344,7 +353,7 @@ fn send_job<H: Coordinate>(host: &mut H, cores: &[u16], runner: Runner, job: &(d
     let process = host.env().process().clone();
     // A spare core must first take what was sent to it, like any other.
     let has_mail = |core: &&u16| !before.contains(core) && host.mesh().has_mail_for(**core);
-    cores.iter().filter(has_mail).for_each(|core| process.coordinator_lock().dismiss(*core));
+    cores.iter().filter(has_mail).for_each(|core| process.coordinator_lock().recall(*core));
     let run = &|state: &mut dyn Any| {
         let host: &mut H = state.downcast_mut().expect("all cores are of one type");
         let index = host.env().index();

@@ -79,11 +79,6 @@ impl Coordinator {
             mesh.send(next, || Message::Turn);
         }
     }
-
-    /// The number of clients that wait for the turn.
-    pub fn awaiting_turn(&self) -> usize {
-        self.awaiting_turn.len()
-    }
 }
 
 #[cfg(test)]

@@ -31,6 +31,7 @@ use crate::coordinator::Coordinate;
 use crate::core::Core;
 use crate::mesh::gates::RunPieces;
 use crate::prefetch::{self, HasPrefetcher};
+use crate::process::Process;
 use crate::scheduler::BACKGROUND_SLICE;
 use crate::storage::aof::commit::HasCommitter;
 use crate::tracking::HasInvalidator;
@@ -80,7 +81,7 @@ impl EventLoop {
             executor::run_ready(slices);
             was_active = self.run_iteration();
             clients_first = self.core.borrow().scheduler.serves_clients_first();
-            self.enter();
+            self.enter(&process);
         }
         let core = &mut *self.core.borrow_mut();
         core.leave_transactions();
@@ -107,8 +108,7 @@ impl EventLoop {
         }
         core.run_postponed();
         self.acceptor.update_listeners(core.env.process().listeners(), core.env.index(), &mut self.ring);
-        let has_pieces = self.take_completions(core);
-        let has_events = self.handle_completions(core);
+        let (has_events, has_pieces) = self.handle_completions(core);
         sockets::continue_handshakes(core);
         let has_messages = core.handle_messages() || has_pieces;
         if has_messages {
@@ -160,8 +160,8 @@ impl EventLoop {
         has_events || has_messages
     }
 
-    /// Takes what the ring has completed. Returns whether pieces have run.
-    fn take_completions(&mut self, core: &mut Core) -> bool {
+    /// Handles what the ring has completed. Returns whether that was more than wake-ups, and whether pieces have run.
+    fn handle_completions(&mut self, core: &mut Core) -> (bool, bool) {
         let (ring, completions) = (&mut self.ring, &mut self.completions);
         completions.clear();
         completions.extend(iter::from_fn(|| ring.next_completion()));
@@ -172,12 +172,6 @@ impl EventLoop {
             core.handle_messages();
             core.serve_blocked();
         }
-        has_pieces
-    }
-
-    /// Handles these completions. Returns whether they were more than wake-ups.
-    fn handle_completions(&mut self, core: &mut Core) -> bool {
-        let (ring, completions) = (&mut self.ring, &self.completions);
         for batch in completions.chunks(prefetch::REQUESTS) {
             core.attend_to_coordinator(Core::handle_messages);
             if batch.len() > 1 {
@@ -196,11 +190,14 @@ impl EventLoop {
                 }
             }
         }
-        completions.iter().any(|completion| !matches!(completion.token.op, Op::Wake | Op::WakeSent))
+        (
+            completions.iter().any(|completion| !matches!(completion.token.op, Op::Wake | Op::WakeSent)),
+            has_pieces,
+        )
     }
 
     /// Submits all operations and waits until there is something to do.
-    fn enter(&mut self) {
+    fn enter(&mut self, process: &Process) {
         let mut core = self.core.borrow_mut();
         let wait = match self.time_to_wait(&mut core) {
             Duration::ZERO => Wait::No,
@@ -209,7 +206,18 @@ impl EventLoop {
                 Wait::For { wanted, window, limit }
             }
         };
-        if let Err(e) = self.ring.enter(wait) {
+        let mut entered = Ok(());
+        let mut enter = || entered = self.ring.enter(wait);
+        // No command may run between a decision of the cluster state machine and its consequences.
+        match wait != Wait::No
+            && process.has_ingress()
+            && process.core_count() > 1
+            && !core.cluster.has_effects()
+        {
+            true => core.sleep_as_spare(process, enter),
+            false => enter(),
+        }
+        if let Err(e) = entered {
             warning!("Entering the client ring failed: {e}");
         }
         core.mesh.end_wait();

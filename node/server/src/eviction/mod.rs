@@ -27,8 +27,8 @@ mod tests;
 
 use std::time::{Duration, Instant};
 
-pub use self::choice::may_refuse_writes;
 use base::Random;
+pub use choice::may_refuse_writes;
 use cluster::Cluster;
 use config::MaxmemoryPolicy;
 pub use evict::{check_memory, continue_eviction, make_room};

@@ -44,7 +44,7 @@ pub use fan_out::{CollectReports, FanOut, on_report};
 pub use forward::{HasForwarder, forward};
 pub use forwarded::{RunForwarded, run_frames, run_large_request, run_postponed_frames};
 pub use multi::{forward_transaction, watch_on_process};
-pub use queued::{HasGatekeeper, run_pieces};
+pub use queued::{HasGatekeeper, QueueRequests, run_pieces};
 pub use request::{Next, RunRequests, may_use_any_core, run_request};
 use runtime::clock::TscInstant;
 

@@ -4,6 +4,7 @@ use base::Slot;
 use commands::table::{self, CommandRef, CrossCore, Run, ServerCommand};
 use commands::{Args, CommandResult};
 
+use crate::client::HasClients;
 use crate::client::connection::Client;
 use crate::client::transaction::Transaction;
 use crate::cluster_node::route::{self, KeySlots};
@@ -12,12 +13,13 @@ use crate::command::Obstacle;
 use crate::ingress::cross_core::{self, LocateKeys, Locator, OpenRequest, counts_moving_keys};
 use crate::ingress::fan_out::{FanOut, plan_of, run_on_process};
 use crate::ingress::split::{run_split, split_of};
-use crate::ingress::{RunForwarded, queued};
+use crate::ingress::{QueueRequests, queued};
+use crate::keyspace::ChangeKeys;
 use crate::process::env::Env;
 use crate::tracking::HasTracking;
 
 /// Starts a request in any of the ways of the ingress.
-pub trait RunRequests: FanOut + LocateKeys + HasTracking + RunForwarded {}
+pub trait RunRequests: FanOut + LocateKeys + HasClients + HasTracking + ChangeKeys + QueueRequests {}
 
 /// What is left for `exec` to do with a request.
 #[must_use]

@@ -6,13 +6,10 @@ use resp::Reply;
 
 use crate::admin::report::{CoreReport, ReportRequest};
 use crate::client::permissions::update_users;
-use crate::command::Admit;
 use crate::coordinator::{Coordinate, Share};
 use crate::core::Core;
-use crate::ingress::HasGatekeeper;
 use crate::ingress::import::{ApplyImport, ImportFiles, ShareFunctions};
 use crate::ingress::{CollectReports, FanOut, LocateKeys, RunAcrossCores, RunForwarded, RunRequests};
-use crate::mesh::gates::{Admits, RunPieces};
 use crate::process::session::SessionId;
 use crate::scripts::Caller;
 use crate::{blocking, eviction, ingress, migration, replication, scripts};
@@ -50,17 +47,6 @@ impl Coordinate for Core {
         if let Some(session) = Coordinate::on_core(self, core, |core| core.blocked.take_due()) {
             ingress::rerun_cross_core_wait(self, session);
         }
-    }
-}
-
-impl RunPieces for Core {
-    fn run_pieces(&mut self, count: u64) {
-        ingress::run_pieces(self, count, None);
-    }
-
-    #[inline]
-    fn admits(&self) -> Admits {
-        self.gatekeeper().admits(|| self.refuses_commands())
     }
 }
 

@@ -9,7 +9,7 @@ use base::probe::{self, Mark};
 use commands::{Args, Block, CommandResult};
 use resp::Reply;
 
-use crate::blocking::{Blocked, Claim, Unblock, WaitResult, finish_blocked};
+use crate::blocking::{Blocked, Unblock, WaitClaim, WaitResult, finish_blocked};
 use crate::client::permissions::{Authorize, permit_session};
 use crate::client::reply_queue::{ReplyEntry, to_bytes};
 use crate::command::{Demand, Obstacle};
@@ -38,7 +38,7 @@ pub(super) fn block_across_cores(
         let (number, cores) = home.blocked_mut().cross_core_wait(session);
         (number, serial, claim, Parcel::new(|| cores.to_vec()))
     });
-    claim.iter().for_each(Claim::settle);
+    claim.iter().for_each(WaitClaim::settle);
 
     let cores = distinct(owners.iter().copied().chain(earlier.open()).chain([session.core]));
     host.on_cores(&cores, |core| {

@@ -89,7 +89,8 @@ pub(super) fn begin(
     let is_on_keys =
         matches!(command.run, Run::Data(_)) || command.is_script() || command.cross_core == CrossCore::Exec;
     if needs_siblings && is_on_keys && !host.take_turn(client.session()) {
-        return Next::TurnAway(Obstacle::Later);
+        client.await_turn();
+        return Next::Done(Ok(()));
     }
     if let Err(error) = host.begin_cross_core(needs_siblings) {
         return Next::TurnAway(Obstacle::State(error));

@@ -21,13 +21,14 @@ use commands::table::{CommandRef, CrossCore, DENYOOM, Lend};
 pub use run::run_pieces;
 use runtime::clock::TscInstant;
 
+use crate::blocking::{self, Blocked};
 use crate::client::assembly::Assembly;
 use crate::client::connection::Client;
 use crate::client::pause::Pause;
 use crate::eviction::may_refuse_writes;
 use crate::ingress::queued::plan::Plan;
 use crate::ingress::{RunForwarded, RunRequests};
-use crate::mesh::gates::{Admits, Refusal};
+use crate::mesh::gates::{Admits, Refusal, RunPieces};
 use crate::migration::Migration;
 use crate::process::env::Env;
 use crate::propagation::Propagation;
@@ -88,6 +89,36 @@ impl Gatekeeper<'_> {
     }
 }
 
+impl<H: RunForwarded> RunPieces for H {
+    fn run_pieces(&mut self, count: u64) {
+        run_pieces(self, count, None);
+    }
+
+    #[inline]
+    fn admits(&self) -> Admits {
+        self.gatekeeper().admits(|| self.refuses_commands())
+    }
+}
+
+/// What a request that is queued has its own core do.
+pub trait QueueRequests {
+    /// Runs the first `count` pieces of this core, of which the last is that of `client`.
+    fn run_own_piece(&mut self, count: u64, client: &mut Client);
+
+    /// See [`blocking::begin_search`].
+    fn begin_search(&mut self, wait: Blocked, owners: Vec<u16>);
+}
+
+impl<H: RunForwarded> QueueRequests for H {
+    fn run_own_piece(&mut self, count: u64, client: &mut Client) {
+        run_pieces(self, count, Some(client));
+    }
+
+    fn begin_search(&mut self, wait: Blocked, owners: Vec<u16>) {
+        blocking::begin_search(self, wait, owners);
+    }
+}
+
 /// Whether a request must wait until the earlier pieces of its client have run. A piece is never refused, so a whole pipeline
 /// of them could pass the gates before the first has filled the memory.
 pub(super) fn awaits_memory_check(env: &Env, client: &Client, command: CommandRef) -> bool {
@@ -141,7 +172,7 @@ pub(super) fn start(
     let (noted, counter) = (host.telemetry().log_mark(), host.call_counter());
     counter.telemetry.log_large_request(counter.env, command, args);
     // Its next command may use the keys of this core.
-    run_pieces(host, own_count, Some(client));
+    host.run_own_piece(own_count, client);
     host.telemetry_mut().set_log_client(noted, client.peer(), client.name());
     host.clients_mut().release_ready(client);
     if command.cross_core == CrossCore::Scan && client.has_reply_queue() {
@@ -154,7 +185,7 @@ pub(super) fn start(
     true
 }
 
-fn queue(host: &mut impl RunForwarded, client: &mut Client, plan: &mut Plan) -> Result<u64, Refusal> {
+fn queue(host: &mut impl RunRequests, client: &mut Client, plan: &mut Plan) -> Result<u64, Refusal> {
     let Plan { pieces, slots, steps } = plan;
     host.env().update_clock();
     let (count, now_ms, proto) = (pieces.len(), host.env().now_ms(), client.proto());

@@ -4,7 +4,7 @@ use base::{Slot, key_slot};
 use commands::Args;
 use commands::table::CommandRef;
 
-use crate::blocking::{Blocked, begin_search, first_existing};
+use crate::blocking::{Blocked, first_existing};
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
 use crate::command::Demand;
@@ -61,8 +61,7 @@ pub(super) fn start(
     block.keys = copies(&keys[..here]);
     // The siblings cannot look at the client to find its user.
     let context = ExecContext { user: Some(client.user().id()), ..context };
-    begin_search(
-        host,
+    host.begin_search(
         Blocked::new(command, copies(args.iter()), Slot::ZERO, block, client.proto(), context),
         owners,
     );
