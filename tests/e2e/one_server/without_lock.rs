@@ -173,3 +173,13 @@ fn the_slow_log_has_the_keys_of_a_pop() {
     send(&mut client, "SLOWLOG GET 100");
     assert!(next(&mut client).contains("*[BLPOP, b, c, d, a, 0]"));
 }
+
+#[test]
+fn a_core_serves_its_other_clients_while_one_waits_for_the_lock() {
+    let server = Server::start(2, &["--busy-reply-threshold", "0"]);
+    let (mut first, mut second, mut other) = (server.client_on(0), server.client_on(1), server.client_on(1));
+    send(&mut first, "EVAL \"redis.log(redis.LOG_WARNING, 'it has begun') while true do end\" 0");
+    wait_until("the script has the lock", || server.process.log().contains("it has begun"));
+    send(&mut second, "EVAL \"return 1\" 0");
+    (1..100).for_each(|count| expect(&mut other, "INCR a", &format!(":{count}")));
+}

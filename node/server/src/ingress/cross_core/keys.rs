@@ -84,16 +84,21 @@ pub fn run_data_across_cores(
     args: &Args<'_>,
     context: ExecContext,
 ) -> CommandResult {
-    if let Some((slot, core)) = confirmed_slot(host, command, args)
-        && core == host.env().index()
-        && !context.may_block
-    {
-        return host.run_data(reply, command, args, Some(slot), context);
+    let request = Request { command, words: args, proto: reply.proto, context };
+    match confirmed_slot(host, command, args).filter(|_| !context.may_block) {
+        Some((slot, core)) if core == host.env().index() => {
+            return host.run_data(reply, command, args, Some(slot), context);
+        }
+        // It is a call of a script or of EXEC, whose batch is open.
+        Some((_, core)) if host.in_batch() => {
+            reply.raw(&run_at(host, core, request).resp);
+            return Ok(());
+        }
+        _ => {}
     }
     if may_lose_value(host, command, args) {
         return Err(MOVE_IS_UNSAFE);
     }
-    let request = Request { command, words: args, proto: reply.proto, context };
     let keys = keys_of(command, args);
     let owners = locate(host, Demand::step(command), &keys, context).map_err(Obstacle::into_error)?;
     let first = owners.first().copied().unwrap_or(host.env().index());
