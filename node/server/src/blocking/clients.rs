@@ -310,11 +310,11 @@ impl BlockedClients {
         self.sessions.keys().copied().filter(|session| self.can_unblock(*session)).collect()
     }
 
-    /// Adds a cross-core wait or its copy. If it was here already, it keeps its timeout.
+    /// Adds a cross-core wait or its copy. If it was here already, it keeps its timeout and its place.
     pub fn add_cross_core(&mut self, session: SessionId, mut blocked: Blocked) {
         let is_same = |old: &&mut Blocked| !blocked.is_copy() || old.scope == blocked.scope;
         if let Some(old) = self.sessions.get_mut(&session).filter(is_same) {
-            blocked.deadline_ms = old.deadline_ms;
+            (blocked.deadline_ms, blocked.serial) = (old.deadline_ms, old.serial);
         }
         self.add(session, blocked);
     }

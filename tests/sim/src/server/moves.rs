@@ -107,6 +107,10 @@ async fn advance(world: &'static World, machine: usize, slot: u16, id: &str, dic
         };
         let Some(view) = views.iter().find(is_behind) else { return Some(()) };
         set(view.node, "NODE", master).await;
+        // As in Redis, NODE does not end the MIGRATING of an owner that has keys. Its target has become its replica.
+        if view.node == target.node {
+            world.order(view.node, format!("CLUSTER SETSLOT {slot} STABLE")).await;
+        }
         return None;
     }
     let source = views.iter().find(|view| view.owns(slot))?;
