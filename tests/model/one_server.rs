@@ -64,16 +64,22 @@ fn spread_round(seed: u64, rows: &[Row]) -> Round {
     round
 }
 
-fn compare_on(cores: u16, test: &str) {
+fn compare_on(cores: u16, has_log: bool, test: &str) {
     let (theirs, port) = (standalone_peer("VALKEY_SERVER", &[]), free_ports(1));
     let _ours = ringmaster(
         cores,
-        &[&OPTIONS[..], &["--appendonly", "yes", "--ingress-port", &port.to_string()]].concat(),
+        &[
+            &OPTIONS[..],
+            &["--appendonly", if has_log { "yes" } else { "no" }, "--ingress-port", &port.to_string()],
+        ]
+        .concat(),
     );
     let rows: Vec<Row> =
         commands::rows().into_iter().chain(ROWS.iter().map(|text| Row::parse(text, false))).collect();
     compare(Pair::connect(theirs.port, port), test, |seed| {
-        check_log(port, seed);
+        if has_log {
+            check_log(port, seed);
+        }
         spread_round(seed, &rows)
     });
 }
@@ -109,15 +115,21 @@ fn check_log(port: u16, seed: u64) {
 
 #[test]
 fn on_one_core() {
-    compare_on(1, "on_one_core");
+    compare_on(1, true, "on_one_core");
 }
 
 #[test]
 fn on_two_cores() {
-    compare_on(2, "on_two_cores");
+    compare_on(2, true, "on_two_cores");
 }
 
 #[test]
 fn on_three_cores() {
-    compare_on(3, "on_three_cores");
+    compare_on(3, true, "on_three_cores");
+}
+
+/// Only then do transactions write on several cores without the lock.
+#[test]
+fn without_a_log() {
+    compare_on(4, false, "without_a_log");
 }

@@ -57,6 +57,24 @@ pub async fn healed(world: &'static World) -> Result<Vec<View>, Unmet> {
     Ok(views)
 }
 
+/// A node that could not write `nodes.conf` before its end starts with an older one, in which it may be importing a slot. If
+/// it has no keys of that slot, the operator cancels the import, as `redis-cli --cluster fix` would.
+async fn cancel_old_imports(world: &'static World, views: &[View]) {
+    for View { node, myself, .. } in views {
+        let could_not_save = world
+            .history
+            .borrow()
+            .ends
+            .iter()
+            .any(|end| end.machine == node.machine && end.files.failing_since.is_some());
+        for slot in myself.importing.iter().filter(|_| could_not_save) {
+            if world.ask(*node, format!("CLUSTER COUNTKEYSINSLOT {slot}")).await == Some(Value::Integer(0)) {
+                world.order(*node, format!("CLUSTER SETSLOT {slot} STABLE")).await;
+            }
+        }
+    }
+}
+
 async fn healed_cluster(world: &'static World, machine: usize) -> Result<Vec<View>, Unmet> {
     let views = survey(world, machine).await;
     if let Some(node) =
@@ -64,6 +82,7 @@ async fn healed_cluster(world: &'static World, machine: usize) -> Result<Vec<Vie
     {
         return Err((HEALS, format!("{node} does not answer")));
     }
+    cancel_old_imports(world, &views).await;
     checks::nodes_agree(&views)?;
     for View { node, .. } in &views {
         let info = answer(world, *node, "INFO persistence replication").await?;

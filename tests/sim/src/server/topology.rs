@@ -19,6 +19,8 @@ pub struct Member {
     pub slots: Vec<(u16, u16)>,
     /// The slots that it is migrating or importing key by key.
     pub open_slots: Vec<u16>,
+    /// Those of them that it is importing.
+    pub importing: Vec<u16>,
 }
 
 /// What a node knows.
@@ -49,6 +51,7 @@ impl Member {
             is_in_doubt: ["fail", "handshake", "noaddr"].iter().any(|flag| flags.contains(flag)),
             slots: slots.iter().filter_map(range).collect(),
             open_slots: slots.iter().filter_map(open).collect(),
+            importing: slots.iter().filter(|word| word.contains("-<-")).filter_map(open).collect(),
         })
     }
 }
