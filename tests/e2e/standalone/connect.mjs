@@ -7,7 +7,8 @@ const sentinels = process.env.SENTINEL_PORTS.split(' ').map((port) => ({ host: '
 export function tolerate(error) {
   console.error(error.message);
   const cause = error.previousErrors?.[0] ?? error;
-  if (!/^(READONLY|LOADING|UNBLOCKED|EXECABORT)|ECONNREFUSED|ECONNRESET|EPIPE/.test(cause.message)) process.exit(1);
+  // ioredis aborts a transaction if its master ends between the replies to MULTI and to EXEC.
+  if (!/^(READONLY|LOADING|UNBLOCKED|EXECABORT|Command aborted)|ECONNREFUSED|ECONNRESET|EPIPE/.test(cause.message)) process.exit(1);
 }
 
 export const connect = () => new Redis({ sentinels, name: 'main', maxRetriesPerRequest: null }).on('error', tolerate);
