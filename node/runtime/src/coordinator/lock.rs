@@ -270,8 +270,8 @@ impl<T: Threads> CoordinatorLock<T> {
                 run(state);
                 continue;
             }
-            // SAFETY: the core has stored its loan before HELD or SPARE. By the contract of `Threads` it waits, and so keeps the loan
-            // alive and unused, until the order is neither HELD nor SPARE. Only this thread can change it from HELD.
+            // SAFETY: the core has stored its loan before HELD or SPARE. By the contract of `Threads` it waits, and so
+            // keeps the loan alive and unused, until the order is neither. Only this thread can change it from HELD.
             let loan = unsafe { &mut *self.seat(*core).loan.load(Relaxed).cast::<Loan<'_, T::Locals>>() };
             self.threads.with_locals(loan.locals, || run(loan.state));
         }

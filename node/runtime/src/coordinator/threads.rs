@@ -21,8 +21,8 @@ const LINGER_NS: u64 = 4_000;
 /// After this time a core serves its own clients before it is held again.
 const LINGER_MAX: Duration = Duration::from_micros(100);
 
-/// The same for a core that is spare between the transactions of a sibling. To send it away and fetch it again takes about
-/// a tenth of this.
+/// The same for a core that is spare between the transactions of a sibling. It trades the latency of that core's clients
+/// against the wait for its thread before the next transaction.
 const STAY_MAX: Duration = Duration::from_millis(1);
 
 /// The threads of the cores of a process.

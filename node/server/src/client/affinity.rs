@@ -191,8 +191,8 @@ view! {
     pub trait HasMover { fn mover(&mut self); }
 }
 
-/// Stops receiving from the connections that leave, and sends those that the ring has let go of. The messages of the siblings must just have been handled: a census
-/// among them has seen these connections.
+/// Stops receiving from the connections that leave, and sends those that the ring has let go of. The messages of the
+/// siblings must just have been handled, so that a CLIENT LIST or CLIENT KILL among them has seen these connections.
 pub fn send_leaving(host: &mut (impl HasMover + Resume), ring: &mut ClientRing) {
     for (session, core) in mem::take(&mut host.mover().clients.moves.leaving) {
         let Mover { env, telemetry, mesh, clients, .. } = host.mover();

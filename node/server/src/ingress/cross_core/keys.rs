@@ -28,7 +28,7 @@ use crate::mesh::sized_message::Parcel;
 const MOVE_IS_UNSAFE: Error =
     Error::new("CROSSSLOT With synchronous-replication, data can only move between keys of the same slot");
 
-/// From this number of keys on, it pays to wake the threads of the other cores.
+/// From this number of keys on, the cores work in parallel, although their threads must be woken for that.
 const PARALLEL_KEYS_MIN: usize = 256;
 
 /// A data command, in a form that every core can read.

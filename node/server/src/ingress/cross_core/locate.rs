@@ -260,7 +260,7 @@ pub(super) fn confirmed_slot(
 }
 
 /// The usual case, in one job for all: the cores that this one takes for the owners are, and admit any command. A core that
-/// has just the slots that this one thinks is not asked again, which halves the jobs of a script.
+/// has just the slots that this one thinks is not asked again for the next key of a script.
 pub fn confirm_owners(host: &mut impl LocateKeys, slots: &[Slot]) {
     let new = slots.iter().filter(|slot| confirmed_owner(host, **slot).is_none());
     let guesses: SmallVec<[(Slot, u16); 12]> = new

@@ -1,5 +1,5 @@
-//! The requests of the ingress that may need any core, and run atomically all the same: commands with keys in several
-//! slots, commands on whole databases, transactions and scripts. `coordinator` has the way in which the cores work together.
+//! The requests of the ingress that may need any core, and that `ingress::queued` cannot run: scripts, commands on whole
+//! databases, and other commands and transactions on several slots. `coordinator` has the way in which the cores work together.
 //!
 //! - This file: the beginning and the end of such a request. In between, `exec` runs it like any other.
 //! - `locate`: finds the owners of keys, and asks them whether a command may run.
