@@ -90,6 +90,8 @@ type Hop = (u16, Kind);
 
 /// Runs commands from siblings, or holds them back.
 pub fn run_frames(host: &mut impl RunForwarded, mut frames: &[u8]) {
+    // They may have been sent after this iteration began, by a client that has seen a key's time pass.
+    host.env().update_clock();
     let mut unforeseen = frames.len();
     let (mut reply, mut words) =
         (Reply::with_buffer(host.clients_mut().take_buffer(), Proto::default()), Words::new());
@@ -126,6 +128,7 @@ pub fn run_large_request(host: &mut impl RunForwarded, header: &Header, buffers:
     let buffers: Vec<Bytes> = buffers.into_iter().map(Bytes::from).collect();
     let words: Words<'_> = buffers.iter().map(|buffer| &buffer[..]).collect();
     let args = &Args::from_buffers(&words, &buffers);
+    host.env().update_clock();
     host.telemetry_mut().begin_request(args.request_len());
     if !try_forwarded(host, Forwarded { header, args, queue: &[] }, &mut Reply::default()) {
         let mut frames = Vec::new();

@@ -295,3 +295,13 @@ fn a_pop_does_not_time_out_before_it_has_seen_all_its_keys() {
     blocking::time_out_blocked(&mut pair.cores[0]);
     assert_eq!(pair.exchange(), "*2 $1 a $3 job");
 }
+
+#[test]
+fn a_forwarded_read_does_not_use_the_clock_of_an_earlier_moment() {
+    let mut pair = Pair::new(|_| ());
+    let client = pair.cores[1].connect();
+    pair.cores[1].env.set_clock(1000);
+    assert_eq!(pair.cores[1].request(client, "SET a 1 PXAT 2000"), "+OK");
+    assert_eq!(pair.cores[1].request(client, "EXISTS a"), ":1");
+    assert_eq!(pair.request("EXISTS a"), ":0");
+}

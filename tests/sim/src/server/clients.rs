@@ -9,6 +9,7 @@ use super::dice::Dice;
 use super::followers;
 use super::plan::Step;
 use super::requests::{Answer, Operation, Pace, Request, ScriptCall, exchange};
+use super::topology::contains;
 use super::topology::survey;
 use super::world::World;
 
@@ -69,21 +70,35 @@ impl Client {
             return false;
         };
         let answers = exchange(self.world, &mut connection, requests, self.pace).await;
+        let moves = self.world.history.borrow().moves.len();
         if !answers.contains(&Answer::Lost) {
             self.connections.insert(node, connection);
         }
         for (request, answer) in requests.iter().zip(&answers) {
             if let (Answer::Ask(node), false) = (answer, matches!(request.operation, Operation::Watched(_))) {
-                self.send_after(*node, "ASKING", *request).await;
+                // An ASK holds for one move. A node that imports the slot again takes a write for a key that it lacks, and
+                // MIGRATE with REPLACE then overwrites that.
+                let is_current = || {
+                    let history = self.world.history.borrow();
+                    let mut later = history.moves[moves..].iter().filter(|moved| moved.is_key_by_key);
+                    !later.any(|moved| contains(&moved.slots, self.slot(request.record)))
+                };
+                self.send_after(*node, "ASKING", *request, is_current).await;
             }
         }
         answers.iter().all(|answer| *answer == Answer::Done)
     }
 
-    /// Sends a request on a connection of its own, after a command that prepares it.
-    async fn send_after(&self, node: Node, preparation: &str, request: Request) -> Option<()> {
+    /// Sends a request on a connection of its own, after a command that prepares it, if it `is_current` then.
+    async fn send_after(
+        &self,
+        node: Node,
+        preparation: &str,
+        request: Request,
+        is_current: impl Fn() -> bool,
+    ) -> Option<()> {
         let mut connection = Connection::open(self.world, node, self.database).await?;
-        if connection.call(preparation).await?.is_ok() {
+        if connection.call(preparation).await?.is_ok() && is_current() {
             exchange(self.world, &mut connection, &[request], Pace::default()).await;
         }
         Some(())
@@ -109,7 +124,7 @@ impl Client {
         let owner = &views.iter().find(|view| view.owns(slot))?.myself.id;
         let replica = views.iter().find(|view| view.myself.master.as_ref() == Some(owner))?;
         let request = Request::read_all(&self.world.books.borrow(), record, Source::Replica);
-        self.send_after(replica.node, "READONLY", request).await
+        self.send_after(replica.node, "READONLY", request, || true).await
     }
 
     /// Sends pipelines for the length of a step.

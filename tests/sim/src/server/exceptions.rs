@@ -198,9 +198,12 @@ impl Judge<'_> {
 
     /// Why a read may not show the effect of a write that was acknowledged before it.
     pub fn absence(&self, reading: &Reading, write: &Write) -> Option<Exception> {
-        if let Source::Follower { .. } = reading.source {
+        if let Source::Follower { machine, .. } = reading.source {
+            // Its start was refused then, and the operator has had it load whatever each core has.
+            let is_as_is = |end: &End| end.machine == machine && end.files.aof == Aof::Switching;
+            let as_is = self.history.ends.iter().any(is_as_is).then_some(AOF_SWITCH);
             // That the master has it by now says nothing about a follower which is behind.
-            return self.loss(&write.as_first_sent());
+            return self.loss(&write.as_first_sent()).or(as_is);
         }
         let lag = self.history.outage() + Duration::from_secs(1);
         let is_fresh = write.acknowledged().saturating_add(lag) >= reading.sent.at.time;

@@ -112,6 +112,11 @@ impl Links {
         self.progress.replacement.await_base(self.core);
     }
 
+    /// Makes sure that no files are in this core's folder which a start may have to go back to.
+    pub fn put_old_files_aside(&self) -> std::io::Result<()> {
+        self.progress.replacement.put_aside()
+    }
+
     /// Notes that this core has a complete AOF.
     pub fn note_base(&self) -> std::io::Result<()> {
         self.progress.replacement.note_base(self.core)

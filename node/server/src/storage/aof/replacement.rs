@@ -47,27 +47,62 @@ fn remove_folder(folder: &Path) -> io::Result<()> {
     durable::sync_folder_of(folder)
 }
 
-/// The replacement in progress, with the cores whose base files are missing.
+/// How far the old AOFs have been put aside. A disk error can stop that at any step.
+#[derive(PartialEq)]
+enum Stage {
+    Begun,
+    Marked,
+    Aside,
+}
+
+struct Unfinished {
+    folders: Folders,
+    stage: Stage,
+    /// The cores whose base files are missing.
+    missing: BTreeSet<u16>,
+}
+
+/// The replacement in progress.
 #[derive(Default)]
-pub struct Replacement(Mutex<Option<(Folders, BTreeSet<u16>)>>);
+pub struct Replacement(Mutex<Option<Unfinished>>);
 
 impl Replacement {
-    fn state(&self) -> MutexGuard<'_, Option<(Folders, BTreeSet<u16>)>> {
+    fn state(&self) -> MutexGuard<'_, Option<Unfinished>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Puts the AOFs in `homes` aside, unless older ones are. No core may be writing to its AOF.
     pub(super) fn begin(&self, config: &Config, homes: &[PathBuf]) -> io::Result<()> {
-        let (folders, mut state) = (Folders::new(config, homes), self.state());
-        if state.is_none() {
+        let mut state = self.state();
+        let is_marked = state.as_ref().is_some_and(|earlier| earlier.stage != Stage::Begun);
+        *state = Some(Unfinished {
+            folders: Folders::new(config, homes),
+            stage: if is_marked { Stage::Marked } else { Stage::Begun },
+            missing: (0..homes.len() as u16).collect(),
+        });
+        drop(state);
+        self.put_aside()
+    }
+
+    /// Completes what [`Replacement::begin`] could not. Until then, no core may begin a new AOF among its old files.
+    pub(super) fn put_aside(&self) -> io::Result<()> {
+        let mut state = self.state();
+        let Some(Unfinished { folders, stage, .. }) = state.as_mut() else { return Ok(()) };
+        if *stage == Stage::Begun {
             folders.remove_old()?;
             durable::write_atomically(&folders.mark(), b"")?;
+            *stage = Stage::Marked;
         }
-        let (folders, _) = state.insert((folders, (0..homes.len() as u16).collect()));
-        for folder in folders.0.iter().filter(|folder| !aside(folder).exists()) {
-            durable::create_folder(folder)?;
-            durable::rename(folder, &aside(folder))?;
+        for folder in folders.0.iter().filter(|_| *stage == Stage::Marked) {
+            if aside(folder).exists() {
+                // The fsync after its rename may have failed.
+                durable::sync_folder_of(folder)?;
+            } else {
+                durable::create_folder(folder)?;
+                durable::rename(folder, &aside(folder))?;
+            }
         }
+        *stage = Stage::Aside;
         Ok(())
     }
 
@@ -78,13 +113,13 @@ impl Replacement {
 
     /// Notes that `core` has begun another AOF.
     pub(super) fn await_base(&self, core: u16) {
-        self.state().iter_mut().for_each(|(_, missing)| _ = missing.insert(core));
+        self.state().iter_mut().for_each(|unfinished| _ = unfinished.missing.insert(core));
     }
 
     /// Notes that `core` has a complete AOF. After the last one, the new files are the valid ones.
     pub(super) fn note_base(&self, core: u16) -> io::Result<()> {
         let mut state = self.state();
-        let Some((folders, missing)) = state.as_mut() else { return Ok(()) };
+        let Some(Unfinished { folders, missing, .. }) = state.as_mut() else { return Ok(()) };
         missing.remove(&core);
         if missing.is_empty() {
             // After an error it may be gone, but not for good.
@@ -131,4 +166,36 @@ pub fn recover(config: &Config, homes: &[PathBuf]) -> Result<(), String> {
             reason(&e)
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_files_that_could_not_be_put_aside_at_first_are_still_what_a_start_goes_back_to() {
+        let root = std::env::temp_dir().join(format!("ringmaster-replacement-{}", std::process::id()));
+        let (config, homes) = (Config::default(), [root.join("a"), root.join("b")]);
+        let folders = Folders::new(&config, &homes);
+        let fill = |text: &str| {
+            for folder in &folders.0 {
+                fs::create_dir_all(folder).unwrap();
+                fs::write(folder.join("file"), text).unwrap();
+            }
+        };
+        fill("old");
+        // A folder in its place keeps the mark from being written.
+        fs::create_dir(folders.mark()).unwrap();
+        let replacement = Replacement::default();
+        assert!(replacement.begin(&config, &homes).is_err());
+        assert!(replacement.put_aside().is_err(), "a core could begin a new AOF");
+        fs::remove_dir(folders.mark()).unwrap();
+        replacement.put_aside().unwrap();
+        fill("new");
+        recover(&config, &homes).unwrap();
+        for folder in &folders.0 {
+            assert_eq!(fs::read_to_string(folder.join("file")).unwrap(), "old");
+        }
+        fs::remove_dir_all(root).unwrap();
+    }
 }

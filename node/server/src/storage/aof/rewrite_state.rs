@@ -206,6 +206,7 @@ impl Aof {
                 self.state = State::WaitingForBase;
             }
         }
+        self.links.iter().try_for_each(Links::put_old_files_aside)?;
         self.folder.create()?;
         if self.state != State::On {
             // An AOF that was turned off, or a rewrite that failed, may have left files here: they become history.
