@@ -24,6 +24,9 @@ pub struct Cli {
     /// The options of the benchmark.
     #[command(flatten)]
     pub options: Options,
+    /// How to wait for sockets. With auto, it is io_uring where that is available, and otherwise epoll.
+    #[arg(long, value_enum, default_value = "auto", global = true, help_heading = "Load")]
+    pub multiplexing_api: crate::ring::Api,
     /// Print help.
     #[arg(long, action = clap::ArgAction::Help, global = true)]
     help: Option<bool>,

@@ -1,4 +1,4 @@
-//! Runs a load with several threads, each with its own io_uring, connections, schedule and counters.
+//! Runs a load with several threads, each with its own ring, connections, schedule and counters.
 //!
 //! The threads share only the slot map and a stop flag. See [`worker`] for the path of a request.
 

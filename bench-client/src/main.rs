@@ -56,6 +56,7 @@ fn main() -> ExitCode {
             return fail(&cli::habit(&e, &arguments).unwrap_or_else(|| cli::one_line(&e)));
         }
     };
+    ring::insist_on(cli.multiplexing_api);
     commands::execute(cli).map_or_else(|message| fail(&message), ExitCode::from)
 }
 

@@ -1,36 +1,56 @@
-//! The io_uring of a thread, with an interface of numbered connections (lanes): connect, send, receive, close.
+//! The sockets of a thread, with an interface of numbered connections (lanes): connect, send, receive, close.
 //!
-//! The kernel accesses memory after a call has returned, which Rust's borrows cannot express. So the ring owns all
-//! memory that the kernel uses. A buffer passed to [`Ring::send`] is returned with [`Event::Sent`], received bytes are
-//! in the ring's own [`buffers`], and a lane can be reused only after [`Event::Closed`], when the kernel no longer uses
-//! any of its memory. So callers need no unsafe code.
-//!
-//! For speed, one system call submits a whole batch and collects the completions (`SINGLE_ISSUER` and `DEFER_TASKRUN`:
-//! completions are processed only when this thread asks for them). Receives are multishot, and sockets are registered,
-//! so that the kernel need not look them up.
+//! `uring` does that with io_uring, and `epoll` where that is not available. A buffer passed to [`Ring::send`] is returned
+//! with [`Event::Sent`], and a lane can be reused only after [`Event::Closed`].
 
 mod buffers;
+mod epoll;
+mod uring;
 
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::{AsRawFd, RawFd};
+use std::sync::OnceLock;
 use std::time::Duration;
 
-use io_uring::types::{Fixed, SubmitArgs, Timespec};
-use io_uring::{IoUring, cqueue, opcode, squeue};
-use socket2::{Domain, Protocol, SockAddr, Socket, Type};
+use clap::ValueEnum;
+use socket2::{Domain, Protocol, Socket, Type};
 
-use buffers::Buffers;
-pub use buffers::Filled;
+use epoll::Epoll;
+use uring::Uring;
 
 /// Maximum number of lanes.
 pub const LANES_MAX: usize = 16 * 1024;
-/// Number of submission entries. A larger batch is submitted in parts.
-const ENTRIES: u32 = 512;
-/// Number of completion entries. The kernel keeps further completions until there is room.
-const COMPLETIONS: u32 = 4096;
-/// How long to wait for a send that does not complete at once, in microseconds.
-const SEND_WAIT_US: u32 = 100;
+
+/// The interface of the kernel that all rings use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Api {
+    Auto,
+    #[value(name = "io_uring")]
+    IoUring,
+    Epoll,
+}
+
+static API: OnceLock<Api> = OnceLock::new();
+
+/// Insists on an interface, before the first ring is made.
+pub fn insist_on(api: Api) {
+    if api != Api::Auto {
+        API.get_or_init(|| api);
+    }
+}
+
+fn api() -> Api {
+    *API.get_or_init(|| match Uring::new(1).and_then(|mut ring| ring.submit()) {
+        Ok(()) => Api::IoUring,
+        Err(e) => {
+            eprintln!(
+                "note: using epoll, which takes more CPU time for the same load, because io_uring is not available: {e}; \
+                 'ringmaster-tune check' shows how to allow it"
+            );
+            Api::Epoll
+        }
+    })
+}
 
 /// When a wait ends: after this many replies, or after `limit` with any.
 #[derive(Debug, Clone, Copy)]
@@ -56,281 +76,94 @@ pub enum Event {
     Closed(u32),
 }
 
-#[derive(Clone, Copy)]
-enum Op {
-    Connect = 0,
-    Receive = 1,
-    Send = 2,
+/// A buffer with received bytes. It is not `Clone`, so that it can be returned only once.
+#[derive(Debug)]
+pub struct Filled {
+    id: u16,
+    len: u32,
 }
 
-#[derive(Default)]
-struct Lane {
-    socket: Option<Socket>,
-    /// The address to connect to, which the kernel reads from here.
-    address: Option<Box<SockAddr>>,
-    /// The buffer being sent, and the number of bytes already sent.
-    sending: Option<(Vec<u8>, usize)>,
-    /// Number of operations that the kernel has not completed.
-    open_ops: u32,
-    closing: bool,
+/// The sockets of a thread. It must be created and used on the same thread.
+pub enum Ring {
+    Uring(Box<Uring>),
+    Epoll(Epoll),
 }
 
-/// The io_uring of a thread. Fields are dropped in order, so the io_uring must come before the memory that it may still
-/// write to.
-pub struct Ring {
-    uring: IoUring,
-    buffers: Buffers,
-    lanes: Vec<Lane>,
-    freed: Vec<u32>,
-    /// Number of sends waiting to be submitted.
-    sends_queued: usize,
-    can_gather: bool,
+/// Evaluates an expression for either kind of ring.
+macro_rules! either {
+    ($ring:expr, $it:ident => $call:expr) => {
+        match $ring {
+            Ring::Uring($it) => $call,
+            Ring::Epoll($it) => $call,
+        }
+    };
 }
 
 impl Ring {
-    /// Creates a ring for `lanes` sockets. It must be created and used on the same thread.
+    /// Creates a ring for `lanes` sockets.
     pub fn new(lanes: usize) -> io::Result<Ring> {
-        let lanes = lanes.min(LANES_MAX);
-        let uring = IoUring::builder()
-            .setup_single_issuer()
-            .setup_defer_taskrun()
-            .setup_taskrun_flag()
-            .setup_cqsize(COMPLETIONS)
-            .build(ENTRIES)?;
-        uring.submitter().register_files_sparse(lanes as u32)?;
-        let buffers = Buffers::register(&uring)?;
-        let lanes = (0..lanes).map(|_| Lane::default()).collect();
-        let can_gather = uring.params().is_feature_min_timeout();
-        Ok(Ring { uring, buffers, lanes, freed: Vec::new(), sends_queued: 0, can_gather })
+        match (api(), lanes.min(LANES_MAX)) {
+            (Api::Epoll, lanes) => Epoll::new(lanes).map(Ring::Epoll),
+            (_, lanes) => Uring::new(lanes).map(Box::new).map(Ring::Uring),
+        }
     }
 
     /// Starts to connect an unused lane. [`Event::Connected`] or [`Event::Broken`] follows.
     pub fn connect(&mut self, lane: u32, to: SocketAddr) -> io::Result<()> {
-        let socket = Socket::new(Domain::for_address(to), Type::STREAM, Some(Protocol::TCP))?;
-        socket.set_nonblocking(true)?;
-        socket.set_tcp_nodelay(true)?;
-        // Congestion control with packet pacing (bbr) uses timers, which cost time for small requests. This is only an
-        // optimization, so a failure is ignored.
-        let _ = socket.set_tcp_congestion(b"reno");
-        self.register(lane, socket.as_raw_fd())?;
-        let address = Box::new(SockAddr::from(to));
-        let entry = opcode::Connect::new(Fixed(lane), address.as_ptr().cast(), address.len()).build();
-        let slot = &mut self.lanes[lane as usize];
-        assert!(slot.open_ops == 0 && slot.socket.is_none(), "the lane is in use");
-        slot.socket = Some(socket);
-        slot.address = Some(address);
-        self.push(lane, Op::Connect, entry);
-        Ok(())
+        either!(self, ring => ring.connect(lane, to))
     }
 
     /// Sends all of `bytes`. Only one buffer per lane can be sent at a time. [`Event::Sent`] returns it.
     pub fn send(&mut self, lane: u32, bytes: Vec<u8>) {
-        let slot = &mut self.lanes[lane as usize];
-        assert!(slot.sending.is_none(), "the lane sends already");
-        slot.sending = Some((bytes, 0));
-        self.push_send(lane);
+        either!(self, ring => ring.send(lane, bytes))
     }
 
-    /// Closes the connection of a lane. [`Event::Closed`] follows when the kernel no longer uses its memory.
+    /// Closes the connection of a lane. [`Event::Closed`] follows.
     pub fn close(&mut self, lane: u32) {
-        let slot = &mut self.lanes[lane as usize];
-        if slot.closing {
-            return;
-        }
-        slot.closing = true;
-        if let Some(socket) = &slot.socket {
-            // This ends the operations in flight. An error only means that the peer closed the connection first.
-            let _ = socket.shutdown(std::net::Shutdown::Both);
-        }
-        self.release_if_idle(lane);
+        either!(self, ring => ring.close(lane))
     }
 
     /// The bytes of an [`Event::Received`].
     pub fn bytes(&self, filled: &Filled) -> &[u8] {
-        self.buffers.bytes(filled)
+        either!(self, ring => ring.bytes(filled))
     }
 
-    /// Returns a receive buffer to the kernel.
+    /// Returns a receive buffer.
     pub fn recycle(&mut self, filled: Filled) {
-        self.buffers.recycle(filled);
+        either!(self, ring => ring.recycle(filled))
     }
 
-    /// Submits the queued operations, and waits until `gather` is satisfied or `limit` is over.
-    ///
-    /// The kernel counts completions of any kind. A send is usually complete as soon as it is submitted, and waking up
-    /// for it would cost an extra system call per batch. So the number of queued sends is added to the number of
-    /// completions to wait for.
+    /// Submits the queued operations, and waits until `gather` is satisfied or `limit` is over. With epoll, one event is
+    /// always enough.
     pub fn wait(&mut self, limit: Duration, gather: Gather) -> io::Result<()> {
-        let ready = !self.freed.is_empty() || !self.uring.completion().is_empty();
-        let time = Timespec::from(limit);
-        let args = SubmitArgs::new().timespec(&time);
-        let gather_us = if gather.answers > 1 { gather.limit.as_micros() as u32 } else { SEND_WAIT_US };
-        // Linux 6.12 would spin for ever on a full queue if it had to wait for more than that holds.
-        match (gather.answers + self.sends_queued).min(COMPLETIONS as usize) {
-            _ if ready => self.enter(0, &args),
-            want @ 2.. if self.can_gather => self.enter(want, &args.min_wait_usec(gather_us)),
-            _ => self.enter(1, &args),
+        match self {
+            Ring::Uring(ring) => ring.wait(limit, gather),
+            Ring::Epoll(ring) => ring.wait(limit),
         }
     }
 
     /// Submits the queued operations without waiting for the batch to fill.
     pub fn submit(&mut self) -> io::Result<()> {
-        self.enter(0, &SubmitArgs::new())
+        either!(self, ring => ring.submit())
     }
 
     /// Number of operations waiting to be submitted.
     pub fn queued(&mut self) -> usize {
-        self.uring.submission().len()
+        either!(self, ring => ring.queued())
     }
 
     /// The next event, if any.
     pub fn next_event(&mut self) -> Option<Event> {
-        loop {
-            if let Some(lane) = self.freed.pop() {
-                return Some(Event::Closed(lane));
-            }
-            let entry = self.uring.completion().next()?;
-            if let Some(event) = self.complete(&entry) {
-                return Some(event);
-            }
-        }
-    }
-
-    fn enter(&mut self, want: usize, args: &SubmitArgs<'_, '_>) -> io::Result<()> {
-        self.sends_queued = 0;
-        match self.uring.submitter().submit_with_args(want, args) {
-            Ok(_) => Ok(()),
-            Err(e) => match e.raw_os_error() {
-                // A timeout, a signal, or a full completion queue. In all cases the caller simply continues.
-                Some(libc::ETIME | libc::EINTR | libc::EBUSY | libc::EAGAIN) => Ok(()),
-                _ => Err(e),
-            },
-        }
-    }
-
-    fn complete(&mut self, entry: &cqueue::Entry) -> Option<Event> {
-        let lane = (entry.user_data() >> 8) as u32;
-        let more = cqueue::more(entry.flags());
-        let slot = &mut self.lanes[lane as usize];
-        if !more {
-            slot.open_ops -= 1;
-        }
-        let result = entry.result();
-        let event = match entry.user_data() as u8 {
-            op if op == Op::Connect as u8 => self.connected(lane, result),
-            op if op == Op::Receive as u8 => self.received(lane, entry, more),
-            _ => self.sent(lane, result),
-        };
-        self.release_if_idle(lane);
-        event
-    }
-
-    fn connected(&mut self, lane: u32, result: i32) -> Option<Event> {
-        if result < 0 {
-            return self.broken(lane);
-        }
-        self.push_receive(lane);
-        Some(Event::Connected(lane))
-    }
-
-    fn received(&mut self, lane: u32, entry: &cqueue::Entry, more: bool) -> Option<Event> {
-        let filled =
-            cqueue::buffer_select(entry.flags()).map(|id| self.buffers.filled(id, entry.result() as u32));
-        match (entry.result(), filled) {
-            (1.., Some(filled)) if self.lanes[lane as usize].closing => {
-                self.recycle(filled);
-                None
-            }
-            (1.., Some(filled)) => {
-                if !more {
-                    self.push_receive(lane);
-                }
-                Some(Event::Received(lane, filled))
-            }
-            // All receive buffers were in use. They will have been returned when this is submitted.
-            (e, _) if e == -libc::ENOBUFS && !self.lanes[lane as usize].closing => {
-                self.push_receive(lane);
-                None
-            }
-            _ => self.broken(lane),
-        }
-    }
-
-    fn sent(&mut self, lane: u32, result: i32) -> Option<Event> {
-        let slot = &mut self.lanes[lane as usize];
-        let (buffer, gone) = slot.sending.as_mut()?;
-        if result >= 0 {
-            *gone += result as usize;
-        }
-        if result > 0 && *gone < buffer.len() && !slot.closing {
-            self.push_send(lane);
-            return None;
-        }
-        let (mut buffer, _) = slot.sending.take()?;
-        if result < 0 {
-            return self.broken(lane);
-        }
-        buffer.clear();
-        Some(Event::Sent(lane, buffer))
-    }
-
-    fn broken(&mut self, lane: u32) -> Option<Event> {
-        let closing = self.lanes[lane as usize].closing;
-        (!closing).then_some(Event::Broken(lane))
-    }
-
-    fn release_if_idle(&mut self, lane: u32) {
-        let slot = &mut self.lanes[lane as usize];
-        if !slot.closing || slot.open_ops > 0 {
-            return;
-        }
-        *slot = Lane::default();
-        // The table of registered files also keeps the socket open. If this fails, it is only closed later.
-        let _ = self.register(lane, -1);
-        self.freed.push(lane);
-    }
-
-    fn register(&mut self, lane: u32, fd: RawFd) -> io::Result<()> {
-        self.uring.submitter().register_files_update(lane, &[fd]).map(|_| ())
-    }
-
-    fn push_send(&mut self, lane: u32) {
-        let Some((buffer, gone)) = &self.lanes[lane as usize].sending else { return };
-        let rest = &buffer[*gone..];
-        let len = u32::try_from(rest.len()).unwrap_or(u32::MAX);
-        let flags = libc::MSG_NOSIGNAL | libc::MSG_WAITALL;
-        let entry = opcode::Send::new(Fixed(lane), rest.as_ptr(), len).flags(flags).build();
-        self.push(lane, Op::Send, entry);
-        self.sends_queued += 1;
-    }
-
-    fn push_receive(&mut self, lane: u32) {
-        let entry = opcode::RecvMulti::new(Fixed(lane), buffers::GROUP).build();
-        self.push(lane, Op::Receive, entry);
-    }
-
-    fn push(&mut self, lane: u32, op: Op, entry: squeue::Entry) {
-        let entry = entry.user_data((u64::from(lane) << 8) | op as u64);
-        self.lanes[lane as usize].open_ops += 1;
-        // SAFETY: the memory that the entry points to is owned by the lane and stays valid until the operation
-        // completes: `address` and `sending` are dropped only when `open_ops` is zero, or never (see `Drop`).
-        while unsafe { self.uring.submission().push(&entry) }.is_err() {
-            // The queue is full, so submit it. An error here will occur again at the next wait.
-            let _ = self.submit();
-        }
+        either!(self, ring => ring.next_event())
     }
 }
 
-impl Drop for Ring {
-    fn drop(&mut self) {
-        // The kernel cancels operations in flight only some time after the ring is closed. Buffers that it may still
-        // read are leaked instead of freed.
-        for lane in &mut self.lanes {
-            if lane.open_ops > 0 {
-                std::mem::forget(lane.sending.take());
-                std::mem::forget(lane.address.take());
-                self.buffers.abandon();
-            }
-        }
-    }
+fn new_socket(to: SocketAddr) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::for_address(to), Type::STREAM, Some(Protocol::TCP))?;
+    socket.set_nonblocking(true)?;
+    socket.set_tcp_nodelay(true)?;
+    // Congestion control with packet pacing (bbr) uses timers, which cost time for small requests. This is only an
+    // optimization, so a failure is ignored.
+    let _ = socket.set_tcp_congestion(b"reno");
+    Ok(socket)
 }

@@ -23,6 +23,7 @@ mod ingress;
 mod ingress_scripts;
 mod large_values;
 mod listeners;
+mod machines;
 mod memory;
 mod memory_of_cores;
 mod metrics;

@@ -183,6 +183,20 @@ fn spawn(binary: &Path, args: &[String], folder: &Path) -> Child {
         .unwrap_or_else(|e| panic!("{} does not start: {e}", binary.display()))
 }
 
+/// Whether this process may use io_uring. If not, says that the calling test, or a part of it, has not run.
+pub fn has_io_uring() -> bool {
+    // SAFETY: without parameters the call creates nothing. Where it is allowed, it fails with EFAULT.
+    unsafe { libc::syscall(libc::SYS_io_uring_setup, 1, 0) };
+    let error = std::io::Error::last_os_error();
+    let is_allowed = error.raw_os_error() == Some(libc::EFAULT);
+    if !is_allowed {
+        let name = std::thread::current().name().unwrap_or_default().to_owned();
+        // `eprintln!` would be hidden unless the test fails.
+        writeln!(std::io::stderr(), "NOT RUN on io_uring: {name}: {error}").expect("it can be written");
+    }
+    is_allowed
+}
+
 /// Whether a server on `port` replies to PING.
 pub fn answers(port: u16) -> bool {
     let Ok(mut stream) = TcpStream::connect(("127.0.0.1", port)) else { return false };

@@ -8,7 +8,6 @@ mod stored;
 
 use std::io::Write;
 use std::os::unix::fs::MetadataExt;
-use std::process::{Command, Stdio};
 
 use kit::{Client, Value, encode, ringmaster, wait_until};
 
@@ -190,47 +189,26 @@ fn a_log_begins_at_once_though_a_save_is_under_way() {
     assert_eq!(["GET a", "GET b"].map(|line| client.line(line).text()), ["x", "y"]);
 }
 
-/// If the locked memory limit is too low for io_uring, the process must end with a clear message. Not every
-/// kernel counts rings as locked memory; on one that does not, the process serves.
+/// If the locked memory limit is too low for io_uring, the process must say so clearly. Not every kernel counts rings as
+/// locked memory.
 #[test]
 fn too_little_locked_memory_is_one_clear_sentence() {
-    let binary = kit::binary("ringmaster").display().to_string();
-    let limit = format!("--memlock={0}:{0}", 160 << 10);
-    let port = kit::free_ports(1).to_string();
-    let folder = std::env::temp_dir().join(format!("ringmaster-test-memlock-{port}"));
-    std::fs::create_dir_all(&folder).unwrap();
-    let mut words =
-        vec!["prlimit", &limit, "--", &binary, "--port", &port, "--dir", folder.to_str().unwrap()];
-    let is_root = std::fs::metadata("/proc/self").is_ok_and(|own| own.uid() == 0);
-    if is_root {
+    if !kit::has_io_uring() {
+        return;
+    }
+    let mut shell = vec!["prlimit", "--memlock=163840:163840", "--", "sh"];
+    if std::fs::metadata("/proc/self").is_ok_and(|own| own.uid() == 0) {
         // Root must drop the capability that overrides the limit.
-        words.splice(..0, ["setpriv", "--bounding-set=-ipc_lock", "--inh-caps=-ipc_lock"]);
+        shell.splice(..0, ["setpriv", "--bounding-set=-ipc_lock", "--inh-caps=-ipc_lock"]);
     }
-    let mut child = Command::new(words[0])
-        .args(&words[1..])
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut serves = false;
-    wait_until("it ends or serves", || {
-        serves = kit::answers(port.parse().unwrap());
-        serves || child.try_wait().unwrap().is_some()
-    });
-    child.kill().unwrap();
-    let output = child.wait_with_output().unwrap();
-    std::fs::remove_dir_all(folder).unwrap();
-    if serves {
+    let server = kit::ringmaster_under(&shell, "", 1, &[]);
+    if Client::connect(server.port).line("INFO server").text().contains("multiplexing_api:io_uring") {
         // Unlike `eprintln!`, this is shown although the test passes.
-        return writeln!(
-            std::io::stderr(),
-            "NOT CHECKED: the message for too little locked memory; this kernel needs none"
-        )
-        .unwrap();
+        let notice = "NOT CHECKED: the message for too little locked memory; this kernel needs none";
+        return writeln!(std::io::stderr(), "{notice}").unwrap();
     }
-    assert_eq!(output.status.code(), Some(1));
-    let text = String::from_utf8_lossy(&output.stderr);
-    assert!(text.contains("may lock 160 KiB in total, and 1 core needs 256 KiB; raise the limit"), "{text}");
+    let log = server.log();
+    assert!(log.contains("may lock 160 KiB in total, and 1 core needs 256 KiB; raise the limit"), "{log}");
 }
 
 /// The limit for clients' memory can change while clients are connected: the one that changes it is counted once.

@@ -42,7 +42,7 @@ const EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     ("bench-client", &["base", "resp"]),
-    ("tuning", &[]),
+    ("tuning", &["base"]),
 ];
 const OWN: &[&str] = &[
     "base",

@@ -82,7 +82,7 @@ pub enum Command {
 /// The server that the host is checked for, and the knobs to check.
 #[derive(Debug, Args)]
 pub struct Target {
-    /// Number of server cores [default: one per CPU that the server may use]
+    /// Number of server cores [default: those of a running server with pinned cores, or one per CPU]
     #[arg(long)]
     cores: Option<usize>,
     /// Network interface that clients connect through [default: the interface of the default route]

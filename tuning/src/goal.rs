@@ -9,8 +9,12 @@ use crate::size::plan::Plan;
 pub struct ServerSpec {
     /// Number of cores of the process (`cores`).
     pub cores: usize,
-    /// The CPUs on which the process may run, in ascending order. If there are enough, core i runs on the i-th.
+    /// The CPUs on which the process may run, in ascending order.
     pub allowed: Vec<usize>,
+    /// The CPU of each core: where it runs, or where a start would place it. Fewer if the CPUs are not enough.
+    pub by_core: Vec<usize>,
+    /// The same in ascending order.
+    used: Vec<usize>,
     /// The network card that clients use.
     pub nic: Option<String>,
     /// Port of the first core (`port`).
@@ -37,9 +41,9 @@ impl ServerSpec {
         if self.pid.is_some() { "running server" } else { "this shell" }
     }
 
-    /// The CPUs used by the cores, one each. All allowed CPUs if there are fewer than cores.
+    /// The CPUs used by the cores, in ascending order. All allowed CPUs if there are fewer than cores.
     pub fn cpus(&self) -> &[usize] {
-        &self.allowed[..self.cores.min(self.allowed.len())]
+        &self.used
     }
 
     /// The network card.
@@ -83,15 +87,46 @@ impl ServerOptions {
                 nic::names(root).join(", ")
             ));
         }
+        let nic = self.nic.or_else(|| nic::of_default_route(root));
+        let running = pid.and_then(|pid| server::cpus_of_cores(root, pid));
+        let cores = self.cores.or(running.as_ref().map(Vec::len)).unwrap_or(allowed.len());
+        let mut by_core = running.filter(|cpus| cpus.len() == cores).unwrap_or_else(|| {
+            cpus::in_order_of_cores(root, &allowed, nic.as_ref().and_then(|nic| nic::node(root, nic)))
+        });
+        by_core.truncate(cores);
+        let mut used = by_core.clone();
+        used.sort_unstable();
         Ok(ServerSpec {
-            cores: self.cores.unwrap_or(allowed.len()),
+            cores,
             allowed,
-            nic: self.nic.or_else(|| nic::of_default_route(root)),
+            by_core,
+            used,
+            nic,
             port: self.port.unwrap_or(server::DEFAULT_PORT),
             backlog: self.backlog,
             maxclients: self.maxclients,
             pid,
             plan: self.plan,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::machine;
+
+    #[test]
+    fn cores_are_planned_as_the_server_places_them_unless_it_runs() {
+        let far_card = || machine("metal").with("/sys/class/net/eth0/device/numa_node", "1");
+        assert_eq!(far_card().cores(10).open().1.by_core, [8, 9, 10, 11, 12, 13, 14, 15, 0, 1]);
+        let threads = [(70, "core-1", "3"), (71, "core-0", "5"), (72, "core-0-aside", "0-2")];
+        let running = threads.into_iter().fold(far_card().running(7), |machine, (id, name, cpus)| {
+            let status = format!("Cpus_allowed_list:\t{cpus}");
+            machine
+                .with(&format!("/proc/7/task/{id}/comm"), name)
+                .with(&format!("/proc/7/task/{id}/status"), &status)
+        });
+        let goal = running.open().1;
+        assert_eq!((goal.cores, &goal.by_core[..], goal.cpus()), (2, &[5, 3][..], &[3, 5][..]));
     }
 }

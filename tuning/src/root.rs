@@ -176,6 +176,17 @@ impl MachineFiles {
         }
     }
 
+    /// The result of an `experiment` that works only on this machine. A recording has it under `name`.
+    pub fn tried(&self, name: &str, experiment: impl FnOnce() -> String) -> Option<String> {
+        let key = format!("$ {name}");
+        if !self.is_here() {
+            return self.read(&key).ok();
+        }
+        let result = experiment();
+        self.note(&key, Some(&Entry::Text(result.clone())));
+        Some(result)
+    }
+
     fn run(&self, command: &str, key: &str, missing: ReadError) -> Result<String, ReadError> {
         let mut words = command.split(' ');
         let path = std::env::var("PATH").unwrap_or_default() + ":/usr/sbin:/sbin";

@@ -83,7 +83,8 @@ impl Machine {
         self
     }
 
-    fn open(&self) -> (MachineFiles, ServerSpec) {
+    /// The files of the machine, and the server on it.
+    pub fn open(&self) -> (MachineFiles, ServerSpec) {
         let root = MachineFiles::recorded(&self.text).expect("a recording");
         let wish = ServerOptions {
             cores: self.cores,

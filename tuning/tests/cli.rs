@@ -39,11 +39,8 @@ fn a_table_worst_first_with_a_summary_and_an_exit_code() {
     let rank = |status: &&str| ["critical", "high", "low", "not"].iter().position(|known| known == status);
     assert!(statuses.iter().all(|status| rank(status).is_some()), "{text}");
     assert!(statuses.is_sorted_by_key(rank), "{text}");
-    assert!(text.contains("1 critical") && text.contains("memlock"), "{text}");
-    assert_eq!(output.status.code(), Some(2), "{text}");
-
-    let advice = tune(&["check", "--root", &tree("cloud"), "--skip", "memlock"]);
-    assert_eq!(advice.status.code(), Some(1));
+    assert!(statuses[0] == "high" && text.contains("memlock"), "{text}");
+    assert_eq!(output.status.code(), Some(1), "{text}");
     let fine = tune(&["check", "--root", &tree("metal"), "--cores", "8", "--skip", "isolation,nohz,irq"]);
     assert_eq!(fine.status.code(), Some(0), "{}", self::text(&fine));
     assert_eq!(tune(&["check", "--only", "nothing"]).status.code(), Some(64));
@@ -156,7 +153,8 @@ fn a_recording_of_this_machine_says_what_this_machine_says() {
     let path = recording.display().to_string();
     // Skip what may change between two checks: tracked connections, and servers started by other tests.
     let look = |more: &[&str]| {
-        let args = [&["check", "--all", "--skip", "conntrack,oom,seccomp,memlock,nofile"], more].concat();
+        let args =
+            [&["check", "--all", "--skip", "conntrack,oom,io_uring,seccomp,memlock,nofile"], more].concat();
         text(&tune(&args)).lines().skip(1).map(str::to_owned).collect::<Vec<_>>()
     };
     assert_eq!(look(&["--root", &path]), look(&[]));

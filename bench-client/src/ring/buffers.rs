@@ -13,11 +13,12 @@ use base::buffer_ring::{OPERATION, Request};
 use io_uring::IoUring;
 use io_uring::types::BufRingEntry;
 
+use super::Filled;
+
 /// Number of buffers. The kernel requires a power of two.
 const COUNT: u16 = 256;
 /// Size of a buffer, in bytes.
 const SIZE: usize = 16 * 1024;
-/// Alignment that the kernel requires for the ring's memory.
 /// The kernel wants the ring to begin a page. This is the largest size of a page on x86-64 and ARM.
 const PAGE: usize = 64 << 10;
 /// The ID of the only buffer group of a ring.
@@ -33,13 +34,6 @@ pub struct Buffers {
     abandoned: bool,
 }
 
-/// A buffer with received bytes. It is not `Clone`, so that it can be returned only once.
-#[derive(Debug)]
-pub struct Filled {
-    id: u16,
-    len: u32,
-}
-
 impl Buffers {
     /// Allocates the pool and registers it with `ring`.
     pub fn register(ring: &IoUring) -> io::Result<Buffers> {
@@ -51,7 +45,7 @@ impl Buffers {
         };
         let address = buffers.entries.as_ptr() as u64;
         Request::new(address, COUNT, GROUP, 0).send(|request| {
-            // SAFETY: `entries` is page-aligned, has room for COUNT entries, and `Ring` drops the io_uring first.
+            // SAFETY: `entries` is page-aligned, has room for COUNT entries, and `Uring` drops the io_uring first.
             // The request lives as long as the call.
             let result = unsafe {
                 libc::syscall(libc::SYS_io_uring_register, ring.as_raw_fd(), OPERATION, &raw const request, 1)
@@ -72,7 +66,8 @@ impl Buffers {
 
     /// The received bytes.
     pub fn bytes(&self, filled: &Filled) -> &[u8] {
-        // SAFETY: `filled` was checked to lie in the pool, and until it is returned the kernel does not write to it
+        assert!(filled.id < COUNT && filled.len as usize <= SIZE, "it is of another ring");
+        // SAFETY: `filled` lies in the pool, and until it is returned the kernel does not write to it
         // (io_uring_register_buf_ring(3)).
         unsafe {
             std::slice::from_raw_parts(

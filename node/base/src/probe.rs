@@ -35,6 +35,8 @@ macro_rules! marks {
 
 marks! {
     // Rings, sockets and the mesh
+    /// A new connection goes to the core whose CPU receives its packets.
+    ConnectionFollowsItsCpu,
     /// The kernel holds completions that did not fit into the completion queue.
     CompletionQueueOverflows,
     /// A send has left some of its bytes for the next one.
@@ -147,6 +149,8 @@ marks! {
     SyncWaitsForMemory,
     /// Defragmentation moves a key or a part of a value.
     DefragMovesBlock,
+    /// The keys of a slot are copied into the memory of their new core.
+    SlotMemoryFollows,
 
     // Snapshots and RDB files
     /// A snapshot writes a key out of order, because the key is about to change.

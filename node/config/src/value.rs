@@ -302,6 +302,8 @@ choice! {
     NoFailover { No = "no", Yes = "yes", IfEmpty = "if-empty" }
     /// Whether slots are moved between cores to balance the load (`slot-balance`).
     SlotBalance { Off = "off", Advise = "advise", Auto = "auto" }
+    /// How a core waits for its sockets (`multiplexing-api`).
+    MultiplexingApi { Auto = "auto", IoUring = "io_uring", Epoll = "epoll" }
     /// How snapshots are written and read (`storage-io`).
     StorageIo { Direct = "direct", Buffered = "buffered" }
     /// What a start does if the files of the cores do not belong together (`load-mismatched-files`).

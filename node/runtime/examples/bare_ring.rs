@@ -9,7 +9,7 @@ use std::net::{TcpListener, TcpStream};
 use std::os::fd::{AsRawFd, FromRawFd};
 use std::time::Duration;
 
-use runtime::ring::{ClientRing, Op, Token, Wait};
+use runtime::ring::{Api, ClientRing, Op, Token, Wait};
 
 const PIPELINE_MAX: usize = 1024;
 
@@ -22,7 +22,7 @@ fn main() -> io::Result<()> {
     let value = "x".repeat(number(2).unwrap_or(64).into());
     let values = format!("${}\r\n{value}\r\n", value.len()).repeat(PIPELINE_MAX);
     let statuses = "+PONG\r\n".repeat(PIPELINE_MAX);
-    let (mut ring, mut sockets) = (ClientRing::new()?, HashMap::new());
+    let (mut ring, mut sockets) = (ClientRing::new(Api::IoUring)?, HashMap::new());
     ring.accept(Token::of(Op::Accept, 0), listener.as_raw_fd());
     loop {
         ring.enter(Wait::For { wanted: 1, window: 0, limit: Duration::from_secs(3600) })?;

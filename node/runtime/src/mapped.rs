@@ -5,7 +5,7 @@
 
 use std::ptr;
 
-use crate::executor;
+use crate::cpus::{self, Mask};
 
 use libc::c_void;
 
@@ -40,23 +40,26 @@ pub unsafe fn realloc(block: *mut u8, size: usize, new_size: usize) -> *mut u8 {
 /// `block` is a live block of this module with `size` bytes, and is not used afterwards.
 #[cold]
 pub unsafe fn free(block: *mut u8, size: usize) {
+    /// What the block begins with: its size, and the CPUs for the thread.
+    type Head = (usize, Option<Mask>);
     extern "C" fn unmap_aside(block: *mut c_void) -> *mut c_void {
-        executor::stand_aside(executor::allowed_cpus());
+        // SAFETY: the block is this function's alone, and begins with a `Head`.
+        cpus::stand_aside(unsafe { block.cast::<Head>().read() }.1);
         unmap(block)
     }
     fn unmap(block: *mut c_void) -> *mut c_void {
-        // SAFETY: the block is this function's alone, and begins with its size. `SLICE` is a multiple of any page size.
+        // SAFETY: the block is this function's alone, and begins with a `Head`. `SLICE` is a multiple of any page size.
         unsafe {
-            let size = block.cast::<usize>().read();
+            let (size, _) = block.cast::<Head>().read();
             (0..size)
                 .step_by(SLICE)
                 .for_each(|at| _ = libc::munmap(block.wrapping_byte_add(at), SLICE.min(size - at)));
         }
         ptr::null_mut()
     }
-    // SAFETY: the caller gives the block up. It is aligned and large enough for its size. All zeros are a `pthread_t`.
+    // SAFETY: the caller gives the block up. It is aligned and large enough for a `Head`. All zeros are a `pthread_t`.
     unsafe {
-        block.cast::<usize>().write(size);
+        block.cast::<Head>().write((size, cpus::aside()));
         let mut thread = std::mem::zeroed();
         match libc::pthread_create(&raw mut thread, ptr::null(), unmap_aside, block.cast()) {
             0 => _ = libc::pthread_detach(thread),

@@ -14,8 +14,9 @@ use std::{fs, io};
 use base::NodeId;
 use cluster::{BUS_PORT_OFFSET, Cluster};
 use config::{Config, Cores, Loaded};
+use runtime::cpus::{self, Seat};
 use runtime::log::{notice, warning};
-use runtime::ring::ClientRing;
+use runtime::ring::{Api, ClientRing};
 use runtime::{allocator, executor, log, ring};
 
 use crate::cluster_node::bus;
@@ -28,8 +29,8 @@ use crate::mesh::Mesh;
 use crate::metrics::{probes, serve};
 use crate::process::listeners::Listeners;
 use crate::process::{
-    CoreLocation, Process, configure_log, descriptors, fatal, host_warnings, listen, random_u64, settings,
-    supervisor, users,
+    CoreLocation, Process, configure_log, descriptors, fatal, host, host_warnings, listen, random_u64,
+    settings, supervisor, users,
 };
 use crate::propagation::Propagate;
 use crate::storage::folders::{self, cluster_state, resize};
@@ -44,21 +45,21 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     command_names.install();
     configure_log(&config);
     let file = file.map(|file| fs::canonicalize(&file).unwrap_or(file));
-    let cpus = executor::allowed_cpus();
     let count = match config.ringmaster.cores {
         // A quota does not take cores away that have data.
-        Cores::Auto => executor::usable_cpus().max(resize::stored_cores(&config).min(cpus.len())),
+        Cores::Auto => cpus::usable().max(resize::stored_cores(&config).min(cpus::allowed().len())),
         Cores::Count(count) => usize::from(count),
     };
     log_version(count);
     supervisor::open(config.general.supervised);
-    let host = host_warnings::warnings(&config, count, cpus);
-    warnings.iter().chain(&host).for_each(|warning| warning!("{warning}"));
+    // Tried here first, so that a failure is one clear message instead of one from each core's thread.
+    let api = host::choose_api(&config, count)?;
+    let placement = host::place_cores(&config, count);
+    let of_host = host_warnings::warnings(&config, count, placement.seats());
+    warnings.iter().chain(&of_host).for_each(|warning| warning!("{warning}"));
     std::env::set_current_dir(&config.general.dir)
         .map_err(|e| format!("Can't chdir to '{}': {e}", config.general.dir))?;
     let users = users::at_start(&config, users, names_users)?;
-    // Tried here first, so that a failure is one clear message instead of one from each core's thread.
-    ring::retry_enomem(ClientRing::new).map_err(|e| ring::explain(&e, count))?;
     tls::settings(&config).map_err(|e| format!("Failed to configure TLS. {e}"))?;
     if config.general.disable_thp {
         disable_huge_pages();
@@ -66,7 +67,7 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     shutdown::block_signals();
     cluster_state::recover(&config)?;
     let gone = resize::fit_folders(&config, count)?;
-    let locations = assign_cores(&config, count, cpus)?;
+    let locations = assign_cores(&config, count, placement.seats())?;
     let mut clusters = cluster_state::load_clusters(&config, &locations)?;
     resize::forget(&config, &mut clusters, &gone);
     storage::recover_files(&config, &locations, &clusters)?;
@@ -80,12 +81,10 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
         &locations,
         &setups.iter().map(|setup| &setup.cluster).collect::<Vec<_>>(),
     )?;
-    let ingress_port = config.ingress_port();
-    let process =
-        Arc::new(Process::new(random_id(), file, ingress_port, listeners, config.clone(), users, locations));
+    let process = Arc::new(Process::new(random_id(), file, api, listeners, config.clone(), users, locations));
     write_pid_file(&config)?;
     notice!("Server initialized");
-    let running = start_cores(&process, &config, setups)?;
+    let running = start_cores(&process, &config, setups, placement.seats())?;
     // The main thread allocated this memory, but the cores use and free it.
     allocator::move_to_shared(allocator::held_bytes());
     process.listeners().begin();
@@ -122,7 +121,7 @@ fn log_version(count: usize) {
 }
 
 /// Assigns each core its ports, its folder and its CPU.
-fn assign_cores(config: &Config, count: usize, cpus: &[usize]) -> Result<Vec<CoreLocation>, String> {
+fn assign_cores(config: &Config, count: usize, seats: &[Seat]) -> Result<Vec<CoreLocation>, String> {
     config.check_announced_ports(count).map_err(|(name, why)| format!("{name}: {why}"))?;
     let first = config.main_port();
     let last = usize::from(first.max(config.tls.port)) + count - 1;
@@ -142,8 +141,7 @@ fn assign_cores(config: &Config, count: usize, cpus: &[usize]) -> Result<Vec<Cor
             let event_fd =
                 executor::event_fd().map_err(|e| format!("Failed to create an event descriptor: {e}"))?;
             let bus_port = first_bus + i as u16;
-            let cpu = executor::pins(count, cpus.len()).then(|| cpus[i]);
-            Ok(CoreLocation::new(bus_port, folder, cpu, event_fd))
+            Ok(CoreLocation::new(bus_port, folder, seats.get(i).cloned(), event_fd))
         })
         .collect()
 }
@@ -210,6 +208,7 @@ fn start_cores(
     process: &Arc<Process>,
     config: &Config,
     setups: Vec<CoreSetup>,
+    seats: &[Seat],
 ) -> Result<Vec<executor::Running>, String> {
     store::hash::set_hash_seed(random_u64());
     let ids: Vec<NodeId> = setups.iter().map(|setup| setup.cluster.my_id()).collect();
@@ -217,9 +216,8 @@ fn start_cores(
     let mut running = Vec::new();
     for (i, setup) in setups.into_iter().enumerate() {
         let (process, config, ids, report) = (process.clone(), config.clone(), ids.clone(), report.clone());
-        let cpu = process.cores()[i].cpu();
         let main = move || core_main(i as u16, process, config, ids, setup, report);
-        let core = executor::spawn(&format!("core-{i}"), cpu, main);
+        let core = executor::spawn(&format!("core-{i}"), seats.get(i).cloned(), main);
         running.push(core.map_err(|e| format!("core-{i} did not start: {e}"))?);
         // The thread reports once its core is up. If it cannot start, it reports an error or ends the process.
         reports.recv().map_err(|e| format!("core-{i} did not start: {e}"))??;
@@ -239,10 +237,9 @@ fn core_main(
     if process.core_count() > 1 {
         log::set_core(index);
     }
-    let location = &process.cores()[usize::from(index)];
-    let ring = match open_ring(location, &setup.mesh) {
+    let ring = match open_ring(&process, index, &config, &setup.mesh) {
         Ok(ring) => ring,
-        Err(e) => return drop(report.send(Err(ring::explain(&e, process.core_count())))),
+        Err(why) => return drop(report.send(Err(why))),
     };
     let core = Core::new(index, process.clone(), config, ids, setup.cluster, setup.mesh);
     let core = Rc::new(RefCell::new(core));
@@ -313,9 +310,19 @@ async fn load_and_serve(core: Rc<RefCell<Core>>) {
     }
 }
 
-fn open_ring(location: &CoreLocation, mesh: &Mesh) -> io::Result<ClientRing> {
-    let ring = ring::retry_enomem(ClientRing::new)?;
+fn open_ring(process: &Process, core: u16, config: &Config, mesh: &Mesh) -> Result<ClientRing, String> {
+    let mut ring = ClientRing::new(process.api()).map_err(|e| match process.api() {
+        Api::IoUring => ring::explain(&e, process.core_count()),
+        Api::Epoll => format!("epoll cannot be set up: {e}"),
+    })?;
+    if let microseconds @ 1.. = config.ringmaster.busy_poll_usec
+        && let Err(e) = ring.set_busy_poll(microseconds)
+        && core == 0
+    {
+        warning!("busy-poll-usec has no effect, because it needs io_uring and Linux 6.9 or newer: {e}");
+    }
     mesh.open(&ring);
-    executor::init(location.event_fd())?;
+    let event_fd = process.cores()[usize::from(core)].event_fd();
+    executor::init(event_fd).map_err(|e| format!("core-{core} did not start: {e}"))?;
     Ok(ring)
 }

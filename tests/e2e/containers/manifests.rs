@@ -38,7 +38,11 @@ fn passwords_and_certificates_change_under_load() {
 fn a_profile_without_io_uring_is_told_the_way_out() {
     for errno in [libc::EPERM, libc::ENOSYS] {
         let (errno, port) = (errno.to_string(), free_ports(1).to_string());
-        let (code, text) = python("confined.py", &["--refuse-io-uring", &errno], &["--port", &port]);
+        let (code, text) = python(
+            "confined.py",
+            &["--refuse-io-uring", &errno],
+            &["--port", &port, "--multiplexing-api", "io_uring"],
+        );
         assert!(
             code == Some(1) && text.contains("--security-opt seccomp=tuning/containers/seccomp.json"),
             "{text}"

@@ -97,6 +97,9 @@ fn invert_reserved_words(calls: &OwnedFd) {
 /// As the kernels 6.8.0-136 to -148 of Ubuntu 24.04 have.
 #[test]
 fn server_and_generator_run_where_the_check_of_buffer_rings_is_inverted() {
+    if !kit::has_io_uring() {
+        return;
+    }
     let (sender, receiver) = channel();
     let user = thread::spawn(move || {
         sender.send(intercept_registrations()).unwrap();

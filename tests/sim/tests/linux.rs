@@ -9,11 +9,13 @@ use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
 use kernel::{Exit, Host, Kind, Link, Options, Outcome, Process, Signal, Stream, timeout};
-use runtime::ring::{ClientRing, Op, Token, Wait};
+use runtime::ring::{Api, ClientRing, Op, Token, Wait};
 
 #[global_allocator]
 static ALLOCATOR: kernel::Allocator<std::alloc::System> = kernel::Allocator(std::alloc::System);
 
+/// The last lines that a machine observes follow this one, if it has io_uring.
+const IO_URING: &str = "io_uring";
 const SEEDS: u64 = 20;
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -44,7 +46,8 @@ fn connected(listener: &TcpListener) -> io::Result<(TcpStream, TcpStream)> {
     Ok((TcpStream::connect(listener.local_addr()?)?, listener.accept()?.0))
 }
 
-fn sockets(listener: &TcpListener, lines: &mut Vec<String>) -> io::Result<()> {
+fn sockets(lines: &mut Vec<String>) -> io::Result<()> {
+    let listener = &TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let ((mut one, mut other), mut bytes) = (connected(listener)?, [0; 2]);
     record! { lines:
         TcpStream::connect((Ipv4Addr::LOCALHOST, 1)).map(drop); one.write_all(b"ab"); one.shutdown(Shutdown::Write);
@@ -74,8 +77,9 @@ fn completion(ring: &mut ClientRing, op: Op) -> io::Result<(i32, Vec<u8>)> {
     }
 }
 
-fn rings(listener: &TcpListener, lines: &mut Vec<String>) -> io::Result<()> {
-    let (ring, token) = (&mut ClientRing::new()?, |op| Token::of(op, 0));
+fn rings(api: Api, lines: &mut Vec<String>) -> io::Result<()> {
+    let (ring, token) = (&mut ClientRing::new(api)?, |op| Token::of(op, 0));
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     ring.accept(token(Op::Accept), listener.as_raw_fd());
     let mut client = TcpStream::connect(listener.local_addr()?)?;
     // SAFETY: the completion has a new descriptor, which nothing else owns.
@@ -84,7 +88,7 @@ fn rings(listener: &TcpListener, lines: &mut Vec<String>) -> io::Result<()> {
     ring.recv(token(Op::Recv), socket);
     client.write_all(b"a")?;
     record! { lines: completion(ring, Op::Recv); }
-    ring.cancel_recv(token(Op::Recv));
+    ring.cancel_recv(token(Op::Recv), socket);
     record! { lines: completion(ring, Op::Recv); }
     // More than any socket buffer takes.
     let reply = vec![0; 64 << 20];
@@ -104,10 +108,14 @@ fn rings(listener: &TcpListener, lines: &mut Vec<String>) -> io::Result<()> {
 
 /// What a series of calls returns, in an empty folder.
 fn observe(folder: &Path) -> io::Result<Vec<String>> {
-    let (mut lines, listener) = (Vec::new(), TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?);
+    let mut lines = Vec::new();
     files(folder, &mut lines)?;
-    sockets(&listener, &mut lines)?;
-    rings(&listener, &mut lines)?;
+    sockets(&mut lines)?;
+    rings(Api::Epoll, &mut lines)?;
+    if runtime::ring::try_io_uring(1).is_ok() {
+        lines.push(IO_URING.to_owned());
+        rings(Api::IoUring, &mut lines)?;
+    }
     Ok(lines)
 }
 
@@ -148,6 +156,10 @@ fn calls_return_what_they_do_on_linux() {
     fs::create_dir(&folder).unwrap();
     let real = observe(&folder).unwrap();
     fs::remove_dir(&folder).unwrap();
+    if !real.iter().any(|line| line == IO_URING) {
+        println!("NOT RUN: the comparison of io_uring, which this machine does not allow");
+    }
+    let mut compared = Vec::new();
     for seed in 0..SEEDS {
         let outcome = run(seed, "observe", async |_, process: Process| {
             assert_eq!(process.ended().await, Exit::Code(0))
@@ -157,8 +169,11 @@ fn calls_return_what_they_do_on_linux() {
         // `stringify!` wraps long expressions.
         let real: Vec<_> = real.iter().flat_map(|line| line.lines()).collect();
         real.iter().zip(&printed).for_each(|(real, entry)| assert_eq!(format!("server: {real}"), entry.text));
-        assert_eq!(printed.len(), real.len());
+        compared.push(printed.len().min(real.len()));
+        let rest = printed.get(real.len()).map(|entry| &entry.text[..]).or(real.get(printed.len()).copied());
+        assert!(rest.is_none_or(|line| line.ends_with(IO_URING)), "seed {seed} lacks {rest:?}");
     }
+    assert!(compared.contains(&real.iter().flat_map(|line| line.lines()).count()));
 }
 
 /// The next answer of the clock server; `None` if there is none within a second.

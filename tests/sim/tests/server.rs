@@ -25,7 +25,7 @@ const NOT_SIMULATED: &[&str] = &[
     // Only glommio calls them, and the simulated server has `storage-io buffered`.
     "ftruncate getrlimit64 log1p mlock pthread_join pthread_kill pthread_mutexattr_* statfs64 timerfd_*",
     // The simulator starts its own processes with them.
-    "fork waitpid waitid execvp posix_spawn* pidfd_* pipe2 socketpair sendmsg recvmsg readv ioctl dup2 chroot",
+    "fork waitpid waitid execvp posix_spawn* pidfd_* pipe2 socketpair recvmsg readv ioctl dup2 chroot",
     "setgid setgroups setpgid setsid setuid sched_getcpu sched_setscheduler",
 ];
 
@@ -66,7 +66,7 @@ fn seeds_that_once_failed_pass() {
 #[test]
 fn seeds_repeat_exactly() {
     let on_all_cpus = digest(&mut Command::new(SIM), "--seeds 201 240");
-    let cpu = runtime::executor::allowed_cpus()[0].to_string();
+    let cpu = runtime::cpus::allowed()[0].to_string();
     let on_one =
         digest(Command::new("taskset").args(["-c", &cpu, SIM]).env("TZ", "Asia/Seoul"), "--seeds 201 240");
     assert_eq!(on_all_cpus, on_one);

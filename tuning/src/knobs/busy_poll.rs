@@ -1,5 +1,5 @@
 //! Busy polling by sysctl: sockets poll the network card instead of waiting for an interrupt. The server waits in
-//! io_uring, which does not use this setting.
+//! io_uring, which has its own setting (`busy-poll-usec`).
 
 use super::{Check, Finding, Knob, MachineFiles, ServerSpec, Severity, Step};
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Check, Finding, Knob, MachineFiles, ServerSpec, Severity, Step};
+use super::{Check, Finding, Knob, MachineFiles, ReadError, ServerSpec, Severity, State, Step};
 use crate::machine::cpus;
 use crate::machine::nic::{self, Irq};
 
@@ -38,7 +38,24 @@ fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
         _ => format!("{loose} of {} not pinned", irqs.len()),
     };
     let severity = if irqs.len() > 1 && most > fair { Severity::High } else { Severity::Low };
-    Ok(Finding::bad(severity, now, "one per core, on its CPU", spread(&irqs, goal.cpus())))
+    Ok(Finding::bad(severity, now, "one per core, on its CPU", spread(&irqs, &goal.by_core)))
+}
+
+/// The CPU of each receive queue, once this knob is set.
+///
+/// # Errors
+/// The interrupts are unknown, or do not give each core a queue.
+pub fn cpus_of_queues(root: &MachineFiles, goal: &ServerSpec) -> Result<Vec<usize>, ReadError> {
+    let irqs = nic::irqs(root, goal.nic()?)?;
+    let cpus: Vec<usize> = match check(root, goal)?.state {
+        State::Good => irqs.iter().map(|irq| irq.cpus[0]).collect(),
+        _ => goal.by_core.iter().copied().cycle().take(irqs.len()).collect(),
+    };
+    let has_own_queue = |cpu: &usize| cpus.contains(cpu);
+    match goal.cores == goal.by_core.len() && goal.by_core.iter().all(has_own_queue) {
+        true => Ok(cpus),
+        false => Err(ReadError::Absent("not every core has a queue on its CPU".into())),
+    }
 }
 
 /// The steps that assign queue i to core i.

@@ -5,11 +5,11 @@ use super::{Check, Finding, Knob, MachineFiles, ServerSpec, Severity, Step};
 pub const KNOB: Knob = Knob {
     name: "kernel",
     guide: "kernel.md",
-    why: "the server requires 6.1; 6.12 adds shared receive buffers",
+    why: "the server uses io_uring from 6.1 on; 6.12 adds shared receive buffers",
     check,
 };
 
-/// Minimum version. Without `DEFER_TASKRUN` and provided buffer rings the server does not start.
+/// Without `DEFER_TASKRUN` and provided buffer rings, the server uses epoll.
 const NEEDED: (u32, u32) = (6, 1);
 /// Recommended version. With `IOU_PBUF_RING_INC`, received data shares buffers; before, each receive used a whole one.
 const BETTER: (u32, u32) = (6, 12);
@@ -23,7 +23,7 @@ fn check(root: &MachineFiles, _: &ServerSpec) -> Check {
         Finding::bad(severity, &release, format!("{major}.{minor} or newer"), steps)
     };
     Ok(match version {
-        version if version < NEEDED => wanting(Severity::Critical, NEEDED),
+        version if version < NEEDED => wanting(Severity::High, NEEDED),
         version if version < BETTER => wanting(Severity::Low, BETTER),
         _ => Finding::good(release),
     })
@@ -40,7 +40,7 @@ mod tests {
     fn old_older_and_new() {
         machine("metal").with(FILE, "6.12.0").good(&KNOB);
         machine("metal").with(FILE, "6.1.0-18-amd64").bad(&KNOB, Severity::Low);
-        machine("metal").with(FILE, "5.15.0-1051-aws").bad(&KNOB, Severity::Critical);
+        machine("metal").with(FILE, "5.15.0-1051-aws").bad(&KNOB, Severity::High);
         machine("metal").without(FILE).absent(&KNOB);
     }
 }

@@ -9,7 +9,7 @@ use crate::units::bytes;
 pub const KNOB: Knob = Knob {
     name: "memlock",
     guide: "memory.md",
-    why: "io_uring uses locked memory, and the server does not start without enough",
+    why: "io_uring uses locked memory, and without enough the server uses epoll",
     check,
 };
 
@@ -26,7 +26,7 @@ fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
         let step = Step::Hand(
             "set LimitMEMLOCK=infinity as in ringmaster.service, or run 'ulimit -l unlimited' as root".into(),
         );
-        Finding::bad(Severity::Critical, now, format!("{} or more", bytes(want)), vec![step])
+        Finding::bad(Severity::High, now, format!("{} or more", bytes(want)), vec![step])
     })
 }
 
@@ -42,7 +42,7 @@ mod tests {
         let limit =
             |soft: &str| format!("Max locked memory         {soft}              8388608              bytes");
         machine("metal").with(FILE, &limit("unlimited")).good(&KNOB);
-        machine("container").cores(64).with(FILE, &limit("65536")).bad(&KNOB, Severity::Critical);
+        machine("container").cores(64).with(FILE, &limit("65536")).bad(&KNOB, Severity::High);
         let capable = "CapEff:\t000001ffffffffff\nCpus_allowed_list:\t0-31";
         machine("metal").with(FILE, &limit("65536")).with("/proc/self/status", capable).good(&KNOB);
         machine("metal").without(FILE).absent(&KNOB);

@@ -9,6 +9,7 @@ mod coalescing;
 mod conntrack;
 mod cpus;
 mod cstates;
+mod flows;
 mod governor;
 mod io_uring;
 mod irq;
@@ -33,6 +34,7 @@ mod rfs;
 mod rings;
 mod risks;
 mod rps;
+mod rss;
 mod seccomp;
 mod slow_start;
 mod smt;
@@ -115,6 +117,8 @@ pub const ALL: &[Knob] = &[
     rings::KNOB,
     irqbalance::KNOB,
     irq::KNOB,
+    flows::KNOB,
+    rss::KNOB,
     xps::KNOB,
     rps::KNOB,
     rfs::KNOB,

@@ -29,8 +29,11 @@ fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
     if used == [node] {
         return Ok(Finding::good(format!("{now}, same as the NIC")));
     }
-    if goal.cores > here.len() {
-        return Ok(Finding::good(format!("{now}; the NIC's node has too few CPUs for all")));
+    // The server prefers a physical core on another node to a second thread.
+    let is_first_thread =
+        |cpu: &&usize| cpus::siblings(root, **cpu).is_ok_and(|all| all.first() == Some(*cpu));
+    if goal.cores > here.iter().filter(is_first_thread).count() {
+        return Ok(Finding::good(format!("{now}; the NIC's node has too few physical cores for all")));
     }
     let list = cpus::format(here);
     let step = format!(
@@ -48,8 +51,10 @@ mod tests {
     fn cores_beside_their_card() {
         let node = "/sys/class/net/eth0/device/numa_node";
         machine("metal").cores(8).with(node, "0").good(&KNOB);
-        machine("metal").cores(8).with(node, "1").bad(&KNOB, Severity::Low);
-        machine("metal").cores(24).with(node, "1").good(&KNOB);
+        machine("metal").cores(8).with(node, "1").good(&KNOB);
+        let confined = machine("metal").with("/proc/self/status", "Cpus_allowed_list:\t0-7");
+        confined.with(node, "1").bad(&KNOB, Severity::Low);
+        machine("metal").cores(12).with(node, "1").good(&KNOB);
         machine("vm").absent(&KNOB);
     }
 }

@@ -10,6 +10,8 @@ const RISKS: &[(&str, &str)] = &[
     ("queues", RESETS_LINK),
     ("rings", RESETS_LINK),
     ("coalescing", RESETS_LINK),
+    ("flows", "some drivers reset the link, and the rules take effect for all addresses of the card"),
+    ("rss", "the table also distributes the packets of all other programs"),
     ("offloads", "offloads are often disabled because they break a tunnel or a driver"),
     ("clocksource", "a clock source that the kernel did not select may be unstable"),
     ("io_uring", "io_uring was disabled as a security policy for the whole host"),

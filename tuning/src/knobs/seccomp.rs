@@ -1,8 +1,7 @@
 //! System call filters of containers. Most default profiles block io_uring.
-//!
-//! The rules of a filter cannot be read, but a running server proves that io_uring is allowed.
 
-use super::{Check, Finding, Knob, MachineFiles, ReadError, ServerSpec};
+use super::{Check, Finding, Knob, MachineFiles, ReadError, ServerSpec, Severity, Step};
+use crate::machine::io_uring::{Trial, trial};
 use crate::machine::limits;
 
 pub const KNOB: Knob = Knob {
@@ -13,15 +12,17 @@ pub const KNOB: Knob = Knob {
 };
 
 fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
-    if goal.pid.is_some() {
-        return Ok(Finding::good("the server is running, so io_uring is allowed"));
-    }
-    match limits::status(root, "/proc/self", "Seccomp").as_deref() {
-        Some("0") => Ok(Finding::good("no filter")),
-        Some(_) => Err(ReadError::Unseen(
-            "a filter is active; the server reports at startup if it blocks io_uring".into(),
-        )),
-        None => Err(ReadError::Absent("the kernel does not support seccomp".into())),
+    match (limits::status(root, &goal.process(), "Seccomp").as_deref(), trial(root, goal.pid)) {
+        (Some("0"), _) => Ok(Finding::good("no filter")),
+        (_, Some(Trial::Allowed)) => Ok(Finding::good("io_uring is allowed")),
+        (Some(_), Some(_)) => {
+            let step = Step::Hand("use the profile tuning/containers/seccomp.json".into());
+            Ok(Finding::bad(Severity::High, "a filter, and no io_uring", "one that allows it", vec![step]))
+        }
+        (Some(_), None) => {
+            Err(ReadError::Unseen("a filter is active, and can be tried only on this machine".into()))
+        }
+        (None, _) => Err(ReadError::Absent("the kernel does not support seccomp".into())),
     }
 }
 
@@ -31,11 +32,12 @@ mod tests {
     use crate::testing::machine;
 
     #[test]
-    fn a_filter_cannot_be_seen_through() {
+    fn a_filter_is_judged_by_a_trial() {
         let status = "/proc/self/status";
         machine("metal").with(status, "Seccomp:\t0").good(&KNOB);
         machine("container").unseen(&KNOB);
-        machine("container").running(77).good(&KNOB);
+        machine("container").with("$ io_uring_setup", "ok").good(&KNOB);
+        machine("container").with("$ io_uring_setup", "Operation not permitted").bad(&KNOB, Severity::High);
         machine("metal").with(status, "Name:\tx").absent(&KNOB);
     }
 }

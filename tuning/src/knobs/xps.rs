@@ -20,7 +20,7 @@ fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
     for (i, queue) in queues.iter().enumerate() {
         let path = nic::path(nic, &format!("queues/tx-{queue}/xps_cpus"));
         let now = root.read(&path)?;
-        let mut senders: Vec<usize> = goal.cpus().iter().copied().skip(i).step_by(queues.len()).collect();
+        let mut senders: Vec<usize> = goal.by_core.iter().copied().skip(i).step_by(queues.len()).collect();
         senders.sort_unstable();
         // Queues that no core needs remain available to the rest of the system.
         if !senders.is_empty() && cpus::parse_mask(&now) != senders {

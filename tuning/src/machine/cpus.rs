@@ -1,5 +1,8 @@
 //! CPU lists and masks, NUMA nodes and hyper-threads.
 
+use base::cpus::Cpu;
+pub use base::cpus::format;
+
 use crate::root::{MachineFiles, ReadError};
 
 /// The kernel's folder for CPU information.
@@ -12,21 +15,6 @@ pub fn parse(list: &str) -> Vec<usize> {
         Some(first.trim().parse::<usize>().ok()?..=last.trim().parse::<usize>().ok()?)
     };
     list.split(',').filter_map(part).flatten().collect()
-}
-
-/// Formats ascending CPU numbers as a list.
-pub fn format(cpus: &[usize]) -> String {
-    let mut runs: Vec<(usize, usize)> = Vec::new();
-    for &cpu in cpus {
-        match runs.last_mut() {
-            Some((_, last)) if *last + 1 == cpu => *last = cpu,
-            _ => runs.push((cpu, cpu)),
-        }
-    }
-    let run = |(first, last): &(usize, usize)| {
-        if first == last { first.to_string() } else { format!("{first}-{last}") }
-    };
-    runs.iter().map(run).collect::<Vec<_>>().join(",")
 }
 
 /// Formats CPU numbers as a mask for `rps_cpus` and `xps_cpus`: 32-bit words in hexadecimal, highest first.
@@ -78,6 +66,19 @@ pub fn nodes(root: &MachineFiles) -> Vec<(usize, Vec<usize>)> {
 /// The kernel does not provide this information.
 pub fn siblings(root: &MachineFiles, cpu: usize) -> Result<Vec<usize>, ReadError> {
     Ok(parse(&root.read(&format!("{FOLDER}/cpu{cpu}/topology/thread_siblings_list"))?))
+}
+
+/// The CPUs that a server with these `allowed` ones gives its cores, in order, if it is alone on the machine.
+pub fn in_order_of_cores(root: &MachineFiles, allowed: &[usize], card_node: Option<usize>) -> Vec<usize> {
+    let nodes = nodes(root);
+    let describe = |&number: &usize| Cpu {
+        number,
+        physical: (0, siblings(root, number).ok().and_then(|all| all.first().copied()).unwrap_or(number)),
+        node: nodes.iter().find(|(_, cpus)| cpus.contains(&number)).map_or(0, |(node, _)| *node),
+    };
+    let mut cpus: Vec<Cpu> = allowed.iter().map(describe).collect();
+    base::cpus::sort_for_cores(&mut cpus, card_node);
+    cpus.iter().map(|cpu| cpu.number).collect()
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 pub mod cgroup;
 pub mod cpus;
 pub mod ethtool;
+pub mod io_uring;
 pub mod limits;
 pub mod memory;
 pub mod nic;

@@ -1,5 +1,7 @@
 //! Network cards, their queues and interrupts.
 
+use std::net::Ipv4Addr;
+
 use crate::machine::cpus;
 use crate::root::{MachineFiles, ReadError};
 
@@ -31,12 +33,7 @@ pub fn exists(root: &MachineFiles, nic: &str) -> bool {
 
 /// The interface of the default route.
 pub fn of_default_route(root: &MachineFiles) -> Option<String> {
-    let text = root.read("/proc/net/route").ok()?;
-    text.lines().skip(1).find_map(|line| {
-        let mut words = line.split_whitespace();
-        let (nic, destination) = (words.next()?, words.next()?);
-        (destination == "00000000").then(|| nic.to_owned())
-    })
+    base::cpus::interface_for(&root.read("/proc/net/route").ok()?, Ipv4Addr::UNSPECIFIED).map(str::to_owned)
 }
 
 /// The name of the driver. `None` for interfaces without a device, such as that of a container.
@@ -55,7 +52,7 @@ pub fn queues(root: &MachineFiles, nic: &str, direction: &str) -> Vec<usize> {
 
 /// The NUMA node of the network card.
 pub fn node(root: &MachineFiles, nic: &str) -> Option<usize> {
-    root.read(&path(nic, "device/numa_node")).ok()?.parse().ok()
+    base::cpus::node_of_card(nic, &|path| root.read(path).ok(), &|folder| root.list(folder))
 }
 
 /// Words in the names of interrupts that do not belong to receive queues.

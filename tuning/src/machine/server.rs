@@ -1,5 +1,6 @@
 //! Finds the server among the processes of a machine.
 
+use crate::machine::cpus;
 use crate::root::MachineFiles;
 
 /// The port of a server that was given none.
@@ -21,6 +22,33 @@ pub fn find(root: &MachineFiles, port: Option<u16>) -> Option<u32> {
     })?;
     // This puts it into a recording.
     root.read(&format!("/proc/{pid}/comm")).ok().map(|_| pid)
+}
+
+/// The CPU of each core of a running server; `None` if they are not pinned, or cannot be seen.
+pub fn cpus_of_cores(root: &MachineFiles, pid: u32) -> Option<Vec<usize>> {
+    let folder = format!("/proc/{pid}/task");
+    let core = |thread: &String| {
+        let index: usize =
+            root.read(&format!("{folder}/{thread}/comm")).ok()?.strip_prefix("core-")?.parse().ok()?;
+        Some((index, cpus::allowed(root, &format!("{folder}/{thread}"))))
+    };
+    let mut cores: Vec<(usize, Vec<usize>)> = root.list(&folder).iter().filter_map(core).collect();
+    cores.sort();
+    let only = |(_, cpus): &(usize, Vec<usize>)| (cpus.len() == 1).then(|| cpus[0]);
+    cores.iter().map(only).collect::<Option<Vec<usize>>>().filter(|cpus| !cpus.is_empty())
+}
+
+/// Whether a running server has an io_uring; `None` if its descriptors cannot be seen.
+pub fn has_io_uring(root: &MachineFiles, pid: u32) -> Option<bool> {
+    let folder = format!("/proc/{pid}/fd");
+    let kind = |fd: &String| match root.link(&format!("{folder}/{fd}"))?.as_str() {
+        "anon_inode:[io_uring]" => Some(true),
+        "anon_inode:[eventpoll]" => Some(false),
+        _ => None,
+    };
+    let first = root.unrecorded(|| root.list(&folder).into_iter().find(|fd| kind(fd).is_some()))?;
+    // This puts it into a recording.
+    kind(&first)
 }
 
 /// Whether the process has a socket that listens at `port`; `None` if that cannot be seen.

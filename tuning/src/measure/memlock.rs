@@ -42,5 +42,6 @@ fn start(binary: &Path, port: u16, cores: u16, limit: u64) -> Result<(), String>
     let mut command = Command::new("prlimit");
     command.arg(format!("--memlock={limit}:{limit}"));
     command.args(["setpriv", "--reuid", USER, "--regid", USER, "--clear-groups"]).arg(binary);
+    command.args(["--multiplexing-api", "io_uring"]);
     Server::start_by(&mut command, port, cores).map(drop)
 }

@@ -2,7 +2,7 @@
 
 use crate::kind::Kind;
 use crate::row::{PORT_MAX, group, number, one_of, special, yes_no};
-use crate::value::{Cores, MismatchedFiles, SlotBalance, StorageIo};
+use crate::value::{Cores, MismatchedFiles, MultiplexingApi, SlotBalance, StorageIo};
 
 group! {
     /// Settings for a process with several cores.
@@ -27,8 +27,15 @@ group! {
     /// Run a script whose keys are in one slot only on the core that owns the slot. Such scripts scale with the
     /// cores, but cannot access keys of other cores.
     ingress_parallel_scripts: bool = yes_no("ingress-parallel-scripts", "no");
-    /// Move a connection of the ingress to the core that has most of its keys. The client does not notice.
+    /// Give a new connection of the ingress to the core whose CPU receives its packets, and later move it to the core
+    /// that has most of its keys. The client does not notice.
     ingress_move_clients: bool = yes_no("ingress-move-clients", "yes");
+    /// `auto` uses io_uring, or epoll where io_uring is not available. With `io_uring`, the server does not start without
+    /// it.
+    multiplexing_api: MultiplexingApi = one_of("multiplexing-api", MultiplexingApi::WORDS, "auto").fixed().hidden();
+    /// Microseconds for which an idle core polls the network card before it sleeps. This lowers latency and costs CPU time.
+    /// It needs io_uring and Linux 6.9. 0 disables it.
+    busy_poll_usec: u32 = number("busy-poll-usec", 0, 10_000, "0").fixed().hidden();
     /// `direct` writes and reads snapshots with direct I/O where the system allows it. `buffered` uses ordinary system
     /// calls.
     storage_io: StorageIo = one_of("storage-io", StorageIo::WORDS, "direct");

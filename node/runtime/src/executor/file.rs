@@ -1,6 +1,6 @@
 //! Asynchronous file access, so that a core never waits for the disk.
 //!
-//! Reads, writes and syncs are io_uring operations on the client ring, and the core serves clients meanwhile. Opening
+//! Reads, writes and syncs are operations of the client ring, and the core serves clients meanwhile. Opening
 //! a file is only a lookup, so it is done synchronously, which also gives the system's own error. Other slow
 //! operations, such as deleting a large file, run on the helper thread.
 

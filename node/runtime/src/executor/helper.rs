@@ -13,10 +13,7 @@ use std::task::{Poll, Waker};
 use std::thread::{self, LocalKey};
 use std::time::{Duration, Instant};
 
-use crate::allocator;
-
-/// The nice value of helper threads. If a core needs the same CPU, the helper gets about a quarter of its time.
-const NICE: libc::c_int = 5;
+use crate::{allocator, cpus};
 
 /// How long the result of a lookup is used again. Links to nodes that are down are retried ten times a second.
 const LOOKUP_LIFE: Duration = Duration::from_secs(1);
@@ -82,20 +79,13 @@ async fn run_on<T: Send + 'static>(
 fn start() -> Sender<Job> {
     let (jobs, queue): (_, Receiver<Job>) = channel();
     let name = thread::current().name().map_or("helper".to_owned(), |core| format!("{core}-aside"));
+    let aside = cpus::aside();
     let run = move || {
-        stand_aside(super::allowed_cpus());
+        cpus::stand_aside(aside);
         queue.into_iter().for_each(|job| job());
     };
     thread::Builder::new().name(name).spawn(run).expect("a process that serves can start a thread");
     jobs
-}
-
-/// Gives the calling thread a lower priority than the cores, and frees it from the CPU of the core that has started it.
-pub(crate) fn stand_aside(cpus: &[usize]) {
-    // An error leaves the priority unchanged, which is safe but slows clients down.
-    // SAFETY: setpriority takes only numbers; 0 is the calling thread.
-    unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, NICE) };
-    super::pin_thread(cpus);
 }
 
 /// Resolves `host` to its first address, IPv4 by preference.

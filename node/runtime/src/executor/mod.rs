@@ -13,57 +13,17 @@ mod timers;
 
 use std::io;
 use std::os::fd::{FromRawFd, OwnedFd, RawFd};
-use std::sync::OnceLock;
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 
 pub use file::{File, remove, rename};
-pub(crate) use helper::stand_aside;
 pub use helper::{resolve, resolve_all, run_on_helper};
 pub use socket::{Listener, Stream};
 pub(crate) use tasks::Spawned;
 pub use tasks::{has_ready, has_yielded, init, run_ready, spawn_local, yield_now};
 pub use timers::{sleep, time_to_next, with_deadline, with_timeout};
 
-/// The CPUs on which this process may run, in ascending order.
-pub fn allowed_cpus() -> &'static [usize] {
-    static ALLOWED: OnceLock<Vec<usize>> = OnceLock::new();
-    ALLOWED.get_or_init(|| {
-        // SAFETY: `cpu_set_t` is plain data, and all zeros are a valid value.
-        let mut set: libc::cpu_set_t = unsafe { std::mem::zeroed() };
-        // SAFETY: the pointer and the size belong to the same live value.
-        if unsafe { libc::sched_getaffinity(0, size_of::<libc::cpu_set_t>(), &mut set) } != 0 {
-            return vec![0];
-        }
-        // SAFETY: indices stay below the set's size in bits.
-        (0..libc::CPU_SETSIZE as usize).filter(|cpu| unsafe { libc::CPU_ISSET(*cpu, &set) }).collect()
-    })
-}
-
-/// How many CPUs this process can keep busy: the allowed ones, or fewer under the quota of a cgroup. The quota is rounded
-/// down, because a process that exceeds it stands still for the rest of the period.
-pub fn usable_cpus() -> usize {
-    static USABLE: OnceLock<usize> = OnceLock::new();
-    *USABLE.get_or_init(|| thread::available_parallelism().map_or(allowed_cpus().len(), usize::from))
-}
-
-/// Whether to pin `cores` cores to `cpus` CPUs, core i to the i-th CPU. If there are more cores than CPUs, the kernel
-/// schedules them. A single core is not pinned, because there may be more such processes on the host, and all would be
-/// pinned to the first CPU. The same holds for containers that share the host's CPUs by quotas.
-pub fn pins(cores: usize, cpus: usize) -> bool {
-    cores == cpus || (2..cpus).contains(&cores) && usable_cpus() == allowed_cpus().len()
-}
-
-/// Restricts the calling thread to `cpus`. An error leaves it unrestricted, which is safe but may be slower.
-pub(crate) fn pin_thread(cpus: &[usize]) {
-    // SAFETY: `cpu_set_t` is plain data, and all zeros are a valid value. The indices came out of such a set. The
-    // pointer and the size belong to the same live value.
-    unsafe {
-        let mut set: libc::cpu_set_t = std::mem::zeroed();
-        cpus.iter().for_each(|cpu| libc::CPU_SET(*cpu, &mut set));
-        libc::sched_setaffinity(0, size_of::<libc::cpu_set_t>(), &set);
-    }
-}
+use crate::cpus::Seat;
 
 /// A running core.
 pub struct Running {
@@ -78,16 +38,14 @@ impl Running {
     }
 }
 
-/// Runs `main` on a new thread, pinned to `cpu` unless that is `None`.
+/// Runs `main` on a new thread, pinned to `seat` unless that is `None`.
 ///
 /// # Errors
 /// The system cannot create a thread.
-pub fn spawn(name: &str, cpu: Option<usize>, main: impl FnOnce() + Send + 'static) -> io::Result<Running> {
+pub fn spawn(name: &str, seat: Option<Seat>, main: impl FnOnce() + Send + 'static) -> io::Result<Running> {
     let (tell, ended) = channel();
     let run = move || {
-        if let Some(cpu) = cpu {
-            pin_thread(&[cpu]);
-        }
+        seat.as_ref().inspect(|seat| seat.take());
         set_timer_slack();
         main();
         let _ = tell.send(());
@@ -138,14 +96,20 @@ mod tests {
     use std::time::{Duration, Instant};
 
     use super::*;
+    use crate::ring::tests::with_each_ring;
     use crate::ring::{ClientRing, Wait};
 
     const LONG: Duration = Duration::from_secs(60);
 
+    /// Runs a task on each kind of ring.
+    fn run<F: Future<Output = ()> + 'static>(task: impl Fn() -> F + Sync) {
+        with_each_ring(|ring| run_on(ring, task()));
+    }
+
     /// Runs `task` to completion, with the same steps as the event loop of a core.
-    fn run(task: impl Future<Output = ()> + 'static) {
+    fn run_on(mut ring: ClientRing, task: impl Future<Output = ()> + 'static) {
         init(&event_fd().unwrap()).unwrap();
-        let (mut ring, done) = (ClientRing::new().unwrap(), Rc::new(Cell::new(false)));
+        let done = Rc::new(Cell::new(false));
         let tell = done.clone();
         spawn_local(async move {
             task.await;
@@ -164,7 +128,7 @@ mod tests {
 
     #[test]
     fn another_thread_ends_the_sleep() {
-        run(async {
+        run(|| async {
             let start = Instant::now();
             assert_eq!(run_on_helper(|| "done").await, "done");
             assert_eq!(run_on_helper(|| 2).await, 2);
@@ -174,7 +138,7 @@ mod tests {
 
     #[test]
     fn what_takes_too_long_is_given_up() {
-        run(async {
+        run(|| async {
             let short = Duration::from_millis(2);
             assert_eq!(with_timeout(short, std::future::pending::<()>()).await, None);
             assert_eq!(with_timeout(LONG, async { 1 }).await, Some(1));
@@ -187,7 +151,7 @@ mod tests {
 
     #[test]
     fn tasks_take_turns() {
-        run(async {
+        run(|| async {
             let (turns, theirs) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(0)));
             let (counted, seen) = (turns.clone(), theirs.clone());
             spawn_local(async move {
@@ -207,10 +171,10 @@ mod tests {
 
     #[test]
     fn files_keep_what_is_written() {
-        let folder = std::env::temp_dir().join(format!("ringmaster-file-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).unwrap();
-        let (one, other) = (folder.join("one"), folder.join("other"));
-        run(async move {
+        run(|| async {
+            let folder = std::env::temp_dir().join(format!("ringmaster-file-{}", std::process::id()));
+            std::fs::create_dir_all(&folder).unwrap();
+            let (one, other) = (folder.join("one"), folder.join("other"));
             let mut file = File::create(&one).unwrap();
             file.write(b"to be ".to_vec()).await.unwrap();
             file.write(b"kept".to_vec()).await.unwrap();
@@ -222,22 +186,22 @@ mod tests {
             assert_eq!(file.read(8).await.unwrap(), b"");
             remove(&other).await.unwrap();
             assert_eq!(File::open(&other).err().unwrap().kind(), io::ErrorKind::NotFound);
+            std::fs::remove_dir(&folder).unwrap();
         });
-        std::fs::remove_dir(&folder).unwrap();
     }
 
     #[test]
     fn connections_carry_bytes_both_ways() {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap();
-        let other = std::thread::spawn(move || {
-            let mut stream = TcpStream::connect(address).unwrap();
-            let mut heard = vec![0; 1 << 20];
-            stream.read_exact(&mut heard).unwrap();
-            stream.write_all(b"heard").unwrap();
-            heard
-        });
-        run(async move {
+        run(|| async {
+            let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+            let address = listener.local_addr().unwrap();
+            let other = std::thread::spawn(move || {
+                let mut stream = TcpStream::connect(address).unwrap();
+                let mut heard = vec![0; 1 << 20];
+                stream.read_exact(&mut heard).unwrap();
+                stream.write_all(b"heard").unwrap();
+                heard
+            });
             let mut stream = Listener::new(listener.into()).accept().await.unwrap();
             let mut buffer = [0; 16];
             let nothing = with_timeout(Duration::from_millis(2), stream.read(&mut buffer)).await;
@@ -247,14 +211,14 @@ mod tests {
             assert_eq!(stream.read(&mut buffer).await.unwrap(), 5);
             assert_eq!(&buffer[..5], b"heard");
             assert_eq!(stream.read(&mut buffer).await.unwrap(), 0);
+            assert_eq!(other.join().unwrap(), [7; 1 << 20]);
         });
-        assert_eq!(other.join().unwrap(), [7; 1 << 20]);
     }
 
     #[test]
     fn a_refused_connection_is_an_error() {
         let closed: SocketAddr = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        run(async move {
+        run(|| async move {
             let refused = Stream::connect(closed, None, LONG).await.err().unwrap();
             assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
         });

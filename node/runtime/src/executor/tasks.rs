@@ -100,7 +100,7 @@ pub fn init(event_fd: &OwnedFd) -> io::Result<()> {
     TASKS.with(|tasks| tasks.inbox.replace(Some(inbox.clone())));
     spawn_local(async move {
         // Reading fails only on a closed descriptor, and this task owns it.
-        while operation::read(&signals, size_of::<u64>(), 0).await.is_ok() {
+        while operation::signalled(&signals).await.is_ok() {
             // The list keeps its memory, which counts for the thread that has allocated it.
             let mut woken = inbox.woken.lock().unwrap_or_else(PoisonError::into_inner);
             TASKS.with(|tasks| tasks.ready.borrow_mut().extend(woken.drain(..)));

@@ -9,15 +9,12 @@ use std::collections::HashMap;
 use std::future::Future;
 use std::io;
 use std::mem::ManuallyDrop;
-use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
-use io_uring::types::{Fd, FsyncFlags};
-use io_uring::{opcode, squeue};
-
-use super::{Op, Token};
+use super::{Op, Request, Token, Work};
 
 thread_local! {
     /// Never dropped, because the kernel may use the buffers after the thread has ended.
@@ -28,7 +25,7 @@ thread_local! {
 #[derive(Default)]
 struct Operations {
     /// Not submitted yet.
-    queued: RefCell<Vec<squeue::Entry>>,
+    queued: RefCell<Vec<Request>>,
     pending: RefCell<HashMap<u32, PendingOperation>>,
     last_id: Cell<u32>,
 }
@@ -37,7 +34,7 @@ struct Operations {
 struct PendingOperation {
     buffer: Vec<u8>,
     /// Keeps the descriptor open, so that its number is not reused before the kernel has taken the operation.
-    _file: Rc<OwnedFd>,
+    file: Rc<OwnedFd>,
     state: State,
 }
 
@@ -71,8 +68,15 @@ pub async fn writable(file: &Rc<OwnedFd>) -> io::Result<()> {
 }
 
 async fn poll(file: &Rc<OwnedFd>, events: libc::c_short) -> io::Result<()> {
-    let entry = |fd, _: &mut Vec<u8>| opcode::PollAdd::new(Fd(fd), events as u32).build();
-    Operation::begin(file, Vec::new(), entry).await.0.map(drop)
+    Operation::begin(file, Vec::new(), |_| Work::Poll(events)).await.0.map(drop)
+}
+
+/// Waits until an event descriptor was signalled, and resets it. Only one task may do that.
+///
+/// # Errors
+/// A system error.
+pub async fn signalled(event_fd: &Rc<OwnedFd>) -> io::Result<()> {
+    Operation::begin(event_fd, vec![0; size_of::<u64>()], |count| Work::TakeSignal(count)).await.0.map(drop)
 }
 
 /// Reads at most `len` bytes at offset `at`.
@@ -80,10 +84,7 @@ async fn poll(file: &Rc<OwnedFd>, events: libc::c_short) -> io::Result<()> {
 /// # Errors
 /// An I/O error.
 pub async fn read(file: &Rc<OwnedFd>, len: usize, at: u64) -> io::Result<Vec<u8>> {
-    let entry = |fd, buffer: &mut Vec<u8>| {
-        opcode::Read::new(Fd(fd), buffer.as_mut_ptr(), buffer.len() as u32).offset(at).build()
-    };
-    let (read, mut buffer) = Operation::begin(file, vec![0; len], entry).await;
+    let (read, mut buffer) = Operation::begin(file, vec![0; len], |buffer| Work::Read { buffer, at }).await;
     buffer.truncate(read?);
     Ok(buffer)
 }
@@ -93,11 +94,8 @@ pub async fn read(file: &Rc<OwnedFd>, len: usize, at: u64) -> io::Result<Vec<u8>
 /// # Errors
 /// An I/O error.
 pub async fn write(file: &Rc<OwnedFd>, bytes: Vec<u8>, at: u64) -> (io::Result<usize>, Vec<u8>) {
-    let entry = |fd, buffer: &mut Vec<u8>| {
-        let len = buffer.len().min(i32::MAX as usize) as u32;
-        opcode::Write::new(Fd(fd), buffer.as_ptr(), len).offset(at).build()
-    };
-    Operation::begin(file, bytes, entry).await
+    let len = bytes.len().min(i32::MAX as usize);
+    Operation::begin(file, bytes, |bytes| Work::Write { bytes: &bytes[..len], at }).await
 }
 
 /// Waits until the data written to `file` is on disk (fdatasync).
@@ -105,18 +103,13 @@ pub async fn write(file: &Rc<OwnedFd>, bytes: Vec<u8>, at: u64) -> (io::Result<u
 /// # Errors
 /// An I/O error.
 pub async fn sync(file: &Rc<OwnedFd>) -> io::Result<()> {
-    let entry = |fd, _: &mut Vec<u8>| opcode::Fsync::new(Fd(fd)).flags(FsyncFlags::DATASYNC).build();
-    Operation::begin(file, Vec::new(), entry).await.0.map(drop)
+    Operation::begin(file, Vec::new(), |_| Work::Sync { with_metadata: false }).await.0.map(drop)
 }
 
 impl Operation {
-    /// Queues an operation. `entry` builds it from the descriptor and the buffer, whose data does not move afterwards.
-    fn begin(
-        file: &Rc<OwnedFd>,
-        mut buffer: Vec<u8>,
-        entry: impl FnOnce(RawFd, &mut Vec<u8>) -> squeue::Entry,
-    ) -> Operation {
-        let entry = entry(file.as_raw_fd(), &mut buffer);
+    /// Queues an operation. `work` describes it from the buffer, whose data does not move afterwards.
+    fn begin(file: &Rc<OwnedFd>, mut buffer: Vec<u8>, work: impl FnOnce(&mut [u8]) -> Work) -> Operation {
+        let work = work(&mut buffer);
         OPERATIONS.with(|operations| {
             let mut under_way = operations.pending.borrow_mut();
             let mut id = operations.last_id.get().wrapping_add(1);
@@ -124,10 +117,9 @@ impl Operation {
                 id = id.wrapping_add(1);
             }
             operations.last_id.set(id);
-            under_way
-                .insert(id, PendingOperation { buffer, _file: file.clone(), state: State::Waited(None) });
+            under_way.insert(id, PendingOperation { buffer, file: file.clone(), state: State::Waited(None) });
             let token = Token::of(Op::Operation, id);
-            operations.queued.borrow_mut().push(entry.user_data(token.pack()));
+            operations.queued.borrow_mut().push(Request { token, fd: file.as_raw_fd(), work });
             Operation { id }
         })
     }
@@ -158,9 +150,12 @@ impl Drop for Operation {
             match under_way.get_mut(&self.id) {
                 Some(own) if matches!(own.state, State::Waited(_)) => {
                     own.state = State::Abandoned;
-                    let cancel = opcode::AsyncCancel::new(Token::of(Op::Operation, self.id).pack()).build();
-                    let token = Token::of(Op::Cancel, self.id);
-                    operations.queued.borrow_mut().push(cancel.user_data(token.pack()));
+                    let (fd, work) = (own.file.as_raw_fd(), Work::Cancel(Token::of(Op::Operation, self.id)));
+                    operations.queued.borrow_mut().push(Request {
+                        token: Token::of(Op::Cancel, self.id),
+                        fd,
+                        work,
+                    });
                 }
                 _ => drop(under_way.remove(&self.id)),
             }
@@ -169,12 +164,12 @@ impl Drop for Operation {
 }
 
 /// Takes the operations that tasks of this thread have queued since the last call.
-pub fn take_queued() -> Vec<squeue::Entry> {
+pub(super) fn take_queued() -> Vec<Request> {
     OPERATIONS.with(|operations| operations.queued.take())
 }
 
 /// Handles the completion of operation `id` and wakes up the waiting task.
-pub fn complete(id: u32, result: i32) {
+pub(super) fn complete(id: u32, result: i32) {
     let waker = OPERATIONS.with(|operations| {
         let mut under_way = operations.pending.borrow_mut();
         let own = under_way.get_mut(&id)?;

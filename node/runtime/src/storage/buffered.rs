@@ -7,15 +7,16 @@ use base::probe;
 
 use super::pipe::End;
 use super::{Job, Work, block_on, drop_cached, read_len};
-use crate::executor::{allowed_cpus, stand_aside};
+use crate::cpus;
 
 /// Bytes after which written data is synced, and data that was read or synced is dropped from the page cache.
 const STEP: usize = 4 * 1024 * 1024;
 
 /// Starts the thread for a job.
 pub(super) fn start(job: Job) -> io::Result<()> {
+    let aside = cpus::aside();
     let run = move || {
-        stand_aside(allowed_cpus());
+        cpus::stand_aside(aside);
         let result = match job.work {
             Work::Read(len) => block_on(read(&job, len)),
             Work::Write { syncs_in_steps } => block_on(write(&job, syncs_in_steps)),

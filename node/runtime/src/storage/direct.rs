@@ -1,13 +1,13 @@
 //! A storage thread: glommio's executor, with a task for each file and several direct reads or writes in progress.
 //!
-//! This is the only file that uses glommio. It avoids three weaknesses of version 0.12:
+//! This is the only file that uses glommio's executor. It avoids three weaknesses of version 0.12:
 //!
 //! - The executor can go to sleep for good while tasks are ready. So a timer runs as long as a file is open, and an idle
 //!   thread waits outside of the executor.
 //! - It panics if a file is removed while it opens it. So it opens a descriptor that we hold, by its name in `/proc`.
 //! - It panics without io_uring, and if it may not read `/sys`. So both are tried first.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::os::fd::AsRawFd;
 use std::rc::Rc;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -15,13 +15,11 @@ use std::time::Duration;
 use std::{fs, io, thread};
 
 use glommio::io::{DmaBuffer, DmaFile, OpenOptions};
-use glommio::{
-    CpuSet, GlommioError, LocalExecutor, LocalExecutorBuilder, Placement, Task, spawn_local, timer,
-};
+use glommio::{GlommioError, LocalExecutor, LocalExecutorBuilder, Placement, Task, spawn_local, timer};
 
 use super::pipe::{End, Pipe};
 use super::{CHUNK, Job, Work, buffered};
-use crate::executor::stand_aside;
+use crate::cpus::{Mask, stand_aside};
 use crate::log::notice;
 
 /// How often a thread with open files looks for new ones.
@@ -33,16 +31,11 @@ const DEPTH: usize = 4;
 /// A size that every file system accepts as a unit of direct I/O, unless it reports a larger one.
 const BLOCK: u64 = 4096;
 
-/// The NUMA node of each CPU. It is empty if the system does not tell.
-pub(super) fn numa_nodes() -> BTreeMap<usize, usize> {
-    CpuSet::online().iter().flat_map(CpuSet::iter).map(|cpu| (cpu.cpu, cpu.numa_node)).collect()
-}
-
 /// Starts a storage thread on `cpus`, and returns its queue.
-pub(super) fn start(cpus: Vec<usize>) -> io::Result<Sender<Job>> {
+pub(super) fn start(cpus: Option<Mask>) -> io::Result<Sender<Job>> {
     let (sender, jobs) = channel();
     let run = move || {
-        stand_aside(&cpus);
+        stand_aside(cpus);
         let executor =
             executor().inspect_err(|e| notice!("Direct I/O is not available ({e}). Files are buffered."));
         for job in &jobs {

@@ -26,7 +26,8 @@ pub use pipe::block_on;
 use pipe::{End, Pipe};
 
 use crate::allocator::{add_held_bytes, bytes_of, uncounted};
-use crate::executor::{allowed_cpus, with_timeout};
+use crate::cpus;
+use crate::executor::with_timeout;
 use crate::log::{notice, warning};
 
 /// Bytes per system call.
@@ -79,72 +80,43 @@ fn read_len() -> usize {
     probe::limit(CHUNK, 1000)
 }
 
-/// The storage threads of a process.
+/// The storage threads of a process. No thread starts before it is needed.
+#[derive(Default)]
 pub struct Storage {
-    /// The CPUs to which cores are pinned.
-    taken_cpus: Vec<usize>,
     /// The queues of the threads that were started, by the CPUs that they run on.
-    threads: Mutex<BTreeMap<Vec<usize>, Sender<Job>>>,
-    /// The NUMA node of each CPU, once a thread was needed.
-    nodes: std::sync::OnceLock<BTreeMap<usize, usize>>,
+    threads: Mutex<BTreeMap<Option<Vec<usize>>, Sender<Job>>>,
     stalled: Arc<AtomicUsize>,
 }
 
 impl Storage {
-    /// For a process whose cores are pinned to `taken_cpus`. No thread starts before it is needed.
-    pub fn new(taken_cpus: Vec<usize>) -> Storage {
-        let (threads, nodes, stalled) = Default::default();
-        Storage { taken_cpus, threads, nodes, stalled }
-    }
-
     /// The number of files that have made no progress for several seconds.
     pub fn stalled_files(&self) -> usize {
         self.stalled.load(Ordering::Relaxed)
     }
 
-    /// Creates or truncates a file, for the core that is pinned to `cpu`.
+    /// Creates or truncates a file.
     ///
     /// # Errors
     /// The system's error.
-    pub fn create(
-        &self,
-        path: &Path,
-        cpu: Option<usize>,
-        access: Access,
-        syncs_in_steps: bool,
-    ) -> io::Result<Writer> {
+    pub fn create(&self, path: &Path, access: Access, syncs_in_steps: bool) -> io::Result<Writer> {
         let file = File::create(path)?;
-        self.begin(path, file, Work::Write { syncs_in_steps }, cpu, access).map(Writer)
+        self.begin(path, file, Work::Write { syncs_in_steps }, access).map(Writer)
     }
 
     /// Begins to read the first `len` bytes of `file`, which is at `path`.
     ///
     /// # Errors
     /// No thread can be started.
-    pub fn read(
-        &self,
-        path: &Path,
-        file: File,
-        len: u64,
-        cpu: Option<usize>,
-        access: Access,
-    ) -> io::Result<Reader> {
-        self.begin(path, file, Work::Read(len), cpu, access).map(Reader)
+    pub fn read(&self, path: &Path, file: File, len: u64, access: Access) -> io::Result<Reader> {
+        self.begin(path, file, Work::Read(len), access).map(Reader)
     }
 
-    fn begin(
-        &self,
-        path: &Path,
-        file: File,
-        work: Work,
-        cpu: Option<usize>,
-        access: Access,
-    ) -> io::Result<Transfer> {
+    fn begin(&self, path: &Path, file: File, work: Work, access: Access) -> io::Result<Transfer> {
         let pipe = uncounted(|| {
             let pipe = Arc::new(Pipe::default());
             let job = Job { file, work, pipe: pipe.clone() };
             match access {
-                Access::Direct => self.send(job, cpu),
+                Access::Direct => self.send(job),
                 Access::Buffered => buffered::start(job),
             }
             .map(|()| pipe)
@@ -157,32 +129,16 @@ impl Storage {
         })
     }
 
-    /// Gives a job to the storage thread for `cpu`.
-    fn send(&self, job: Job, cpu: Option<usize>) -> io::Result<()> {
-        let nodes = self.nodes.get_or_init(direct::numa_nodes);
-        let cpus = storage_cpus(allowed_cpus(), &self.taken_cpus, nodes, cpu);
+    /// Gives a job to the storage thread near the calling core.
+    fn send(&self, job: Job) -> io::Result<()> {
+        let aside = cpus::aside();
+        let cpus = aside.map(|aside| aside.cpus());
         let mut threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
         if !threads.contains_key(&cpus) {
-            threads.insert(cpus.clone(), direct::start(cpus.clone())?);
+            threads.insert(cpus.clone(), direct::start(aside)?);
         }
         threads[&cpus].send(job).map_err(|_| io::Error::other("the storage thread has ended"))
     }
-}
-
-/// The CPUs for the files of the core on `cpu`: those without a core, on its NUMA node if possible. If all have a core,
-/// the kernel chooses among those of the node.
-fn storage_cpus(
-    allowed: &[usize],
-    taken: &[usize],
-    nodes: &BTreeMap<usize, usize>,
-    cpu: Option<usize>,
-) -> Vec<usize> {
-    let spare: Vec<usize> = allowed.iter().copied().filter(|one| !taken.contains(one)).collect();
-    let all = if spare.is_empty() { allowed.to_vec() } else { spare };
-    let node = cpu.and_then(|cpu| nodes.get(&cpu));
-    let near: Vec<usize> =
-        all.iter().copied().filter(|one| node.is_some() && nodes.get(one) == node).collect();
-    if near.is_empty() { all } else { near }
 }
 
 /// The core's end of a pipe. Dropping it stops the other thread.

@@ -13,7 +13,7 @@ fn path(name: &str) -> PathBuf {
 
 fn write(storage: &Storage, path: &Path, access: Access, content: &[u8]) -> io::Result<()> {
     block_on(async {
-        let mut writer = storage.create(path, None, access, true)?;
+        let mut writer = storage.create(path, access, true)?;
         for piece in content.chunks(700_001) {
             writer.write(&mut piece.to_vec()).await?;
         }
@@ -22,7 +22,7 @@ fn write(storage: &Storage, path: &Path, access: Access, content: &[u8]) -> io::
 }
 
 fn read(storage: &Storage, path: &Path, access: Access, len: usize) -> Vec<u8> {
-    let mut reader = storage.read(path, File::open(path).unwrap(), len as u64, None, access).unwrap();
+    let mut reader = storage.read(path, File::open(path).unwrap(), len as u64, access).unwrap();
     let (mut all, mut piece) = (Vec::new(), Vec::new());
     loop {
         block_on(reader.read(&mut piece)).unwrap();
@@ -35,7 +35,7 @@ fn read(storage: &Storage, path: &Path, access: Access, len: usize) -> Vec<u8> {
 
 #[test]
 fn files_of_any_length_are_read_as_they_were_written() {
-    let (storage, path) = (Storage::new(Vec::new()), path("lengths"));
+    let (storage, path) = (Storage::default(), path("lengths"));
     for (access, len) in
         BOTH.into_iter().flat_map(|one| [0, 1, 4096, CHUNK, 9 * CHUNK + 5].map(|len| (one, len)))
     {
@@ -65,7 +65,7 @@ fn cached_pages(path: &Path) -> usize {
 
 #[test]
 fn a_file_does_not_stay_in_the_page_cache() {
-    let (storage, path, content) = (Storage::new(Vec::new()), path("cache"), vec![7; 10 * CHUNK + 1]);
+    let (storage, path, content) = (Storage::default(), path("cache"), vec![7; 10 * CHUNK + 1]);
     for access in BOTH {
         write(&storage, &path, access, &content).unwrap();
         assert!(cached_pages(&path) < 100, "written with {access:?}");
@@ -79,14 +79,14 @@ fn a_file_does_not_stay_in_the_page_cache() {
 /// Glommio's executor can miss a wake-up.
 #[test]
 fn many_short_transfers_of_several_threads_all_end() {
-    let storage = &Storage::new(Vec::new());
+    let storage = &Storage::default();
     std::thread::scope(|scope| {
         for thread in 0..3u8 {
             scope.spawn(move || {
                 let path = path(&format!("many-{thread}"));
                 write(storage, &path, Access::Direct, &[thread; 5000]).unwrap();
                 for _ in 0..200 {
-                    drop(storage.read(&path, File::open(&path).unwrap(), 5000, None, Access::Direct));
+                    drop(storage.read(&path, File::open(&path).unwrap(), 5000, Access::Direct));
                     assert_eq!(read(storage, &path, Access::Direct, 5000), [thread; 5000]);
                 }
                 fs::remove_file(path).unwrap();
@@ -97,8 +97,8 @@ fn many_short_transfers_of_several_threads_all_end() {
 
 #[test]
 fn a_file_may_be_removed_while_it_is_written() {
-    let (storage, path) = (Storage::new(Vec::new()), path("removed"));
-    let writer = storage.create(&path, None, Access::Direct, false).unwrap();
+    let (storage, path) = (Storage::default(), path("removed"));
+    let writer = storage.create(&path, Access::Direct, false).unwrap();
     fs::remove_file(&path).unwrap();
     block_on(writer.finish()).unwrap();
 }
@@ -106,17 +106,7 @@ fn a_file_may_be_removed_while_it_is_written() {
 #[test]
 fn a_failed_write_has_the_error_of_the_system() {
     for access in BOTH {
-        let error = write(&Storage::new(Vec::new()), Path::new("/dev/full"), access, b"x").unwrap_err();
+        let error = write(&Storage::default(), Path::new("/dev/full"), access, b"x").unwrap_err();
         assert_eq!(error.raw_os_error(), Some(libc::ENOSPC));
     }
-}
-
-#[test]
-fn a_storage_thread_avoids_the_cpus_of_cores_and_stays_on_their_node() {
-    let (allowed, nodes) = ([0, 1, 2, 3, 4, 5], (0..8).map(|cpu| (cpu, cpu / 3)).collect());
-    let cpus = |taken: &[usize], cpu| storage_cpus(&allowed, taken, &nodes, cpu);
-    assert_eq!([cpus(&[0, 3], Some(0)), cpus(&[0, 3], Some(3))], [[1, 2], [4, 5]]);
-    assert_eq!(cpus(&[0, 1, 2, 3], Some(1)), [4, 5], "another node is better than the CPU of a core");
-    assert_eq!(cpus(&allowed, Some(4)), [3, 4, 5]);
-    assert_eq!(cpus(&[], None), allowed);
 }

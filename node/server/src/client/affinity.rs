@@ -175,6 +175,7 @@ impl Clients {
         // New connections come to each core alike, and must find room.
         let has_room = busy_share < ROOMY_SHARE && self.count() < env.config().limits.maxclients as usize / 2;
         env.process().client_moves().set_room(env.index(), has_room);
+        env.process().client_moves().set_clients(env.index(), self.count());
         self.moves.surplus = if busy_share > OVERLOADED_SHARE { self.count().div_ceil(16) } else { 0 };
     }
 }
@@ -199,7 +200,7 @@ pub fn send_leaving(host: &mut (impl HasMover + Resume), ring: &mut ClientRing) 
         let Some(mut client) = clients.take(session) else { continue };
         if client.is_open() && client.endpoint.receiving {
             if !mem::replace(&mut client.endpoint.recv_paused, true) {
-                ring.cancel_recv(client.token(Op::Recv));
+                ring.cancel_recv(client.token(Op::Recv), client.fd());
             }
             clients.moves.leaving.push((session, core));
             clients.put(client);

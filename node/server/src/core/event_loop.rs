@@ -1,4 +1,5 @@
-//! The event loop of a core: receives completions, runs requests and sends replies, with one system call per iteration.
+//! The event loop of a core: receives completions, runs requests and sends replies. With io_uring, that takes one system
+//! call per iteration.
 //!
 //! Each iteration:
 //!

@@ -7,10 +7,12 @@ use crate::client::affinity;
 use crate::client::log_clients::HasLogClients;
 use crate::client::pause::{Resume, Throttle};
 use crate::client::postponed::Postponed;
+use crate::client::sockets::HasAdmitter;
 use crate::core::Core;
 use crate::keyspace::KeyEvents;
 use crate::mesh::gates::RunPieces;
 use crate::mesh::message::Message;
+use crate::process::listeners::ListenerKind;
 use crate::pubsub::HasPublisher;
 use crate::pubsub::monitor::HasMonitorFeed;
 use crate::tracking::HasInvalidator;
@@ -46,6 +48,7 @@ impl Core {
                     }
                 }
                 Message::Client(client) => affinity::adopt_client(self, *client),
+                Message::Connection(socket, tls) => self.admitter().admit(ListenerKind::Ingress, tls, socket),
                 Message::Config(version, config) => self.adopt_config(version, *config),
                 Message::Cluster(message) => self.on_sibling_message(core, *message),
                 Message::Handover(handover) => migration::take_handover(self, core, handover),

@@ -6,13 +6,16 @@
 //!
 //! - `trigger`: how much is wasted, when a round begins, and how much time it may take.
 //! - `round`: its steps.
+//! - `numa`: the same walk for slots that have come from another NUMA node.
 
 pub mod info;
+mod numa;
 mod round;
 mod trigger;
 
 use std::time::Instant;
 
+pub use numa::fetch_memory;
 pub use round::start_if_due;
 use trigger::Trigger;
 
@@ -43,6 +46,13 @@ view! {
         defrag: &'a mut Defrag,
     }
     pub trait HasDefragmenter { fn defragmenter(&mut self); }
+}
+
+impl Defragmenter<'_> {
+    /// Whether no block may move now.
+    fn must_wait(&self) -> bool {
+        self.scripting.is_busy() || self.scheduler.is_cron_paused()
+    }
 }
 
 /// What a round needs.

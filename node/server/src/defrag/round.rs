@@ -133,7 +133,7 @@ impl Defragmenter<'_> {
     /// Calls `step` for one time slice, which begins `late`. Returns the pause before the next, or `None` if `step` has
     /// returned false.
     fn slice(&mut self, late: Duration, step: &mut impl FnMut(&mut Self) -> bool) -> Option<Duration> {
-        if self.scripting.is_busy() || self.scheduler.is_cron_paused() {
+        if self.must_wait() {
             return Some(INTERVAL);
         }
         let (since, effort) = self.defrag.walk?;

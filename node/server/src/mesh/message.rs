@@ -1,6 +1,7 @@
 //! The messages that the cores of one process send one another over the mesh.
 
 use std::ops::Range;
+use std::os::fd::OwnedFd;
 
 use base::{NodeId, Slot};
 use bytes::Bytes;
@@ -39,6 +40,8 @@ pub enum Message {
     CloseClients(Vec<SessionId>),
     /// A connection that the receiver serves from now on.
     Client(Box<MovingClient>),
+    /// A new connection of the ingress, and whether it must use TLS.
+    Connection(OwnedFd, bool),
     /// The configuration changed: its version and content.
     Config(u64, Box<Config>),
     /// A message from the sender's cluster state machine.

@@ -171,6 +171,16 @@ pub(super) const METRICS: &[Metric] = &[
     counter("connections_total", "Connections accepted", Read::Info("total_connections_received")),
     counter("connections_rejected_total", "Connections rejected", Read::Info("rejected_connections")),
     counter(
+        "connections_remote_total",
+        "Connections accepted from other hosts",
+        Read::Info("ringmaster_connections_remote"),
+    ),
+    counter(
+        "connections_on_core_cpu_total",
+        "Those whose packets arrived on the CPU of their core",
+        Read::Info("ringmaster_connections_on_core_cpu"),
+    ),
+    counter(
         "clients_evicted_total",
         "Clients evicted because of `maxmemory-clients`",
         Read::Info("evicted_clients"),

@@ -106,6 +106,9 @@ pub trait HandoverHost:
 {
     /// If the blocked command of `session`, which came with a slot, is a large RESTORE: has its payload decoded.
     fn offload_moved_restore(&self, session: SessionId);
+
+    /// Brings the keys of `slots` into the memory near this core, if the sibling `from` is far from it.
+    fn fetch_memory(&mut self, from: u16, slots: Vec<Slot>);
 }
 
 /// Moves `slots` to the node `target`. A sibling gets the tables, unless this core has replicas or an append-only
@@ -249,6 +252,7 @@ pub fn take_handover(host: &mut impl HandoverHost, from: u16, handover: Box<Hand
         let job = MigrationJob::new(name, Direction::Import, &slots, sibling, cluster.my_id());
         migration.log.begin(env, job, "success");
         host.nodes_writer().send_when_saved(from, || Message::HandoverTaken(name));
+        host.fetch_memory(from, numbers);
     } else if cluster.check_handover(&numbers, sibling).is_ok() {
         migration.log.end(
             env,

@@ -1,4 +1,4 @@
-//! What the cores must know of each other to move connections (`client::affinity`).
+//! What the cores must know of each other to move connections (`client::affinity`, `client::sockets::accept`).
 //!
 //! A connection that is on its way is in no core's table, and CLIENT LIST or CLIENT KILL would miss it. So such a *census*
 //! waits until all have arrived, and none leaves for a moment after it has begun.
@@ -13,6 +13,8 @@ const CENSUS_MS: u64 = 100;
 pub struct ClientMoves {
     /// By core: it has time and room for more connections.
     has_room: Box<[AtomicBool]>,
+    /// By core: about how many clients it has.
+    clients: Box<[AtomicUsize]>,
     under_way: AtomicUsize,
     census_until_ms: AtomicU64,
     census_waits: AtomicBool,
@@ -22,6 +24,7 @@ impl ClientMoves {
     pub fn new(cores: usize) -> ClientMoves {
         ClientMoves {
             has_room: (0..cores).map(|_| AtomicBool::new(true)).collect(),
+            clients: (0..cores).map(|_| AtomicUsize::new(0)).collect(),
             under_way: AtomicUsize::new(0),
             census_until_ms: AtomicU64::new(0),
             census_waits: AtomicBool::new(false),
@@ -35,6 +38,17 @@ impl ClientMoves {
 
     pub fn set_room(&self, core: u16, has_room: bool) {
         self.has_room[usize::from(core)].store(has_room, Relaxed);
+    }
+
+    pub fn set_clients(&self, core: u16, count: usize) {
+        self.clients[usize::from(core)].store(count, Relaxed);
+    }
+
+    /// Counts a new connection for `core`, unless it has a quarter more than a core with `own` clients, or is not far below
+    /// `maxclients`.
+    pub fn reserve_if_even(&self, core: u16, own: usize, maxclients: usize) -> bool {
+        let add = |count| (count <= own + own / 4 && count < maxclients / 2).then_some(count + 1);
+        self.clients[usize::from(core)].fetch_update(Relaxed, Relaxed, add).is_ok()
     }
 
     /// Begins a move. Returns false if it must not take place. [`ClientMoves::end`] must follow in both cases.
@@ -72,5 +86,14 @@ mod tests {
         assert!(moves.begin_census(0));
         assert_eq!((moves.begin(1, CENSUS_MS - 1), moves.end()), (false, false));
         assert!(moves.begin(1, CENSUS_MS));
+    }
+
+    #[test]
+    fn a_core_gets_new_connections_only_while_the_cores_stay_even() {
+        let moves = ClientMoves::new(2);
+        let taken = |own, maxclients| (0..500).filter(|_| moves.reserve_if_even(1, own, maxclients)).count();
+        assert_eq!([taken(0, 1000), taken(100, 100), taken(100, 1000)], [1, 49, 76]);
+        moves.set_clients(1, 120);
+        assert_eq!(taken(100, 1000), 6);
     }
 }

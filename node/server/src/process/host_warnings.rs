@@ -7,60 +7,49 @@
 use std::fs;
 
 use config::Config;
-use runtime::executor;
-use runtime::ring::MEMLOCK_PER_CORE;
+use runtime::cpus::{self, Seat};
 
 /// The end of each warning.
 const MORE: &str = "run 'ringmaster-tune check' for details";
 
-/// The warnings about this host, for `cores` cores on `cpus`.
-pub fn warnings(config: &Config, cores: usize, cpus: &[usize]) -> Vec<String> {
-    check_host(&|path| fs::read_to_string(path).ok(), config, cores, cpus)
+/// The CPUs of the process.
+struct Cpus<'a> {
+    cores: usize,
+    allowed: &'a [usize],
+    /// How many of them its quota lets it use.
+    usable: usize,
+    /// The CPU of each core, if they are pinned.
+    pinned: &'a [usize],
+}
+
+/// The warnings about this host, for `cores` cores with these `seats`.
+pub fn warnings(config: &Config, cores: usize, seats: &[Seat]) -> Vec<String> {
+    let pinned = &seats.iter().map(|seat| seat.cpu).collect::<Vec<_>>();
+    let cpus = Cpus { cores, allowed: cpus::allowed(), usable: cpus::usable(), pinned };
+    check_host(&|path| fs::read_to_string(path).ok(), config, &cpus)
 }
 
 /// The same for a host whose files `read` returns. Tests use it.
-fn check_host(
-    read: &dyn Fn(&str) -> Option<String>,
-    config: &Config,
-    cores: usize,
-    cpus: &[usize],
-) -> Vec<String> {
+fn check_host(read: ReadFile, config: &Config, cpus: &Cpus) -> Vec<String> {
     let found = [
-        too_few_cpus(cores, cpus),
-        locked_memory(read, cores),
-        governor(read, &cpus[..cores.min(cpus.len())]),
+        too_few_cpus(cpus),
+        governor(read, if cpus.pinned.is_empty() { cpus.allowed } else { cpus.pinned }),
         backlog(read, u64::from(config.network.tcp_backlog)),
         overcommit(read),
         huge_pages(read).filter(|_| !config.general.disable_thp),
-        interrupts(read, cores, cpus).filter(|_| executor::pins(cores, cpus.len())),
+        interrupts(read, cpus.pinned),
     ];
     found.into_iter().flatten().map(|text| format!("{text} ({MORE})")).collect()
 }
 
 type ReadFile<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-fn too_few_cpus(cores: usize, cpus: &[usize]) -> Option<String> {
-    let count = cpus.len();
-    (cores > count)
-        .then(|| format!("{cores} cores share {count} CPUs, so they are not pinned and compete for CPU time"))
-}
-
-fn locked_memory(read: ReadFile, cores: usize) -> Option<String> {
-    let limits = read("/proc/self/limits")?;
-    let line = limits.lines().find_map(|line| line.strip_prefix("Max locked memory"))?;
-    let soft: u64 = line.split_whitespace().next()?.parse().ok()?;
-    let status = read("/proc/self/status").unwrap_or_default();
-    let capabilities = status.lines().find_map(|line| line.strip_prefix("CapEff:"));
-    let capabilities = capabilities.and_then(|hex| u64::from_str_radix(hex.trim(), 16).ok()).unwrap_or(0);
-    // CAP_IPC_LOCK
-    let free = capabilities >> 14 & 1 == 1;
-    let want = MEMLOCK_PER_CORE * cores as u64;
-    (!free && soft < want).then(|| {
-        format!(
-            "Only {} KiB of memory may be locked, but the io_uring instances of {cores} cores may need {} KiB",
-            soft >> 10,
-            want >> 10
-        )
+fn too_few_cpus(&Cpus { cores, allowed, usable, .. }: &Cpus) -> Option<String> {
+    (cores > usable).then(|| match allowed.len() {
+        count if usable < count => format!(
+            "{cores} cores exceed the CPU quota, which is enough for {usable}, so under load all of them are paused"
+        ),
+        count => format!("{cores} cores share {count} CPUs, so they are not pinned and compete for CPU time"),
     })
 }
 
@@ -91,7 +80,7 @@ fn huge_pages(read: ReadFile) -> Option<String> {
 
 /// Checks the interrupts of the network cards. If the CPU of one core handles more than its share of the cards' queues,
 /// that core also processes the packets of the others.
-fn interrupts(read: ReadFile, cores: usize, cpus: &[usize]) -> Option<String> {
+fn interrupts(read: ReadFile, cpus: &[usize]) -> Option<String> {
     let names = read("/proc/net/dev")?;
     let interfaces: Vec<&str> =
         names.lines().filter_map(|line| Some(line.split_once(':')?.0.trim())).collect();
@@ -114,10 +103,10 @@ fn interrupts(read: ReadFile, cores: usize, cpus: &[usize]) -> Option<String> {
         }
     }
     let all: usize = queues_on.iter().sum();
-    let homes = cpus.iter().take(cores).enumerate();
+    let homes = cpus.iter().enumerate();
     let (core, cpu) = homes.max_by_key(|(_, cpu)| queues_on.get(**cpu).copied().unwrap_or(0))?;
     let most = *queues_on.get(*cpu)?;
-    (most > all.div_ceil(cores.max(1))).then(|| {
+    (most > all.div_ceil(cpus.len())).then(|| {
         format!("{most} of the network cards' {all} queues interrupt CPU {cpu}, where core {core} runs")
     })
 }
@@ -127,8 +116,6 @@ mod tests {
     use super::*;
 
     const BAD: &[(&str, &str)] = &[
-        ("/proc/self/limits", "Max locked memory         65536                65536                bytes"),
-        ("/proc/self/status", "CapEff:\t0000000000000000"),
         ("/sys/devices/system/cpu/cpu0/cpufreq/scaling_governor", "powersave\n"),
         ("/proc/sys/net/core/somaxconn", "128\n"),
         ("/proc/sys/vm/overcommit_memory", "2\n"),
@@ -142,7 +129,6 @@ mod tests {
     ];
     const NET_DEV: &str = "Inter-|   Receive\n face |bytes\n    lo: 1 2\n  eth0: 3 4\n";
     const GOOD: &[(&str, &str)] = &[
-        ("/proc/self/limits", "Max locked memory         unlimited            unlimited            bytes"),
         ("/sys/devices/system/cpu/cpu0/cpufreq/scaling_governor", "performance\n"),
         ("/proc/sys/net/core/somaxconn", "4096\n"),
         ("/proc/sys/vm/overcommit_memory", "1\n"),
@@ -157,7 +143,8 @@ mod tests {
     fn on(machine: &'static [(&str, &str)], config: &Config, cores: usize) -> Vec<String> {
         let read =
             |path: &str| machine.iter().find(|(file, _)| *file == path).map(|(_, text)| (*text).to_owned());
-        check_host(&read, config, cores, &[0, 1])
+        let pinned: &[usize] = if cores == 2 { &[0, 1] } else { &[] };
+        check_host(&read, config, &Cpus { cores, allowed: &[0, 1], usable: 2, pinned })
     }
 
     #[test]
@@ -166,13 +153,13 @@ mod tests {
         assert_eq!(on(GOOD, &config, 1), Vec::<String>::new());
         assert_eq!(on(&[], &config, 1), Vec::<String>::new(), "what is not there is no fault");
         let lines = on(BAD, &config, 3);
-        assert_eq!(lines.len(), 5, "huge pages do not matter with disable-thp: {lines:#?}");
+        assert_eq!(lines.len(), 4, "huge pages do not matter with disable-thp: {lines:#?}");
         assert!(lines.iter().all(|line| line.contains("ringmaster-tune check")));
         config.general.disable_thp = false;
-        assert_eq!(on(BAD, &config, 3).len(), 6);
-        assert_eq!(on(BAD, &config, 2).len(), 6, "two cores have CPUs of their own, so interrupts matter");
-        assert_eq!(on(BAD, &config, 1).len(), 5, "one may run on any");
-        let line = &on(BAD, &config, 2)[5];
+        assert_eq!(on(BAD, &config, 3).len(), 5);
+        assert_eq!(on(BAD, &config, 2).len(), 5, "two cores have CPUs of their own, so interrupts matter");
+        assert_eq!(on(BAD, &config, 1).len(), 4, "one may run on any");
+        let line = &on(BAD, &config, 2)[4];
         assert!(
             line.starts_with("2 of the network cards' 2 queues interrupt CPU 0, where core 0 runs"),
             "{line}"
@@ -180,11 +167,9 @@ mod tests {
     }
 
     #[test]
-    fn who_may_lock_any_memory_is_not_warned() {
-        let mut root = BAD.to_vec();
-        root[1].1 = "CapEff:\t000001ffffffffff";
-        let read =
-            |path: &str| root.iter().find(|(file, _)| *file == path).map(|(_, text)| (*text).to_owned());
-        assert_eq!(locked_memory(&read, 64), None);
+    fn more_cores_than_the_quota_are_named() {
+        let warning = |cores| too_few_cpus(&Cpus { cores, allowed: &[0, 1, 2, 3], usable: 2, pinned: &[] });
+        assert_eq!(warning(2), None);
+        assert!(warning(3).unwrap().starts_with("3 cores exceed the CPU quota, which is enough for 2"));
     }
 }

@@ -47,7 +47,7 @@ impl ServerInfo<'_> {
         fields.first("os", SYSTEM.as_str());
         fields.first("arch_bits", usize::BITS);
         fields.first("monotonic_clock", "POSIX clock_gettime");
-        fields.first("multiplexing_api", "io_uring");
+        fields.first("multiplexing_api", process.api().name());
         fields.first("process_id", std::process::id());
         fields.first("process_supervised", supervisor::name());
         fields.first("run_id", process.run_id().to_owned());

@@ -3,6 +3,8 @@
 use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use runtime::cpus::Seat;
+
 /// Where a core runs, and what other threads may read or change of it.
 pub struct CoreLocation {
     /// Its bus port.
@@ -10,7 +12,7 @@ pub struct CoreLocation {
     /// Name of its folder in `dir`; `None` if the core uses `dir` itself.
     pub(super) folder: Option<String>,
     /// The CPU it is pinned to, if any.
-    pub(super) cpu: Option<usize>,
+    pub(super) seat: Option<Seat>,
     /// Wakes the core up when written to.
     pub(super) event_fd: OwnedFd,
     /// Whether HOTKEYS tracks its keys; see [`Process::claim_tracking`](super::Process::claim_tracking).
@@ -19,8 +21,8 @@ pub struct CoreLocation {
 
 impl CoreLocation {
     /// The location of a core that has not started yet.
-    pub fn new(bus_port: u16, folder: Option<String>, cpu: Option<usize>, event_fd: OwnedFd) -> CoreLocation {
-        CoreLocation { bus_port, folder, cpu, event_fd, tracks_keys: AtomicBool::new(false) }
+    pub fn new(bus_port: u16, folder: Option<String>, seat: Option<Seat>, event_fd: OwnedFd) -> CoreLocation {
+        CoreLocation { bus_port, folder, seat, event_fd, tracks_keys: AtomicBool::new(false) }
     }
 
     /// Its bus port.
@@ -35,7 +37,12 @@ impl CoreLocation {
 
     /// The CPU that it is pinned to, if any.
     pub fn cpu(&self) -> Option<usize> {
-        self.cpu
+        self.seat.as_ref().map(|seat| seat.cpu)
+    }
+
+    /// The NUMA node of that CPU.
+    pub fn numa_node(&self) -> Option<usize> {
+        self.seat.as_ref().map(|seat| seat.node)
     }
 
     /// The descriptor that wakes the core up when it is written to.

@@ -18,6 +18,7 @@ mod client_moves;
 pub mod descriptors;
 pub mod env;
 pub mod folders;
+pub mod host;
 pub mod host_warnings;
 pub mod info;
 pub mod listen;
@@ -45,6 +46,7 @@ pub use location::CoreLocation;
 pub use logging::{configure_log, fatal};
 use runtime::clock::SteadyClock;
 use runtime::coordinator::{CoordinatorLock, CoreThreads};
+use runtime::ring::Api;
 use runtime::storage::Storage;
 use runtime::{clock, executor};
 
@@ -78,6 +80,8 @@ pub struct Process {
     clock: SteadyClock,
     /// The ingress port; 0 when there is none.
     ingress_port: u16,
+    /// What the rings of the cores are made with.
+    api: Api,
     /// The ports for clients.
     listeners: Listeners,
     /// The configuration.
@@ -129,7 +133,7 @@ impl Process {
     pub fn new(
         run_id: String,
         config_file: Option<PathBuf>,
-        ingress_port: u16,
+        api: Api,
         listeners: Listeners,
         config: Config,
         users: Users,
@@ -141,10 +145,10 @@ impl Process {
         let (loading, shutdown) = (AtomicUsize::new(cores.len()), Shutdown::new(cores.len()));
         let threads = CoreThreads::new(
             cores.iter().map(|core| core.event_fd.as_raw_fd()),
-            cores.iter().all(|core| core.cpu.is_some()),
+            cores.iter().all(|core| core.seat.is_some()),
         );
         Process {
-            storage: Storage::new(cores.iter().filter_map(CoreLocation::cpu).collect()),
+            storage: Storage::default(),
             commits: Commits::default(),
             offers: Offers::default(),
             aof_progress: Arc::new(AofProgress::new(cores.len())),
@@ -162,7 +166,8 @@ impl Process {
             executable,
             config_file,
             clock,
-            ingress_port,
+            ingress_port: config.ingress_port(),
+            api,
             listeners,
             config: SharedConfig::new(config),
             users,
@@ -185,8 +190,13 @@ impl Process {
             CoreLocation::new(16379 + core as u16, folder, None, nowhere.into())
         };
         let locations = (0..cores).map(location).collect();
-        let (ingress_port, listeners) = (config.ingress_port(), Listeners::none(cores));
-        Process::new("0".repeat(40), None, ingress_port, listeners, config, Users::default(), locations)
+        let listeners = Listeners::none(cores);
+        Process::new("0".repeat(40), None, Api::IoUring, listeners, config, Users::default(), locations)
+    }
+
+    /// What the rings of the cores are made with.
+    pub fn api(&self) -> Api {
+        self.api
     }
 
     /// The random ID of this run, 40 hex digits (`run_id` in INFO).

@@ -1,4 +1,4 @@
-//! How the requests of the ingress reach their keys, and what the coordinator lock costs.
+//! How connections reach their cores and the requests of the ingress their keys, and what the coordinator lock costs.
 
 use std::collections::BTreeMap;
 
@@ -49,6 +49,8 @@ impl Usage {
 pub struct Ways {
     requests: [u64; WAYS.len()],
     moved_clients: u64,
+    remote_connections: u64,
+    connections_on_own_cpu: u64,
     lock: Usage,
     /// The part of scripts in that, by their SHA-1 or the name of their function.
     scripts: BTreeMap<String, Usage>,
@@ -64,6 +66,12 @@ impl Telemetry {
     /// Counts a connection that has left for the core of its keys, or has been sent back.
     pub fn count_moved_client(&mut self) {
         self.stats.ways.moved_clients += 1;
+    }
+
+    /// Counts a new connection from another host, and whether its packets arrive on the CPU of this core.
+    pub fn count_remote_connection(&mut self, is_on_own_cpu: bool) {
+        self.stats.ways.remote_connections += 1;
+        self.stats.ways.connections_on_own_cpu += u64::from(is_on_own_cpu);
     }
 
     /// Counts that this core has had the coordinator lock.
@@ -88,6 +96,8 @@ impl Ways {
     pub(super) fn add_fields(&self, fields: &mut Fields) {
         WAYS.iter().zip(self.requests).for_each(|((_, field), count)| fields.sum(field, count));
         fields.sum("ringmaster_ingress_clients_moved", self.moved_clients);
+        fields.sum("ringmaster_connections_remote", self.remote_connections);
+        fields.sum("ringmaster_connections_on_core_cpu", self.connections_on_own_cpu);
         fields.sum("ringmaster_coordinator_lock_acquisitions", self.lock.0);
         fields.sum("ringmaster_coordinator_lock_usec", self.lock.1 / 1000);
     }

@@ -14,12 +14,21 @@ pub struct DefragWalk {
     /// The number of the slot, and the position in its table.
     slot: u16,
     cursor: u64,
+    /// The last slot, unless it walks all.
+    last: Option<Slot>,
     /// The collections that take more than one step, with their positions.
     unfinished: Vec<(Slot, Vec<u8>, u128)>,
     /// The number of keys of which something was moved in their first step.
     pub key_hits: u64,
     /// The number of other keys.
     pub key_misses: u64,
+}
+
+impl DefragWalk {
+    /// A walk through one slot.
+    pub fn of_slot(slot: Slot) -> DefragWalk {
+        DefragWalk { slot: slot.number(), last: Some(slot), ..DefragWalk::default() }
+    }
 }
 
 impl Keyspace {
@@ -33,7 +42,8 @@ impl Keyspace {
         }
         let from = usize::from(walk.slot);
         let hidden = self.totals.hidden.as_ref().and_then(|hidden| hidden.totals.keys.next_filled(from));
-        let Some(slot) = self.next_filled_slot(from).into_iter().chain(hidden).min() else { return false };
+        let next = self.next_filled_slot(from).into_iter().chain(hidden).min();
+        let Some(slot) = next.filter(|slot| walk.last.is_none_or(|last| *slot <= last)) else { return false };
         let each = |entry: &mut Entry, mover: &mut Mover| {
             let hits = mover.hits;
             let cursor = entry.defragment(0, mover);
@@ -71,5 +81,18 @@ mod tests {
         }
         assert_eq!((walk.key_hits, walk.key_misses, keys.len()), (1501, 0, 1000));
         assert_eq!(keys.expire_slice(2, 10_000, &mut |_, _| ()).expired, 500, "the marks have stayed");
+    }
+
+    #[test]
+    fn a_walk_through_one_slot_moves_its_keys_and_names_what_is_too_large() {
+        let (mut keys, slots) = (Keyspace::new(), [6, 7, 8].map(|number| Slot::new(number).unwrap()));
+        for slot in slots {
+            keys.set(slot, b"small", Value::Int(1), None);
+            keys.set(slot, b"large", Value::Raw(&vec![0; 1 << 20]), None);
+        }
+        let (mut walk, mut mover) = (DefragWalk::of_slot(slots[1]), Mover::of_all());
+        while keys.defragment(&mut walk, &mut mover) {}
+        assert_eq!(walk.key_hits + walk.key_misses, 2);
+        assert_eq!(mover.take_large_blocks().iter().map(|block| block.len()).collect::<Vec<_>>(), [1 << 20]);
     }
 }

@@ -1,6 +1,7 @@
 //! Tells the owners of blocks which ones defragmentation wants moved. The owner copies the block and frees the old one.
 
 use std::mem;
+use std::ops::Range;
 use std::ptr::{self, NonNull};
 
 use bytes::Bytes;
@@ -29,6 +30,8 @@ pub struct Mover {
     pub hits: u64,
     /// The number of blocks that could stay.
     pub misses: u64,
+    /// If every block is to be moved: the addresses of those that were too large.
+    large: Vec<Range<usize>>,
 }
 
 impl Mover {
@@ -37,9 +40,14 @@ impl Mover {
         Mover { is_sparse: Some(is_sparse), ..Mover::of_all() }
     }
 
-    /// A mover that wants every block moved, for tests and the simulator.
+    /// A mover that wants every block moved.
     pub fn of_all() -> Mover {
-        Mover { is_sparse: None, hits: 0, misses: 0 }
+        Mover { is_sparse: None, hits: 0, misses: 0, large: Vec::new() }
+    }
+
+    /// The addresses of the blocks that [`Mover::of_all`] has left alone since the last call, because of their size.
+    pub fn take_large_blocks(&mut self) -> Vec<Range<usize>> {
+        mem::take(&mut self.large)
     }
 
     /// Whether to move a block of the slab. One in the heap of another thread is always moved: it has come with its slot,
@@ -61,6 +69,9 @@ impl Mover {
     /// # Safety
     /// `block` is within a live allocation, unless `size` is 0.
     unsafe fn wants_global(&mut self, block: *const u8, size: usize) -> bool {
+        if size > MOVED_MAX && self.is_sparse.is_none() {
+            self.large.push(block.addr()..block.addr() + size);
+        }
         // SAFETY: guaranteed by the caller.
         self.count(
             (1..=MOVED_MAX).contains(&size)

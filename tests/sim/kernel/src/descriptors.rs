@@ -1,5 +1,6 @@
 //! Descriptors and the open files behind them: reading, writing, syncing and closing.
 
+use std::collections::VecDeque;
 use std::mem::take;
 
 use libc::{EAGAIN, EBADF, EINVAL, c_int};
@@ -7,6 +8,7 @@ use libc::{EAGAIN, EBADF, EINVAL, c_int};
 use crate::Result;
 use crate::baton::{Waiter, Waiters};
 use crate::disk::Fsync;
+use crate::epoll::Interest;
 use crate::state::{Kernel, MS, Time};
 
 /// What an open file is.
@@ -30,6 +32,7 @@ pub enum Object {
         waiters: Waiters,
     },
     Ring(usize),
+    Epoll(VecDeque<Interest>),
 }
 
 /// An open file. Duplicates of a descriptor and operations of an io_uring share it.
@@ -104,7 +107,7 @@ impl Kernel {
                 let time = self.now + self.up_to(20 * MS);
                 self.at(time, move |k| k.free_ring(id));
             }
-            Object::Null | Object::Text(_) | Object::Log | Object::Event { .. } => {}
+            Object::Null | Object::Text(_) | Object::Log | Object::Event { .. } | Object::Epoll(_) => {}
         }
     }
 
@@ -113,7 +116,12 @@ impl Kernel {
         match &mut self.files[file].object {
             Object::Socket(id) => self.sockets[*id].waiters.add(waiter),
             Object::Event { waiters, .. } => waiters.add(waiter),
-            Object::Null | Object::Text(_) | Object::Log | Object::Inode { .. } | Object::Ring(_) => {}
+            Object::Null
+            | Object::Text(_)
+            | Object::Log
+            | Object::Inode { .. }
+            | Object::Ring(_)
+            | Object::Epoll(_) => {}
         }
     }
 
@@ -123,7 +131,12 @@ impl Kernel {
             Object::Socket(id) if for_writing => self.can_send(id),
             Object::Socket(id) => self.sockets[id].can_receive(),
             Object::Event { count, .. } => for_writing || count > 0,
-            Object::Null | Object::Text(_) | Object::Log | Object::Inode { .. } | Object::Ring(_) => true,
+            Object::Null
+            | Object::Text(_)
+            | Object::Log
+            | Object::Inode { .. }
+            | Object::Ring(_)
+            | Object::Epoll(_) => true,
         }
     }
 
@@ -150,7 +163,7 @@ impl Kernel {
                 buffer.get_mut(..8).ok_or(EINVAL)?.copy_from_slice(&take(count).to_ne_bytes());
                 Ok(8)
             }
-            Object::Null | Object::Log | Object::Ring(_) => Ok(0),
+            Object::Null | Object::Log | Object::Ring(_) | Object::Epoll(_) => Ok(0),
         }
     }
 
@@ -177,7 +190,7 @@ impl Kernel {
                 self.wake_all(waiters);
             }
             Object::Log => self.print(bytes),
-            Object::Null | Object::Text(_) | Object::Ring(_) => {}
+            Object::Null | Object::Text(_) | Object::Ring(_) | Object::Epoll(_) => {}
         }
         Ok(bytes.len())
     }

@@ -15,13 +15,14 @@
 //! - `run`: the start and the end of a run; `state`: the kernel's state, and what the seed decides about the machine
 //! - `memory`: the shared heap; `baton`: threads, events and time; `tasks`; `journal`: what happened
 //! - `host`, `process`: what tasks do to machines and processes
-//! - `descriptors`, `disk`, `net`, `ring`: open files, the file system, TCP and io_uring
+//! - `descriptors`, `disk`, `net`, `ring`, `epoll`: open files, the file system, TCP, io_uring and epoll
 //! - `c_library`: the functions that programs call
 
 mod baton;
 mod c_library;
 mod descriptors;
 mod disk;
+mod epoll;
 mod host;
 mod journal;
 mod memory;

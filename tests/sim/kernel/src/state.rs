@@ -43,10 +43,14 @@ pub struct Hardware {
     pub splitting: u64,
     /// The time of an fsync. Other changes of files take a tenth.
     pub fsync: Time,
-    /// The greatest size of the queues of an io_uring.
+    /// The greatest size of the queues of an io_uring, and the most events that epoll reports at once.
     pub ring_entries: u32,
     /// Whether it is Linux 6.12 or newer, whose io_uring shares a buffer between receives and can wait for a batch.
     pub is_recent: bool,
+    /// Whether io_uring is allowed.
+    pub has_io_uring: bool,
+    /// The CPUs of each machine. Cores are pinned if they are as many.
+    pub cpus: usize,
     /// Whether all processes have the same ID, as in containers.
     pub same_pid: bool,
 }
@@ -66,6 +70,8 @@ impl Hardware {
             ring_entries: pick(&[2, 4, 16, 1 << 16]) as u32,
             is_recent: pick(&[0, 1, 1]) == 1,
             same_pid: pick(&[0, 1]) == 1,
+            has_io_uring: pick(&[0, 1, 1, 1]) == 1,
+            cpus: pick(&[2, 3, 8]) as usize,
         }
     }
 }

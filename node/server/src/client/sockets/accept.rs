@@ -1,5 +1,8 @@
 //! Accepting clients: on the core's port, the ingress port and the unix socket. Rejects them above `maxclients` and in
 //! protected mode.
+//!
+//! The kernel deals the connections of the ingress out by a hash. A core passes such a connection on to the sibling whose CPU
+//! receives its packets, so that they are read from the cache that they arrived in.
 
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -9,6 +12,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::probe::{self, Mark};
 use runtime::executor;
 use runtime::log::{verbose, warning};
 use runtime::ring::{ClientRing, Completion, Op, Token};
@@ -17,9 +21,11 @@ use socket2::SockRef;
 use crate::client::connection::Client;
 use crate::client::endpoint::Endpoint;
 use crate::client::sockets::Admitter;
+use crate::mesh::message::Message;
+use crate::mesh::sized_message::SizedMessage;
 use crate::process::descriptors;
 use crate::process::listen::addresses;
-use crate::process::listeners::{Listener, Listeners};
+use crate::process::listeners::{Listener, ListenerKind, Listeners};
 use crate::tls::session::TlsSession;
 
 /// Begins with the text of Redis, which users search for.
@@ -86,7 +92,7 @@ impl Acceptor {
                 // SAFETY: the kernel has just created this descriptor for us, and nothing else owns it.
                 let socket = unsafe { OwnedFd::from_raw_fd(socket) };
                 self.is_failing = false;
-                admitter.admit(ring, listener, socket);
+                admitter.admit_or_pass(listener, socket);
             }
             // The listener was shut down.
             error if error == -libc::EINVAL => {
@@ -121,8 +127,31 @@ fn arm(number: u32, listener: &Listener, ring: &mut ClientRing) {
 }
 
 impl Admitter<'_> {
-    fn admit(&mut self, ring: &mut ClientRing, listener: &Listener, socket: OwnedFd) {
-        let (kind, config) = (listener.kind(), self.env.config());
+    fn admit_or_pass(&mut self, listener: &Listener, socket: OwnedFd) {
+        let (kind, needs_tls) = (listener.kind(), listener.needs_tls(self.env.config()));
+        match self.better_core(kind, &socket) {
+            Some(core) => {
+                probe::mark(Mark::ConnectionFollowsItsCpu);
+                self.mesh.send(core, SizedMessage::with_size(Message::Connection(socket, needs_tls), 0));
+            }
+            None => self.admit(kind, needs_tls, socket),
+        }
+    }
+
+    /// The sibling that should have a new connection.
+    fn better_core(&self, kind: ListenerKind, socket: &OwnedFd) -> Option<u16> {
+        let (process, config, own_cpu) = (self.env.process(), self.env.config(), self.env.location().cpu()?);
+        (kind == ListenerKind::Ingress && config.ringmaster.ingress_move_clients).then_some(())?;
+        // A local client processes its packets itself, on whichever CPU it runs.
+        let cpu = incoming_cpu(socket).filter(|cpu| *cpu != own_cpu && addresses(socket, kind).2)?;
+        let core = process.cores().iter().position(|core| core.cpu() == Some(cpu))? as u16;
+        let most = config.limits.maxclients as usize;
+        process.client_moves().reserve_if_even(core, self.clients.count(), most).then_some(core)
+    }
+
+    /// Makes a client of a new connection, which this core or a sibling has accepted.
+    pub fn admit(&mut self, kind: ListenerKind, needs_tls: bool, socket: OwnedFd) {
+        let config = self.env.config();
         let (peer, local, is_remote) = addresses(&socket, kind);
         if self.clients.count() >= config.limits.maxclients as usize
             || !descriptors::has_room(self.env.process().core_count(), self.cluster.nodes().count())
@@ -136,10 +165,14 @@ impl Admitter<'_> {
             return reject(&socket, DENIED);
         }
         self.telemetry.count_connection();
+        if is_remote {
+            let own_cpu = self.env.location().cpu();
+            self.telemetry.count_remote_connection(own_cpu.is_some() && incoming_cpu(&socket) == own_cpu);
+        }
         verbose!("Accepted {peer}");
         let endpoint = Endpoint::new(socket, kind, &peer, &local);
         let mut client = Client::new(endpoint, self.access.default_login(), self.env.now_ms());
-        if listener.needs_tls(config) {
+        if needs_tls {
             let Some(secure) = self.tls.for_clients().and_then(|tls| TlsSession::accept(tls).ok()) else {
                 return;
             };
@@ -147,10 +180,14 @@ impl Admitter<'_> {
             client.endpoint.tls = true;
         }
         let index = self.clients.table.insert(Box::new(client));
-        if let Some(client) = self.clients.get_mut(index) {
-            client.start_receive(ring);
-        }
+        self.clients.start_receiving(index);
+        self.env.process().client_moves().set_clients(self.env.index(), self.clients.count());
     }
+}
+
+/// The CPU that has processed the last packet of a connection (`SO_INCOMING_CPU`).
+fn incoming_cpu(socket: &OwnedFd) -> Option<usize> {
+    SockRef::from(socket).cpu_affinity().ok()
 }
 
 /// Sends the reason and closes the connection. Does not wait for a client that does not read it.

@@ -44,6 +44,7 @@ view! {
         env: &'a Env,
         tls: &'a tls::Settings,
         telemetry: &'a mut Telemetry,
+        mesh: &'a mut Mesh,
         clients: &'a mut Clients,
         access: &'a AccessControl,
         cluster: &'a Cluster,

@@ -1,4 +1,4 @@
-//! Receives from clients. Each has one multishot receive in the ring, unless receiving from it is paused.
+//! Receives from clients. Each has one receive in the ring, unless receiving from it is paused.
 
 use base::probe::{self, Mark};
 use runtime::log::verbose;
@@ -29,7 +29,7 @@ pub fn received(host: &mut impl ServeClients, ring: &mut ClientRing, completion:
         if !client.endpoint.recv_paused && host.has_received_enough(&client) {
             client.endpoint.recv_paused = true;
             if completion.more {
-                ring.cancel_recv(token);
+                ring.cancel_recv(token, client.fd());
             }
         }
         if !completion.more && !client.is_closed() && !client.endpoint.recv_paused {

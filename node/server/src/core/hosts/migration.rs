@@ -7,6 +7,7 @@ use commands::{Args, CommandResult};
 use crate::blocking;
 use crate::client::connection::Client;
 use crate::core::Core;
+use crate::defrag;
 use crate::migration::handlers::DeleteSlots;
 use crate::migration::{
     AbortHost, BarrierHost, ExportHost, GiveSlots, HandoverHost, ImportFileHost, ImportHost, MigrateHost,
@@ -21,6 +22,10 @@ impl GiveSlots for Core {
 }
 
 impl HandoverHost for Core {
+    fn fetch_memory(&mut self, from: u16, slots: Vec<Slot>) {
+        defrag::fetch_memory(self, from, slots);
+    }
+
     fn offload_moved_restore(&self, session: SessionId) {
         blocking::offload_restore(self, session);
     }

@@ -6,6 +6,8 @@
 //! The hottest slots that fit into the load gap move first. That needs few moves and never reverses the gap. A slot
 //! hotter than the gap stays, because it would only move the problem to the sibling.
 
+use std::cmp::Reverse;
+
 use base::Slot;
 use base::probe;
 
@@ -52,11 +54,18 @@ pub struct Move {
 }
 
 /// Decides what core `me` should give away. `loads` are the loads of all cores, `None` for cores that take no slots.
-/// `mine` are the slots of `me` with their costs.
-pub fn plan(me: usize, loads: &[Option<CoreLoad>], mine: &[(Slot, u64)]) -> Option<Move> {
+/// `mine` are the slots of `me` with their costs. A core `is_near` if it is on the same NUMA node.
+pub fn plan(
+    me: usize,
+    loads: &[Option<CoreLoad>],
+    mine: &[(Slot, u64)],
+    is_near: impl Fn(usize) -> bool,
+) -> Option<Move> {
     let known: Vec<(usize, CoreLoad)> =
         loads.iter().enumerate().filter_map(|(core, load)| Some((core, (*load)?))).collect();
-    fill_empty(me, &known, mine).or_else(|| balance_load(me, &known, mine))
+    fill_empty(me, &known, mine)
+        .or_else(|| balance_load(me, &known, mine, &is_near))
+        .or_else(|| balance_load(me, &known, mine, &|_| true))
 }
 
 /// Gives a sibling without slots an equal share of all slots, evenly chosen from cold to hot.
@@ -75,19 +84,26 @@ fn fill_empty(me: usize, known: &[(usize, CoreLoad)], mine: &[(Slot, u64)]) -> O
     (count > 0).then_some(Move { to: *to, slots, reason, samples: SAMPLES_LARGE })
 }
 
-/// Gives slots from the busiest core to the least busy one.
-fn balance_load(me: usize, known: &[(usize, CoreLoad)], mine: &[(Slot, u64)]) -> Option<Move> {
+/// Gives slots from the busiest core to the least busy one. The room of a near core counts twice, because the keys need not
+/// be copied for it.
+fn balance_load(
+    me: usize,
+    known: &[(usize, CoreLoad)],
+    mine: &[(Slot, u64)],
+    is_near: &dyn Fn(usize) -> bool,
+) -> Option<Move> {
     let most = known.iter().map(|(_, core)| core.load).max()?;
     let (busiest, _) = known.iter().find(|(_, core)| core.load == most)?;
-    let (to, theirs) = known.iter().min_by_key(|(_, core)| core.load)?;
+    let total: u64 = known.iter().map(|(_, core)| core.load).sum();
+    let mean = total / known.len() as u64;
+    let room = |core: usize, load: u64| mean.saturating_sub(load) << u8::from(is_near(core));
+    let (to, theirs) = known.iter().min_by_key(|(core, it)| (Reverse(room(*core, it.load)), it.load))?;
     if *busiest != me || most < probe::limit(IDLE, 1) || most - theirs.load <= most / TOLERATED {
         return None;
     }
-    let total: u64 = known.iter().map(|(_, core)| core.load).sum();
-    let mean = total / known.len() as u64;
     let gap = (most - mean).min(mean - theirs.load);
     let mut by_cost: Vec<_> = mine.iter().filter(|(_, cost)| *cost > 0).collect();
-    by_cost.sort_by_key(|(slot, cost)| (std::cmp::Reverse(*cost), *slot));
+    by_cost.sort_by_key(|(slot, cost)| (Reverse(*cost), *slot));
     let (mut left, mut slots) = (gap, Vec::new());
     for (slot, cost) in by_cost {
         if *cost <= left && slots.len() < SLOTS_MAX {
@@ -120,7 +136,7 @@ mod tests {
 
     /// The move as text.
     fn given(me: usize, loads: &[Option<CoreLoad>], mine: &[u64]) -> String {
-        plan(me, loads, &costs(mine)).map_or("nothing".into(), |Move { to, slots, .. }| {
+        plan(me, loads, &costs(mine), |_| true).map_or("nothing".into(), |Move { to, slots, .. }| {
             let numbers: Vec<u16> = slots.iter().map(|slot| slot.number()).collect();
             format!("{numbers:?} to {to}")
         })
@@ -140,7 +156,7 @@ mod tests {
     #[test]
     fn a_small_difference_must_last_longer() {
         let plan_for =
-            |loads: [u64; 2]| plan(0, &loads.map(|load| core_load(load, 9)), &costs(&[10_000; 50]));
+            |loads: [u64; 2]| plan(0, &loads.map(|load| core_load(load, 9)), &costs(&[10_000; 50]), |_| true);
         assert_eq!(plan_for([600_000, 400_000]).map(|plan| plan.samples), Some(SAMPLES_LARGE));
         assert_eq!(plan_for([540_000, 460_000]).map(|plan| plan.samples), Some(SAMPLES_SMALL));
     }
@@ -156,6 +172,15 @@ mod tests {
     fn of_three_the_least_busy_is_filled_up_to_the_mean() {
         let loads = [core_load(600_000, 6), core_load(200_000, 1), core_load(100_000, 1)];
         assert_eq!(given(0, &loads, &[100_000; 6]), "[0, 1] to 2");
+    }
+
+    #[test]
+    fn a_core_on_the_same_node_is_preferred_unless_it_has_much_less_room() {
+        let target = |near: u64, far: u64| {
+            let loads = [900_000 - near - far, far, near].map(|load| core_load(load, 9));
+            plan(0, &loads, &costs(&[10_000; 50]), |core| core != 1).map(|plan| plan.to)
+        };
+        assert_eq!([target(180_000, 100_000), target(220_000, 100_000)], [Some(2), Some(1)]);
     }
 
     #[test]
@@ -180,7 +205,7 @@ mod tests {
             let loads: Vec<Option<CoreLoad>> = (0..2)
                 .map(|core| core_load(of(core).iter().map(|(_, cost)| cost).sum(), of(core).len()))
                 .collect();
-            let Some(next) = (0..2).find_map(|core| plan(core, &loads, &of(core))) else {
+            let Some(next) = (0..2).find_map(|core| plan(core, &loads, &of(core), |_| true)) else {
                 let totals: Vec<u64> = loads.iter().map(|core| core.unwrap().load).collect();
                 assert!(totals[0].abs_diff(totals[1]) <= totals[0].max(totals[1]) / 10, "{totals:?}");
                 break;

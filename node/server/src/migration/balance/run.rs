@@ -81,7 +81,9 @@ impl Balancer<'_> {
             return None;
         }
         let loads = self.known_loads();
-        let plan = load.and_then(|_| plan::plan(usize::from(self.env.index()), &loads, &mine));
+        let is_near =
+            |core: usize| self.env.process().cores()[core].numa_node() == self.env.location().numa_node();
+        let plan = load.and_then(|_| plan::plan(usize::from(self.env.index()), &loads, &mine, is_near));
         self.migration.balance.confirm(plan).filter(|plan| self.admit(plan))
     }
 

@@ -37,6 +37,7 @@ macro_rules! simulate {
     )*};
 }
 
+mod epoll;
 mod files;
 mod sockets;
 mod system;

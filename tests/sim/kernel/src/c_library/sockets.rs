@@ -78,6 +78,13 @@ simulate! {
         blocking(fd, flags & libc::MSG_DONTWAIT == 0, |k, file| k.send(k.socket_of(file)?, bytes)).map(|len| len as _)
     }
 
+    fn sendmsg(fd: c_int, message: *const libc::msghdr, flags: c_int) -> ssize_t {
+        let piece = |piece: &libc::iovec| slice::from_raw_parts(piece.iov_base.cast::<u8>(), piece.iov_len);
+        let pieces = slice::from_raw_parts((*message).msg_iov, (*message).msg_iovlen);
+        let bytes = pieces.iter().map(piece).collect::<Vec<_>>().concat();
+        blocking(fd, flags & libc::MSG_DONTWAIT == 0, |k, file| k.send(k.socket_of(file)?, &bytes)).map(|len| len as _)
+    }
+
     fn sendto(_fd: c_int, _bytes: *const u8, _len: size_t, _flags: c_int, _to: usize, _size: socklen_t) -> ssize_t {
         Err(libc::EOPNOTSUPP)
     }
@@ -101,8 +108,11 @@ simulate! {
     }
 
     fn getsockopt(fd: c_int, level: c_int, name: c_int, value: *mut c_int, _len: *mut socklen_t) -> c_int {
-        assert!((level, name) == (libc::SOL_SOCKET, libc::SO_ERROR), "getsockopt {level} {name} is not simulated");
-        value.write(with_socket(fd, |k, socket| Ok(k.sockets[socket].error.take().unwrap_or(0)))?);
+        value.write(with_socket(fd, |k, socket| match (level, name) {
+            (libc::SOL_SOCKET, libc::SO_ERROR) => Ok(k.sockets[socket].error.take().unwrap_or(0)),
+            (libc::SOL_SOCKET, libc::SO_INCOMING_CPU) => Ok((socket % k.hardware.cpus) as c_int),
+            _ => panic!("getsockopt {level} {name} is not simulated"),
+        })?);
         Ok(0)
     }
 

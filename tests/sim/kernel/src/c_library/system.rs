@@ -112,8 +112,10 @@ simulate! {
         match number {
             libc::SYS_futex => futex(a as _, b as c_int, c as u32, d as _),
             libc::SYS_io_uring_enter => ring::enter(a as c_int, b as u32, c as u32, d as u32, e as _).map(c_long::from),
+            libc::SYS_io_uring_setup if !with(|k| k.hardware.has_io_uring) => Err(libc::EPERM),
             libc::SYS_io_uring_setup => Ok(with(|k| k.set_up_ring(a as u32, &mut *(b as *mut _))).into()),
             libc::SYS_io_uring_register => with(|k| k.register(a as c_int, b as u32, c)).map(|()| 0),
+            libc::SYS_move_pages => Err(libc::ENOSYS),
             libc::SYS_getrandom => Ok(fill_randomly(slice::from_raw_parts_mut(a as _, b)) as c_long),
             _ => panic!("the system call {number} is not simulated"),
         }

@@ -13,9 +13,6 @@ use crate::memory::{Mode, in_mode};
 use crate::process::{self, Exit};
 use crate::state::with;
 
-/// The CPUs of each machine.
-const CPUS: usize = 8;
-
 type Main = extern "C" fn(*mut c_void) -> *mut c_void;
 
 /// What a new thread runs, once it has the baton.
@@ -109,7 +106,7 @@ simulate! {
     }
 
     fn sched_getaffinity(_pid: pid_t, _size: size_t, cpus: *mut libc::cpu_set_t) -> c_int {
-        (0..CPUS).for_each(|cpu| libc::CPU_SET(cpu, &mut *cpus));
+        (0..with(|k| k.hardware.cpus)).for_each(|cpu| libc::CPU_SET(cpu, &mut *cpus));
         Ok(0)
     }
 

@@ -5,6 +5,7 @@ use libc::{EINVAL, ENOBUFS, c_int};
 use crate::Result;
 use crate::state::Kernel;
 
+const REGISTER_IOWQ_AFF: u32 = 17;
 const REGISTER_PBUF_RING: u32 = 22;
 const PBUF_RING_INC: u16 = 2;
 const COMPLETION_HAS_BUFFER: u32 = 1;
@@ -45,6 +46,9 @@ impl Kernel {
     /// `argument` is valid as io_uring_register(2) requires, and so are the buffers while the ring is entered.
     pub unsafe fn register(&mut self, fd: c_int, operation: u32, argument: usize) -> Result<()> {
         let ring = self.ring_of(fd)?;
+        if operation == REGISTER_IOWQ_AFF {
+            return Ok(());
+        }
         assert!(operation == REGISTER_PBUF_RING, "io_uring_register {operation} is not simulated");
         // SAFETY: guaranteed by the caller.
         let Registration { address, entries, flags, .. } = *unsafe { &*(argument as *const Registration) };

@@ -15,7 +15,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 ///
 /// # Errors
 /// The last error of `attempt`.
-pub fn retry_enomem<T>(attempt: impl Fn() -> io::Result<T>) -> io::Result<T> {
+pub(super) fn retry_enomem<T>(attempt: impl Fn() -> io::Result<T>) -> io::Result<T> {
     let start = Instant::now();
     loop {
         match attempt() {
@@ -39,17 +39,17 @@ fn explain_on(release: &str, error: &io::Error, cores: usize) -> String {
         release.split(['.', '-']).map_while(|number| number.trim().parse().ok()).collect();
     let is_old = !version.is_empty() && version < vec![6, 1];
     match error.raw_os_error() {
-        Some(libc::ENOSYS) if is_old => "io_uring is not available: Ringmaster requires Linux 6.1 or newer".to_owned(),
-        Some(libc::EPERM | libc::EACCES | libc::ENOSYS) => "io_uring is not allowed here: set the sysctl \
-            kernel.io_uring_disabled=0 and let the container's seccomp profile allow io_uring_setup, io_uring_enter \
-            and io_uring_register. For Docker and Podman, the Ringmaster source includes such a profile: \
-            --security-opt seccomp=tuning/containers/seccomp.json. Ringmaster cannot run without io_uring"
+        Some(libc::ENOSYS | libc::EINVAL) if is_old => "io_uring needs Linux 6.1 or newer".to_owned(),
+        Some(libc::EACCES) => "io_uring is not allowed by SELinux or AppArmor: let the policy allow it for this service \
+            (tuning/kernel.md)"
+            .to_owned(),
+        Some(libc::EPERM | libc::ENOSYS) => "io_uring is not allowed here: set the sysctl kernel.io_uring_disabled=0 \
+            and let the container's seccomp profile allow io_uring_setup, io_uring_enter and io_uring_register. For \
+            Docker and Podman, the Ringmaster source includes such a profile: \
+            --security-opt seccomp=tuning/containers/seccomp.json"
             .to_owned(),
         Some(libc::ENOMEM) => too_little_locked(cores),
-        Some(libc::EINVAL) if is_old => {
-            "this kernel's io_uring is too old: Ringmaster requires Linux 6.1 or newer".to_owned()
-        }
-        _ => format!("failed to set up io_uring: {error}"),
+        _ => format!("io_uring cannot be set up: {error}"),
     }
 }
 
@@ -84,5 +84,6 @@ mod tests {
             assert!(!text("6.12.9+bpo-amd64\n", errno).contains("Linux 6.1 or newer"));
         }
         assert!(text("6.1.0-18-arm64\n", libc::ENOSYS).contains("seccomp"));
+        assert!(text("6.12.0-55.el10.x86_64\n", libc::EACCES).contains("SELinux"));
     }
 }
