@@ -205,3 +205,53 @@ fn a_folder_in_use_is_refused() {
         assert!(text.contains("already used by a different Redis Cluster node"), "{text}");
     }
 }
+
+#[test]
+fn a_forgotten_bootstrap_is_named_and_made_up_for() {
+    for (cores, appendonly) in [("2", "no"), ("2", "yes"), ("1", "yes")] {
+        let mut server = ringmaster(2, &["--cores", cores, "--appendonly", appendonly]);
+        wait_until("the log says what to do", || server.log().contains("restart it with 'bootstrap yes'"));
+        let id = Client::connect(server.port).line("CLUSTER MYID");
+        assert!(server.end());
+        server.restart(&["--cores", "2", "--bootstrap", "yes"]).unwrap();
+        assert_eq!(server.connect_when_ok().line("SET b 1").text(), "OK");
+        assert!(server.end());
+        server.restart(&["--cores", "2"]).unwrap();
+        let mut client = server.connect_when_ok();
+        assert_eq!((client.line("CLUSTER MYID"), client.line("GET b").text()), (id, "1".to_owned()));
+    }
+}
+
+#[test]
+fn a_server_with_seeds_does_not_bootstrap_late_and_is_told_to_rebalance() {
+    let first = ringmaster(1, &["--bootstrap", "yes"]);
+    let mut second = ringmaster(1, &[]);
+    assert!(second.end());
+    second.restart(&["--bootstrap", "yes", "--cluster-seeds", &format!("127.0.0.1:{}", first.port)]).unwrap();
+    wait_until("the log says what to do", || second.log().contains("ringmaster-ctl rebalance"));
+    assert!(second.log().contains("'bootstrap yes' is ignored"), "{}", second.log());
+}
+
+#[test]
+fn a_log_file_and_a_pid_file_that_cannot_be_written_are_named() {
+    let server = ringmaster(1, &["--logfile", "missing/log", "--pidfile", "missing/pid"]);
+    for words in ["Can't open the log file missing/log", "Failed to write PID file missing/pid"] {
+        assert!(server.log().contains(words), "{}", server.log());
+    }
+}
+
+#[test]
+fn a_relative_log_file_is_in_dir() {
+    let server = kit::ringmaster_under(&["sh"], "mkdir other; cd other", 1, &["--logfile", "own.log"]);
+    assert!(fs::read_to_string(server.folder.join("own.log")).unwrap().contains("Ringmaster is starting"));
+}
+
+#[test]
+fn a_cleared_announce_ip_leaves_an_address() {
+    let server = ringmaster(2, &["--bootstrap", "yes", "--cluster-announce-ip", "db.invalid"]);
+    let mut client = server.connect_when_ok();
+    client.send(b"CONFIG SET cluster-announce-ip \"\"\r\n");
+    assert_eq!(client.read(), Some(Value::Simple("OK".into())));
+    let address = format!(" 127.0.0.1:{}", server.port + 1);
+    wait_until("it redirects to its own address", || client.line("GET a").text().ends_with(&address));
+}

@@ -38,6 +38,14 @@ impl Cluster {
         }
     }
 
+    /// Gives `ip` to the cores of a process that has no peer from which to learn its address.
+    pub fn assume_own_ip(&mut self, ip: &str, now: u64) {
+        if !self.has_peers() {
+            self.core_learned_ip(self.my_id(), ip);
+            self.finish(now);
+        }
+    }
+
     /// Takes this node's own IP address from its end of `link`, if it has none or if `is_meet`.
     pub(crate) fn learn_my_ip(&mut self, link: LinkId, is_meet: bool) {
         if self.config.announce_ip.is_some() || !(is_meet || self.myself().address.ip.is_empty()) {

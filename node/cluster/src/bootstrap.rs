@@ -5,7 +5,7 @@
 //! no epoch conflicts to resolve. Cores added at a later start join the cluster of the existing ones
 //! ([`join_siblings`]).
 
-use base::{SLOT_COUNT, Slot};
+use base::{NodeId, SLOT_COUNT, Slot};
 
 use crate::config::Config;
 use crate::node::{Address, Flags, Node};
@@ -36,6 +36,16 @@ fn numbered(slot: usize) -> Slot {
 /// Creates the states of siblings that form a complete cluster, one for each IP address and configuration, in order.
 pub fn bootstrap(siblings: Vec<(String, Config)>, random: &mut Random, now: u64) -> Vec<Cluster> {
     let names: Vec<_> = siblings.iter().map(|_| (random.node_id(), random.node_id())).collect();
+    bootstrap_named(&names, siblings, random, now)
+}
+
+/// `names` has the node ID and the shard ID of each sibling.
+fn bootstrap_named(
+    names: &[(NodeId, NodeId)],
+    siblings: Vec<(String, Config)>,
+    random: &mut Random,
+    now: u64,
+) -> Vec<Cluster> {
     let shares = share_slots(siblings.len());
     let row = |i: usize| {
         let (ip, config): &(String, Config) = &siblings[i];
@@ -101,6 +111,23 @@ pub fn join_siblings(newcomer: &mut Cluster, host: &mut Cluster, now: u64) {
 }
 
 impl Cluster {
+    /// Makes a complete cluster at `ip` of `cores` that were first started without `bootstrap`. They keep their IDs,
+    /// which their files name. Does nothing and returns false if one of them has been in a cluster.
+    pub fn bootstrap_unused(cores: &mut Vec<Cluster>, ip: &str, random: &mut Random, now: u64) -> bool {
+        if !cores.iter().all(Cluster::is_unused) {
+            return false;
+        }
+        let names: Vec<_> = cores.iter().map(|core| (core.my_id(), core.myself().shard_id)).collect();
+        let siblings = cores.iter().map(|core| (ip.to_owned(), core.config.clone())).collect();
+        *cores = bootstrap_named(&names, siblings, random, now);
+        true
+    }
+
+    /// The epoch tells a node that was removed from its cluster, and may be meant to return.
+    fn is_unused(&self) -> bool {
+        self.nodes.len() == 1 && !self.myself().has_role() && self.max_epoch() == 0
+    }
+
     /// The row with which a sibling first adds this node to its table.
     fn row_for_sibling(&self, now: u64) -> Node {
         let myself = self.myself();
@@ -141,6 +168,28 @@ mod tests {
         assert_eq!((seen.address.ip.as_str(), seen.address.ports.tcp), ("10.0.0.1", 7001));
         assert!(newcomer.find_node(host.my_id()).is_some());
         assert_eq!(newcomer.myself().address.ip, "10.0.0.1");
+    }
+
+    #[test]
+    fn only_unused_cores_bootstrap_late() {
+        let new = |i: u16| {
+            Cluster::new(Config { port: 7000 + i, ..Config::default() }, Random::from_number(i.into()), 1000)
+        };
+        let late = |cores: &mut Vec<Cluster>| {
+            Cluster::bootstrap_unused(cores, "10.0.0.1", &mut Random::from_number(9), 1000)
+        };
+        let mut cores = vec![new(0), new(1)];
+        assert!(late(&mut cores) && cores.iter().all(Cluster::is_ok));
+        assert_eq!(cores[1].my_id(), new(1).my_id());
+        assert!(!late(&mut cores));
+
+        let (mut acquainted, mut removed, mut serving) = (new(1), new(1), new(1));
+        join_siblings(&mut new(2), &mut acquainted, 1000);
+        removed.current_epoch = 1;
+        serving.slots.bind(&mut serving.nodes, numbered(0), serving.me);
+        for used in [acquainted, removed, serving] {
+            assert!(!late(&mut vec![new(0), used]));
+        }
     }
 
     #[test]

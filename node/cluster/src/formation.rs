@@ -26,6 +26,8 @@ pub(crate) struct Formation {
     next_step: u64,
     /// What it last said it waits for.
     awaited: String,
+    /// The operator has been told how to give this process a role, or need not be.
+    is_advised: bool,
 }
 
 impl Cluster {
@@ -45,6 +47,34 @@ impl Cluster {
             }
             self.formation.awaited = awaited;
         }
+        self.finish(now);
+    }
+
+    /// Logs once what to do with a process that has no role and will not get one by itself. The driver calls it
+    /// periodically on the first core.
+    pub fn advise_if_idle(&mut self, has_seeds: bool, now: u64) {
+        if self.formation.is_advised {
+            return;
+        }
+        if self.each_sibling().chain([self.me]).any(|node| self.nodes[node].has_role()) {
+            self.formation.is_advised = true;
+            return;
+        }
+        let advice = if !has_seeds && !self.has_peers() {
+            "This server has no slots and knows no other server, so it cannot serve keys yet. To make it a cluster of its \
+             own, restart it with 'bootstrap yes'. To add it to a cluster, run 'ringmaster-ctl add'."
+        } else if self.size() > 0
+            && self.is_ok()
+            && self.nodes().all(|node| node.plan == 0)
+            && self.formation.digest == 0
+        {
+            "This server is in a cluster, but has no slots and replicates no primary. To give it a share, run \
+             'ringmaster-ctl rebalance'."
+        } else {
+            return;
+        };
+        self.formation.is_advised = true;
+        self.log_notice(advice.into());
         self.finish(now);
     }
 

@@ -6,6 +6,7 @@
 use std::net::{IpAddr, Ipv6Addr};
 
 use crate::config::BUS_PORT_OFFSET;
+use crate::node::Node;
 use crate::state::Cluster;
 use crate::wire::HeartbeatKind;
 
@@ -42,10 +43,18 @@ fn host(text: &str) -> Option<String> {
 }
 
 impl Cluster {
+    /// The nodes of other processes.
+    fn peers(&self) -> impl Iterator<Item = &Node> {
+        self.nodes().filter(|node| !node.is_myself() && !node.sibling && !node.in_handshake())
+    }
+
+    pub(crate) fn has_peers(&self) -> bool {
+        self.peers().next().is_some()
+    }
+
     /// Whether seeds may help: the cluster is down, or this node knows no peer, or one of its peers does not answer.
     pub fn misses_peers(&self) -> bool {
-        let peers = || self.nodes().filter(|node| !node.is_myself() && !node.sibling && !node.in_handshake());
-        !self.is_ok() || peers().next().is_none() || peers().any(|n| !n.has_sent_packet || n.is_unreachable())
+        !self.is_ok() || !self.has_peers() || self.peers().any(|n| !n.has_sent_packet || n.is_unreachable())
     }
 
     /// Meets the node at an address of a seed, unless both know each other.

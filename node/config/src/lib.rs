@@ -24,6 +24,7 @@ mod directives;
 pub mod durable;
 mod files;
 mod help;
+mod hint;
 mod kind;
 mod load;
 #[cfg(test)]

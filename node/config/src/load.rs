@@ -7,6 +7,7 @@
 use super::Config;
 use super::directives::{self, newer};
 use super::files::{Files, reason};
+use super::hint;
 use super::kind::{Kind, Source};
 use super::row::{Effect, Row};
 use super::value::{AclPubsubDefault, Value};
@@ -259,6 +260,9 @@ impl Loader<'_> {
                 return Ok(());
             }
             _ => {}
+        }
+        if let Some(hint) = hint::for_unknown(name) {
+            return Err(at.error(format!("{BAD}. {hint}")));
         }
         Err(at.error(match (name, args.len()) {
             ("loadmodule", 1..) => "loadmodule is not supported: this server cannot load modules",

@@ -187,6 +187,20 @@ fn option_errors() {
 }
 
 #[test]
+fn a_mistyped_option_gets_a_hint() {
+    for (options, hint) in [
+        (&["--core", "2"][..], "Did you mean 'cores'?"),
+        (&["--apendonly", "yes"], "Did you mean 'appendonly'?"),
+        (&["--cores=2"], "Write a space instead of '=' after 'cores'."),
+        (&["--bind=127.0.0.1", "--port", "1"], "Write a space instead of '=' after 'bind'."),
+        (&["-p", "7000"], "as in '--port 7000'. See --help."),
+    ] {
+        let message = load_with(&[], options).unwrap_err();
+        assert!(message.contains("\nBad directive") && message.ends_with(hint), "{message}");
+    }
+}
+
+#[test]
 fn file_errors() {
     check_error(
         "port 1\n  hz x # no comment here",

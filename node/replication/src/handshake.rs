@@ -144,6 +144,13 @@ impl Handshake {
         let text = String::from_utf8_lossy(line);
         let refused = line.starts_with(b"-");
         match self.pending.pop_front() {
+            Some(PendingRequest::Ping)
+                if text.starts_with("-NOAUTH") && self.greeting.password.is_empty() =>
+            {
+                return Err(Failure(format!(
+                    "PRIMARY requires a password: set masterauth, and masteruser for an ACL user. It replied: {text}"
+                )));
+            }
             Some(PendingRequest::Ping) => {
                 // A master that cannot write its files can still replicate, and needs its replica all the more.
                 let harmless = ["-NOAUTH", "-NOPERM", "-ERR operation not permitted", "-MISCONF"];
@@ -154,7 +161,9 @@ impl Handshake {
                 self.send_replica_info();
             }
             Some(PendingRequest::Auth) if refused => {
-                return Err(Failure(format!("Unable to AUTH to PRIMARY: {text}")));
+                return Err(Failure(format!(
+                    "Unable to AUTH to PRIMARY: {text} (check masterauth and masteruser)"
+                )));
             }
             Some(PendingRequest::Conf(option)) if refused => {
                 self.note(format!("(Non critical) Primary does not understand REPLCONF {option}: {text}"));
@@ -338,6 +347,9 @@ mod tests {
         assert!(shut.receive(b"-DENIED x\r\n").is_err());
         assert!(Handshake::new(greeting(None)).receive(b"-MISCONF x\r\n").is_ok());
         let secret = ReplicaInfo { password: "p".into(), ..greeting(None) };
+        let forgotten = Handshake::new(greeting(None)).receive(b"-NOAUTH x\r\n").unwrap_err();
+        assert!(forgotten.to_string().contains("set masterauth"));
+        assert!(Handshake::new(secret.clone()).receive(b"-NOAUTH x\r\n").is_ok());
         let (mut handshake, _) = introduced(secret);
         assert!(handshake.receive(b"-WRONGPASS no\r\n").unwrap_err().to_string().contains("Unable to AUTH"));
         let ready = |answer: &[u8]| {

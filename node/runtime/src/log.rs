@@ -4,8 +4,8 @@
 //! the file is opened for each line, so log rotation can move it at any time.
 
 use std::cell::Cell;
-use std::fs::OpenOptions;
-use std::io::Write;
+use std::fs::File;
+use std::io::{self, Write};
 use std::sync::RwLock;
 use std::sync::atomic::{AtomicU8, Ordering};
 
@@ -122,11 +122,18 @@ pub fn write(level: Level, role: char, text: &str) {
     let output = OUTPUT.read().unwrap_or_else(|e| e.into_inner());
     let (line, path) = (line(&output, level, role, text), &output.file);
     // A log that cannot be written must not stop the server.
-    if path.is_empty() {
-        let _ = std::io::stdout().lock().write_all(line.as_bytes());
-    } else if let Ok(mut file) = OpenOptions::new().append(true).create(true).open(path) {
-        let _ = file.write_all(line.as_bytes());
-    }
+    let _ = match (!path.is_empty()).then(|| open(path)) {
+        Some(Ok(mut file)) => file.write_all(line.as_bytes()),
+        Some(Err(_)) | None => io::stdout().lock().write_all(line.as_bytes()),
+    };
+}
+
+/// Opens the log file for a line. If that fails, the line goes to standard output.
+///
+/// # Errors
+/// Those of opening a file.
+pub fn open(path: &str) -> io::Result<File> {
+    File::options().append(true).create(true).open(path)
 }
 
 fn line(output: &Output, level: Level, role: char, text: &str) -> String {

@@ -40,7 +40,8 @@ pub use runtime::Allocator;
 
 /// The output of `--version` and `-v`.
 fn version() -> String {
-    format!("Ringmaster v={} (Redis {} compatible)", env!("CARGO_PKG_VERSION"), process::REDIS_VERSION)
+    let (number, commit) = (env!("CARGO_PKG_VERSION"), version::COMMIT);
+    format!("Ringmaster v={number} sha={commit} (Redis {} compatible)", process::REDIS_VERSION)
 }
 
 /// Runs the server until it shuts down. `args` are the arguments of the process, without the name of the program.

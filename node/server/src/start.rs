@@ -12,8 +12,8 @@ use std::sync::mpsc::{Sender, channel};
 use std::{fs, io};
 
 use base::NodeId;
-use cluster::{BUS_PORT_OFFSET, Cluster};
-use config::{Config, Cores, Loaded};
+use cluster::Cluster;
+use config::{Config, Cores, Loaded, reason};
 use runtime::cpus::{self, Seat};
 use runtime::log::{notice, warning};
 use runtime::ring::{Api, ClientRing};
@@ -29,7 +29,7 @@ use crate::mesh::Mesh;
 use crate::metrics::{probes, serve};
 use crate::process::listeners::Listeners;
 use crate::process::{
-    CoreLocation, Process, configure_log, descriptors, fatal, host, host_warnings, listen, random_u64,
+    CoreLocation, Process, descriptors, fatal, host, host_warnings, listen, open_log, ports, random_u64,
     settings, supervisor, users,
 };
 use crate::propagation::Propagate;
@@ -43,8 +43,11 @@ use crate::{mesh, replication, shutdown, storage, tls};
 pub fn run(loaded: Loaded) -> Result<(), String> {
     let Loaded { config, file, users, has_user_lines: names_users, command_names, warnings } = loaded;
     command_names.install();
-    configure_log(&config);
     let file = file.map(|file| fs::canonicalize(&file).unwrap_or(file));
+    // Before the first line of the log, because a relative `logfile` is in `dir`.
+    std::env::set_current_dir(&config.general.dir)
+        .map_err(|e| format!("Can't chdir to '{}': {e}", config.general.dir))?;
+    open_log(&config);
     let count = match config.ringmaster.cores {
         // A quota does not take cores away that have data.
         Cores::Auto => cpus::usable().max(resize::stored_cores(&config).min(cpus::allowed().len())),
@@ -57,8 +60,7 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     let placement = host::place_cores(&config, count);
     let of_host = host_warnings::warnings(&config, count, placement.seats());
     warnings.iter().chain(&of_host).for_each(|warning| warning!("{warning}"));
-    std::env::set_current_dir(&config.general.dir)
-        .map_err(|e| format!("Can't chdir to '{}': {e}", config.general.dir))?;
+    ports::check_range(&config, count)?;
     let users = users::at_start(&config, users, names_users)?;
     tls::settings(&config).map_err(|e| format!("Failed to configure TLS. {e}"))?;
     if config.general.disable_thp {
@@ -71,18 +73,22 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     let mut clusters = cluster_state::load_clusters(&config, &locations)?;
     resize::forget(&config, &mut clusters, &gone);
     storage::recover_files(&config, &locations, &clusters)?;
+    // Only now, so that the files are not expected to hold slots that their cores did not have.
+    let is_bootstrapped_late = cluster_state::bootstrap_late(&config, &mut clusters);
     let nodes = clusters.iter().map(|cluster| cluster.nodes().count()).max().unwrap_or(0);
     let config = descriptors::raise_limit(config, count, nodes);
-    let listeners = Listeners::open(&config, count)?;
-    let setups = prepare_cores(&config, &locations, clusters)?;
+    let explain = |failure| ports::explain(failure, &config, count);
+    let listeners = Listeners::open(&config, count).map_err(explain)?;
+    let setups = prepare_cores(&config, &locations, clusters).map_err(explain)?;
     folders::unread::review(&config, &locations)?;
     cluster_state::save_new_cores(
         &config,
         &locations,
         &setups.iter().map(|setup| &setup.cluster).collect::<Vec<_>>(),
+        is_bootstrapped_late,
     )?;
     let process = Arc::new(Process::new(random_id(), file, api, listeners, config.clone(), users, locations));
-    write_pid_file(&config)?;
+    let has_pid_file = write_pid_file(&config.general.pidfile);
     notice!("Server initialized");
     let running = start_cores(&process, &config, setups, placement.seats())?;
     // The main thread allocated this memory, but the cores use and free it.
@@ -98,7 +104,7 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     }
     process.stop();
     let clean = running.into_iter().map(executor::Running::join).fold(true, |all, one| all & one);
-    if !config.general.pidfile.is_empty() {
+    if has_pid_file {
         let _ = fs::remove_file(&config.general.pidfile);
     }
     notice!("Ringmaster is now ready to exit, bye bye...");
@@ -117,43 +123,23 @@ fn disable_huge_pages() {
 
 fn log_version(count: usize) {
     notice!("Ringmaster is starting");
-    notice!("Ringmaster version={}, cores={count}, PID: {}", env!("CARGO_PKG_VERSION"), std::process::id());
+    let (number, commit) = (env!("CARGO_PKG_VERSION"), version::COMMIT);
+    notice!("Ringmaster version={number}, commit={commit}, cores={count}, PID: {}", std::process::id());
 }
 
 /// Assigns each core its ports, its folder and its CPU.
 fn assign_cores(config: &Config, count: usize, seats: &[Seat]) -> Result<Vec<CoreLocation>, String> {
-    config.check_announced_ports(count).map_err(|(name, why)| format!("{name}: {why}"))?;
-    let first = config.main_port();
-    let last = usize::from(first.max(config.tls.port)) + count - 1;
-    let first_bus = first_bus_port(config);
-    let last_bus = usize::from(first_bus) + count - 1;
-    if last.max(last_bus) > usize::from(u16::MAX) {
-        return Err(format!(
-            "{count} cores from port {first} on need ports up to {last} and bus ports up to {last_bus}: not all are below \
-             65536"
-        ));
-    }
-    let folders = folders::prepare(config, first, count)?;
+    let folders = folders::prepare(config, config.main_port(), count)?;
     folders
         .into_iter()
         .enumerate()
         .map(|(i, folder)| {
             let event_fd =
                 executor::event_fd().map_err(|e| format!("Failed to create an event descriptor: {e}"))?;
-            let bus_port = first_bus + i as u16;
+            let bus_port = ports::first_bus_port(config) + i as u16;
             Ok(CoreLocation::new(bus_port, folder, seats.get(i).cloned(), event_fd))
         })
         .collect()
-}
-
-/// The first core's bus port. By default it is derived from the port under which other nodes know the core.
-fn first_bus_port(config: &Config) -> u16 {
-    let known_by =
-        if config.tls.cluster && config.tls.port != 0 { config.tls.port } else { config.main_port() };
-    match config.cluster.port {
-        0 => known_by.saturating_add(BUS_PORT_OFFSET),
-        first => first,
-    }
 }
 
 /// What a core's thread needs to start.
@@ -195,12 +181,17 @@ fn random_id() -> String {
     NodeId::from_random(bytes).to_string()
 }
 
-fn write_pid_file(config: &Config) -> Result<(), String> {
-    if config.general.pidfile.is_empty() {
-        return Ok(());
-    }
-    let write = fs::write(&config.general.pidfile, format!("{}\n", std::process::id()));
-    write.map_err(|e| format!("The pid file {} cannot be written: {e}", config.general.pidfile))
+/// Returns whether a file was written. A failure does not end the start, because the stock configurations of Redis and
+/// Valkey name a folder that only root may write to.
+fn write_pid_file(path: &str) -> bool {
+    let write = || fs::write(path, format!("{}\n", std::process::id()));
+    let warn = |e: &io::Error| {
+        warning!(
+            "Failed to write PID file {path}: {}. Set pidfile to a writable path, or remove it.",
+            reason(e)
+        )
+    };
+    !path.is_empty() && write().inspect_err(warn).is_ok()
 }
 
 /// Starts all cores, one after another, and waits until each is up.

@@ -11,7 +11,7 @@ group! {
 
     /// Data directory. With several cores, each core uses its own subdirectory.
     dir: String = checked("dir", ".", checks::dir).protected().not_while_loading();
-    /// Path of the log file. If empty, the server logs to standard output.
+    /// Path of the log file. If it is empty or cannot be opened, the server logs to standard output.
     logfile: String = text("logfile", "").fixed();
     /// Verbosity of the log.
     loglevel: LogLevel = one_of("loglevel", LogLevel::WORDS, "notice");

@@ -11,7 +11,7 @@ group! {
     /// Number of cores to run. Each is a cluster node with its own port, counting up from `port`. `auto` runs one per
     /// CPU.
     cores: Cores = special("cores", Kind::Cores, "1").fixed().hidden();
-    /// On the first start with an empty data directory, form a cluster of the cores and divide all slots among them.
+    /// Form a cluster of the cores and divide all slots among them, unless they have been in a cluster before.
     bootstrap: bool = yes_no("bootstrap", "no").fixed().hidden();
     /// Port on which the process acts as one standalone server. Commands are forwarded to the core that owns the key.
     /// 0 disables it.

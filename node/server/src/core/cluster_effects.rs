@@ -16,6 +16,7 @@ use crate::cluster_node::nodes_file::HasNodesWriter;
 use crate::core::Core;
 use crate::mesh::gates::RunPieces;
 use crate::mesh::message::Message;
+use crate::process::own_address;
 use crate::process::settings;
 use crate::pubsub::interests::Audience;
 use crate::pubsub::{HasPublisher, Kind};
@@ -42,7 +43,7 @@ impl Core {
         }
     }
 
-    /// `cluster-replicas` and `cluster-role-balance`.
+    /// `cluster-replicas`, `cluster-role-balance`, and the advice for a process that neither gives a role.
     fn place_node(&mut self, now: u64) {
         let config = &self.env.config().ringmaster;
         let processes = match config.cluster_processes {
@@ -55,6 +56,9 @@ impl Core {
             && self.data.keys().is_empty()
         {
             self.cluster.form(processes, replicas, now);
+        }
+        if self.env.index() == 0 && !self.loading.is_loading() {
+            self.cluster.advise_if_idle(!config.cluster_seeds.is_empty(), now);
         }
         if config.cluster_role_balance != SlotBalance::Off {
             self.cluster.balance_roles(config.cluster_role_balance == SlotBalance::Auto, now);
@@ -198,7 +202,12 @@ impl Core {
         // This writes `nodes.conf`, which a new folder needs too.
         if cluster_config != *self.cluster.config() || config.general.dir != self.env.config().general.dir {
             let now = self.env.bus_now();
+            let cleared =
+                self.cluster.config().announce_ip.clone().filter(|_| cluster_config.announce_ip.is_none());
             self.cluster.set_config(cluster_config, now);
+            if let Some(former) = cleared {
+                self.cluster.assume_own_ip(own_address::after_clearing(self.env.config(), &former), now);
+            }
         }
         let on = config.persistence.appendonly;
         self.apply_config(version, config);

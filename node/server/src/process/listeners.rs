@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use config::{Config, Ringmaster};
+use config::Config;
 use runtime::log::{notice, warning};
 
 use crate::process::listen::{Options, Sharing, listen_tcp, listen_unix};
@@ -97,12 +97,7 @@ impl Listeners {
     /// # Errors
     /// A message with the address and the reason.
     pub fn open(config: &Config, cores: usize) -> Result<Listeners, String> {
-        let Ringmaster { ingress_port, ingress_tls_port, .. } = config.ringmaster;
-        if ingress_port != 0 && ingress_port == ingress_tls_port {
-            return Err(format!(
-                "ingress-port and ingress-tls-port are both {ingress_port}: give each its own"
-            ));
-        }
+        let ingress_port = config.ringmaster.ingress_port;
         if ingress_port != 0 && config.requires_tls() {
             notice!("The ingress port {ingress_port} requires TLS, because port is 0.");
         }

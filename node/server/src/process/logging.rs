@@ -1,12 +1,29 @@
 //! The settings of the log, and the last line before a fatal exit.
 
-use config::{Config, LogFormat, LogLevel, LogTimestamp};
+use std::io::{self, Write};
+
+use config::{Config, LogFormat, LogLevel, LogTimestamp, reason};
 use runtime::log::{self, Level, warning};
 
 /// Logs `text` and ends the process at once, for errors after which the server cannot continue.
 pub fn fatal(text: &str) -> ! {
     warning!("{text}");
     std::process::exit(1)
+}
+
+/// Sets up the log at a start, and says on standard error if its file cannot be written.
+pub fn open_log(config: &Config) {
+    configure_log(config);
+    let path = &config.general.logfile;
+    if !path.is_empty()
+        && let Err(e) = log::open(path)
+    {
+        let _ = writeln!(
+            io::stderr(),
+            "Can't open the log file {path}: {}. Logging to standard output instead. Set logfile to a writable path.",
+            reason(&e)
+        );
+    }
 }
 
 /// Applies the directives of the log.

@@ -1,4 +1,4 @@
-//! The IP address of this process's nodes at a start, before a link has told it.
+//! The IP address of this process's nodes before a link has told it.
 
 use std::io;
 use std::net::{IpAddr, UdpSocket};
@@ -7,10 +7,15 @@ use base::NodeId;
 use cluster::Cluster;
 use config::Config;
 
-/// `cluster-announce-ip`, else the first address in `bind` that is no wildcard.
-pub fn configured(config: &Config) -> Option<&str> {
+/// `cluster-announce-ip`, else the first address in `bind` that is no wildcard, else the loopback address.
+pub fn configured(config: &Config) -> &str {
     let announced = Some(config.cluster.announce_ip.as_str()).filter(|ip| !ip.is_empty());
-    announced.or_else(|| bound(config).find(|address| !is_wildcard(address)))
+    announced.or_else(|| bound(config).find(|address| !is_wildcard(address))).unwrap_or("127.0.0.1")
+}
+
+/// The address after `cluster-announce-ip` was cleared. The `former` one stays if the process can be reached at it.
+pub fn after_clearing<'a>(config: &'a Config, former: &'a str) -> &'a str {
+    if is_listened_on(config, former) { former } else { configured(config) }
 }
 
 /// Takes from `cores` the addresses of the last run at which they can no longer be reached.

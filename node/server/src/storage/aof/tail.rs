@@ -33,6 +33,7 @@ impl Tail {
     /// # Errors
     /// What is wrong, and what can be done.
     pub fn check(&self, config: &Config, is_last: bool) -> Result<(), String> {
+        let dir = &config.general.dir;
         let (offset, is_corrupt, config) = (self.offset, self.is_corrupt, &config.persistence);
         let (name, folder, bytes) = (name_of(&self.path), self.path.with_file_name(""), self.size - offset);
         let what = if is_corrupt { "Bad file format" } else { "Unexpected end of file" };
@@ -53,7 +54,8 @@ impl Tail {
             ),
         };
         Err(format!(
-            "{what} reading the append only file {name} at offset {offset}, in {}. {way_out}",
+            "{what} reading the append only file {name} at offset {offset}, in {}. {way_out} To cut off the damage \
+             beforehand, run 'ringmaster-ctl repair {dir}'.",
             folder.display()
         ))
     }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use cluster::Cluster;
 use config::{Config, read_text, reason};
 use runtime::clock;
+use runtime::log::warning;
 
 use crate::cluster_node::nodes_file_state::restore_lost;
 use crate::cluster_node::unsynced_file;
@@ -40,7 +41,7 @@ pub fn load_clusters(config: &Config, locations: &[CoreLocation]) -> Result<Vec<
     let files: Vec<PathBuf> = locations.iter().map(|location| cluster_file(config, location)).collect();
     let fresh = |file: &PathBuf| has_no_state(file);
     if config.ringmaster.bootstrap && files.iter().all(fresh) {
-        let ip = own_address::configured(config).unwrap_or("127.0.0.1").to_owned();
+        let ip = own_address::configured(config).to_owned();
         let siblings = configs.map(|config| (ip.clone(), config)).collect();
         return Ok(cluster::bootstrap(siblings, &mut cluster_random(), now));
     }
@@ -65,14 +66,39 @@ pub fn load_clusters(config: &Config, locations: &[CoreLocation]) -> Result<Vec<
     Ok(loaded)
 }
 
+/// Makes up for a `bootstrap` that was missing at the first start, and returns whether it did.
+pub fn bootstrap_late(config: &Config, cores: &mut Vec<Cluster>) -> bool {
+    if !config.ringmaster.bootstrap || cores.iter().any(|core| core.size() > 0) {
+        return false;
+    }
+    let ip = own_address::configured(config);
+    let reason = if !config.ringmaster.cluster_seeds.is_empty() {
+        "this is not the first start, and the cluster-seeds may have the slots"
+    } else if Cluster::bootstrap_unused(cores, ip, &mut cluster_random(), clock::unix_ms()) {
+        return true;
+    } else {
+        "this server knows other nodes, or has been in a cluster"
+    };
+    warning!(
+        "'bootstrap yes' is ignored, because {reason}. To create a new cluster, start with an empty dir."
+    );
+    false
+}
+
 fn has_no_state(file: &Path) -> bool {
     !fs::metadata(file).is_ok_and(|meta| meta.is_file() && meta.len() > 0)
 }
 
-/// Saves the cluster state of new cores. If the others know them, the states of all cores are saved at once.
-pub fn save_new_cores(config: &Config, locations: &[CoreLocation], cores: &[&Cluster]) -> Result<(), String> {
+/// Saves the cluster state of new cores. If the others know them, or if `all_changed`, the states of all cores are saved
+/// at once.
+pub fn save_new_cores(
+    config: &Config,
+    locations: &[CoreLocation],
+    cores: &[&Cluster],
+    all_changed: bool,
+) -> Result<(), String> {
     let files = locations.iter().map(|location| cluster_file(config, location)).zip(cores);
-    if !files.clone().any(|(file, core)| has_no_state(&file) && core.nodes().count() > 1) {
+    if !all_changed && !files.clone().any(|(file, core)| has_no_state(&file) && core.nodes().count() > 1) {
         let mut new = files.filter(|(file, _)| has_no_state(file));
         return new.try_for_each(|(file, core)| first_start::write(&file, &core.nodes_conf()));
     }
