@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::admin::Login;
+use crate::console;
 use crate::distributed::{self, Order, PeerGenerators, SharedSettings};
 use crate::draft;
 use crate::engine::{Load, Run};
@@ -17,7 +17,6 @@ use crate::session::{self, Observation, Outcome};
 use crate::slo::{self, Slo};
 use crate::stats::Second;
 use crate::target::Target;
-use crate::tls::{Tls, TlsOptions};
 use crate::topology::Topology;
 use crate::traffic;
 use crate::verdict::{self, Limit};
@@ -25,6 +24,8 @@ use crate::verify;
 use crate::workload::file::{self, Overrides};
 use crate::workload::template::Template;
 use crate::workload::{Fill, Workload};
+use client::Login;
+use client::{Tls, TlsOptions};
 
 /// Default duration of a run without a time or number of requests, and of a try of `--find-slo`.
 const DURATION_DEFAULT: Duration = Duration::from_secs(10);
@@ -203,7 +204,7 @@ impl Bench<'_> {
         };
         if !self.options.quiet {
             let what = if count.is_some() { "elements" } else { "keys" };
-            eprintln!("writing {} {what} ({})", crate::text::count(number), template.name());
+            console::note(&format!("writing {} {what} ({})\n", crate::text::count(number), template.name()));
         }
         let run = Arc::new(Run::new(load, workload.writing(template.clone()), self.topology.clone()));
         let outcome = session::run(&run, self.follow(), None)?;

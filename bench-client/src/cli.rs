@@ -12,7 +12,7 @@ use crate::verdict::Limit;
 #[derive(Debug, Parser)]
 #[command(
     name = "ringmaster-bench",
-    version,
+    version = version::FULL,
     disable_help_flag = true,
     max_term_width = 80,
     args_conflicts_with_subcommands = true

@@ -3,6 +3,7 @@
 use crate::bench;
 use crate::cli::{Cli, Task};
 use crate::compare;
+use crate::console;
 use crate::output::files;
 use crate::process::Ending;
 use crate::scale;
@@ -28,11 +29,11 @@ pub fn execute(cli: Cli) -> Result<Ending, String> {
 fn workloads(name: Option<&str>) -> Result<(), String> {
     let Some(name) = name else {
         for (name, _) in presets() {
-            println!("{name:<12} {}", file::load(name, &Overrides::default())?.about);
+            console::show(format!("{name:<12} {}\n", file::load(name, &Overrides::default())?.about));
         }
         return Ok(());
     };
     let preset = presets().find(|(preset, _)| *preset == name);
-    print!("{}", preset.ok_or_else(|| format!("no built-in workload '{name}'"))?.1);
+    console::show(preset.ok_or_else(|| format!("no built-in workload '{name}'"))?.1);
     Ok(())
 }

@@ -10,12 +10,12 @@
 pub mod page;
 mod spread;
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::report::{FORM, Percentiles, Point, Report, RunReport};
 use crate::stats::median;
 use crate::text::{count, wrap};
+use crate::unicode;
 use crate::verdict::{Limit, problems};
 use spread::{Ratio, SAMPLES_MIN, ratio};
 
@@ -61,13 +61,18 @@ pub fn compare(files: &[PathBuf], limits: &[Limit]) -> Result<Comparison, String
     }
     let reports = files.iter().map(|file| read(file)).collect::<Result<Vec<_>, _>>()?;
     let side = |first: usize| reports.iter().skip(first).step_by(2).collect::<Vec<_>>();
-    compare_sides(&side(0), &side(1), limits)
+    let mut comparison = compare_sides(&side(0), &side(1), limits)?;
+    for (first, line) in comparison.sides.iter_mut().enumerate() {
+        let names: Vec<_> = files.iter().skip(first).step_by(2).map(|file| file.to_string_lossy()).collect();
+        *line += &format!(", from {}", names.join(", "));
+    }
+    Ok(comparison)
 }
 
 /// Reads a report written by `--json`.
 fn read(path: &Path) -> Result<Report, String> {
     let failed = |e: &dyn std::fmt::Display| format!("{}: {e}", path.display());
-    let text = fs::read_to_string(path).map_err(|e| failed(&e))?;
+    let text = unicode::read(path).map_err(|e| failed(&e))?;
     let report: Report = serde_json::from_str(&text)
         .map_err(|e| failed(&format!("not a --json result of a run or a replay ({e})")))?;
     if report.form != FORM {
@@ -231,8 +236,8 @@ fn compare_runs(a: &[RunReport], b: &[RunReport]) -> String {
     let mut out = format!(
         "  {:<10} {:>10} {:>10} {:>7}  {:<16} verdict\n",
         "median of",
-        runs_text(a),
-        runs_text(b),
+        heading("A", a),
+        heading("B", b),
         "B/A",
         "range"
     );
@@ -243,8 +248,7 @@ fn compare_runs(a: &[RunReport], b: &[RunReport]) -> String {
         // The medians of parts do not see a few bad seconds, which the figure of the whole run does.
         let is_uneven = a.len().min(b.len()) < SAMPLES_MIN
             && found.as_ref().is_some_and(|parts| !(parts.low / 1.25..=parts.high * 1.25).contains(&whole));
-        let found = found.filter(|_| !is_uneven);
-        let value = found.as_ref().map_or(whole, |ratio| ratio.value);
+        let found = found.filter(|_| !is_uneven).map(|ratio| ratio.including(whole));
         let range = found.as_ref().map_or(String::new(), |r| format!("{:.3} to {:.3}", r.low, r.high));
         let verdict = match has_failed {
             true => "one side failed",
@@ -253,7 +257,7 @@ fn compare_runs(a: &[RunReport], b: &[RunReport]) -> String {
         };
         any_disturbed |= verdict == UNTRUSTED;
         out.push_str(&format!(
-            "  {:<10} {:>10} {:>10} {value:>7.3}  {range:<16} {verdict}\n",
+            "  {:<10} {:>10} {:>10} {whole:>7.3}  {range:<16} {verdict}\n",
             figure.name,
             figure.text(middle(a)),
             figure.text(middle(b)),
@@ -273,8 +277,8 @@ fn compare_runs(a: &[RunReport], b: &[RunReport]) -> String {
     out
 }
 
-fn runs_text(runs: &[RunReport]) -> String {
-    if runs.len() == 1 { "1 run".into() } else { format!("{} runs", runs.len()) }
+fn heading(side: &str, runs: &[RunReport]) -> String {
+    format!("{side}: {} run{}", runs.len(), if runs.len() == 1 { "" } else { "s" })
 }
 
 /// Compares the latencies of each command that both sides ran, as medians over all runs.
@@ -308,7 +312,7 @@ fn verdict(ratio: Option<&Ratio>, more_is_better: bool, disturbed: bool) -> &'st
         None => "too short to judge",
         Some(ratio) if ratio.is_noise() => "noise",
         _ if disturbed => UNTRUSTED,
-        Some(ratio) if (ratio.value > 1.0) == more_is_better => "better",
+        Some(ratio) if (ratio.low > 1.0) == more_is_better => "better",
         _ => "worse",
     }
 }
@@ -406,6 +410,15 @@ mod tests {
         assert!(judged(&a, &side([110e3, 112e3, 108e3, 111e3, 50e3])).ends_with("noise"));
         let more = [110e3, 112e3, 108e3, 111e3, 109e3, 113e3, 110e3, 50e3].map(|rate| run(rate, 0.001));
         assert!(judged(&[a.clone(), a].concat(), &more).ends_with("better"));
+    }
+
+    #[test]
+    fn the_ratio_is_that_of_the_figures_beside_it() {
+        let side = |rates: [f64; 5]| rates.map(|rate| run(rate, 0.0));
+        let (a, b) =
+            (side([800.0, 900.0, 1000.0, 2000.0, 3000.0]), side([500.0, 600.0, 1100.0, 1200.0, 1300.0]));
+        let text = compare_runs(&a, &b);
+        assert!(text.contains("A: 5 runs  B: 5 runs") && text.contains("1,000      1,100   1.100"), "{text}");
     }
 
     #[test]

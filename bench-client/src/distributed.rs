@@ -22,6 +22,7 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
+use crate::console;
 use crate::engine::{self, Load, Run};
 use crate::process::INTERRUPTED;
 use crate::stats::Tick;
@@ -116,7 +117,10 @@ impl PeerGenerators {
         let failed = |e: io::Error| format!("cannot listen on {listen}: {e}");
         let listener = TcpListener::bind(listen).map_err(failed)?;
         listener.set_nonblocking(true).map_err(failed)?;
-        eprintln!("waiting for {count} generators with --join at {}", listener.local_addr().map_err(failed)?);
+        console::note(&format!(
+            "waiting for {count} generators with --join at {}\n",
+            listener.local_addr().map_err(failed)?
+        ));
         let (mut peers, mut next) = (Vec::<Peer>::new(), threads);
         while peers.len() < count {
             if INTERRUPTED.load(Ordering::Relaxed) {
@@ -128,7 +132,7 @@ impl PeerGenerators {
             };
             match greet(&stream) {
                 // Not a generator, or one that gave up. Continue to wait.
-                Err(e) => eprintln!("{address} is not a generator: {e}"),
+                Err(e) => console::note(&format!("{address} is not a generator: {e}\n")),
                 Ok((threads, theirs)) => {
                     if let Some((name, _)) = facts.iter().find(|fact| !theirs.contains(fact)) {
                         return Err(format!("the generator at {address} has a different {name}"));
@@ -228,7 +232,7 @@ pub fn join(
     else {
         return Err(failed(io::ErrorKind::InvalidData.into()));
     };
-    eprintln!("joined the generator at {address}, which shows the result");
+    console::note(&format!("joined the generator at {address}, which shows the result\n"));
     let load = Load { threads, own: first..first + load.own.len(), ..load.clone() };
     let (messages, inbox) = channel();
     thread::spawn(move || {

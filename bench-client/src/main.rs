@@ -9,11 +9,11 @@
 //! [`session`] (one run) > [`engine`] (the threads) > [`report`] (the result as data) > [`verdict`] (whether it is
 //! good) > [`output`] (the formatted result).
 
-mod admin;
 mod bench;
 mod cli;
 mod commands;
 mod compare;
+mod console;
 mod distributed;
 mod draft;
 mod encode;
@@ -39,6 +39,7 @@ mod text;
 mod tls;
 mod topology;
 mod traffic;
+mod unicode;
 mod verdict;
 mod verify;
 mod workload;
@@ -61,6 +62,6 @@ fn main() -> ExitCode {
 }
 
 fn fail(message: &str) -> ExitCode {
-    eprintln!("ringmaster-bench: {message}");
+    console::note(&format!("ringmaster-bench: {message}\n"));
     ExitCode::FAILURE
 }

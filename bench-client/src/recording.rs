@@ -7,14 +7,14 @@
 mod line;
 
 use std::collections::{BTreeMap, HashMap};
-use std::fs::File;
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, Read};
 use std::ops::Range;
 use std::path::Path;
 
 use base::key_slot;
 
 use crate::encode::encode_command;
+use crate::unicode;
 use line::Line;
 
 /// Maximum length of a line, in bytes.
@@ -94,7 +94,7 @@ impl Recording {
     /// Reads the file at `path`. `key_position` returns the index of a command's first key, given its name.
     pub fn read(path: &Path, key_position: impl FnMut(&str) -> usize) -> Result<Recording, String> {
         let failed = |e: std::io::Error| format!("recording {}: {e}", path.display());
-        let file = BufReader::with_capacity(1 << 20, File::open(path).map_err(failed)?);
+        let file = unicode::open(path).map_err(failed)?;
         Recording::parse(file, key_position).map_err(|e| format!("recording {}: {e}", path.display()))
     }
 

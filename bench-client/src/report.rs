@@ -192,7 +192,7 @@ pub struct Row {
     pub throughput: f64,
     /// Latency of the successful replies.
     pub latency: Percentiles,
-    /// Counters. For commands, only successful replies and misses.
+    /// Counters. For commands, only successful replies, misses and replies after the end.
     pub counts: Counts,
     /// Whether the command only reads.
     #[serde(default)]
@@ -309,12 +309,12 @@ pub fn run_report(run: &Run, outcome: &Outcome) -> RunReport {
     let labels: Vec<&str> = run.workload.commands.iter().map(|c| &c.label[..]).collect();
     let row = |label: String, cell: crate::stats::Cell, counts: Counts, reads: bool| {
         let latency = Percentiles::of(cell.user_latency());
-        Row { label, throughput: latency.count as f64 / outcome.seconds.max(1e-9), latency, counts, reads }
+        Row { label, throughput: counts.throughput(outcome.seconds), latency, counts, reads }
     };
     let commands = labels.iter().enumerate().map(|(index, label)| {
         let cell = outcome.sum(open_loop, |(_, command)| usize::from(command) == index);
-        let (answered, misses) = (cell.service.len(), cell.misses);
-        let counts = Counts { answered, misses, ..Counts::default() };
+        let (answered, misses, after_end) = (cell.service.len(), cell.misses, cell.after_end);
+        let counts = Counts { answered, misses, after_end, ..Counts::default() };
         row(label.to_string(), cell, counts, run.workload.commands[index].reads)
     });
     let nodes = outcome.counts.iter().enumerate().map(|(index, counts)| {

@@ -15,6 +15,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use socket2::{Domain, Protocol, Socket, Type};
 
+use crate::console;
 use epoll::Epoll;
 use uring::Uring;
 
@@ -43,10 +44,8 @@ fn api() -> Api {
     *API.get_or_init(|| match Uring::new(1).and_then(|mut ring| ring.submit()) {
         Ok(()) => Api::IoUring,
         Err(e) => {
-            eprintln!(
-                "note: using epoll, which takes more CPU time for the same load, because io_uring is not available: {e}; \
-                 'ringmaster-tune check' shows how to allow it"
-            );
+            console::note(&format!("note: using epoll, which takes more CPU time for the same load, because io_uring is not available: {e}; \
+                 'ringmaster-tune check' shows how to allow it\n"));
             Api::Epoll
         }
     })

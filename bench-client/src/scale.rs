@@ -18,6 +18,7 @@ use std::time::{Duration, SystemTime};
 use serde::Serialize;
 
 use crate::bench::{command_line, unix_seconds};
+use crate::console;
 use crate::machine::{Machine, rfc3339};
 use crate::output::files;
 use crate::process::{Ending, INTERRUPTED, watch_interrupts};
@@ -182,7 +183,7 @@ impl Table {
                         self.servers.push(row.server.clone());
                     }
                     if !options.quiet {
-                        eprintln!("{}", row.summary());
+                        console::note(&format!("{}\n", row.summary()));
                     }
                     self.rows.push(row);
                 }

@@ -61,8 +61,7 @@ impl Outcome {
 
     /// Successful replies per second while requests were being sent.
     pub fn throughput(&self) -> f64 {
-        let total = self.total();
-        total.succeeded().saturating_sub(total.after_end) as f64 / self.seconds.max(1e-9)
+        self.total().throughput(self.seconds)
     }
 }
 

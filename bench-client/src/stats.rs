@@ -94,6 +94,11 @@ impl Counts {
         self.answered.saturating_sub(self.errors)
     }
 
+    /// Successful replies per second, in the `seconds` during which requests were being sent.
+    pub fn throughput(&self, seconds: f64) -> f64 {
+        self.succeeded().saturating_sub(self.after_end) as f64 / seconds.max(1e-9)
+    }
+
     /// The share of requests without a successful reply, including dropped ones.
     pub fn failed_share(&self) -> f64 {
         (self.failed() + self.dropped) as f64 / self.offered.max(1) as f64
@@ -109,12 +114,14 @@ pub struct Cell {
     pub response: Option<Latencies>,
     /// Number of empty replies.
     pub misses: u64,
+    /// Number of replies that arrived after the sending time.
+    pub after_end: u64,
 }
 
 impl Cell {
     /// Creates an empty cell.
     pub fn new(open_loop: bool) -> Cell {
-        Cell { service: latencies(), response: open_loop.then(latencies), misses: 0 }
+        Cell { service: latencies(), response: open_loop.then(latencies), misses: 0, after_end: 0 }
     }
 
     /// The latency as seen by users: from the intended time in an open loop, otherwise from sending.
@@ -125,6 +132,7 @@ impl Cell {
     /// Adds the values of `other`.
     pub fn add(&mut self, other: &Cell) {
         self.misses += other.misses;
+        self.after_end += other.after_end;
         self.service.add(&other.service).expect("the same bounds");
         if let (Some(mine), Some(other)) = (&mut self.response, &other.response) {
             mine.add(other).expect("the same bounds");

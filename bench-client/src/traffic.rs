@@ -8,13 +8,14 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::admin::Admin;
+use crate::console;
 use crate::options::Options;
 use crate::process::INTERRUPTED;
 use crate::recording::Recording;
 use crate::target::Target;
 use crate::text::{count, wrap};
 use crate::workload::Workload;
+use client::Admin;
 
 /// Default duration of a recording.
 const RECORD_DEFAULT: Duration = Duration::from_secs(60);
@@ -58,7 +59,7 @@ pub fn record(options: &Options, target: &Target, path: &Path) -> Result<(), Str
             .try_for_each(|thread| thread.join().map_err(|_| "a recorder failed".to_string())?)
     })?;
     output.lock().expect("writing does not panic").flush().map_err(failed)?;
-    eprint!("{}", wrap(&format!("{} commands written to {}", count(lines.into_inner()), path.display())));
+    console::note(&wrap(&format!("{} commands written to {}", count(lines.into_inner()), path.display())));
     Ok(())
 }
 
@@ -73,7 +74,7 @@ pub fn replay(options: &Options, target: &Target, path: &Path) -> Result<Workloa
     let left_out: Vec<String> =
         recording.left_out.iter().map(|(name, n)| format!("{} {name}", count(*n))).collect();
     if !left_out.is_empty() && !options.quiet {
-        eprint!("{}", wrap(&format!("left out of the replay: {}", left_out.join(", "))));
+        console::note(&wrap(&format!("left out of the replay: {}", left_out.join(", "))));
     }
     let recording = match (options.rate, recording.is_timed) {
         (Some(rate), _) => recording.at_rate(rate),

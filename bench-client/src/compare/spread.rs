@@ -1,12 +1,9 @@
-//! The ratio of two samples with its confidence interval: the Hodges-Lehmann estimate with the interval of Mann and
-//! Whitney.
+//! The confidence interval for the ratio of two samples, after Mann and Whitney.
 //!
-//! Every value of one side is divided by every value of the other. The median of these quotients is the ratio. The
-//! interval excludes as many quotients at each end as the exact distribution of Mann and Whitney's U allows for
-//! [`ERROR_MAX`]. The values may have any distribution. They only have to be independent and identically distributed
-//! within each side (Hollander and Wolfe, "Nonparametric Statistical Methods", chapter 4).
-
-use crate::stats::median;
+//! Every value of one side is divided by every value of the other. The interval excludes as many of these quotients at
+//! each end as the exact distribution of Mann and Whitney's U allows for [`ERROR_MAX`]. The values may have any
+//! distribution. They only have to be independent and identically distributed within each side (Hollander and Wolfe,
+//! "Nonparametric Statistical Methods", chapter 4).
 
 /// Minimum number of values per side with which a difference can be significant at all: of the 70 orders of 4 and 4
 /// values only two are extreme.
@@ -17,8 +14,6 @@ const ERROR_MAX: f64 = 0.05;
 /// The ratio of B to A.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Ratio {
-    /// The estimate.
-    pub value: f64,
     /// Lower end of its confidence interval.
     pub low: f64,
     /// Upper end of its confidence interval.
@@ -26,6 +21,11 @@ pub struct Ratio {
 }
 
 impl Ratio {
+    /// Widens the interval to include `value`, so that a verdict never contradicts the ratio that is shown.
+    pub fn including(self, value: f64) -> Ratio {
+        Ratio { low: self.low.min(value), high: self.high.max(value) }
+    }
+
     /// Whether the difference is not significant.
     pub fn is_noise(&self) -> bool {
         self.low <= 1.0 && 1.0 <= self.high
@@ -42,7 +42,7 @@ pub fn ratio(a: &[f64], b: &[f64]) -> Option<Ratio> {
     quotients.sort_by(f64::total_cmp);
     let left_out = excluded_per_end(a.len(), b.len());
     let (low, high) = (quotients[left_out], quotients[quotients.len() - 1 - left_out]);
-    Some(Ratio { value: median(quotients), low, high })
+    Some(Ratio { low, high })
 }
 
 /// The largest `u` with `P(U <= u) <= ERROR_MAX / 2` if both samples have the same distribution. This many quotients
@@ -129,6 +129,6 @@ mod tests {
     fn too_little_is_not_judged() {
         assert_eq!(ratio(&[1.0; 3], &[1.0; 9]), None);
         assert_eq!(ratio(&[0.0; 5], &[1.0; 5]), None);
-        assert_eq!(ratio(&[2.0; 4], &[3.0; 4]), Some(Ratio { value: 1.5, low: 1.5, high: 1.5 }));
+        assert_eq!(ratio(&[2.0; 4], &[3.0; 4]), Some(Ratio { low: 1.5, high: 1.5 }));
     }
 }

@@ -31,6 +31,8 @@ struct WireCell {
     node: usize,
     command: u16,
     misses: u64,
+    #[serde(default)]
+    after_end: u64,
     service: Vec<u8>,
     response: Option<Vec<u8>>,
 }
@@ -49,6 +51,7 @@ impl WireTick {
                 node: index / tick.commands,
                 command: (index % tick.commands) as u16,
                 misses: cell.misses,
+                after_end: cell.after_end,
                 service: encode(&cell.service),
                 response: cell.response.as_ref().map(encode),
             })
@@ -88,7 +91,12 @@ impl WireTick {
                 return None;
             }
             let response = cell.response.map(|bytes| decode(&bytes).ok_or(())).transpose().ok()?;
-            let unpacked = Cell { service: decode(&cell.service)?, response, misses: cell.misses };
+            let unpacked = Cell {
+                service: decode(&cell.service)?,
+                response,
+                misses: cell.misses,
+                after_end: cell.after_end,
+            };
             tick.cell(node, cell.command, run.load.rate.is_some()).add(&unpacked);
         }
         tick.span_ns = self.span_ns;

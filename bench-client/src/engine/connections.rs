@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use super::lane::{InFlight, Lane, State};
 use super::worker::Worker;
 use crate::ring::{Gather, LANES_MAX};
+use crate::tls::Session;
 
 /// How long a run waits for its connections before it begins, and the interval at which a thread checks whether the
 /// others are ready.
@@ -73,7 +74,7 @@ impl Worker<'_> {
             state.scanner.keep_cursors();
         }
         let Some(tls) = &self.run.load.login.tls else { return self.authenticate(lane) };
-        match tls.session(self.map.nodes[usize::from(state.node)]) {
+        match Session::new(tls, self.map.nodes[usize::from(state.node)]) {
             Ok(session) => {
                 state.secure = Some(Box::new(session));
                 self.flush(lane);

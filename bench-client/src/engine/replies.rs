@@ -76,6 +76,7 @@ impl Worker<'_> {
         let is_miss = matches!(reply, Reply::Nil | Reply::Empty);
         let cell = self.tick_of(pending).cell(node, command, open_loop);
         cell.misses += u64::from(is_miss);
+        cell.after_end += u64::from(is_after_end);
         cell.service.saturating_record(now - sent_ns);
         if let Some(response) = &mut cell.response {
             response.saturating_record(now - pending.intended_ns);

@@ -291,7 +291,13 @@ impl<'a> Worker<'a> {
 
     /// The next request for `node`: a queued one, or in a closed loop a new one.
     fn next_for(&mut self, node: u16) -> Option<Pending> {
-        if let Some(pending) = self.nodes[usize::from(node)].queue.pop_front() {
+        let has_ended = !self.open_loop() && self.schedule.ended_by_time(self.now).is_some();
+        let queue = &mut self.nodes[usize::from(node)].queue;
+        if has_ended {
+            // A closed loop has only created these ahead. Redirected requests were sent in time, and are finished.
+            queue.retain(|pending| pending.attempts > 0);
+        }
+        if let Some(pending) = queue.pop_front() {
             return Some(pending);
         }
         while !self.open_loop() && !self.blocked {

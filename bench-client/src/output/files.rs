@@ -2,10 +2,10 @@
 //! to standard error.
 
 use std::fs;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use crate::console;
 use crate::options::Options;
 use crate::output::{csv, hdr, html};
 use crate::report::Report;
@@ -43,13 +43,16 @@ pub fn show(options: &Options, text: &str) {
 
 /// Prints text for the user where it does not mix with the files `paths`.
 pub fn show_beside<'a>(mut paths: impl Iterator<Item = &'a PathBuf>, text: &str) {
-    if paths.any(|path| is_stdout(path)) { eprint!("{text}") } else { print!("{text}") }
+    if paths.any(|path| is_stdout(path)) { console::note(text) } else { console::show(text) }
 }
 
 /// Writes a file or standard output.
 pub fn put(path: &Path, bytes: &[u8]) -> Result<(), String> {
-    let written = if is_stdout(path) { std::io::stdout().write_all(bytes) } else { fs::write(path, bytes) };
-    written.map_err(|e| format!("cannot write {}: {e}", path.display()))
+    if is_stdout(path) {
+        console::show(bytes);
+        return Ok(());
+    }
+    fs::write(path, bytes).map_err(|e| format!("cannot write {}: {e}", path.display()))
 }
 
 /// Writes all requested files.

@@ -275,7 +275,10 @@ fn table(rows: &[Row]) -> String {
     };
     let names = ["ms", "requests/s", "mean", "p50", "p90", "p99", "p99.9", "p99.99", "max"];
     let head = names.map(|name| format!("<th>{name}</th>")).concat();
-    format!("<table><tr>{head}</tr>{}</table>", rows.iter().map(row).collect::<String>())
+    format!(
+        "<div class='wide'><table><tr>{head}</tr>{}</table></div>",
+        rows.iter().map(row).collect::<String>()
+    )
 }
 
 fn node_bars(run: &RunReport) -> String {

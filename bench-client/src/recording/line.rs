@@ -42,17 +42,26 @@ fn head(text: &[u8]) -> Option<(u64, &[u8], u32, &[u8])> {
     Some((at_us, &inside[space + 1..], database, &text[end + 2..]))
 }
 
-/// Splits a line into words like redis-cli: double quotes with escapes, single quotes without.
+/// Splits a line into words like redis-cli: double quotes with escapes, single quotes with only `\'`. A closing quote
+/// must end its word.
 fn split(text: &[u8]) -> Result<Vec<Vec<u8>>, String> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<Vec<u8>>, None);
-    let mut rest = text.iter().copied();
+    let mut rest = text.iter().copied().peekable();
     while let Some(byte) = rest.next() {
         match (quote, byte) {
             (Some(b'"'), b'\\') => {
                 let escaped = unescape(&mut rest).ok_or("incomplete escape sequence")?;
                 word.get_or_insert_default().push(escaped);
             }
-            (Some(end), _) if byte == end => quote = None,
+            (Some(b'\''), b'\\') => {
+                word.get_or_insert_default().push(rest.next_if_eq(&b'\'').unwrap_or(byte))
+            }
+            (Some(end), _) if byte == end => {
+                if rest.peek().is_some_and(|next| !next.is_ascii_whitespace()) {
+                    return Err("a closing quote must be followed by a space".into());
+                }
+                quote = None;
+            }
             (Some(_), _) => word.get_or_insert_default().push(byte),
             (None, b'"' | b'\'') => {
                 quote = Some(byte);
@@ -103,7 +112,10 @@ mod tests {
         for nothing in ["", "# a", "OK", "1.5 [0 lua] \"get\" \"a\""] {
             assert_eq!(parse(nothing.as_bytes()), Ok(None), "{nothing}");
         }
-        for wrong in ["GET \"a", "GET \"\\x0\""] {
+        for right in [r#"SET a "O'Brien's""#, r"SET a 'O\'Brien\'s'"] {
+            assert_eq!(parse(right.as_bytes()).unwrap().unwrap().words[2], b"O'Brien's");
+        }
+        for wrong in ["SET a O'Brien's", "GET \"a\"b", "GET \"a", "GET \"\\x0\""] {
             assert!(parse(wrong.as_bytes()).is_err(), "{wrong}");
         }
     }

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use serde::Deserialize;
 
+use crate::unicode;
 use crate::workload::keys::Keys;
 use crate::workload::sizes::Sizes;
 use crate::workload::template::Template;
@@ -181,7 +182,7 @@ fn find(name: &str) -> Result<(String, String), String> {
     if size > FILE_MAX {
         return Err(format!("workload '{name}': larger than {FILE_MAX} bytes"));
     }
-    let text = fs::read_to_string(path).map_err(|e| format!("workload '{name}': {e}"))?;
+    let text = unicode::read(path).map_err(|e| format!("workload '{name}': {e}"))?;
     let stem = path.file_stem().map_or(name.into(), |stem| stem.to_string_lossy().into_owned());
     Ok((stem, text))
 }

@@ -217,6 +217,36 @@ fn redirections_are_followed_and_counted() {
 }
 
 #[test]
+fn a_closed_loop_on_a_cluster_ends_on_time_and_its_rows_add_up() {
+    let ((first, port), (second, other)) = (listen(), listen());
+    serve(first, moving, format!("{port} {other}"));
+    serve(second, honest, String::new());
+    // The second node has hardly a slot, so its connection fills the queue of the first.
+    let commands = ["--command", "SET __key__ a", "--command", "GET __key__:"];
+    let report = report(&bench(&port, &[&commands[..], &["-c", "2", "-D", "1s", "--json", "-"]].concat()));
+    let connections = report["load"]["connections"].as_f64().unwrap();
+    assert!(number(&report, "/counts/after_end") <= 2.0 * connections, "{}", counts(&report));
+    for part in ["nodes", "commands"] {
+        let rows = report["runs"][0][part].as_array().unwrap();
+        let sum: f64 = rows.iter().map(|row| row["throughput"].as_f64().unwrap()).sum();
+        assert!((sum - number(&report, "/throughput")).abs() < 0.01, "{part}: {sum}");
+    }
+}
+
+#[test]
+fn a_closed_pipe_is_no_failure() {
+    let (listener, port) = listen();
+    serve(listener, honest, String::new());
+    for arguments in [&["workloads"][..], &["-p", &port, "-n", "9"], &["-p", &port, "-n", "9", "--json", "-"]]
+    {
+        let (_, pipe) = std::io::pipe().unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ringmaster-bench"));
+        command.args(arguments).stdout(pipe.try_clone().unwrap()).stderr(pipe);
+        assert!(command.status().unwrap().success(), "{arguments:?}");
+    }
+}
+
+#[test]
 fn lost_connections_are_counted_and_made_again() {
     // Closes the connection instead of replying for a key that ends in 9.
     fn hanging_up(words: &[String], keys: &mut HashMap<String, String>, context: &str) -> String {
@@ -246,6 +276,7 @@ fn repeated_runs_can_be_compared() {
     let compared = text(&compared);
     assert_eq!(compared.matches("noise").count(), 4, "a thing is like itself in every figure: {compared}");
     assert!(compared.contains("4 runs") && !compared.contains("--repeat"), "{compared}");
+    assert_eq!(compared.matches(&path).count(), 2, "each side names its file: {compared}");
 }
 
 #[test]
