@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use crate::console;
 use crate::finding::{State, Step};
 use crate::goal::ServerSpec;
 use crate::journal::{self, FOLDER};
@@ -21,10 +22,10 @@ use crate::script;
 /// Prints what would be changed. Returns true if nothing has to be.
 pub fn dry_run(report: &Report) -> bool {
     for line in report.lines.iter().filter(|line| !line.steps().is_empty()) {
-        println!("{}: {}", line.knob.name, line.finding.now);
-        line.steps().iter().for_each(|step| println!("    {}", describe(step)));
+        console::show(&format!("{}: {}\n", line.knob.name, line.finding.now));
+        line.steps().iter().for_each(|step| console::show(&format!("    {}\n", describe(step))));
     }
-    println!("Dry run: nothing was changed. Add --yes to apply the changes.");
+    console::show("Dry run: nothing was changed. Add --yes to apply the changes.\n");
     report.worst().is_none()
 }
 
@@ -50,25 +51,25 @@ pub fn run(
         let mut finding = knob.look(root, goal);
         knob.restrict(&mut finding, root, named);
         let State::Bad { steps, .. } = finding.state else { continue };
-        println!("{}:", knob.name);
+        console::show(&format!("{}:\n", knob.name));
         for step in steps {
             match perform(root, &step) {
                 Ok(()) => {
-                    println!("    done     {}", describe(&step));
+                    console::show(&format!("    done     {}\n", describe(&step)));
                     changed = true;
                     note(root, knob, &step)?;
                     keep(&undo, root, &knobs)?;
                 }
-                Err(why) => println!("    NOT DONE {}: {why}", describe(&step)),
+                Err(why) => console::show(&format!("    NOT DONE {}: {why}\n", describe(&step))),
             }
         }
         let after = knob.look(root, goal);
         whole &= after.state == State::Good;
-        println!("    now      {}", after.now);
+        console::show(&format!("    now      {}\n", after.now));
     }
     match changed {
-        false => println!("Nothing was changed."),
-        true => println!("To undo the changes, run: sh {}", undo.display()),
+        false => console::show("Nothing was changed.\n"),
+        true => console::show(&format!("To undo the changes, run: sh {}\n", undo.display())),
     }
     Ok(whole)
 }

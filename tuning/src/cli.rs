@@ -13,7 +13,7 @@ use crate::units::{parse_bytes, parse_count};
 
 /// Check and tune a host for Ringmaster, and estimate how much memory it needs.
 #[derive(Debug, Parser)]
-#[command(name = "ringmaster-tune", version, about)]
+#[command(name = "ringmaster-tune", version = version::FULL, about)]
 pub struct Cli {
     /// The subcommand.
     #[command(subcommand)]

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use crate::apply;
 use crate::cli::{Cli, Command, Target};
+use crate::console;
 use crate::finding::Severity;
 use crate::goal::ServerSpec;
 use crate::journal;
@@ -32,7 +33,7 @@ pub fn execute(cli: Cli) -> Result<ExitCode, String> {
         Command::Check { target, all, json } => {
             let (root, goal) = open(&target)?;
             let report = Report::look(&root, &goal, target.knobs());
-            print!("{}", if json { report.json() } else { report.table(&root, &goal, all) });
+            console::show(&if json { report.json() } else { report.table(&root, &goal, all) });
             Ok(exit_code(&report))
         }
         Command::Plan { target, undo, out } => {
@@ -42,8 +43,8 @@ pub fn execute(cli: Cli) -> Result<ExitCode, String> {
             let back = script::undo(&root, report.lines.iter().map(|line| (line.knob, line.steps())));
             match out {
                 Some(folder) => write_both(&forth, &back, &folder)?,
-                None if undo => print!("{back}"),
-                None => print!("{forth}"),
+                None if undo => console::show(&back),
+                None => console::show(&forth),
             }
             Ok(ExitCode::SUCCESS)
         }
@@ -59,13 +60,17 @@ pub fn execute(cli: Cli) -> Result<ExitCode, String> {
         }
         Command::Size(size) => {
             let constants = Constants::open(size.constants.as_deref())?;
-            let plan = plan::plan(&constants, &size.demand());
-            print!("{}", if size.json { plan.json() } else { plan.text(&constants) });
+            let demand = size.demand();
+            if let Some(warning) = demand.warning() {
+                console::note(&format!("ringmaster-tune: warning: {warning}\n"));
+            }
+            let plan = plan::plan(&constants, &demand);
+            console::show(&if size.json { plan.json() } else { plan.text(&constants) });
             Ok(ExitCode::SUCCESS)
         }
         Command::Measure { server, port } => {
             let constants = measure::run(&server, port)?;
-            print!("{}", toml::to_string(&constants).map_err(|e| e.to_string())?);
+            console::show(&toml::to_string(&constants).map_err(|e| e.to_string())?);
             Ok(ExitCode::SUCCESS)
         }
         Command::Record { target } => {
@@ -73,7 +78,7 @@ pub fn execute(cli: Cli) -> Result<ExitCode, String> {
             let report = Report::look(&root, &goal, target.knobs()).restrict(&root, &[]);
             // A plan that is made from the recording needs the journal too.
             report.lines.iter().for_each(|line| drop(journal::read(&root, line.knob)));
-            print!("{}", root.recording());
+            console::show(&root.recording());
             Ok(ExitCode::SUCCESS)
         }
     }
@@ -98,7 +103,7 @@ fn write_both(forth: &str, back: &str, folder: &Path) -> Result<(), String> {
     for (name, text) in [("apply.sh", forth), ("undo.sh", back)] {
         let path = folder.join(name);
         fs::write(&path, text).map_err(|e| format!("cannot write {}: {e}", path.display()))?;
-        println!("{}", path.display());
+        console::show(&format!("{}\n", path.display()));
     }
     Ok(())
 }

@@ -14,6 +14,7 @@
 mod apply;
 mod cli;
 mod commands;
+mod console;
 mod finding;
 mod goal;
 mod journal;
@@ -41,7 +42,7 @@ fn main() -> ExitCode {
         std::process::exit(if e.use_stderr() { i32::from(USAGE) } else { 0 })
     });
     commands::execute(cli).unwrap_or_else(|message| {
-        eprintln!("ringmaster-tune: {message}");
+        console::note(&format!("ringmaster-tune: {message}\n"));
         ExitCode::from(USAGE)
     })
 }

@@ -182,6 +182,26 @@ fn sizes_are_told_with_their_arithmetic_and_checked_as_a_plan() {
     fs::remove_dir_all(folder).unwrap();
 }
 
+#[test]
+fn too_few_hosts_for_the_replicas_get_a_warning() {
+    for (hosts, warns) in [("2", true), ("3", false)] {
+        let data = ["size", "--keys", "1M", "--key-size", "24", "--value-size", "300", "--json"];
+        let output = tune(&[&data[..], &["--replicas", "2", "--hosts", hosts]].concat());
+        assert_eq!(String::from_utf8_lossy(&output.stderr).contains("needs --hosts 3"), warns);
+        serde_json::from_slice::<serde_json::Value>(&output.stdout).expect("JSON");
+    }
+}
+
+#[test]
+fn a_closed_pipe_leaves_the_exit_code_as_it_is() {
+    for (root, code) in [(tree("cloud"), 1), ("/no/such".into(), 64)] {
+        let (_, pipe) = std::io::pipe().unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ringmaster-tune"));
+        command.args(["check", "--root", &root]).stdout(pipe.try_clone().unwrap()).stderr(pipe);
+        assert_eq!(command.status().unwrap().code(), Some(code));
+    }
+}
+
 /// A network namespace, deleted when this value is dropped.
 struct Namespace(String);
 

@@ -11,12 +11,14 @@ pub const KNOB: Knob = Knob {
     check,
 };
 
-/// Number of descriptors per core in addition to the clients: for files, listeners and the links of a small cluster.
-const SPARE: u64 = 64;
+/// Descriptors that the server reserves for itself, as in its `process/descriptors.rs`. Links to other processes come on
+/// top, but their number is not known here.
+const PER_PROCESS: u64 = 32;
+const PER_CORE: u64 = 24;
 
 fn check(root: &MachineFiles, goal: &ServerSpec) -> Check {
     let limit = limits::limit(root, &goal.process(), "Max open files")?;
-    let want = (goal.maxclients + SPARE) * goal.cores as u64;
+    let want = PER_PROCESS + (goal.maxclients + PER_CORE) * goal.cores as u64;
     let now = format!("{} ({})", limit.hard, goal.limits_owner());
     Ok(if limit.hard >= want {
         Finding::good(now)
@@ -41,6 +43,9 @@ mod tests {
             |hard: &str| format!("Max open files            1024                 {hard}               files");
         machine("metal").cores(16).with(FILE, &limit("1048576")).good(&KNOB);
         machine("metal").cores(16).with(FILE, &limit("4096")).bad(&KNOB, Severity::High);
+        // What a server with two cores asks for.
+        machine("metal").cores(2).with(FILE, &limit("20080")).good(&KNOB);
+        machine("metal").cores(2).with(FILE, &limit("20079")).bad(&KNOB, Severity::High);
         machine("metal").without(FILE).absent(&KNOB);
     }
 }

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 use super::server::Server;
+use crate::console;
 
 /// The user "nobody", whose other processes lock no memory.
 const USER: &str = "65534";
@@ -33,7 +34,7 @@ fn lowest(binary: &Path, port: u16, cores: u16) -> Result<u64, String> {
         let middle = (low + high) / 2 / 4096 * 4096;
         if start(binary, port, cores, middle).is_ok() { high = middle } else { low = middle }
     }
-    eprintln!("memlock for {cores} cores: {high} B");
+    console::note(&format!("memlock for {cores} cores: {high} B\n"));
     Ok(high)
 }
 

@@ -17,6 +17,7 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
+use crate::console;
 use crate::size::constants::{Constants, DataSet, Kind, Measured, Process};
 use load::Connection;
 use server::Server;
@@ -56,7 +57,10 @@ pub fn run(binary: &Path, port: u16) -> Result<Constants, String> {
         let keys = (SET_BYTES / (elements * element + KEY)).clamp(1, KEYS_MAX);
         let set = DataSet { kind, key: KEY, elements, element, keys, resident: 0 };
         let resident = measure(binary, port, &set)?;
-        eprintln!("{kind:?} of {elements} x {element} B: {:.1} B per key", resident as f64 / keys as f64);
+        console::note(&format!(
+            "{kind:?} of {elements} x {element} B: {:.1} B per key\n",
+            resident as f64 / keys as f64
+        ));
         sets.push(DataSet { resident, ..set });
     }
     Ok(Constants { measured: circumstances(binary)?, process, compact, sets })

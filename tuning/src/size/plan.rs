@@ -46,6 +46,19 @@ pub struct DataSpec {
     pub growth: u64,
 }
 
+impl DataSpec {
+    /// A warning if the hosts are too few to keep the copies of a key apart.
+    pub fn warning(&self) -> Option<String> {
+        (self.hosts <= self.replicas).then(|| {
+            format!(
+                "--replicas {} needs --hosts {} or more; with fewer, copies of a key share a host and fail together",
+                self.replicas,
+                self.replicas + 1
+            )
+        })
+    }
+}
+
 /// The memory requirements of a host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
