@@ -35,14 +35,23 @@ fn the_package_has_manuals_completion_and_hardened_units() {
     for option in config::help().lines().filter_map(|line| line.strip_prefix("  --")?.split(' ').next()) {
         assert!(page.contains(&format!("--{option} ")), "{option}");
     }
+    let page = run("zcat usr/share/man/man1/ringmaster-ctl.1.gz");
+    assert!(page.contains(".SH STATUS") && page.contains(".SH REPAIR"), "{page}");
+    let (version, control) = (run("usr/bin/ringmaster-ctl --version"), run("dpkg-deb -f ringmaster.deb"));
+    let commit = version.split(['(', ')']).nth(1).expect("a commit");
+    assert!(control.contains(concat!("Version: ", env!("CARGO_PKG_VERSION"), "-1\n")), "{control}");
+    assert!(control.contains(&format!("commit {commit}.")), "{control}");
     for (typed, offered) in [
         ("ringmaster --boots", "--bootstrap"),
         ("ringmaster --log-format j", "json"),
+        ("ringmaster-ctl reb", "rebalance"),
+        ("ringmaster-ctl -p 7000 sta", "status"),
+        ("ringmaster-ctl -p 7000 add --dr", "--dry-run"),
         ("ringmaster-tune si", "size"),
         ("ringmaster-tune size --ho", "--hosts"),
         ("ringmaster-bench --js", "--json"),
     ] {
-        let complete = r#"COMP_WORDS=("$@"); . usr/share/bash-completion/completions/$1
+        let complete = r#"COMP_WORDS=("$@") COMP_CWORD=$(($# - 1)); . usr/share/bash-completion/completions/$1
             _${1/-/_} $1 "${COMP_WORDS[-1]}" "${COMP_WORDS[-2]}"; echo "${COMPREPLY[*]}""#;
         assert_eq!(run(&format!("set -- {typed}; {complete}")).trim(), offered);
     }

@@ -1,13 +1,16 @@
-# From the top of the repository: docker build -f tuning/containers/Dockerfile -t ringmaster .
+# From the top of the repository:
+#   docker build -f tuning/containers/Dockerfile --build-arg RINGMASTER_COMMIT=$(git rev-parse HEAD) -t ringmaster .
 FROM rust:1-bookworm AS build
 WORKDIR /source
 COPY . .
-RUN cargo build --release --locked --bin ringmaster
+# The copy has no .git, from which the programs would take their commit.
+ARG RINGMASTER_COMMIT
+RUN cargo build --release --locked --bin ringmaster --bin ringmaster-ctl
 
 FROM debian:bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends curl redis-tools && rm -r /var/lib/apt/lists \
     && install -d -o 6379 -g 6379 -m 750 /data
-COPY --from=build /source/target/release/ringmaster /usr/local/bin/
+COPY --from=build /source/target/release/ringmaster /source/target/release/ringmaster-ctl /usr/local/bin/
 USER 6379:6379
 WORKDIR /data
 ENTRYPOINT ["ringmaster"]

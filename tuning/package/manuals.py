@@ -10,6 +10,7 @@ from pathlib import Path
 
 SUMMARIES = {
     "ringmaster": "a Redis Cluster node for each CPU core",
+    "ringmaster-ctl": "show, change, back up and restore a Ringmaster cluster, and check its files",
     "ringmaster-bench": "load generator for servers that speak the Redis protocol",
     "ringmaster-tune": "check and tune a host for Ringmaster, and estimate its memory needs",
 }
@@ -58,12 +59,17 @@ def completion(name, texts):
         for option, words in re.findall(r"^(--[\w-]+) ([\w-]+(?:\|[\w-]+)+)", terms, re.M):
             cases.append((f"{command or '*'}:{option}:*", words.split("|")))
         cases.append((f"{command or '*'}:*:-*", re.findall(r"--[\w-]+", terms)))
-    cases.append((f"*:*{name}:*", filter(None, texts)))
+    commands = list(filter(None, texts))
+    cases.append((":[!-]*:*", commands))
     function = "_" + name.replace("-", "_")
     return "\n".join([
         f"{function}() {{",
-        "  local words=",
-        "  case ${COMP_WORDS[1]}:$3:$2 in",
+        "  local words= command= word",
+        # Options may come before the command, as in `ringmaster-ctl -p 7000 status`.
+        '  for word in "${COMP_WORDS[@]:1:COMP_CWORD-1}"; do',
+        f"""    [[ ' {' '.join(commands)} ' != *" $word "* ]] || command=${{command:-$word}}""",
+        "  done",
+        "  case $command:$3:$2 in",
         *(f"    {pattern}) words='{' '.join(words)}' ;;" for pattern, words in cases),
         "  esac",
         '  mapfile -t COMPREPLY < <(compgen -W "$words" -- "$2")',
