@@ -116,6 +116,11 @@ fn a_replica_and_its_lag_are_shown() {
     wait_until("the link is up", || {
         samples(replica_port).get("ringmaster_replication_link_up{core=\"0\"}") == Some(&1.0)
     });
+    // The only master has all votes, which matters now that there is another process.
+    wait_until("the master warns", || {
+        Client::connect(server.port).line("INFO health").text().contains("health_half_of_votes:warning,")
+    });
+    assert_eq!(samples(port)["ringmaster_cluster_votes_ratio"], 1.0);
     let state = get(port, "/api/state");
     assert!(state.contains(&format!("\"name\":\"127.0.0.1:{}\"", replica.port)), "{state}");
 }
@@ -267,7 +272,7 @@ fn hot_keys_on_the_page() {
     for harm in ["<img", "<script", "<b ", "<i>"] {
         assert!(!panel.contains(harm), "{harm} is in {panel}");
     }
-    assert!(page.contains("<title>Ringmaster</title>") && !page.contains("id=\"hit\""), "{page}");
+    assert!(page.contains(" Ringmaster</title>") && !page.contains("id=\"hit\""), "{page}");
     assert_eq!(cores[0].line("HOTKEYS STOP").text(), "OK");
     assert!(get(port, "/api/hotkeys").contains("\"tracking\":[1]"));
     // Access to the statistics does not imply access to key names, and the page says so. The login is user ops,
@@ -304,8 +309,28 @@ fn the_dashboard_in_a_browser() {
         assert!(page.contains(&format!("data-core=\"{core}\" data-keys=\"{keys}\"")), "core {core}: {page}");
     }
     assert!(page.contains("core 1 :") && page.contains("class=\"node master\""), "{page}");
+    assert!(page.contains("master of 8,192 slots") && page.contains(" (here)<"), "{page}");
     // The page must not load anything from other servers.
     assert!(!page.contains("src=\"http") && !page.contains("href=\"http"));
+}
+
+#[test]
+fn refused_writes_show_in_info_the_metrics_and_the_dashboard() {
+    let (server, port) = server(1, &[]);
+    let mut client = Client::connect(server.port);
+    assert_eq!(client.line("INFO health").text().trim_end(), "# Health");
+    // A file cannot replace a folder.
+    std::fs::create_dir(server.folder.join("dump.rdb")).expect("the folder is writable");
+    client.line("BGSAVE");
+    wait_until("the save fails", || {
+        client.line("INFO health").text().contains("health_save_blocks_writes:critical,")
+    });
+    assert!(client.line("SET a 1").to_string().contains("MISCONF"));
+    let labels = "core=\"0\",check=\"save_blocks_writes\",severity=\"critical\"";
+    assert_eq!(samples(port)[&format!("ringmaster_health_check_failing{{{labels}}}")], 1.0);
+    let page = browse(port);
+    assert!(page.contains("class=\"pill bad\">cluster up, 1 problem<"), "{page}");
+    assert!(page.contains(">Writes are refused because the last save failed<"), "{page}");
 }
 
 #[test]

@@ -9,24 +9,14 @@ tests:
       - { series: 'ringmaster_cores{instance="ill"}', values: 2+0x30 }
       - { series: 'ringmaster_core_up{instance="well",core="0"}', values: 1+0x30 }
       - { series: 'ringmaster_core_up{instance="ill",core="0"}', values: 1+0x30 }
-      - { series: 'ringmaster_cluster_ok{instance="well",core="0"}', values: 1+0x30 }
-      - { series: 'ringmaster_cluster_ok{instance="ill",core="0"}', values: 0+0x30 }
-      - { series: 'ringmaster_cluster_failed_nodes{instance="well",core="0"}', values: 0+0x30 }
-      - { series: 'ringmaster_cluster_failed_nodes{instance="ill",core="0"}', values: 1+0x30 }
-      - { series: 'ringmaster_replication_link_up{instance="well",core="0"}', values: 1+0x30 }
-      - { series: 'ringmaster_replication_link_up{instance="ill",core="0"}', values: 0+0x30 }
+      - { series: 'ringmaster_health_check_failing{instance="well",core="0",check="cluster_down",severity="critical"}', values: 0+0x30 }
+      - { series: 'ringmaster_health_check_failing{instance="ill",core="0",check="cluster_down",severity="critical"}', values: 0+0x30 }
+      - { series: 'ringmaster_health_check_failing{instance="ill",core="1",check="cluster_down",severity="critical"}', values: 1+0x30 }
+      - { series: 'ringmaster_health_check_failing{instance="well",core="0",check="half_of_votes",severity="warning"}', values: 0+0x30 }
+      - { series: 'ringmaster_health_check_failing{instance="ill",core="0",check="half_of_votes",severity="warning"}', values: 1+0x30 }
+      - { series: 'ringmaster_health_check_failing{instance="ill",core="1",check="half_of_votes",severity="warning"}', values: 1+0x30 }
       - { series: 'ringmaster_replication_replica_lag_seconds{instance="well",core="0"}', values: 1+0x30 }
       - { series: 'ringmaster_replication_replica_lag_seconds{instance="ill",core="0"}', values: 0+60x30 }
-      - { series: 'ringmaster_replication_protected{instance="well",core="0"}', values: 0+0x30 }
-      - { series: 'ringmaster_replication_protected{instance="ill",core="0"}', values: 0+0x30 }
-      - { series: 'ringmaster_replication_synchronous{instance="well",core="0"}', values: 0+0x30 }
-      - { series: 'ringmaster_replication_synchronous{instance="ill",core="0"}', values: 1+0x30 }
-      - { series: 'ringmaster_cluster_slots_owned{instance="well",core="0"}', values: 9+0x30 }
-      - { series: 'ringmaster_cluster_slots_owned{instance="ill",core="0"}', values: 9+0x30 }
-      - { series: 'ringmaster_rdb_last_save_ok{instance="well",core="0"}', values: 1+0x30 }
-      - { series: 'ringmaster_rdb_last_save_ok{instance="ill",core="0"}', values: 0+0x30 }
-      - { series: 'ringmaster_aof_write_ok{instance="well",core="0"}', values: 1+0x30 }
-      - { series: 'ringmaster_aof_write_ok{instance="ill",core="0"}', values: 0+0x30 }
       - { series: 'ringmaster_memory_bytes{instance="well",core="0"}', values: 95+0x30 }
       - { series: 'ringmaster_memory_bytes{instance="ill",core="0"}', values: 95+0x30 }
       - { series: 'ringmaster_maxmemory_bytes{instance="well"}', values: 0+0x30 }
@@ -38,4 +28,10 @@ tests:
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertstate="firing"})
         eval_time: 25m
-        exp_samples: [{ labels: '{instance="ill"}', value: 12 }]
+        exp_samples: [{ labels: '{instance="ill"}', value: 8 }]
+    alert_rule_test:
+      - alertname: RingmasterHealthWarning
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { instance: ill, check: half_of_votes, severity: warning }
+            exp_annotations: { summary: ill fails the health check half_of_votes }

@@ -12,41 +12,22 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations: { summary: "A core of {{ $labels.instance }} is hung or blocked by a long-running command" }
-      - alert: RingmasterClusterDown
-        expr: min without (core) (ringmaster_cluster_ok) == 0
+      # The server has the list of health checks, so these two rules cover new checks too.
+      - alert: RingmasterHealthCritical
+        expr: max without (core) (ringmaster_health_check_failing{severity="critical"}) == 1
         for: 1m
         labels: { severity: critical }
-        annotations: { summary: "{{ $labels.instance }} reports that the cluster is down" }
-      - alert: RingmasterNodeFailed
-        expr: max without (core) (ringmaster_cluster_failed_nodes) > 0
+        annotations: { summary: "{{ $labels.instance }} is refusing commands: {{ $labels.check }}" }
+      - alert: RingmasterHealthWarning
+        expr: max without (core) (ringmaster_health_check_failing{severity="warning"}) == 1
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} reports {{ $value }} failed nodes" }
-      - alert: RingmasterReplicaLinkDown
-        expr: ringmaster_replication_link_up == 0
-        for: 5m
-        labels: { severity: warning }
-        annotations: { summary: "Core {{ $labels.core }} of {{ $labels.instance }} has lost the link to its master" }
+        annotations: { summary: "{{ $labels.instance }} fails the health check {{ $labels.check }}" }
       - alert: RingmasterReplicaLags
         expr: ringmaster_replication_replica_lag_seconds > 10
         for: 2m
         labels: { severity: warning }
         annotations: { summary: "Replica {{ $labels.replica }} has not acknowledged the replication stream for over 10 seconds" }
-      - alert: RingmasterWritesUnprotected
-        expr: ringmaster_replication_protected == 0 and ringmaster_replication_synchronous == 1 and ringmaster_cluster_slots_owned > 0
-        for: 1m
-        labels: { severity: warning }
-        annotations: { summary: "Synchronous replication is not in force on core {{ $labels.core }} of {{ $labels.instance }}" }
-      - alert: RingmasterSaveFails
-        expr: ringmaster_rdb_last_save_ok == 0
-        for: 1m
-        labels: { severity: critical }
-        annotations: { summary: "Core {{ $labels.core }} of {{ $labels.instance }} cannot save its snapshot" }
-      - alert: RingmasterAppendOnlyFileFails
-        expr: ringmaster_aof_write_ok == 0
-        for: 1m
-        labels: { severity: critical }
-        annotations: { summary: "Core {{ $labels.core }} of {{ $labels.instance }} cannot write its append-only file" }
       - alert: RingmasterMemoryNearlyFull
         expr: sum without (core) (ringmaster_memory_bytes) / (ringmaster_maxmemory_bytes > 0) > 0.9
           unless sum without (core) (rate(ringmaster_keys_evicted_total[15m])) > 0

@@ -24,7 +24,7 @@ fn answer(host: &impl ReadMetrics, question: Question) -> Answer {
     match question {
         Question::Samples => Answer::Samples(report(host, Scope::Core)),
         Question::Slots(metric) => Answer::Slots(observer.slot_runs(metric)),
-        Question::Health => Answer::Health(observer.health()),
+        Question::Health => Answer::Health(observer.health(&host.health_info())),
         Question::HotKeys => {
             Answer::HotKeys(observer.telemetry.hot_keys_report(observer.cluster.shard_slots()).map(Box::new))
         }

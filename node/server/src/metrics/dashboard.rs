@@ -3,9 +3,13 @@
 //! The JSON contains the metrics under their names in `table`. The page itself computes rates, quantiles and their
 //! history, so the server stores nothing for it.
 
+use std::fs;
+use std::sync::LazyLock;
+
 use cluster::Node;
 use serde_json::{Map, Value, json};
 
+use crate::admin::info::health::{CHECKS, HealthInfo};
 use crate::metrics::Observer;
 use crate::metrics::questions::SlotRun;
 use crate::metrics::table::METRICS;
@@ -16,8 +20,17 @@ use crate::telemetry::sample::{Report, Sample};
 /// The HTML page.
 pub const PAGE: &str = include_str!("dashboard.html");
 
+/// The name of this host, which tells the pages of several machines apart.
+static HOST_NAME: LazyLock<String> =
+    LazyLock::new(|| fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_owned());
+
 /// The state of the process, its cores and the cluster, as JSON.
-pub fn state(core: &Observer<'_>, process: &Report, cores: &[Option<Report>]) -> String {
+pub fn state(
+    core: &Observer<'_>,
+    health: &HealthInfo<'_>,
+    process: &Report,
+    cores: &[Option<Report>],
+) -> String {
     let locations = core.env.process().cores().iter().zip(core.mesh.node_ids()).zip(cores).enumerate();
     let cores = locations.map(|(index, ((location, id), report))| {
         json!({
@@ -26,11 +39,15 @@ pub fn state(core: &Observer<'_>, process: &Report, cores: &[Option<Report>]) ->
             "cpu": location.cpu(),
             "id": id.as_str(),
             "figures": report.as_ref().map(plain_values),
+            "failing": report.as_ref().map(failing_checks),
             "durations": report.as_ref().map(durations),
             "replicas": report.as_ref().map(replicas),
         })
     });
+    let ids = |nodes: &Vec<&Node>| Vec::from_iter(nodes.iter().map(|node| node.id.as_str().to_owned()));
+    let checks = CHECKS.iter().map(|it| json!({ "name": it.name, "severity": it.severity, "text": it.text }));
     let state = json!({
+        "host": HOST_NAME.as_str(),
         "time_ms": core.env.now_ms(),
         "pid": std::process::id(),
         "version": env!("CARGO_PKG_VERSION"),
@@ -39,6 +56,9 @@ pub fn state(core: &Observer<'_>, process: &Report, cores: &[Option<Report>]) ->
         "process": plain_values(process),
         "cores": cores.collect::<Vec<_>>(),
         "nodes": core.cluster.nodes().map(|node| describe(core, node)).collect::<Vec<_>>(),
+        "machines": health.machines().iter().map(ids).collect::<Vec<_>>(),
+        "without_replica": ids(&health.masters_without_replica()),
+        "checks": checks.collect::<Vec<_>>(),
     });
     state.to_string()
 }
@@ -63,6 +83,12 @@ fn plain_values(report: &Report) -> Map<String, Value> {
 fn samples_of<'a>(report: &'a Report, name: &str) -> &'a [Sample] {
     let row = METRICS.iter().position(|row| row.name == name);
     row.map_or(&[], |row| report[row].as_slice())
+}
+
+/// The names of the health checks that a core fails.
+fn failing_checks(report: &Report) -> Vec<&str> {
+    let failing = samples_of(report, "health_check_failing").iter().filter(|sample| sample.value > 0.0);
+    failing.filter_map(|sample| sample.label("check")).collect()
 }
 
 /// Run times of all commands together: counts by upper bound. The last count has no bound.

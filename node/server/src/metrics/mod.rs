@@ -7,7 +7,7 @@
 //! - `collect`, `questions`: asks all cores; the questions and their answers.
 //! - `table`, `sample`, `slots`: the list of all metrics, their values on a core, and the values of its slots.
 //! - `exposition`, `dashboard`, `hot_keys`: the pages.
-//! - `probes`: health checks.
+//! - `probes`: whether the process is alive and ready.
 
 mod collect;
 mod dashboard;
@@ -29,12 +29,11 @@ use crate::keyspace::Data;
 use crate::mesh::{HasMesh, Mesh};
 use crate::metrics::questions::Questions;
 use crate::process::env::Env;
-use crate::replication::Replication;
 use crate::storage::LoadState;
 use crate::telemetry::Telemetry;
 
 view! {
-    /// Reads what the health checks and the dashboard show besides the metrics.
+    /// Reads what the probes and the dashboard show besides the metrics.
     pub struct Observer<'a> {
         env: &'a Env,
         telemetry: &'a Telemetry,
@@ -42,7 +41,6 @@ view! {
         cluster: &'a Cluster,
         data: &'a Data,
         loading: &'a LoadState,
-        replication: &'a Replication,
     }
     pub trait HasObserver { fn observer(&self); }
 }

@@ -1,4 +1,4 @@
-//! Health checks: `/livez`, `/startupz` and `/readyz` for orchestrators, and the watchdog of systemd.
+//! Probes: `/livez`, `/startupz` and `/readyz` for orchestrators, and the watchdog of systemd.
 //!
 //! They need no password, since a probe has none. So they report states only: no number, name or address.
 
@@ -7,6 +7,7 @@ use std::rc::Rc;
 
 use runtime::executor;
 
+use crate::admin::info::health::HealthInfo;
 use crate::metrics::collect::ask;
 use crate::metrics::http::{Request, Response};
 use crate::metrics::questions::{Answer, Health, Question};
@@ -33,19 +34,13 @@ const READY: &[Check] = &[
 
 impl Observer<'_> {
     /// What keeps this core from serving.
-    pub(super) fn health(&self) -> Health {
+    pub(super) fn health(&self, checks: &HealthInfo<'_>) -> Health {
         Health {
             is_loading: self.loading.is_loading(),
             is_stopping: self.env.process().is_shutdown_requested(),
             is_cluster_down: !self.cluster.is_ok(),
             // A replica that has lost its master stays ready: it is about to take over.
-            awaits_sync: self.cluster.myself().is_replica() && !self.replication.has_been_in_sync()
-                || self
-                    .env
-                    .process()
-                    .replication()
-                    .with(|shared| shared.master())
-                    .is_some_and(|master| !master.has_been_up()),
+            awaits_sync: checks.awaits_sync(),
         }
     }
 }

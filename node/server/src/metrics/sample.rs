@@ -2,6 +2,7 @@
 
 use cluster::Cluster;
 
+use crate::admin::info::health::HealthInfo;
 use crate::admin::info::{self, Section};
 use crate::keyspace::info::KeyspaceInfo;
 use crate::metrics::ReadMetrics;
@@ -18,6 +19,7 @@ use crate::tls::info::TlsInfo;
 pub(super) struct Sources<'a> {
     pub(super) env: &'a Env,
     pub(super) cluster: &'a Cluster,
+    pub(super) health: HealthInfo<'a>,
     pub(super) tls: TlsInfo<'a>,
     pub(super) telemetry: TelemetryInfo<'a>,
     pub(super) keyspace: KeyspaceInfo<'a>,
@@ -41,6 +43,7 @@ pub(super) fn report(host: &impl ReadMetrics, scope: Scope) -> Report {
     let sources = Sources {
         env: host.env(),
         cluster: host.observer().cluster,
+        health: host.health_info(),
         tls: host.tls_info(),
         telemetry: host.telemetry_info(),
         keyspace: host.keyspace_info(),

@@ -128,7 +128,8 @@ async fn respond(host: &RefCell<impl AskCores + Authorize>, stream: &Stream, req
         }
         "/api/state" => {
             let (process, cores) = reports(host).await;
-            Response::page(JSON, dashboard::state(&host.borrow().observer(), &process, &cores))
+            let host = host.borrow();
+            Response::page(JSON, dashboard::state(&host.observer(), &host.health_info(), &process, &cores))
         }
         "/api/slots" => {
             let Some(metric) = request.query.strip_prefix("by=").and_then(SlotMetric::named) else {

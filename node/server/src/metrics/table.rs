@@ -135,7 +135,18 @@ pub(super) const METRICS: &[Metric] = &[
         "CPU time of the process, by `mode`",
         Read::Many(process_cpu),
     ),
-    // A core's time.
+    of_process(
+        "cluster_votes_ratio",
+        Kind::Gauge,
+        "Share of the cluster's votes that the masters of this process hold, from 0 to 1",
+        Read::One(|core| core.cluster.process_votes() as f64 / core.cluster.size().max(1) as f64),
+    ),
+    // A core's health and time.
+    gauge(
+        "health_check_failing",
+        "1 if the core fails the health `check`, which has a `severity`: warning or critical",
+        Read::Many(|core| core.health.verdicts().samples()),
+    ),
     gauge("core_up", "1 if the core responded within one second; absent otherwise", Read::One(|_| 1.0)),
     gauge(
         "busy_ratio",

@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use runtime::clock;
 
 use crate::process::env::Env;
+use crate::process::settings::nth_port;
 use crate::process::{REDIS_VERSION, supervisor};
 use crate::shutdown::CoreShutdown;
 use crate::telemetry::Fields;
@@ -38,8 +39,7 @@ impl ServerInfo<'_> {
         let uptime_s = process.clock().uptime_ms() / 1000;
         let port = if env.is_standalone_for(for_ingress) { process.ingress_port() } else { env.port() };
         fields.first("redis_version", REDIS_VERSION);
-        // These two values mean "not built from a Git checkout". Tools read the fields.
-        fields.first("redis_git_sha1", "00000000");
+        fields.first("redis_git_sha1", version::COMMIT);
         fields.first("redis_git_dirty", 0);
         fields.first("server_name", "ringmaster");
         fields.first("ringmaster_version", env!("CARGO_PKG_VERSION"));
@@ -68,6 +68,7 @@ impl ServerInfo<'_> {
         fields.first("ringmaster_core", env.index());
         fields.first("ringmaster_cores", process.core_count());
         fields.first("ringmaster_cpu", env.location().cpu());
+        fields.first("ringmaster_port", nth_port(env.config().main_port(), usize::from(env.index())));
         fields.first("ringmaster_bus_port", env.location().bus_port());
         fields.first("ringmaster_ingress_port", process.ingress_port());
         fields.max("shutdown_in_milliseconds", self.shutdown.remaining_ms(env.now_ms()));

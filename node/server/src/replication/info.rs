@@ -204,6 +204,12 @@ impl ReplicationInfo<'_> {
         master.map(|master| master.link.is_up())
     }
 
+    /// Whether a replica that is connected to this core still waits for its snapshot, or for the rest of it.
+    pub fn has_syncing_replica(&self) -> bool {
+        let any = |stream: &Stream| stream.replicas.of_core(self.env.index()).any(|it| !it.is_online());
+        self.replication.scopes().iter().any(|scope| self.replication.read(*scope, any))
+    }
+
     /// The bytes that each replica has not acknowledged.
     pub fn lag_bytes_samples(&self) -> Samples {
         self.by_replica(|replica, offset| offset.saturating_sub(replica.acked()))

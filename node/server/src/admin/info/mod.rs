@@ -1,7 +1,7 @@
 //! INFO: the state of a core, in sections.
 //!
 //! Each subject has its fields in its own `info.rs`. This file puts them in order, and merges those of several cores.
-//! `memory` adds up what the subjects use.
+//! `memory` adds up what the subjects use, and `health` finds what is wrong with them.
 //!
 //! Monitoring tools read this text by field name. A field therefore has the name and the meaning that it has in Redis,
 //! or it is left out if this server cannot know its value; 0 means none.
@@ -12,6 +12,7 @@
 //!
 //! Source: the command page of INFO, for Redis 7.2.
 
+pub mod health;
 pub mod memory;
 
 use std::fmt::Write as _;
@@ -19,6 +20,7 @@ use std::fmt::Write as _;
 use commands::{Args, Origin};
 use resp::Reply;
 
+use crate::admin::info::health::{HasHealthInfo, Verdicts};
 use crate::admin::info::memory::Memory;
 use crate::blocking::info::HasBlockingInfo;
 use crate::client::connection::Client;
@@ -48,6 +50,7 @@ pub trait ReadInfo:
     + HasClientInfo
     + HasClusterInfo
     + HasEvictionInfo
+    + HasHealthInfo
     + HasKeyspaceInfo
     + HasMigrationInfo
     + HasServerInfo
@@ -79,6 +82,7 @@ pub enum Section {
     Errorstats,
     Latencystats,
     Cluster,
+    Health,
     Keyspace,
     Keysizes,
     Debug,
@@ -110,6 +114,7 @@ const SECTIONS: &[(Section, &str, ShownWhen)] = &[
     (Section::Errorstats, "Errorstats", ShownWhen::ByDefault),
     (Section::Latencystats, "Latencystats", ShownWhen::WithAll),
     (Section::Cluster, "Cluster", ShownWhen::ByDefault),
+    (Section::Health, "Health", ShownWhen::WithAll),
     (Section::Keyspace, "Keyspace", ShownWhen::ByDefault),
     (Section::Keysizes, "Keysizes", ShownWhen::WithAll),
     (Section::Debug, "Debug", ShownWhen::ByName),
@@ -122,6 +127,7 @@ enum Part {
     Commands(ByCommand),
     Latencies(ByCommand),
     Errors(ErrorCounts),
+    Verdicts(Verdicts),
     Databases(DatabaseSizes),
     KeySizes(KeySizes),
     /// One that describes the whole process already.
@@ -215,6 +221,7 @@ impl Section {
             Section::Errorstats => return vec![Part::Errors(host.telemetry_info().errors())],
             Section::Latencystats => return vec![Part::Latencies(host.telemetry_info().latencies())],
             Section::Cluster => host.cluster_info().add_cluster(for_ingress, &mut fields),
+            Section::Health => return vec![Part::Verdicts(host.health_info().verdicts())],
             Section::Keyspace => return vec![Part::Databases(host.keyspace_info().databases())],
             Section::Keysizes => return vec![Part::KeySizes(host.keyspace_info().key_sizes())],
             Section::Debug => host.telemetry_info().add_debug(&mut fields),
@@ -264,6 +271,7 @@ impl Part {
             (Part::Fields(own), Part::Fields(more)) => own.merge(more),
             (Part::Replicas(own), Part::Replicas(more)) => own.merge(more),
             (Part::Errors(own), Part::Errors(more)) => own.merge(more),
+            (Part::Verdicts(own), Part::Verdicts(more)) => own.merge(more),
             (Part::Databases(own), Part::Databases(more)) => own.merge(more),
             (Part::KeySizes(own), Part::KeySizes(more)) => own.merge(more),
             _ => unreachable!("all cores show the same sections"),
@@ -277,6 +285,7 @@ impl Part {
             Part::Fields(fields) => fields.write(text),
             Part::Replicas(replicas) => replicas.write(text),
             Part::Errors(errors) => errors.write(text),
+            Part::Verdicts(verdicts) => verdicts.write(text),
             Part::Databases(databases) => databases.write(text),
             Part::KeySizes(sizes) => sizes.write(text),
             Part::Complete(part) => part.write(percentiles, text),

@@ -1,0 +1,241 @@
+//! The table of health checks. INFO, the metrics, the alert rules and the dashboard all show its results.
+//!
+//! A new check needs a row here and a line in `node/docs/metrics.md`; a test compares the two.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+
+use cluster::{Cluster, Node, Protection};
+use commands::table::WRITE;
+
+use crate::eviction::Eviction;
+use crate::keyspace::Data;
+use crate::process::env::Env;
+use crate::replication::Replication;
+use crate::replication::info::ReplicationInfo;
+use crate::storage::info::StorageInfo;
+use crate::storage::{Aof, LoadState, Saves};
+use crate::telemetry::{Sample, Samples};
+
+/// Something that can be wrong with a core, or with the cluster as that core sees it.
+pub struct Check {
+    pub name: &'static str,
+    /// `critical` if commands are refused, `warning` if data or availability is at risk.
+    pub severity: &'static str,
+    /// What is wrong, in one line.
+    pub text: &'static str,
+    fails: Condition,
+}
+
+type Condition = fn(&HealthInfo<'_>) -> bool;
+
+const fn critical(name: &'static str, text: &'static str, fails: Condition) -> Check {
+    Check { name, severity: "critical", text, fails }
+}
+
+const fn warning(name: &'static str, text: &'static str, fails: Condition) -> Check {
+    Check { name, severity: "warning", text, fails }
+}
+
+/// All checks, the critical ones first.
+pub const CHECKS: &[Check] = &[
+    critical("cluster_down", "The cluster is down", |core| !core.cluster.is_ok()),
+    critical("slots_unassigned", "Not all slots are assigned to a master", |core| {
+        core.cluster.nodes().map(|node| node.slots.len()).sum::<usize>() < base::SLOT_COUNT
+    }),
+    critical("save_blocks_writes", "Writes are refused because the last save failed", |core| {
+        core.saves.blocks_writes(core.env.config())
+    }),
+    critical(
+        "aof_blocks_writes",
+        "Writes are refused because the append-only file cannot be written",
+        |core| core.aof.refusal().is_some(),
+    ),
+    critical(
+        "too_few_replicas",
+        "Writes are refused because fewer replicas than min-replicas-to-write are in sync",
+        // These are the cases in which the role itself allows writes.
+        |core| {
+            let takes_writes = core.cluster.myself().is_voter()
+                && !core.replication.is_replica()
+                && !core.data.is_imported();
+            takes_writes && core.replication.role_forbids(core.env, WRITE, false).is_some()
+        },
+    ),
+    critical(
+        "out_of_memory",
+        "Writes are refused because maxmemory is reached and no key can be evicted",
+        // Only commands update the flag, but the cron also notices that memory has been freed.
+        |core| core.eviction.is_out_of_memory() && !core.eviction.over_for().is_zero(),
+    ),
+    warning("loading", "The data set is being loaded", |core| core.loading.is_loading()),
+    warning("save_failed", "The last save failed", |core| {
+        !core.storage_info().last_save_ok() && !core.saves.blocks_writes(core.env.config())
+    }),
+    warning("storage_stalled", "The disk has made no progress with a file for 5 seconds", |core| {
+        core.storage_info().stalled_files() > 0
+    }),
+    warning("nodes_failing", "Some nodes of the cluster are not reachable", |core| {
+        core.cluster.nodes().any(Node::is_unreachable)
+    }),
+    warning("replica_without_data", "A replica does not have its master's data yet", |core| {
+        core.awaits_sync() || core.replication_info().has_syncing_replica()
+    }),
+    warning("replica_link_down", "A replica has lost the link to its master", |core| {
+        !core.awaits_sync() && core.replication_info().is_link_up() == Some(false)
+    }),
+    warning("replica_beside_master", "A replica runs in the same process as its master", |core| {
+        core.cluster.is_beside_its_master()
+    }),
+    warning("shard_without_replica", "A master has no reachable replica", |core| {
+        !core.masters_without_replica().is_empty()
+    }),
+    warning(
+        "writes_unprotected",
+        "Synchronous replication is not in force, so a failover can lose acknowledged writes",
+        |core| {
+            core.cluster.myself().is_voter()
+                && !matches!(core.cluster.protection(), Protection::Off | Protection::Ok)
+        },
+    ),
+    warning(
+        "half_of_votes",
+        "One machine holds at least half of the votes, so the cluster cannot survive its loss",
+        |core| {
+            let (machines, all) = (core.machines(), core.cluster.size());
+            let votes = |nodes: &Vec<&Node>| nodes.iter().filter(|node| node.is_voter()).count();
+            machines.len() > 1 && all > 0 && machines.iter().any(|nodes| votes(nodes) * 2 >= all)
+        },
+    ),
+];
+
+view! {
+    /// Reads what the checks depend on.
+    pub struct HealthInfo<'a> {
+        env: &'a Env,
+        cluster: &'a Cluster,
+        data: &'a Data,
+        eviction: &'a Eviction,
+        saves: &'a Saves,
+        loading: &'a LoadState,
+        aof: &'a Aof,
+        replication: &'a Replication,
+    }
+    pub trait HasHealthInfo { fn health_info(&self); }
+}
+
+impl<'a> HealthInfo<'a> {
+    /// Runs all checks.
+    pub fn verdicts(&self) -> Verdicts {
+        Verdicts(CHECKS.iter().map(|check| (check.fails)(self)).collect())
+    }
+
+    /// Whether this core, or the process, is a replica that does not have its master's data yet.
+    pub fn awaits_sync(&self) -> bool {
+        let source = self.env.process().replication().with(|shared| shared.master());
+        self.cluster.myself().is_replica() && !self.replication.has_been_in_sync()
+            || source.is_some_and(|master| !master.has_been_up())
+    }
+
+    /// The nodes, reachable or not, by IP address; by process if all have the same.
+    pub fn machines(&self) -> Vec<Vec<&'a Node>> {
+        let by_address = self.grouped(|node| &node.address.ip);
+        if by_address.len() > 1 { by_address } else { self.grouped(|node| node.process.ok_or(node.id)) }
+    }
+
+    fn grouped<K: Ord>(&self, key: impl Fn(&'a Node) -> K) -> Vec<Vec<&'a Node>> {
+        let mut groups: BTreeMap<K, Vec<&Node>> = BTreeMap::new();
+        for node in self.cluster.nodes().filter(|node| !node.in_handshake()) {
+            groups
+                .entry(key(if node.sibling { self.cluster.myself() } else { node }))
+                .or_default()
+                .push(node);
+        }
+        groups.into_values().collect()
+    }
+
+    /// The masters with slots that lack a reachable replica. None does in a cluster that is not meant to have replicas.
+    pub fn masters_without_replica(&self) -> Vec<&'a Node> {
+        let cluster = self.cluster;
+        let replicas = || cluster.nodes().filter(|node| node.is_replica());
+        if self.env.config().ringmaster.cluster_replicas <= 0 && replicas().next().is_none() {
+            return Vec::new();
+        }
+        let masters = replicas().filter(|node| !node.is_unreachable()).filter_map(|node| node.master);
+        let covered: BTreeSet<_> = masters.filter_map(|master| Some(cluster.node(master)?.id)).collect();
+        cluster.nodes().filter(|node| node.is_voter() && !covered.contains(&node.id)).collect()
+    }
+
+    fn storage_info(&self) -> StorageInfo<'a> {
+        StorageInfo::new(self.env, self.data, self.saves, self.loading, self.aof, self.replication)
+    }
+
+    fn replication_info(&self) -> ReplicationInfo<'a> {
+        ReplicationInfo::new(self.env, self.cluster, self.replication)
+    }
+}
+
+/// Whether each of [`CHECKS`] fails.
+pub struct Verdicts(Vec<bool>);
+
+impl Verdicts {
+    /// Adds those of another core: a process fails the checks that any of its cores fails.
+    pub fn merge(&mut self, other: Verdicts) {
+        self.0.iter_mut().zip(other.0).for_each(|(own, other)| *own |= other);
+    }
+
+    /// Appends a line of INFO for each check that fails.
+    pub fn write(&self, text: &mut String) {
+        for (check, _) in CHECKS.iter().zip(&self.0).filter(|(_, fails)| **fails) {
+            let _ = write!(text, "health_{}:{},{}\r\n", check.name, check.severity, check.text);
+        }
+    }
+
+    /// A sample for each check, in the order of the table.
+    pub fn samples(&self) -> Samples {
+        let sample = |(check, fails): (&Check, &bool)| Sample {
+            suffix: "",
+            labels: vec![("check", check.name.to_owned()), ("severity", check.severity.to_owned())],
+            value: f64::from(*fails),
+        };
+        CHECKS.iter().zip(&self.0).map(sample).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::Core;
+
+    fn lines(verdicts: &Verdicts) -> String {
+        let mut text = String::new();
+        verdicts.write(&mut text);
+        text
+    }
+
+    #[test]
+    fn the_page_lists_the_checks() {
+        let row = |check: &Check| format!("| {} | `{}` | {} |\n", check.severity, check.name, check.text);
+        let table = format!("|---|\n{}\n", String::from_iter(CHECKS.iter().map(row)));
+        assert!(include_str!("../../../../docs/metrics.md").contains(&table), "{table}");
+    }
+
+    #[test]
+    fn a_process_without_replicas_is_healthy() {
+        for core in [1, 3].into_iter().flat_map(|cores| Core::siblings_for_test(cores, |_| ())) {
+            assert_eq!(lines(&core.health_info().verdicts()), "");
+        }
+    }
+
+    #[test]
+    fn a_process_fails_the_checks_of_all_its_cores() {
+        let refuses = Core::for_test_with(|config| config.replication.min_replicas_to_write = 1);
+        let lacks_replica = Core::for_test_with(|config| config.ringmaster.cluster_replicas = 1);
+        let mut verdicts = lacks_replica.health_info().verdicts();
+        let warning = "health_shard_without_replica:warning,A master has no reachable replica\r\n";
+        assert_eq!(lines(&verdicts), warning);
+        verdicts.merge(refuses.health_info().verdicts());
+        let both = lines(&verdicts);
+        assert!(both.starts_with("health_too_few_replicas:critical,") && both.ends_with(warning), "{both}");
+    }
+}
