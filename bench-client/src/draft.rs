@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use crate::admin::{Admin, Value};
 use crate::target::Target;
+use client::{Admin, Value};
 
 /// Number of keys sampled on each server.
 const SAMPLE: usize = 1000;

@@ -1,11 +1,6 @@
 //! Writes commands and numbers.
 
-/// Encodes a command in RESP.
-pub fn encode_command<T: AsRef<[u8]>>(words: &[T]) -> Vec<u8> {
-    let mut out = Vec::new();
-    resp::write_command(&mut out, words.iter());
-    out
-}
+pub use client::encode_command;
 
 /// All pairs of digits, `00` to `99`.
 const PAIRS: [[u8; 2]; 100] = {

@@ -23,10 +23,10 @@ use std::time::{Duration, Instant};
 
 use base::SLOT_COUNT;
 
-use crate::admin::Login;
 use crate::stats::Tick;
 use crate::topology::{Map, Topology};
 use crate::workload::Workload;
+use client::Login;
 use schedule::{Arrivals, Schedule};
 pub use worker::TICK_NS;
 use worker::Worker;

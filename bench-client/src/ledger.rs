@@ -12,10 +12,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::admin::Value;
 use crate::encode::push_digits;
 use crate::random::mix;
 use crate::reply::Reply;
+use client::Value;
 
 /// The start of every verifiable value.
 const MAGIC: &str = "rmb1";

@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::admin::{Admin, Login, Value, resolve};
 use crate::topology::{Map, fetch};
 use crate::workload::Workload;
+use client::{Admin, Login, Value, resolve};
 
 /// Timeout of each administrative command.
 const ADMIN_LIMIT: Duration = Duration::from_secs(3);

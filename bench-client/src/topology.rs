@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use base::SLOT_COUNT;
 
-use crate::admin::{Admin, Login, Value, resolve};
+use client::{Admin, Login, Value, resolve};
 
 /// The index for a slot without an owner.
 pub const NO_OWNER: u16 = u16::MAX;

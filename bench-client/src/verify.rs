@@ -2,12 +2,12 @@
 
 use std::net::SocketAddr;
 
-use crate::admin::Value;
 use crate::encode::encode_command;
 use crate::ledger::{Entry, Findings, Ledger, judge};
 use crate::target::Target;
 use crate::topology::{Map, NO_OWNER, fetch};
 use crate::workload::Workload;
+use client::Value;
 
 /// Number of keys read back at a time.
 const READ_BATCH: usize = 500;

@@ -24,6 +24,7 @@ async def main(port: int) -> None:
         several = [client.set(f"glide:piped:{i % KEYS + other}", value) for other in range(5)]
         assert await asyncio.gather(*several) == ["OK"] * 5
         i += 1
+        await client.set("{b}glide-round", str(i))
         if i == KEYS:
             print("ready", flush=True)
     for last in range(i - KEYS, i):

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import Redis from 'ioredis';
 
 const KEYS = 200;
-const redis = new Redis.Cluster([{ host: '127.0.0.1', port: Number(process.argv[2]) }]);
+const redis = new Redis.Cluster([{ host: process.argv[3] ?? '127.0.0.1', port: Number(process.argv[2]) }]);
 let done = false;
 process.stdin.on('end', () => { done = true; }).resume();
 let i = 0;

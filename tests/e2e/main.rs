@@ -10,6 +10,7 @@ mod bench_scale;
 mod clients;
 mod cluster;
 mod containers;
+mod ctl;
 mod data_stays;
 mod dataset;
 mod defrag;

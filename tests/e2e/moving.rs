@@ -80,9 +80,13 @@ fn clients_notice_nothing() {
     // First to the other process and back, then repeatedly between the cores.
     migrate(cores.1, second.port, 12288, 16383);
     migrate(second.port, cores.1, 12288, 16383);
-    for _ in 0..5 {
-        migrate(cores.1, cores.0, 8500, 16383);
-        migrate(cores.0, cores.1, 8500, 16383);
+    let mut client = Client::connect(cores.0);
+    let mut round = || client.line("GET {b}glide-round").text().parse::<u64>().expect("its slot stays");
+    for (from, to) in [(cores.1, cores.0), (cores.0, cores.1)].repeat(5) {
+        migrate(from, to, 8500, 16383);
+        // valkey-glide gives up on a command whose slot moves again during each of its few attempts.
+        let next = round() + 2;
+        wait_until("valkey-glide has followed", || round() >= next);
     }
     programs.into_iter().for_each(Program::check);
     writer.check();

@@ -6,7 +6,7 @@ import threading
 from redis.cluster import RedisCluster
 
 KEYS = 200
-client = RedisCluster(host="127.0.0.1", port=int(sys.argv[1]), decode_responses=True)
+client = RedisCluster(host=sys.argv[2] if sys.argv[2:] else "127.0.0.1", port=int(sys.argv[1]), decode_responses=True)
 done = threading.Event()
 threading.Thread(target=lambda: (sys.stdin.read(), done.set()), daemon=True).start()
 i = 0

@@ -39,10 +39,17 @@ const EDGES: &[(&str, &[&str])] = &[
             "scripting",
             "runtime",
             "config",
+            "version",
         ],
     ),
-    ("bench-client", &["base", "resp"]),
-    ("tuning", &["base"]),
+    ("node/version", &[]),
+    ("node/client", &["resp"]),
+    (
+        "node/ctl",
+        &["base", "resp", "aof", "store", "rdb", "cluster", "replication", "config", "version", "client"],
+    ),
+    ("bench-client", &["base", "resp", "version", "client"]),
+    ("tuning", &["base", "version"]),
 ];
 const OWN: &[&str] = &[
     "base",
@@ -58,6 +65,8 @@ const OWN: &[&str] = &[
     "runtime",
     "config",
     "server",
+    "version",
+    "client",
 ];
 /// Crates that must not use the clock, randomness or sockets.
 const PURE: &[&str] = &[

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use base::SLOT_COUNT;
 
 use super::{Options, Step, Way, pause};
-use crate::admin::{Admin, Login};
 use crate::process::Child;
+use client::{Admin, Login};
 
 /// How long the servers may take to start and to form their cluster.
 const START_LIMIT: Duration = Duration::from_secs(60);

@@ -5,7 +5,8 @@
 //! An incremental file contains requests as a client sends them (`resp::write_command`), with annotations in between
 //! (`reader`, `write`).
 //!
-//! The logs of the cores of one process refer to one another in annotations (`marks`). A start reads these (`history`)
+//! The logs of the cores of one process refer to one another in annotations (`marks`). A start reads these (`scan`,
+//! `history`)
 //! and finds the latest state that all logs have reached together (`recovery`).
 //!
 //! Source: the files that Redis 7 and Valkey 8 and 9 write and accept.
@@ -17,6 +18,7 @@ mod manifest;
 mod marks;
 mod reader;
 mod recovery;
+mod scan;
 mod write;
 
 pub use history::{History, Place};
@@ -24,4 +26,5 @@ pub use manifest::{Entry, Format, Kind, Manifest, ManifestError};
 pub use marks::{Anchor, Mark, Relation};
 pub use reader::{BadFormat, Found, Reader};
 pub use recovery::{Member, Mismatch, Trust, recover};
-pub use write::write_timestamp;
+pub use scan::{End, Item, scan};
+pub use write::{parse_timestamp, write_timestamp};

@@ -1,4 +1,4 @@
-//! Writing of annotations.
+//! Timestamp annotations.
 
 use resp::IntegerText;
 
@@ -8,4 +8,9 @@ pub fn write_timestamp(out: &mut Vec<u8>, unix_s: u64) {
     out.extend_from_slice(b"#TS:");
     out.extend_from_slice(IntegerText::new(unix_s as i64).as_bytes());
     out.extend_from_slice(b"\r\n");
+}
+
+/// The time of an annotation, if it is a timestamp.
+pub fn parse_timestamp(line: &[u8]) -> Option<u64> {
+    std::str::from_utf8(line.strip_prefix(b"#TS:")?.trim_ascii_end()).ok()?.parse().ok()
 }

@@ -29,7 +29,7 @@ pub(crate) struct RoleBalance {
 
 /// Divides the nodes of `machines` into shards, each with its master first and at least `replicas` replicas on other
 /// machines. `None` if there are too few machines.
-pub(crate) fn plan<T: Copy>(machines: &[Vec<T>], replicas: usize) -> Option<Vec<Vec<T>>> {
+pub fn plan<T: Copy>(machines: &[Vec<T>], replicas: usize) -> Option<Vec<Vec<T>>> {
     let most = machines.iter().map(Vec::len).sum::<usize>() / (1 + replicas);
     let mut plans = (1..=most).rev().filter_map(|count| plan_shards(machines, replicas, count));
     let (largest, is_safe) = plans.next()?;

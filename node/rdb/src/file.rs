@@ -18,6 +18,12 @@ use crate::format::{Family, VERSION_VALKEY_MIN, op};
 use crate::snapshot::Format;
 use crate::writer::Writer;
 
+/// The auxiliary field of a backup of one node: the ranges of the slots of which it has all keys, such as `0-99 200-200`.
+pub const WHOLE_SLOTS: &str = "whole-slots";
+
+/// The auxiliary field of a saved file that says which save it belongs to.
+pub const SAVED_SLOTS: &str = "saved-slots";
+
 /// The usage information written for each key. Eviction continues with it after a load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Usage {

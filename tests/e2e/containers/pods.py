@@ -10,6 +10,7 @@ import subprocess
 import sys
 import time
 import urllib.request
+from contextlib import contextmanager
 from pathlib import Path
 
 import redis
@@ -72,6 +73,9 @@ class Pod:
             ip link add pod{self.host} master pods up type veth peer eth0 netns {self.name}
             ip -n {self.name} link set eth0 address 02:00:00:00:00:{self.host:02x} up
             ip -n {self.name} addr add {self.ip}/24 dev eth0; ip -n {self.name} link set lo up""")
+        self.launch(binary, more)
+
+    def launch(self, binary, more):
         engine = f"nsenter --net=/run/netns/{self.name} unshare --pid --kill-child setpriv --bounding-set=-all"
         command = [*engine.split(), sys.executable, HERE / "confined.py", binary, *self.args, *more]
         with open(self.data / "log", "a") as log:
@@ -137,7 +141,7 @@ class Cluster:
         for pod, host in zip(pods, hosts or self.free_hosts):
             pod.host = host
         with open("/etc/hosts", "r+") as names:  # One write of the same length: no reader finds it empty.
-            names.write("".join(f"{pod.ip:15} {pod.name} {self.service or ''}\n" for pod in self.pods))
+            names.write("".join(f"{pod.ip:15} {pod.name} {self.service or ''}\n" for pod in self.pods if pod.host))
         self.connections.clear()
         for pod in pods:
             pod.start(self.binary, more)
@@ -147,6 +151,18 @@ class Cluster:
             options = {"socket_timeout": 20, "retry": Retry(NoBackoff(), 0), "decode_responses": True}
             self.connections[pod, port] = redis.Redis(pod.name, port, **options, **self.login)
         return self.connections[pod, port]
+
+    def client(self):
+        return redis.RedisCluster(self.name, PORTS[0], decode_responses=True, **self.login)
+
+    @contextmanager
+    def logs_on_failure(self):
+        try:
+            yield
+        except BaseException:
+            for pod in filter(lambda pod: pod.host, self.pods):
+                print(f"The log of {pod.name} at {pod.ip} ends:\n{(pod.data / 'log').read_text()[-3000:]}")
+            raise
 
     def nodes(self):
         return [self.node(pod, port) for pod in self.pods for port in PORTS]
@@ -198,7 +214,7 @@ class Writers:
     def check(self, cluster):
         """Checks that every confirmed write is there, and returns their number."""
         keys = sum(self.lines("ok"), [])
-        with redis.RedisCluster(cluster.name, PORTS[0], decode_responses=True, **cluster.login) as client:
+        with cluster.client() as client:
             lost = [key for key, value in zip(keys, client.mget_nonatomic(keys)) if value != key]
         assert not lost, f"{len(lost)} confirmed writes are lost: {lost[:10]}"
         return len(keys)

@@ -146,7 +146,7 @@ def main():
             replace(name, text)
         login.update(ssl=True, ssl_ca_certs=SECRET / "ca.crt", ssl_certfile=SECRET / "app.pem")
     cluster.start(cluster.pods)
-    try:
+    with cluster.logs_on_failure():
         print(f"formed after {wait_until('the cluster has formed', cluster.fault):.1f} s", flush=True)
         writers = Writers(cluster)
         writers.go_on()
@@ -154,10 +154,6 @@ def main():
             rotate(cluster, writers)
         for name in [] if has_tls else options.scenarios or MOVES:
             move(cluster, writers, name, options.limit)
-    except BaseException:
-        for pod in cluster.pods:
-            print(f"The log of {pod.name} at {pod.ip} ends:\n{(pod.data / 'log').read_text()[-3000:]}")
-        raise
 
 
 main()

@@ -121,8 +121,13 @@ pub fn count_clients(host: &mut impl MeasureClients) {
     }
 }
 
+/// Only these count. Otherwise a connection that is closed, and still has its buffers, would get others closed.
+fn can_be_evicted(client: &Client) -> bool {
+    !client.is_closed() && client.is_evictable()
+}
+
 fn measure(host: &mut impl MeasureClients, client: &mut Client) {
-    let bytes = if client.is_evictable() { host.client_memory(client) } else { 0 };
+    let bytes = if can_be_evicted(client) { host.client_memory(client) } else { 0 };
     let total = &mut host.limiter().clients.client_bytes;
     *total += bytes as u64;
     *total -= std::mem::replace(&mut client.counted_bytes, bytes) as u64;
@@ -148,7 +153,7 @@ impl Limiter<'_> {
             return;
         };
         let mut by_size: Vec<(usize, u32)> = Vec::new();
-        let open = self.clients.table.iter().filter(|client| client.is_served() && client.is_evictable());
+        let open = self.clients.table.iter().filter(|client| can_be_evicted(client));
         open.for_each(|client| by_size.push((client.counted_bytes, client.index())));
         by_size.sort_unstable_by_key(|(bytes, _)| Reverse(*bytes));
         for (bytes, index) in by_size {

@@ -85,9 +85,13 @@ fn maxmemory_clients_closes_the_largest_client_first() {
     let mut core = Core::for_test_with(|config| config.limits.maxmemory_clients = 100_000);
     let (small, large) = (core.connect(), core.connect());
     client(&mut core, large).reply_mut().bulk(&[0; 200_000]);
-    super::limits::count_clients(&mut core);
-    core.limiter().evict_clients();
-    assert!(client(&mut core, large).is_closed() && client(&mut core, small).is_open());
+    client(&mut core, small).reply_mut().ok();
+    // A closed client may be measured again before it is freed.
+    for _ in 0..2 {
+        super::limits::count_clients(&mut core);
+        core.limiter().evict_clients();
+        assert!(client(&mut core, large).is_closed() && client(&mut core, small).is_open());
+    }
 }
 
 #[test]

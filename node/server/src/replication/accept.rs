@@ -89,14 +89,14 @@ impl SyncAcceptor<'_> {
         self.replication.stream.replicas.take(replica.core, replica.index);
         (replica.stage, replica.acknowledges) = (ReplicaState::Waiting(now_ms), resumes.is_some());
         replica.note_seen(now_ms);
-        let takes_marker = replica.supports_eof_marker;
+        let can_wait = replica.supports_eof_marker && !replica.snapshot_only;
         client.become_replica();
         let limit = replica_output_limit(self.env.config()).hard_bytes;
         if !self
             .replication
             .change(scope, |stream| stream.add_replica(client, replica, resumes.flatten(), limit))
         {
-            self.prepare_full_sync(scope, client, takes_marker);
+            self.prepare_full_sync(scope, client, can_wait);
         }
         Ok(())
     }
@@ -126,7 +126,7 @@ impl SyncAcceptor<'_> {
         }
     }
 
-    fn prepare_full_sync(&mut self, scope: Scope, client: &Client, takes_marker: bool) {
+    fn prepare_full_sync(&mut self, scope: Scope, client: &Client, can_wait: bool) {
         let config = &self.env.config().replication;
         // That of the process begins with the snapshot, when all cores are held.
         if scope == Scope::Core {
@@ -137,7 +137,7 @@ impl SyncAcceptor<'_> {
         }
         if self.replication.is_sending_snapshot() {
             notice!("Current BGSAVE has socket target. Waiting for next BGSAVE for SYNC");
-        } else if config.repl_diskless_sync && takes_marker && config.repl_diskless_sync_delay > 0 {
+        } else if config.repl_diskless_sync && can_wait && config.repl_diskless_sync_delay > 0 {
             notice!("Delay next BGSAVE for diskless SYNC");
         } else {
             self.replication.full_sync.request_now();

@@ -216,7 +216,7 @@ pub(super) fn begin_due_full_sync(host: &mut impl FullSyncHost, at_once: bool) {
     };
     let Some(group) = replication.scopes().iter().find_map(due) else { return };
     if group.scope == Scope::Core {
-        let snapshot = host.full_sync_sender().begin_replica_snapshot(group.filter, group.family);
+        let snapshot = host.full_sync_sender().begin_replica_snapshot(&group);
         return start_transfer(host, group, Producer::Core(snapshot));
     }
     // Otherwise the cron tries again.
@@ -254,6 +254,8 @@ struct Group {
     receivers: Vec<u32>,
     filter: Filter,
     family: Family,
+    /// They want no stream after the snapshot: it is a backup.
+    is_backup: bool,
     /// The snapshot needs no file.
     to_sockets: bool,
 }
@@ -270,17 +272,20 @@ fn due_group(
     let (diskless, delay_s) = (config.repl_diskless_sync, config.repl_diskless_sync_delay);
     let enough = config.repl_diskless_sync_max_replicas as usize;
     let waiting = |replica: &&Replica| matches!(replica.stage, ReplicaState::Waiting(_));
-    let needs = |replica: &Replica| (replica.filter, family_of(replica, file_family));
-    let (filter, family) = replicas.of_core(env.index()).find(waiting).map(needs)?;
-    let group: Vec<&Replica> =
-        replicas.of_core(env.index()).filter(waiting).filter(|r| needs(r) == (filter, family)).collect();
+    let needs = |replica: &Replica| (replica.filter, family_of(replica, file_family), replica.snapshot_only);
+    let (filter, family, is_backup) = replicas.of_core(env.index()).find(waiting).map(needs)?;
+    let group: Vec<&Replica> = replicas
+        .of_core(env.index())
+        .filter(waiting)
+        .filter(|r| needs(r) == (filter, family, is_backup))
+        .collect();
     let waited = |replica: &&Replica| match replica.stage {
         ReplicaState::Waiting(since_ms) => env.now_ms().saturating_sub(since_ms) / 1000,
         _ => 0,
     };
     let longest_s = group.iter().map(waited).max().unwrap_or(0);
     let gathered = !diskless || (enough > 0 && group.len() >= enough) || longest_s >= u64::from(delay_s);
-    if !gathered && !at_once {
+    if !gathered && !at_once && !is_backup {
         return None;
     }
     let marks = group.iter().all(|replica| replica.supports_eof_marker);
@@ -290,6 +295,7 @@ fn due_group(
         receivers,
         filter,
         family,
+        is_backup,
         to_sockets: marks && (diskless || filter != Filter::default()),
     })
 }
@@ -342,11 +348,19 @@ impl FullSyncSender<'_> {
         Transfer { scope, number, to_sockets }
     }
 
-    fn begin_replica_snapshot(&mut self, filter: Filter, family: Family) -> SnapshotId {
+    fn begin_replica_snapshot(&mut self, group: &Group) -> SnapshotId {
+        let Group { filter, family, is_backup, .. } = *group;
         let mut aux = self.replication.aux_fields(self.cluster);
         aux.push(("aof-base", b"0".to_vec()));
         if self.cluster.has_open_slots() {
             aux.push((OPEN_SLOTS, self.cluster.open_slots_text().into_bytes()));
+        }
+        if is_backup {
+            let whole =
+                self.cluster.shard_slots().iter().filter(|slot| self.cluster.migrating_to(*slot).is_none());
+            let ranges = whole.collect::<cluster::SlotSet>().ranges();
+            let text: String = ranges.iter().map(|(first, last)| format!("{first}-{last} ")).collect();
+            aux.push((rdb::file::WHOLE_SLOTS, text.into_bytes()));
         }
         let functions = self.scripting.library_codes().filter(|_| !filter.no_functions).cloned().collect();
         self.snapshotter().begin_for(
@@ -355,7 +369,8 @@ impl FullSyncSender<'_> {
                 slots: filter.no_keys.then(SlotSet::new),
                 aux,
                 functions,
-                on_flush: OnFlush::Truncate,
+                // Nothing would tell the reader of a backup that keys are missing.
+                on_flush: if is_backup { OnFlush::Cancel } else { OnFlush::Truncate },
             },
         )
     }

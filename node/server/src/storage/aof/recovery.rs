@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use ::aof::{Anchor, Found, History, Mark, Member, Mismatch, Place, Reader, Trust};
+use ::aof::{Anchor, End, History, Item, Member, Mismatch, Place, Trust};
 use base::probe;
 use config::{Config, MismatchedFiles, reason};
 use runtime::log::warning;
@@ -174,44 +174,15 @@ fn read_log(config: &Config, core: &Expected) -> Result<(Log, Member), String> {
 /// Adds the file with this `index` to `history`. Returns what follows its last complete command, and whether it has any.
 fn read_file(path: &Path, index: usize, history: &mut History) -> io::Result<(Option<Tail>, bool)> {
     let size = fs::metadata(path)?.len();
-    let mut file = File::open(path)?.take(tail::size_without_zeros(path, size)?);
-    let (mut reader, mut buffer, mut start) = (Reader::default(), Vec::new(), 0);
-    // `valid` is the end of what counts. An open transaction follows it, up to `offset`.
-    let (mut valid, mut offset, mut in_multi, mut has_commands) = (0, 0, false, false);
-    let is_corrupt = loop {
-        let rest = &buffer[start..];
-        let len = match reader.peek(rest) {
-            Err(_) => break true,
-            Ok(Found::Incomplete) => {
-                buffer.drain(..std::mem::take(&mut start));
-                match (&mut file).take(probe::limit(READ_BYTES, 5000) as u64).read_to_end(&mut buffer)? {
-                    0 => break false,
-                    _ => continue,
-                }
-            }
-            Ok(Found::Annotation(len)) => {
-                let Some(mark) = Mark::parse(&rest[..len]) else { break true };
-                history.add_mark(Place { file: index, offset }, mark);
-                len
-            }
-            Ok(Found::Command(len)) => {
-                let name = reader.words(rest).next().unwrap_or_default();
-                in_multi = if in_multi {
-                    !name.eq_ignore_ascii_case(b"exec")
-                } else {
-                    name.eq_ignore_ascii_case(b"multi")
-                };
-                if !in_multi {
-                    history.add_commands(offset + len as u64 - valid);
-                    has_commands = true;
-                }
-                len
-            }
-        };
-        reader.next();
-        (start, offset) = (start + len, offset + len as u64);
-        valid = if in_multi { valid } else { offset };
-    };
+    let file = File::open(path)?.take(tail::size_without_zeros(path, size)?);
+    let mut has_commands = false;
+    let End { valid, is_corrupt } = ::aof::scan(file, probe::limit(READ_BYTES, 5000), |item| match item {
+        Item::Annotation { offset, mark, .. } => history.add_mark(Place { file: index, offset }, mark),
+        Item::Commands(len) => {
+            history.add_commands(len);
+            has_commands = true;
+        }
+    })?;
     Ok((
         (valid < size).then(|| Tail { path: path.to_owned(), offset: valid, size, is_corrupt }),
         has_commands,

@@ -49,7 +49,7 @@ pub(super) fn add_range(slots: &mut SlotSet, word: &str) -> Option<()> {
 impl Holding {
     /// The auxiliary field of an RDB file: the stamp, the ranges of slots, those of parts after `~`, and the stamps of the
     /// commit after `+`.
-    pub const FIELD: &str = "saved-slots";
+    pub const FIELD: &str = rdb::file::SAVED_SLOTS;
 
     /// The value of that field.
     pub fn to_text(&self) -> String {

@@ -1,5 +1,4 @@
-//! A simple blocking client for everything except the load: probing the server, fetching the slot map, reading keys
-//! back.
+//! A blocking connection, with one reply at a time.
 
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
@@ -8,7 +7,7 @@ use std::time::Duration;
 use resp::{NotResp, ReplyHeader, parse_header};
 use rustls::StreamOwned;
 
-use crate::encode::encode_command;
+use crate::encode_command;
 use crate::tls::Tls;
 
 /// Maximum string length and number of elements in a reply.
@@ -31,7 +30,7 @@ pub struct Login {
 }
 
 impl Login {
-    /// The commands that a new connection of the load sends first.
+    /// The commands that a new connection sends first.
     pub fn commands(&self, readonly: bool) -> Vec<Vec<u8>> {
         let mut commands = Vec::new();
         let user = self.user.as_deref().unwrap_or("default");
@@ -90,9 +89,9 @@ impl Value {
 }
 
 /// A socket, or a TLS session on top of one.
-trait Stream: Read + Write {}
+trait Stream: Read + Write + Send {}
 
-impl<T: Read + Write> Stream for T {}
+impl<T: Read + Write + Send> Stream for T {}
 
 /// A connection that uses RESP2.
 pub struct Admin {
@@ -102,8 +101,15 @@ pub struct Admin {
 
 /// Resolves `host` and `port` to the first address.
 pub fn resolve(host: &str, port: u16) -> Result<SocketAddr, String> {
-    let mut found = (host, port).to_socket_addrs().map_err(|e| format!("cannot find host '{host}': {e}"))?;
-    found.next().ok_or_else(|| format!("host '{host}' has no address"))
+    resolve_all(host, port).map(|found| found[0])
+}
+
+/// Resolves `host` and `port` to at least one address.
+pub fn resolve_all(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
+    let found = (host, port).to_socket_addrs().map_err(|e| format!("cannot find host '{host}': {e}"))?;
+    Some(Vec::from_iter(found))
+        .filter(|found| !found.is_empty())
+        .ok_or_else(|| format!("host '{host}' has no address"))
 }
 
 impl Admin {
@@ -174,13 +180,18 @@ impl Admin {
         }
     }
 
+    /// The received bytes, for what is not a reply.
+    pub fn input(&mut self) -> &mut impl BufRead {
+        &mut self.stream
+    }
+
     /// Receives a reply.
     pub fn receive(&mut self) -> Result<Value, String> {
         self.value(0).map_err(|e| match e.kind() {
             std::io::ErrorKind::WouldBlock => format!("{}: timed out waiting for a reply", self.address),
             // TLS errors have their own message.
             std::io::ErrorKind::InvalidData if e.get_ref().is_none() => {
-                format!("{}: does not speak the Redis protocol", self.address)
+                format!("{}: does not speak the Redis protocol (a TLS port needs --tls)", self.address)
             }
             _ => format!("{}: {e}", self.address),
         })

@@ -1,0 +1,184 @@
+//! `restore`: sends each key of a backup to its master. It replaces no key, so it can be run again at any point.
+//!
+//! A key marks a cluster whose data comes from an unfinished restore. It is written first and deleted last.
+
+use std::path::Path;
+
+use base::{SLOT_COUNT, key_slot};
+use client::{Admin, Value, encode_command};
+use rdb::format::Family;
+use store::{DbIndex, Entry};
+
+use super::Backup;
+use crate::Result;
+use crate::console::{Progress, counted};
+use crate::snapshot::STEP_BYTES;
+use crate::survey::{Address, Node, Session, Survey};
+
+const MARK: &str = "ringmaster-ctl:unfinished-restore";
+
+/// The most commands in a batch. Their replies must fit into the buffers of a socket.
+const BATCH: usize = 512;
+
+/// A connection to a master, or to an ingress for all of them.
+struct Target {
+    address: Address,
+    admin: Admin,
+    family: Family,
+    database: DbIndex,
+    unsent: Vec<u8>,
+    /// For each command in `unsent`, the beginning of its key.
+    names: Vec<Vec<u8>>,
+    /// Keys that it had already.
+    kept: u64,
+}
+
+pub fn restore(session: &mut Session, path: &Path, merge: bool) -> Result<()> {
+    let backup = Backup::open(path)?;
+    let survey = session.survey()?;
+    survey.check_coverage()?;
+    let (mut targets, by_slot) = connect(session, &survey)?;
+    let marked = by_slot[key_slot(MARK.as_bytes()).index()];
+    let keys: u64 = survey.owners().map(|node| node.info.keys()).sum();
+    if keys > 0 && !merge && targets[marked].admin.call(&["GET", MARK])?.text() != backup.id {
+        return Err(format!(
+            "The cluster has {}. Nothing was changed. Empty it with FLUSHALL on each master, or use --merge, which adds only \
+             the keys that it lacks.",
+            counted(keys, "key")
+        ));
+    }
+    let last = backup.summary.last_database.to_string();
+    for target in targets.iter_mut().filter(|_| backup.summary.last_database > 0) {
+        let lacks = |why| {
+            format!(
+                "The backup has keys in database {last}, which the cluster lacks ({why}). Nothing was changed."
+            )
+        };
+        target.admin.call(&["SELECT", &last]).map_err(lacks)?;
+        target.database = backup.summary.last_database;
+    }
+    let mut run = || {
+        targets[marked].call(&["SET", MARK, &backup.id])?;
+        load(&backup, &mut targets, &by_slot)?;
+        check_nothing_lost(&survey, &session.survey()?)?;
+        targets[marked].call(&["DEL", MARK])
+    };
+    run().map_err(|why| format!("{why}\nThe restore is incomplete. Run the same command again to go on."))?;
+    let kept: u64 = targets.iter().map(|target| target.kept).sum();
+    let rest = if kept > 0 { format!(", and {kept} were there already") } else { String::new() };
+    say!("Done: restored {}{rest}.", counted(backup.summary.keys - kept, "key"));
+    Ok(())
+}
+
+/// The targets, and the index of that of each slot.
+fn connect(session: &Session, survey: &Survey) -> Result<(Vec<Target>, Vec<usize>)> {
+    let target = |node: &Node, address: &Address| -> Result<Target> {
+        let is_redis =
+            ["ringmaster_version", "valkey_version"].iter().all(|name| node.info.text(name).is_empty());
+        let (admin, family) = (
+            session.connect(address, session.patience)?,
+            if is_redis { Family::Redis } else { Family::Valkey },
+        );
+        Ok(Target {
+            address: address.clone(),
+            admin,
+            family,
+            database: 0,
+            unsent: Vec::new(),
+            names: Vec::new(),
+            kept: 0,
+        })
+    };
+    let mut by_slot = vec![0; SLOT_COUNT];
+    // It has all databases.
+    if let Some(Ok(ingress)) =
+        survey.owners().next().zip(survey.whole_ingress()).map(|(node, it)| target(node, &it))
+    {
+        return Ok((vec![ingress], by_slot));
+    }
+    for (index, node) in survey.owners().enumerate() {
+        node.line.slots.iter().for_each(|slot| by_slot[slot.index()] = index);
+    }
+    Ok((survey.owners().map(|node| target(node, &node.line.address)).collect::<Result<_>>()?, by_slot))
+}
+
+fn load(backup: &Backup, targets: &mut [Target], by_slot: &[usize]) -> Result<()> {
+    for (target, code) in
+        (0..targets.len()).flat_map(|at| backup.summary.functions.iter().map(move |code| (at, code)))
+    {
+        match targets[target].admin.ask(&[b"FUNCTION", b"LOAD", code]) {
+            Err(why) if !why.contains("already exists") => return Err(why),
+            _ => {}
+        }
+    }
+    let (mut progress, mut sent) = (Progress::begin(), 0);
+    backup.read(|database, entry| {
+        sent += 1;
+        progress.show(|| format!("{sent} of {} keys", backup.summary.keys));
+        targets[by_slot[key_slot(entry.key()).index()]].add(database, entry)
+    })?;
+    targets.iter_mut().try_for_each(Target::flush)
+}
+
+/// # Errors
+/// A master may have dropped keys that it had accepted.
+fn check_nothing_lost(before: &Survey, after: &Survey) -> Result<()> {
+    before.owners().try_for_each(|old| {
+        let new = after.node(&old.line.id)?;
+        if new.info.text("run_id") != old.info.text("run_id") || new.line.master.is_some() {
+            return Err(format!("{} has restarted or failed over meanwhile.", old.name()));
+        }
+        match new.info.number("evicted_keys").saturating_sub(old.info.number("evicted_keys")) {
+            0 => Ok(()),
+            evicted => {
+                Err(format!("{} has evicted {}. Raise its maxmemory.", old.name(), counted(evicted, "key")))
+            }
+        }
+    })
+}
+
+impl Target {
+    /// Runs a command in the first database.
+    fn call(&mut self, words: &[&str]) -> Result<()> {
+        self.select(0);
+        self.flush()?;
+        self.admin.call(words).map(drop)
+    }
+
+    fn select(&mut self, database: DbIndex) {
+        if std::mem::replace(&mut self.database, database) != database {
+            self.unsent.extend(encode_command(&["SELECT", &database.to_string()]));
+            self.names.push(Vec::new());
+        }
+    }
+
+    fn add(&mut self, database: DbIndex, entry: &Entry) -> Result<()> {
+        self.select(database);
+        let (expiry, payload) = (
+            entry.expire_at().unwrap_or(0).to_string(),
+            rdb::dump::dump_for(self.family, entry.view(), false),
+        );
+        let words: [&[u8]; 5] = [b"RESTORE", entry.key(), expiry.as_bytes(), &payload, b"ABSTTL"];
+        resp::write_command(&mut self.unsent, words.into_iter());
+        self.names.push(entry.key().iter().take(100).copied().collect());
+        if self.names.len() >= BATCH || self.unsent.len() >= STEP_BYTES { self.flush() } else { Ok(()) }
+    }
+
+    fn flush(&mut self) -> Result<()> {
+        self.admin.send(&std::mem::take(&mut self.unsent))?;
+        for name in std::mem::take(&mut self.names) {
+            match self.admin.receive()? {
+                Value::Error(text) if text.starts_with("BUSYKEY") => self.kept += 1,
+                Value::Error(text) => {
+                    return Err(format!(
+                        "{} refuses the key '{}': {text}",
+                        self.address,
+                        name.escape_ascii()
+                    ));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}

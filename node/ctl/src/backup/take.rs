@@ -1,0 +1,185 @@
+//! `backup`: fetches snapshots until each slot is whole in one of them.
+
+use std::fs::{self, File};
+use std::io::{BufRead, Write};
+use std::path::Path;
+use std::time::SystemTime;
+
+use base::{SLOT_COUNT, Slot};
+use client::encode_command;
+use cluster::SlotSet;
+use config::durable;
+use rdb::file::WHOLE_SLOTS;
+use replication::{Framing, SnapshotReceiver};
+use serde_json::json;
+
+use super::{FORMAT, INCOMPLETE, INDEX, SUMS, sha256};
+use crate::Result;
+use crate::console::counted;
+use crate::snapshot::{self, Summary, failed};
+use crate::survey::{Address, Line, Node, Session, Survey, in_parallel, parse_slots};
+
+/// A snapshot in the folder.
+struct Part {
+    file: String,
+    source: Address,
+    /// The slots that it counts for.
+    slots: SlotSet,
+    sum: String,
+}
+
+struct Job<'a> {
+    folder: &'a Path,
+    parts: Vec<Part>,
+    missing: SlotSet,
+}
+
+pub fn take(session: &mut Session, folder: &Path) -> Result<()> {
+    let survey = session.survey()?;
+    survey.check_coverage()?;
+    prepare(folder)?;
+    let time = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
+    let mut job = Job { folder, parts: Vec::new(), missing: Slot::all().collect() };
+    // There all cores are taken at the same moment.
+    if let Some(ingress) = survey.whole_ingress() {
+        let fetched = job.fetch(session, &ingress, 0).map(|_| job.missing.clone());
+        if let Err(why) = job.keep(&ingress, 0, fetched) {
+            say!("The ingress gave no snapshot ({why}), so each core is asked for its own.");
+        }
+    }
+    let again = |why| format!("{why}\nThe backup is incomplete. Run the same command again.");
+    session.wait(|session, survey| job.advance(session, survey)).map_err(again)?;
+    let describe = |part: &Part| {
+        let slots = Vec::from_iter(part.slots.ranges().iter().map(|(first, last)| format!("{first}-{last}")));
+        json!({ "file": part.file, "source": part.source.to_string(), "slots": slots.join(" ") })
+    };
+    let parts = Vec::from_iter(job.parts.iter().map(describe));
+    let write = |name, text: String| {
+        let path = folder.join(name);
+        durable::write_atomically(&path, text.as_bytes()).map_err(failed(&path))
+    };
+    write(
+        INDEX,
+        format!(
+            "{:#}\n",
+            json!({ "format": FORMAT, "version": version::FULL, "time": time, "parts": parts })
+        ),
+    )?;
+    let sums: String = job.parts.iter().map(|part| format!("{}  {}\n", part.sum, part.file)).collect();
+    write(SUMS, format!("{sums}{}  {INDEX}\n", sha256(&folder.join(INDEX))?))?;
+    durable::remove(&folder.join(INCOMPLETE)).map_err(failed(folder))?;
+    say!(
+        "Done: {} has all {SLOT_COUNT} slots in {}.",
+        folder.display(),
+        counted(job.parts.len(), "snapshot")
+    );
+    Ok(())
+}
+
+/// Makes an empty folder with the mark of an incomplete backup. Only the files of such a backup are deleted.
+fn prepare(folder: &Path) -> Result<()> {
+    fs::create_dir_all(folder).and_then(|()| durable::sync_folder_of(folder)).map_err(failed(folder))?;
+    let names = fs::read_dir(folder).map_err(failed(folder))?.flatten();
+    let names = Vec::from_iter(names.map(|entry| entry.file_name().to_string_lossy().into_owned()));
+    let mark = folder.join(INCOMPLETE);
+    if names.iter().any(|name| name != "lost+found") && !mark.exists() {
+        return Err(format!("{} is not empty. A backup needs a new folder.", folder.display()));
+    }
+    let file = File::options().create(true).append(true).open(&mark).map_err(failed(&mark))?;
+    if let Err(fs::TryLockError::WouldBlock) = file.try_lock() {
+        return Err(format!("Another backup is being written to {}.", folder.display()));
+    }
+    // The lock lasts as long as the file is open.
+    std::mem::forget(file);
+    let mut old = names.iter().filter(|name| ["part-", "incoming-"].iter().any(|it| name.starts_with(it)));
+    old.try_for_each(|name| fs::remove_file(folder.join(name)))
+        .and_then(|()| durable::sync_folder_of(&mark))
+        .map_err(failed(folder))
+}
+
+impl Job<'_> {
+    /// Fetches a snapshot from each master that has missing slots. Returns what is still missing.
+    fn advance(&mut self, session: &Session, survey: &Survey) -> Result<Option<String>> {
+        let is_needed = |node: &&Node| node.line.slots.iter().any(|slot| self.missing.contains(slot));
+        let sources: Vec<(usize, &Node)> =
+            survey.owners().filter(is_needed).filter(|it| it.answers()).enumerate().collect();
+        let fetched = in_parallel(&sources, |(number, node)| {
+            let summary = self.fetch(session, &node.line.address, *number)?;
+            whole_slots(session, node, &summary)
+        });
+        let mut failure = survey.check_coverage().err();
+        for ((number, node), slots) in sources.into_iter().zip(fetched) {
+            failure = self.keep(&node.line.address, number, slots).err().or(failure);
+        }
+        let why = failure.unwrap_or_else(|| "they are being moved".to_owned());
+        Ok((!self.missing.is_empty())
+            .then(|| format!("{} to go: {}", counted(self.missing.len(), "slot"), why.trim_end_matches('.'))))
+    }
+
+    /// Receives a snapshot into the temporary file with this `number`, and reads it again.
+    fn fetch(&self, session: &Session, source: &Address, number: usize) -> Result<Summary> {
+        let path = self.folder.join(format!("incoming-{number}"));
+        let mut admin = session.connect(source, session.patience)?;
+        admin.call(&["REPLCONF", "capa", "eof", "rdb-only", "1"])?;
+        admin.send(&encode_command(&["SYNC"]))?;
+        let mut line = Vec::new();
+        // The server sends empty lines until it begins.
+        while line.trim_ascii().is_empty() {
+            line.clear();
+            if !admin.read_line(&mut line)? {
+                return Err(format!("{source} sends no snapshot"));
+            }
+        }
+        let refusal =
+            || format!("{source} refuses SYNC: {}", String::from_utf8_lossy(line[1..].trim_ascii()));
+        let mut receiver = SnapshotReceiver::new(Framing::parse(line.trim_ascii()).ok_or_else(refusal)?);
+        let (mut file, mut image, mut is_done) =
+            (File::create(&path).map_err(failed(&path))?, Vec::new(), false);
+        while !is_done {
+            let bytes = admin.input().fill_buf().ok().filter(|bytes| !bytes.is_empty());
+            let bytes = bytes.ok_or_else(|| format!("{source} has stopped in the middle of its snapshot"))?;
+            let len = bytes.len();
+            is_done = receiver.take(bytes, &mut image).is_some();
+            admin.input().consume(len);
+            if is_done || image.len() >= snapshot::STEP_BYTES {
+                file.write_all(&image).map_err(failed(&path))?;
+                image.clear();
+            }
+        }
+        file.sync_all().map_err(failed(&path))?;
+        let summary = snapshot::summarize(&path)?;
+        summary.flaw.as_ref().map(|flaw| flaw.describe(&path)).map_or(Ok(summary), Err)
+    }
+
+    /// Makes the temporary file with this `number` a part, if some of its `slots` are missing. Otherwise removes it.
+    fn keep(&mut self, source: &Address, number: usize, slots: Result<SlotSet>) -> Result<()> {
+        let incoming = self.folder.join(format!("incoming-{number}"));
+        let new: SlotSet =
+            slots.iter().flat_map(SlotSet::iter).filter(|slot| self.missing.contains(*slot)).collect();
+        if new.is_empty() {
+            // It may not exist.
+            let _ = fs::remove_file(incoming);
+            return slots.map(drop);
+        }
+        let (file, sum) = (format!("part-{}.rdb", self.parts.len() + 1), sha256(&incoming)?);
+        durable::rename(&incoming, &self.folder.join(&file)).map_err(failed(&incoming))?;
+        new.iter().for_each(|slot| _ = self.missing.remove(slot));
+        say!("  {file}: {} from {source}", counted(new.len(), "slot"));
+        self.parts.push(Part { file, source: source.clone(), slots: new, sum });
+        Ok(())
+    }
+}
+
+/// The slots of which the snapshot of `node`, which was a master before it, has all keys.
+fn whole_slots(session: &Session, node: &Node, summary: &Summary) -> Result<SlotSet> {
+    let lines = Line::parse_all(&session.call(&node.line.address, &["CLUSTER", "NODES"])?.text());
+    let (before, after) = (&node.line, lines.into_iter().find(|line| line.is_myself).unwrap_or_default());
+    let slots = match summary.aux.get(WHOLE_SLOTS) {
+        _ if after.id != before.id || after.master.is_some() => None,
+        Some(text) => parse_slots(text.split_whitespace()),
+        // Other servers do not say that, so nothing may have changed meanwhile. A slot that comes back raises the epoch.
+        None if before.has_open_slots || after.has_open_slots => None,
+        None => (before.epoch == after.epoch && before.slots == after.slots).then_some(after.slots),
+    };
+    slots.ok_or_else(|| format!("the role or the slots of {} have changed", node.name()))
+}

@@ -1,0 +1,297 @@
+//! `check` and `repair`: the files of a server, read without it.
+//!
+//! Both make the same examination. It lists faults, and the changes that would mend them.
+//!
+//! - `logs`: the AOFs of all cores, which must end at one state.
+//! - `mend`: the changes.
+
+mod logs;
+mod mend;
+
+use std::fs::{self, File};
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use cluster::{Cluster, Random};
+use mend::Change;
+use rdb::file::SAVED_SLOTS;
+
+use crate::Result;
+use crate::backup::Backup;
+use crate::cli::Consent;
+use crate::console::{self, counted};
+use crate::snapshot::{self, Flaw, Summary, failed};
+
+/// The result of an examination.
+#[derive(Default)]
+struct Findings {
+    /// What is wrong, if `changes` mend it.
+    faults: Vec<String>,
+    /// What is wrong beyond repair.
+    losses: Vec<String>,
+    changes: Vec<Change>,
+    /// The number of files that were read.
+    files: usize,
+}
+
+pub fn check(path: &Path) -> Result<u8> {
+    if Backup::is_in(path) {
+        say!("OK: the backup is complete, with {}.", counted(Backup::open(path)?.summary.keys, "key"));
+        return Ok(0);
+    }
+    let findings = examine(path, None)?;
+    findings.faults.iter().chain(&findings.losses).for_each(|fault| say!("DAMAGED: {fault}"));
+    match (&findings.faults[..], &findings.losses[..]) {
+        ([], []) => say!("OK: {} without damage.", counted(findings.files, "file")),
+        (_, []) => say!(
+            "Use a replica or a backup if you have one. Otherwise stop the server, and run 'ringmaster-ctl repair'."
+        ),
+        _ => say!("Use a replica or a backup."),
+    }
+    Ok(u8::from(findings.faults.len() + findings.losses.len() > 0))
+}
+
+pub fn repair(path: &Path, to: Option<u64>, consent: Consent) -> Result<()> {
+    if Backup::is_in(path) {
+        return Err(
+            "A backup cannot be repaired in place. Copy one of its RDB files elsewhere, and repair that."
+                .to_owned(),
+        );
+    }
+    let _locks = lock(path)?;
+    let Findings { faults, losses, changes, .. } = examine(path, to)?;
+    if !losses.is_empty() {
+        return Err(format!("{}\nNothing was changed.", losses.join("\n")));
+    }
+    if changes.is_empty() {
+        say!("Nothing to do.");
+        return Ok(());
+    }
+    faults.iter().for_each(|fault| say!("DAMAGED: {fault}"));
+    say!("Plan:");
+    changes.iter().filter_map(Change::describe).for_each(|line| say!("  {line}"));
+    say!("Replicas will copy the result. If one of them has better data, let it take over instead.");
+    if console::agrees(consent)? {
+        changes
+            .iter()
+            .try_for_each(Change::make)
+            .map_err(|why| format!("{why}\nRun the same command again to go on."))?;
+        say!("Done.");
+    }
+    Ok(())
+}
+
+fn name_of(path: &Path) -> String {
+    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+}
+
+/// What `folder` has, ordered by name.
+fn entries(folder: &Path) -> Result<Vec<PathBuf>> {
+    let mut paths =
+        Vec::from_iter(fs::read_dir(folder).map_err(failed(folder))?.flatten().map(|entry| entry.path()));
+    paths.sort();
+    Ok(paths)
+}
+
+/// The folders of the cores in a data directory. That is the directory itself if there is one core.
+fn homes(folder: &Path) -> Result<Vec<PathBuf>> {
+    let port = |path: &PathBuf| name_of(path).parse::<u16>().ok();
+    let is_home = |path: &PathBuf| {
+        port(path).is_some()
+            && entries(path).is_ok_and(|it| it.iter().any(|it| !name_of(it).ends_with(".lock")))
+    };
+    let mut homes = Vec::from_iter(entries(folder)?.into_iter().filter(is_home));
+    homes.sort_by_key(port);
+    Ok(if homes.is_empty() { vec![folder.to_owned()] } else { homes })
+}
+
+/// Takes the locks that a server holds while it uses `path`.
+fn lock(path: &Path) -> Result<Vec<File>> {
+    let path = path.canonicalize().map_err(failed(path))?;
+    let below = if path.is_dir() { homes(&path)? } else { Vec::new() };
+    let folders = path
+        .ancestors()
+        .skip(1)
+        .take(if path.is_dir() { 1 } else { 2 })
+        .chain(below.iter().map(PathBuf::as_path));
+    let files = folders.flat_map(|folder| entries(folder).unwrap_or_default());
+    let lock = |path: PathBuf| {
+        let file = File::open(&path).map_err(failed(&path))?;
+        match file.try_lock() {
+            Err(fs::TryLockError::WouldBlock) => {
+                Err(format!("A server is running in {}. Stop it first.", path.with_file_name("").display()))
+            }
+            _ => Ok(file),
+        }
+    };
+    files
+        .filter(|path| {
+            name_of(path).ends_with(".lock")
+                && path.with_extension("").is_file()
+                && is_state(&path.with_extension(""))
+        })
+        .map(lock)
+        .collect()
+}
+
+/// The first bytes of a file; none if it cannot be read.
+fn beginning(path: &Path) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    let _ = File::open(path).and_then(|file| file.take(64).read_to_end(&mut bytes));
+    bytes
+}
+
+/// Whether it is a cluster configuration file, whatever `cluster-config-file` is.
+fn is_state(path: &Path) -> bool {
+    let begins_with_id = || {
+        beginning(path)
+            .get(..41)
+            .is_some_and(|it| it[..40].iter().all(u8::is_ascii_hexdigit) && it[40] == b' ')
+    };
+    name_of(path) == "nodes.conf" || path.with_added_extension("lock").exists() && begins_with_id()
+}
+
+fn is_snapshot(path: &Path) -> bool {
+    let name = name_of(path);
+    !name.contains(".kept-") && (name.ends_with(".rdb") || name.contains(".rdb.moved-"))
+}
+
+fn examine(path: &Path, to: Option<u64>) -> Result<Findings> {
+    let mut findings = Findings::default();
+    let is_folder = fs::metadata(path).map_err(failed(path))?.is_dir();
+    let manifest =
+        if is_folder { logs::manifest_in(path) } else { logs::is_manifest(path).then(|| path.to_owned()) };
+    if manifest.is_some() {
+        logs::examine(&[logs::Source { manifest, has_slots: true }], to, &mut findings)?;
+    } else if is_folder {
+        findings.add_directory(path, to)?;
+    } else if to.is_some() {
+        return Err("--to needs a data directory, or the manifest of an AOF.".to_owned());
+    } else if is_state(path) {
+        findings.add_state(path)?;
+    } else {
+        findings.add_file(path, true)?;
+    }
+    match findings.files + findings.losses.len() {
+        0 => Err(format!("{} has no RDB file, AOF or nodes.conf.", path.display())),
+        _ => Ok(findings),
+    }
+}
+
+impl Findings {
+    fn add_directory(&mut self, folder: &Path, to: Option<u64>) -> Result<()> {
+        let (mut sources, mut saves) = (Vec::new(), Vec::new());
+        for home in homes(folder)? {
+            let mut source = logs::Source { manifest: None, has_slots: false };
+            for path in entries(&home)? {
+                let name = name_of(&path);
+                if path.is_dir() && !name.contains(".kept-") {
+                    source.manifest = source.manifest.or_else(|| logs::manifest_in(&path));
+                } else if is_state(&path) {
+                    source.has_slots = self.add_state(&path)?;
+                } else if name.starts_with("temp-") {
+                    // A start completes a save whose last files were not renamed yet.
+                    saves.extend(
+                        snapshot::summarize(&path)
+                            .ok()
+                            .and_then(|mut it| it.aux.remove(SAVED_SLOTS))
+                            .map(|it| (None, it)),
+                    );
+                } else if is_snapshot(&path) || name.ends_with(".aof") {
+                    let save = self.add_file(&path, true)?.aux.remove(SAVED_SLOTS);
+                    saves.push((Some(path), save.unwrap_or_default()));
+                }
+            }
+            sources.push(source);
+        }
+        if sources.iter().all(|source| source.manifest.is_none()) && sources.len() > 1 {
+            self.add_saves(&saves);
+        }
+        logs::examine(&sources, to, self)
+    }
+
+    /// Checks that all files of the last save are there. Each has its stamp first, and then those of the others after `+`.
+    fn add_saves(&mut self, saves: &[(Option<PathBuf>, String)]) {
+        let stamp = |text: &str| text.split(' ').next().and_then(|word| word.parse::<u64>().ok());
+        let newest = saves
+            .iter()
+            .filter(|(path, text)| path.is_some() && text.contains('+'))
+            .max_by_key(|it| stamp(&it.1));
+        // A file without a stamp was put there on purpose.
+        let Some((Some(witness), list)) = newest.filter(|_| saves.iter().all(|(_, text)| !text.is_empty()))
+        else {
+            return;
+        };
+        for (core, needed) in list.split(" +").skip(1).map(stamp).enumerate() {
+            if needed != Some(0) && saves.iter().all(|(_, text)| stamp(text) != needed) {
+                self.losses.push(format!(
+                    "The RDB file of core {core} is missing, or of another save than {}.",
+                    witness.display()
+                ));
+            }
+        }
+    }
+
+    /// Reads a cluster configuration file. Returns whether its node has slots.
+    fn add_state(&mut self, path: &Path) -> Result<bool> {
+        self.files += 1;
+        let text = fs::read(path).map_err(failed(path))?;
+        // A server takes an empty file for none.
+        if text.is_empty() {
+            return Ok(false);
+        }
+        let state = Cluster::load(
+            &String::from_utf8_lossy(&text),
+            cluster::Config::default(),
+            Random::from_number(1),
+            0,
+        );
+        let state = state.inspect_err(|e| self.losses.push(format!("{}: {e}", path.display())));
+        Ok(state.is_ok_and(|state| !state.myself().slots.is_empty()))
+    }
+
+    /// Reads an RDB file or an AOF, which may begin with a snapshot. It `may_shrink` if no other file depends on it.
+    fn add_file(&mut self, path: &Path, may_shrink: bool) -> Result<Summary> {
+        self.files += 1;
+        let is_rdb = rdb::load::begins_file(&beginning(path)) || is_snapshot(path);
+        let mut summary = if is_rdb { snapshot::summarize(path)? } else { Summary::default() };
+        let size = fs::metadata(path).map_err(failed(path))?.len();
+        let (fault, change) = match &summary.flaw {
+            Some(flaw @ Flaw::Damage(_)) => {
+                let change = Change::Salvage {
+                    path: path.to_owned(),
+                    keys: summary.keys,
+                    announced: summary.announced,
+                };
+                (flaw.describe(path), Some(change).filter(|_| summary.keys > 0))
+            }
+            Some(flaw) => (flaw.describe(path), None),
+            None if is_snapshot(path) => return Ok(summary),
+            None => {
+                let mut time = None;
+                let end = logs::scan(path, summary.length, |item| {
+                    if let aof::Item::Annotation { line, .. } = item {
+                        time = time.or(aof::parse_timestamp(line));
+                    }
+                })?;
+                time.into_iter()
+                    .for_each(|time| _ = summary.aux.entry("ctime".to_owned()).or_insert(time.to_string()));
+                if end.valid == size {
+                    return Ok(summary);
+                }
+                // Otherwise it may be any kind of file.
+                let change = Some(Change::Cut { path: path.to_owned(), length: end.valid, size })
+                    .filter(|_| end.valid > 0);
+                (logs::describe_end(path, end, size), change)
+            }
+        };
+        match change.filter(|_| may_shrink) {
+            Some(change) => {
+                self.faults.push(fault);
+                self.changes.push(change);
+            }
+            None => self.losses.push(fault),
+        }
+        Ok(summary)
+    }
+}

@@ -1,0 +1,200 @@
+//! What one node says: its line of CLUSTER NODES, its view of the others, and INFO.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use base::Slot;
+use cluster::SlotSet;
+
+use crate::Result;
+
+/// Where a node is reached.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Address {
+    /// An IP address, or a name that the operator has given. Empty if the cluster has lost it.
+    pub host: String,
+    pub port: u16,
+}
+
+impl Address {
+    /// Splits `HOST` or `HOST:PORT`. An IPv6 address needs brackets before a port.
+    pub fn split(text: &str) -> Result<(String, Option<u16>)> {
+        let seed = cluster::Seed::parse(text).or_else(|| cluster::Seed::parse(&format!("{text}@1")));
+        let seed = seed.ok_or_else(|| format!("'{text}' is not a machine: give HOST or HOST:PORT."))?;
+        Ok((seed.host, seed.ports.map(|(port, _)| port)))
+    }
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.host {
+            host if host.is_empty() => f.write_str("(no address)"),
+            host if host.contains(':') => write!(f, "[{host}]:{}", self.port),
+            host => write!(f, "{host}:{}", self.port),
+        }
+    }
+}
+
+/// A line of CLUSTER NODES.
+#[derive(Debug, Clone, Default)]
+pub struct Line {
+    pub id: String,
+    pub address: Address,
+    pub bus_port: u16,
+    pub hostname: String,
+    pub is_myself: bool,
+    /// FAIL or PFAIL.
+    pub is_suspected: bool,
+    /// The ID of its master.
+    pub master: Option<String>,
+    pub epoch: u64,
+    pub slots: SlotSet,
+    /// It is in the middle of a move by MIGRATE. Only a node's own line shows that.
+    pub has_open_slots: bool,
+}
+
+impl Line {
+    /// The nodes of a reply to CLUSTER NODES, without those in a handshake.
+    pub fn parse_all(text: &str) -> Vec<Line> {
+        text.lines().filter_map(Line::parse).collect()
+    }
+
+    fn parse(line: &str) -> Option<Line> {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let [id, address, flags, master, _, _, epoch, _, ref slots @ ..] = words[..] else { return None };
+        let has_flag = |name| flags.split(',').any(|flag| flag == name);
+        let mut parts = address.split(',');
+        let (client, bus_port) = parts.next()?.split_once('@')?;
+        let (host, port) = client.rsplit_once(':')?;
+        let address = Address { host: host.to_owned(), port: port.parse().ok()? };
+        (!has_flag("handshake")).then_some(Line {
+            id: id.to_owned(),
+            address: if has_flag("noaddr") { Address::default() } else { address },
+            bus_port: bus_port.parse().ok()?,
+            hostname: parts.next().unwrap_or_default().to_owned(),
+            is_myself: has_flag("myself"),
+            is_suspected: has_flag("fail") || has_flag("fail?"),
+            master: (master != "-").then(|| master.to_owned()),
+            epoch: epoch.parse().ok()?,
+            slots: parse_slots(slots.iter().copied().filter(|word| !word.starts_with('[')))?,
+            has_open_slots: slots.iter().any(|word| word.starts_with('[')),
+        })
+    }
+}
+
+/// Parses words such as `0-99` and `200`.
+pub fn parse_slots<'a>(words: impl Iterator<Item = &'a str>) -> Option<SlotSet> {
+    let mut slots = SlotSet::default();
+    for word in words {
+        let (first, last) = word.split_once('-').unwrap_or((word, word));
+        slots.extend(Slot::new(first.parse().ok()?)?, Slot::new(last.parse().ok()?)?);
+    }
+    Some(slots)
+}
+
+/// The fields of INFO and CLUSTER INFO.
+#[derive(Debug, Clone, Default)]
+pub struct Info(BTreeMap<String, String>);
+
+impl Info {
+    pub fn parse(text: &str) -> Info {
+        let fields = text.lines().filter_map(|line| line.split_once(':'));
+        Info(fields.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+    }
+
+    /// Empty if there is no such field.
+    pub fn text(&self, name: &str) -> &str {
+        self.0.get(name).map_or("", String::as_str)
+    }
+
+    /// 0 if there is no such field.
+    pub fn number(&self, name: &str) -> u64 {
+        self.text(name).parse().unwrap_or(0)
+    }
+
+    /// The fields whose names begin with `prefix`, without that.
+    pub fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
+        self.0.iter().filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, value.as_str())))
+    }
+
+    /// The keys of all databases.
+    pub fn keys(&self) -> u64 {
+        let keys = |(_, line): (_, &str)| line.strip_prefix("keys=")?.split(',').next()?.parse::<u64>().ok();
+        self.with_prefix("db").filter_map(keys).sum()
+    }
+}
+
+/// A node of the cluster.
+#[derive(Debug, Clone, Default)]
+pub struct Node {
+    /// Its own line if it answers, or else that of another node.
+    pub line: Line,
+    /// Why it does not answer.
+    pub silence: Option<String>,
+    pub info: Info,
+    /// All nodes as it knows them.
+    pub view: Vec<Line>,
+}
+
+impl Node {
+    pub fn answers(&self) -> bool {
+        self.silence.is_none()
+    }
+
+    pub fn has_slots(&self) -> bool {
+        !self.line.slots.is_empty()
+    }
+
+    pub fn name(&self) -> String {
+        match self.line.address.host.is_empty() {
+            true => format!("node {}", &self.line.id[..self.line.id.len().min(8)]),
+            false => self.line.address.to_string(),
+        }
+    }
+
+    /// What it is doing if it does not have its data, with figures that change as long as it makes progress.
+    pub fn lack(&self) -> Option<String> {
+        let (name, info) = (self.name(), &self.info);
+        if info.number("master_sync_in_progress") > 0 {
+            Some(format!(
+                "{name} has received {} bytes from its master",
+                info.number("master_sync_read_bytes")
+            ))
+        } else if info.number("loading") > 0 {
+            Some(format!("{name} has loaded {} bytes", info.number("loading_loaded_bytes")))
+        } else {
+            let is_behind = self.line.master.is_some() && info.text("master_link_status") != "up";
+            is_behind
+                .then(|| format!("{name} is not connected to its master yet (if that lasts, see its log)"))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_of_cluster_nodes() {
+        let lines = Line::parse_all(
+            "a ::1:7000@17000,db1 myself,master - 0 0 3 connected 0-9 20 [5->-b]\n\
+             b 10.0.0.2:7000@17000 slave,fail,noaddr a 0 0 3 disconnected\n\
+             c 10.0.0.3:7000@17000 handshake - 0 0 0 connected\n",
+        );
+        let [a, b] = &lines[..] else { panic!("{lines:?}") };
+        assert_eq!(
+            (a.address.to_string(), &a.hostname[..], a.slots.len()),
+            ("[::1]:7000".to_owned(), "db1", 11)
+        );
+        assert!(a.is_myself && a.has_open_slots && b.is_suspected && b.address.host.is_empty());
+        assert_eq!(b.master.as_deref(), Some("a"));
+    }
+
+    #[test]
+    fn machines_as_the_operator_names_them() {
+        let split = |text| Address::split(text).ok();
+        assert_eq!(split("db1"), Some(("db1".to_owned(), None)));
+        assert_eq!(split("[::1]:60000"), Some(("::1".to_owned(), Some(60000))));
+        assert_eq!(split("db 1"), None);
+    }
+}

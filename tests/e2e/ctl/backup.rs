@@ -1,0 +1,187 @@
+//! `backup`, `restore` and `export`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use kit::{
+    Client, Contents, Process, Value, copy_folder, free_ports, ringmaster, standalone_peer, wait_until,
+};
+
+use super::{fails_with, succeeds, text, three_machines};
+use crate::dataset;
+use crate::reshard::{Writer, slots};
+
+/// A server with all slots, and a client of its ingress.
+fn whole_server(cores: u16, more: &[&str]) -> (Process, Client) {
+    let ingress = free_ports(1);
+    let server =
+        ringmaster(cores, &[&["--bootstrap", "yes", "--ingress-port", &ingress.to_string()], more].concat());
+    (server.port..server.port + cores).for_each(|port| drop(Client::connect_when_ok(port)));
+    (server, Client::connect(ingress))
+}
+
+/// A server with keys of all types, what it has, and its backup.
+fn backed_up() -> (Process, Contents, PathBuf) {
+    let (server, mut client) = whole_server(2, &[]);
+    dataset::fill(&mut client);
+    client.line("HEXPIRE hash:small 10000 FIELDS 1 f");
+    client.lines((0..3000).map(|i| format!("SET kept:{i} {i} EX {}", 5000 + i)));
+    client.call(&[
+        "FUNCTION",
+        "LOAD",
+        "#!lua name=lib\nredis.register_function('one', function() return 1 end)",
+    ]);
+    let folder = server.folder.join("backup");
+    succeeds(server.port, &["backup", text(&folder)]);
+    (server, Contents::read(&mut client), folder)
+}
+
+/// Checks that it has the keys of `before`. Those of a [`Writer`] are ignored.
+#[track_caller]
+fn check_has(client: &mut Client, before: &Contents) {
+    let mut now = Contents::read(client);
+    now.0.retain(|key, _| !key.starts_with(b"key:"));
+    assert_eq!(now.difference(before).map(|(key, how)| format!("{}\n{how}", key.escape_ascii())), None);
+    assert_eq!(client.line("FCALL one 0"), Value::Integer(1));
+}
+
+/// Moves some slots between two masters and back, until `stop` is set.
+fn move_slots(masters: [u16; 2], stop: &AtomicBool) {
+    let [mut from, mut to] = masters;
+    let nodes = Client::connect(from).line("CLUSTER NODES").text();
+    let own = nodes.lines().find(|line| line.contains("myself")).expect("it knows itself");
+    let ranges = own.split(' ').skip(8).filter_map(|range| range.split_once('-'));
+    let ranges = Vec::from_iter(ranges.map(|(first, last)| format!("{first} {last}")));
+    // One slot stays, because a master that gives up all of them becomes a replica.
+    let (first, last) = ranges[0].split_once(' ').expect("a range");
+    let (first, last): (usize, usize) = (first.parse().expect("a slot"), last.parse().expect("a slot"));
+    while !stop.load(Ordering::Relaxed) {
+        let after = (slots(from) - (last - first), slots(to) + (last - first));
+        let id = Client::connect(to).line("CLUSTER MYID").text();
+        let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {} {last} NODE {id}", first + 1);
+        wait_until("it begins", || Client::connect(from).line(&line) == Value::ok());
+        wait_until("they have moved", || (slots(from), slots(to)) == after);
+        (from, to) = (to, from);
+    }
+}
+
+#[test]
+fn a_backup_under_load_while_slots_move_goes_to_other_cores_and_to_redis() {
+    let (server, before, first) = backed_up();
+    let machines = three_machines();
+    succeeds(machines[0].port, &["restore", text(&first)]);
+    let master = |machine: &Process| (machine.port..).find(|port| slots(*port) > 0).expect("it has one");
+    let (writer, stop) = (Writer::start(&machines[0]), AtomicBool::new(false));
+    let backups = [1, 2, 3].map(|number| server.folder.join(format!("backup-{number}")));
+    let results = std::thread::scope(|scope| {
+        scope.spawn(|| move_slots([master(&machines[1]), master(&machines[2])], &stop));
+        let results =
+            backups.each_ref().map(|folder| super::ctl(machines[0].port, &["backup", text(folder)]));
+        stop.store(true, Ordering::Relaxed);
+        results
+    });
+    assert!(results.iter().all(|(code, _)| *code == 0), "{results:?}");
+    writer.check();
+    let (target, mut client) = whole_server(4, &[]);
+    for backup in &backups {
+        client.line("FLUSHALL");
+        succeeds(target.port, &["restore", text(backup)]);
+        check_has(&mut client, &before);
+        assert_eq!(client.line("KEYS key:*").items().len(), 2000);
+    }
+    let file = server.folder.join("exported.rdb");
+    succeeds(0, &["export", text(&backups[0]), text(&file)]);
+    let redis =
+        standalone_peer("REDIS8_SERVER", &["--dir", text(&server.folder), "--dbfilename", "exported.rdb"]);
+    let mut redis = Client::connect(redis.port);
+    // Each version describes a stream with other fields.
+    assert_eq!(redis.line("XRANGE stream - +"), client.line("XRANGE stream - +"));
+    let mut before = before;
+    before.0.remove(&b"stream"[..]);
+    redis.line("DEL stream");
+    check_has(&mut redis, &before);
+}
+
+#[test]
+fn a_damaged_backup_or_a_cluster_with_keys_is_refused_before_any_change() {
+    let (server, before, backup) = backed_up();
+    let (target, mut client) = whole_server(3, &[]);
+    let flip = |path: &Path| {
+        let mut bytes = fs::read(path).expect("it exists");
+        bytes[100] ^= 1;
+        fs::write(path, bytes)
+    };
+    type Damage = fn(&Path) -> std::io::Result<()>;
+    let damages: [(&str, Damage, &str); 5] = [
+        ("part-1.rdb", flip, "part-1.rdb is damaged"),
+        ("backup.json", flip, "backup.json is damaged"),
+        ("part-1.rdb", |path| fs::remove_file(path), "part-1.rdb is missing"),
+        ("SHA256SUMS", |path| fs::remove_file(path), "SHA256SUMS is missing"),
+        ("incomplete", |path| fs::write(path, ""), "was interrupted"),
+    ];
+    let copy = server.folder.join("copy");
+    for (file, damage, cause) in damages {
+        copy_folder(&backup, &copy);
+        damage(&copy.join(file)).expect("a file of ours");
+        fails_with(target.port, &["restore", text(&copy)], cause);
+        fails_with(0, &["check", text(&copy)], cause);
+        assert_eq!(client.line("DBSIZE"), Value::Integer(0));
+    }
+    succeeds(server.port, &["backup", text(&copy)]);
+    fails_with(server.port, &["backup", text(&copy)], "is not empty");
+    client.line("SET kept:1 newer");
+    fails_with(target.port, &["restore", text(&copy)], "The cluster has 1 key");
+    succeeds(target.port, &["restore", text(&copy), "--merge"]);
+    assert_eq!(client.line("GET kept:1").text(), "newer");
+    assert_eq!(client.line("DBSIZE"), Value::Integer(before.0.len() as i64));
+}
+
+#[test]
+fn a_restore_that_has_failed_goes_on() {
+    let (_server, before, backup) = backed_up();
+    let (target, mut client) = whole_server(2, &[]);
+    let limit = client.info_number::<u64>("used_memory") + 100_000;
+    client.line(&format!("CONFIG SET maxmemory {limit}"));
+    fails_with(target.port, &["restore", text(&backup)], "The restore is incomplete");
+    assert_ne!(client.line("DBSIZE"), Value::Integer(0));
+    client.line("CONFIG SET maxmemory 0");
+    succeeds(target.port, &["restore", text(&backup)]);
+    check_has(&mut client, &before);
+}
+
+#[test]
+fn all_databases_are_restored_or_the_restore_is_refused() {
+    let (server, mut client) = whole_server(2, &[]);
+    client.lines(["SET a first", "SELECT 5", "SET a sixth"].map(String::from));
+    let backup = server.folder.join("backup");
+    succeeds(server.port, &["backup", text(&backup)]);
+    let (small, _) = whole_server(1, &["--databases", "2"]);
+    fails_with(small.port, &["restore", text(&backup)], "has keys in database 5");
+    let (target, mut client) = whole_server(3, &[]);
+    succeeds(target.port, &["restore", text(&backup)]);
+    assert_eq!(["GET a", "SELECT 5", "GET a"].map(|line| client.line(line).text()), ["first", "OK", "sixth"]);
+}
+
+/// The backup works like `redis-cli --rdb`.
+#[test]
+fn a_snapshot_for_a_client_is_never_without_the_keys_of_a_slot_that_left_meanwhile() {
+    let (server, mut client) = whole_server(2, &[]);
+    client.lines((0..200).map(|i| format!("SET {{b}}{i} {i}")));
+    client.line("CONFIG SET rdb-key-save-delay 20000");
+    let file = server.folder.join("fetched.rdb");
+    let port = server.port.to_string();
+    std::thread::scope(|scope| {
+        let fetch = scope.spawn(|| kit::run("redis-cli", &["-p", &port, "--rdb", text(&file)]));
+        let mut core = Client::connect(server.port);
+        wait_until("it is being sent", || core.line("INFO replication").text().contains("state=wait_bgsave"));
+        let id = &server.node_ids(2)[1];
+        assert_eq!(core.line(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {id}")), Value::ok());
+        wait_until("the slot has left", || slots(server.port) == 8191);
+        client.line("CONFIG SET rdb-key-save-delay 0");
+        if fetch.join().expect("it has run").status.success() {
+            let exported = succeeds(0, &["export", text(&file), text(&file.with_extension("copy"))]);
+            assert!(exported.contains("200 keys"), "{exported}");
+        }
+    });
+}

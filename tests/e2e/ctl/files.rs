@@ -1,0 +1,103 @@
+//! `check` and `repair`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
+
+use kit::{Client, Process, Value, free_ports, ringmaster, wait_until};
+
+use super::{fails_with, succeeds, text};
+
+/// A server of two cores, and its ingress port.
+fn server(more: &[&str]) -> (Process, u16) {
+    let ingress = free_ports(1);
+    let server =
+        ringmaster(2, &[&["--bootstrap", "yes", "--ingress-port", &ingress.to_string()], more].concat());
+    (server.port..server.port + 2).for_each(|port| drop(Client::connect_when_ok(port)));
+    (server, ingress)
+}
+
+fn restarted(server: &mut Process, ingress: u16) -> Client {
+    server.restart(&[]).expect("it starts");
+    (server.port..server.port + 2).for_each(|port| drop(Client::connect_when_ok(port)));
+    let mut client = Client::connect(ingress);
+    wait_until("it has loaded", || client.info("loading") == "0");
+    client
+}
+
+fn find(folder: &Path, part: &str) -> PathBuf {
+    let mut paths = fs::read_dir(folder).expect("it exists").flatten().map(|entry| entry.path());
+    paths.find(|path| text(path).contains(part)).unwrap_or_else(|| panic!("no {part}"))
+}
+
+/// Overwrites some bytes in the middle of a file. Returns the new content.
+fn damage(path: &Path) -> Vec<u8> {
+    let mut bytes = fs::read(path).expect("it exists");
+    let middle = bytes.len() / 2;
+    bytes[middle..middle + 80].fill(0xf0);
+    fs::write(path, &bytes).expect("a file of ours");
+    bytes
+}
+
+#[test]
+fn a_damaged_log_takes_all_cores_back_to_one_state() {
+    let (mut server, ingress) = server(&["--appendonly", "yes", "--save", ""]);
+    let mut client = Client::connect(ingress);
+    (0..200).for_each(|i| drop(client.line(&format!("MSET a {i} b {i}"))));
+    let (folder, home) = (server.folder.clone(), server.folder.join(server.port.to_string()));
+    fails_with(0, &["repair", text(&folder), "--yes"], "A server is running");
+    assert!(server.end());
+    assert!(succeeds(0, &["check", text(&folder)]).starts_with("OK"));
+    let log = find(&home.join("appendonlydir"), ".incr.");
+    let damaged = damage(&log);
+    assert!(server.restart(&[]).is_err_and(|log| log.contains("ringmaster-ctl repair")));
+    fails_with(0, &["check", text(&folder)], text(&log));
+    fails_with(0, &["repair", text(&home.join("appendonlydir")), "--yes"], "one of several cores");
+    fails_with(0, &["repair", text(&folder)], "add --yes");
+    assert_eq!(fs::read(&log).ok().as_ref(), Some(&damaged));
+    succeeds(0, &["repair", text(&folder), "--yes"]);
+    assert_eq!(fs::read(find(&home, ".kept-")).ok(), Some(damaged));
+    succeeds(0, &["check", text(&folder)]);
+    let both = restarted(&mut server, ingress).line("MGET a b");
+    let [a, b] = [0, 1].map(|at| both.items()[at].text().parse::<u32>().expect("a number"));
+    assert!(a == b && (50..150).contains(&a), "{both}");
+}
+
+#[test]
+fn a_point_in_time_undoes_a_flush() {
+    let (mut server, ingress) = server(&["--appendonly", "yes", "--aof-timestamp-enabled", "yes"]);
+    let mut client = Client::connect(ingress);
+    client.lines((0..200).map(|i| format!("SET key:{i} {i}")));
+    client.line("HSETEX hash EX 1000 FIELDS 1 f v");
+    let now = || UNIX_EPOCH.elapsed().expect("it is past").as_secs();
+    let time = now();
+    wait_until("the next second has begun", || client.line("TIME").items()[0].text() > time.to_string());
+    client.lines(["FLUSHALL", "SET later 1"].map(String::from));
+    assert!(server.end());
+    let folder = server.folder.clone();
+    fails_with(0, &["repair", text(&folder), "--to", "1000", "--yes"], "has no earlier state");
+    succeeds(0, &["repair", text(&folder), "--to", &time.to_string(), "--yes"]);
+    let mut client = restarted(&mut server, ingress);
+    assert_eq!(["DBSIZE", "EXISTS later"].map(|line| client.line(line)), [201, 0].map(Value::Integer));
+    client.line("MSET a 1 b 1");
+    assert!(server.end());
+    assert_eq!(restarted(&mut server, ingress).line("DBSIZE"), Value::Integer(203));
+}
+
+#[test]
+fn a_damaged_snapshot_keeps_the_keys_before_the_damage() {
+    let (mut server, ingress) = server(&[]);
+    Client::connect(ingress).lines((0..2000).map(|i| format!("SET key:{i} {i}")));
+    assert!(server.end());
+    let (folder, file) = (server.folder.clone(), server.folder.join(format!("{}/dump.rdb", server.port)));
+    let aside = folder.join("aside");
+    fs::rename(&file, &aside).expect("it was saved");
+    fails_with(0, &["check", text(&folder)], "The RDB file of core 0 is missing");
+    fs::rename(&aside, &file).expect("it is there");
+    damage(&file);
+    fails_with(0, &["check", text(&file)], "is damaged");
+    fails_with(0, &["repair", text(&folder.join("log")), "--yes"], "Nothing was changed");
+    succeeds(0, &["repair", text(&folder), "--yes"]);
+    let keys = restarted(&mut server, ingress).line("DBSIZE");
+    assert!(matches!(keys, Value::Integer(1300..1700)), "{keys}");
+}
