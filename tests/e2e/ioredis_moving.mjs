@@ -8,7 +8,7 @@ let done = false;
 process.stdin.on('end', () => { done = true; }).resume();
 let i = 0;
 while (!done) {
-  const key = `ioredis:${i % KEYS}`;
+  const key = `ioredis:key:${i % KEYS}`;
   assert.equal(await redis.set(key, i), 'OK');
   assert.equal(await redis.get(key), String(i));
   assert.equal(await redis.incr(`{${key}}:count`), Math.floor(i / KEYS) + 1);
@@ -20,7 +20,7 @@ while (!done) {
   if (i === KEYS) console.log('ready');
 }
 for (let last = i - KEYS; last < i; last++) {
-  const key = `ioredis:${last % KEYS}`;
+  const key = `ioredis:key:${last % KEYS}`;
   assert.equal(await redis.get(key), String(last), key);
   assert.equal(await redis.get(`{${key}}:count`), String(Math.floor(last / KEYS) + 1), key);
   assert.deepEqual(await redis.mget(`{${key}}:a`, `{${key}}:b`), [String(last), String(last)], key);

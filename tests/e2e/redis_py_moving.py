@@ -11,7 +11,7 @@ done = threading.Event()
 threading.Thread(target=lambda: (sys.stdin.read(), done.set()), daemon=True).start()
 i = 0
 while not done.is_set():
-    key = f"redis-py:{i % KEYS}"
+    key = f"redis-py:key:{i % KEYS}"
     assert client.set(key, i)
     assert client.get(key) == str(i)
     assert client.incr(f"{{{key}}}:count") == i // KEYS + 1
@@ -25,7 +25,7 @@ while not done.is_set():
     if i == KEYS:
         print("ready", flush=True)
 for last in range(i - KEYS, i):
-    key = f"redis-py:{last % KEYS}"
+    key = f"redis-py:key:{last % KEYS}"
     assert client.get(key) == str(last), key
     assert client.get(f"{{{key}}}:count") == str(last // KEYS + 1), key
     assert client.mget(f"{{{key}}}:a", f"{{{key}}}:b") == [str(last), str(last)], key

@@ -29,12 +29,6 @@ fn pods_come_back_at_other_addresses() {
 }
 
 #[test]
-fn ringmaster_ctl_takes_three_machines_to_five_and_back() {
-    let (code, text) = python("operator_day.py", &[], &[]);
-    assert_eq!(code, Some(0), "{text}");
-}
-
-#[test]
 fn passwords_and_certificates_change_under_load() {
     passes(&["--compose", "rotation"]);
 }

@@ -17,6 +17,7 @@ from pods import HERE, PORTS, SECRET, Cluster, Pod, Writers, isolate, wait_until
 SETTINGS = """
 user app on >app ~* +@all
 cores 2
+protected-mode no
 cluster-node-timeout 3000
 repl-diskless-sync-delay 0
 """

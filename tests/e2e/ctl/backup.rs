@@ -1,6 +1,8 @@
 //! `backup`, `restore` and `export`.
 
 use std::fs;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -141,11 +143,10 @@ fn a_damaged_backup_or_a_cluster_with_keys_is_refused_before_any_change() {
 fn a_restore_that_has_failed_goes_on() {
     let (_server, before, backup) = backed_up();
     let (target, mut client) = whole_server(2, &[]);
-    let limit = client.info_number::<u64>("used_memory") + 100_000;
-    client.line(&format!("CONFIG SET maxmemory {limit}"));
+    client.line("ACL SETUSER default resetkeys ~ringmaster-ctl:* ~kept:*");
     fails_with(target.port, &["restore", text(&backup)], "The restore is incomplete");
     assert_ne!(client.line("DBSIZE"), Value::Integer(0));
-    client.line("CONFIG SET maxmemory 0");
+    client.line("ACL SETUSER default allkeys");
     succeeds(target.port, &["restore", text(&backup)]);
     check_has(&mut client, &before);
 }
@@ -163,25 +164,26 @@ fn all_databases_are_restored_or_the_restore_is_refused() {
     assert_eq!(["GET a", "SELECT 5", "GET a"].map(|line| client.line(line).text()), ["first", "OK", "sixth"]);
 }
 
-/// The backup works like `redis-cli --rdb`.
+/// That is how a backup and `redis-cli --rdb` get their snapshots.
 #[test]
-fn a_snapshot_for_a_client_is_never_without_the_keys_of_a_slot_that_left_meanwhile() {
-    let (server, mut client) = whole_server(2, &[]);
-    client.lines((0..200).map(|i| format!("SET {{b}}{i} {i}")));
-    client.line("CONFIG SET rdb-key-save-delay 20000");
-    let file = server.folder.join("fetched.rdb");
-    let port = server.port.to_string();
-    std::thread::scope(|scope| {
-        let fetch = scope.spawn(|| kit::run("redis-cli", &["-p", &port, "--rdb", text(&file)]));
-        let mut core = Client::connect(server.port);
-        wait_until("it is being sent", || core.line("INFO replication").text().contains("state=wait_bgsave"));
-        let id = &server.node_ids(2)[1];
-        assert_eq!(core.line(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {id}")), Value::ok());
-        wait_until("the slot has left", || slots(server.port) == 8191);
-        client.line("CONFIG SET rdb-key-save-delay 0");
-        if fetch.join().expect("it has run").status.success() {
-            let exported = succeeds(0, &["export", text(&file), text(&file.with_extension("copy"))]);
-            assert!(exported.contains("200 keys"), "{exported}");
+fn a_snapshot_for_a_client_is_cancelled_if_a_slot_leaves_meanwhile() {
+    let (server, mut client) = whole_server(2, &["--rdbcompression", "no"]);
+    // More than the buffers of a socket hold.
+    client.lines((0..400).map(|i| format!("SETRANGE {{b}}{i} 100000 x")));
+    let mut reader = BufReader::new(TcpStream::connect(("127.0.0.1", server.port)).expect("it listens"));
+    let mut line = String::new();
+    for (request, reply) in [("REPLCONF capa eof rdb-only 1\r\n", "+OK"), ("SYNC\r\n", "$EOF:")] {
+        reader.get_mut().write_all(request.as_bytes()).expect("it is open");
+        while !line.starts_with(reply) {
+            line.clear();
+            assert!(reader.read_line(&mut line).is_ok_and(|len| len > 0), "no {reply}");
         }
-    });
+    }
+    let migrate = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {}", server.node_ids(2)[1]);
+    assert_eq!(Client::connect(server.port).line(&migrate), Value::ok());
+    wait_until("the slot has left", || slots(server.port) == 8191);
+    let (mut snapshot, end_mark) = (Vec::new(), line["$EOF:".len()..].trim_end().as_bytes());
+    // A reset is as good as an end.
+    let _ = reader.read_to_end(&mut snapshot);
+    assert!(!snapshot.ends_with(end_mark), "it seems whole, with {} bytes", snapshot.len());
 }

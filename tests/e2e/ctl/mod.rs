@@ -69,11 +69,12 @@ fn layout(port: u16) -> Vec<[u64; 3]> {
 
 #[test]
 fn the_status_begins_with_what_is_wrong() {
-    let server = machine(&["--bootstrap", "yes", "--requirepass", "secret"]);
+    let server = machine(&["--bootstrap", "yes"]);
+    let mut client = Client::connect(server.port);
+    client.line("CONFIG SET requirepass secret");
     let (port, status) = (server.port, ["status", "-a", "secret"]);
     wait_until("it is up", || ctl(port, &status).0 == 0);
     assert!(succeeds(port, &status).starts_with("OK: 1 machine, 2 shards\n"));
-    let mut client = Client::connect(port);
     client.lines(["AUTH secret", "CONFIG SET min-replicas-to-write 1"].map(String::from));
     let (code, text) = ctl(port, &status);
     assert!(

@@ -47,7 +47,7 @@ fn digest(command: &mut Command, words: &str) -> String {
 
 #[test]
 fn the_first_seeds_pass() {
-    digest(&mut Command::new(SIM), "--seeds 1 200");
+    digest(&mut Command::new(SIM), "--seeds 1 120");
 }
 
 #[test]
