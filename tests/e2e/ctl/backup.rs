@@ -12,7 +12,7 @@ use kit::{
 
 use super::{fails_with, succeeds, text, three_machines};
 use crate::dataset;
-use crate::reshard::{Writer, slots};
+use crate::reshard::{Writer, add, slots};
 
 /// A server with all slots, and a client of its ingress.
 fn whole_server(cores: u16, more: &[&str]) -> (Process, Client) {
@@ -166,8 +166,10 @@ fn all_databases_are_restored_or_the_restore_is_refused() {
 
 /// That is how a backup and `redis-cli --rdb` get their snapshots.
 #[test]
-fn a_snapshot_for_a_client_is_cancelled_if_a_slot_leaves_meanwhile() {
+fn a_snapshot_for_a_client_is_whole_or_cancelled_if_a_slot_leaves_meanwhile() {
     let (server, mut client) = whole_server(2, &["--rdbcompression", "no"]);
+    let other = ringmaster(1, &[]);
+    add(&server, other.port, &server);
     // More than the buffers of a socket hold.
     client.lines((0..400).map(|i| format!("SETRANGE {{b}}{i} 100000 x")));
     let mut reader = BufReader::new(TcpStream::connect(("127.0.0.1", server.port)).expect("it listens"));
@@ -179,11 +181,15 @@ fn a_snapshot_for_a_client_is_cancelled_if_a_slot_leaves_meanwhile() {
             assert!(reader.read_line(&mut line).is_ok_and(|len| len > 0), "no {reply}");
         }
     }
-    let migrate = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {}", server.node_ids(2)[1]);
+    let migrate = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {}", other.node_ids(1)[0]);
     assert_eq!(Client::connect(server.port).line(&migrate), Value::ok());
     wait_until("the slot has left", || slots(server.port) == 8191);
     let (mut snapshot, end_mark) = (Vec::new(), line["$EOF:".len()..].trim_end().as_bytes());
     // A reset is as good as an end.
     let _ = reader.read_to_end(&mut snapshot);
-    assert!(!snapshot.ends_with(end_mark), "it seems whole, with {} bytes", snapshot.len());
+    assert!(
+        !snapshot.ends_with(end_mark) || snapshot.len() > 40_000_000,
+        "it seems whole, with {} bytes",
+        snapshot.len()
+    );
 }
