@@ -6,6 +6,8 @@
 mod restart;
 mod steps;
 
+use std::time::{Duration, Instant};
+
 pub use restart::restart;
 use steps::Cast;
 
@@ -20,6 +22,10 @@ const ROUNDS: usize = 4;
 
 /// The steps of a stage that are listed.
 const STEPS_SHOWN: usize = 12;
+
+/// Nodes that leave keep redirecting until no client has needed that for this long, and at most for the limit.
+const REDIRECTS_QUIET: Duration = Duration::from_secs(5);
+const REDIRECTS_LIMIT: Duration = Duration::from_secs(30);
 
 const AGAIN: &str =
     "Run the same command again to go on. If a machine is lost for good, remove or replace it first.";
@@ -252,7 +258,27 @@ fn carry_out(session: &mut Session, all: &Survey, leaving: &[String], replicas: 
         }
         stages.iter().try_for_each(|stage| cast.run(session, stage).map(drop))?;
     }
+    await_clients(session, &running)?;
     remove(session, &running)
+}
+
+/// Gives clients time to learn that `nodes` have no slots. After its reset, a node answers with an error, not with MOVED.
+fn await_clients(session: &mut Session, nodes: &[&Node]) -> Result<()> {
+    let start = Instant::now();
+    let (mut redirects, mut since) = (Vec::new(), start);
+    let watch = |_: &Session, survey: &Survey| {
+        let count =
+            |node: &&Node| Some(survey.node(&node.line.id).ok()?.info.text("errorstat_MOVED").to_owned());
+        let now = Vec::from_iter(nodes.iter().map(count));
+        if now != redirects {
+            (redirects, since) = (now, Instant::now());
+        }
+        let waits =
+            !nodes.is_empty() && since.elapsed() < REDIRECTS_QUIET && start.elapsed() < REDIRECTS_LIMIT;
+        Ok(waits
+            .then(|| format!("clients have had {} s to learn the new masters", start.elapsed().as_secs())))
+    };
+    session.wait(watch).map(drop)
 }
 
 /// Waits until all `nodes` know each other.
