@@ -206,7 +206,7 @@ impl Core {
                 self.cluster.config().announce_ip.clone().filter(|_| cluster_config.announce_ip.is_none());
             self.cluster.set_config(cluster_config, now);
             if let Some(former) = cleared {
-                self.cluster.assume_own_ip(own_address::after_clearing(self.env.config(), &former), now);
+                self.cluster.assume_own_ip(own_address::after_clearing(&config, &former), now);
             }
         }
         let on = config.persistence.appendonly;

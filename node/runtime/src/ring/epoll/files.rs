@@ -87,21 +87,32 @@ impl FileWorkers {
     }
 }
 
+/// As on io_uring, a short write goes on, so its result is short only if the rest has failed.
 fn run(request: &Request, fd: RawFd) -> Completion {
+    let mut written = 0;
     loop {
-        // SAFETY: the memory of a `Request` lives until its completion.
+        // SAFETY: the memory of a `Request` lives until its completion, and `written` is within it.
         let returned = unsafe {
             match request.work {
                 Work::Read { buffer, at } => libc::pread64(fd, buffer.cast(), buffer.len(), at as _),
-                Work::Write { bytes, at } => libc::pwrite64(fd, bytes.cast(), bytes.len(), at as _),
+                Work::Write { bytes, at } => {
+                    let (rest, at) = (bytes.cast::<u8>().add(written), at as i64 + written as i64);
+                    libc::pwrite64(fd, rest.cast(), bytes.len() - written, at)
+                }
                 Work::Sync { with_metadata: true } => libc::fsync(fd) as isize,
                 Work::Sync { with_metadata: false } => libc::fdatasync(fd) as isize,
                 _ => unreachable!("other work is not on files"),
             }
         };
-        match result_of(returned) {
-            error if error == -libc::EINTR => {}
-            result => return Completion::last(request.token, result),
+        match (result_of(returned), &request.work) {
+            (error, _) if error == -libc::EINTR => {}
+            (len @ 1.., Work::Write { bytes, .. }) if written + (len as usize) < bytes.len() => {
+                written += len as usize
+            }
+            (result, _) if written > 0 => {
+                return Completion::last(request.token, written as i32 + result.max(0));
+            }
+            (result, _) => return Completion::last(request.token, result),
         }
     }
 }
