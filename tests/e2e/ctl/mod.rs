@@ -1,4 +1,4 @@
-//! `ringmaster-ctl`. `containers/operator_day.py` changes a whole cluster with it.
+//! `ringmaster-ctl`. `containers/operator_day.py` is its long test, outside `tests/run`.
 
 mod backup;
 mod changes;

@@ -40,9 +40,13 @@ pub fn take(session: &mut Session, folder: &Path) -> Result<()> {
     prepare(folder)?;
     let time = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
     let mut job = Job { folder, parts: Vec::new(), missing: Slot::all().collect() };
-    // There all cores are taken at the same moment.
+    // A snapshot from the ingress has all cores at one point in time.
     if let Some(ingress) = survey.whole_ingress() {
-        let fetched = job.fetch(session, &ingress, 0).map(|_| job.missing.clone());
+        // Several cores refuse unless they have all slots. A single one may have lost some since the survey, and says so.
+        let fetched = job.fetch(session, &ingress, 0).map(|summary| match summary.aux.get(WHOLE_SLOTS) {
+            Some(text) => parse_slots(text.split_whitespace()).unwrap_or_default(),
+            None => Slot::all().collect(),
+        });
         if let Err(why) = job.keep(&ingress, 0, fetched) {
             say!("The ingress gave no snapshot ({why}), so each core is asked for its own.");
         }
