@@ -41,7 +41,7 @@ impl Cluster {
     /// Gives `ip` to the cores of a process that has no peer from which to learn its address.
     pub fn assume_own_ip(&mut self, ip: &str, now: u64) {
         if !self.has_peers() {
-            self.core_learned_ip(self.my_id(), ip);
+            self.take_own_ip(ip);
             self.finish(now);
         }
     }
@@ -56,9 +56,14 @@ impl Cluster {
             return;
         }
         self.log_notice(format!("IP address for this node updated to {ip}"));
-        self.core_learned_ip(self.my_id(), &ip);
+        self.take_own_ip(&ip);
+    }
+
+    /// The siblings are told even if they find the same address, since a packet with the former one may be on its way.
+    fn take_own_ip(&mut self, ip: &str) {
+        self.core_learned_ip(self.my_id(), ip);
         for sibling in self.present_siblings() {
-            self.send_to_sibling(sibling, SiblingMessage::Address(ip.clone()));
+            self.send_to_sibling(sibling, SiblingMessage::Address(ip.into()));
         }
     }
 

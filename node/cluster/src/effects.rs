@@ -27,7 +27,7 @@ pub enum Level {
 pub enum Save {
     /// Written at once, so that it survives a crash of the process, and synced within a second. Nothing waits for that.
     Soon,
-    /// Synced to disk before any later packet leaves.
+    /// Like `Soon`, and synced to disk before any later packet leaves.
     Durable,
 }
 

@@ -378,3 +378,21 @@ fn a_grant_to_a_sibling_lapses_once_that_sibling_is_a_replica() {
     net.advance(20_000);
     assert!(!net.nodes[0].is_granted(slot[0]) && net.nodes[0].serves(slot[0]));
 }
+
+#[test]
+fn a_packet_on_its_way_does_not_bring_back_an_address_that_is_no_longer_announced() {
+    let mut net = process(2, 0);
+    let announcing = |i| cluster::Config { announce_ip: Some("db.invalid".into()), ..config(i) };
+    (0..2).for_each(|i| net.with(i, |core, now| core.set_config(announcing(i), now)));
+    // What core 1 tells of this is delivered only after both have changed.
+    let id = net.id(1);
+    let words = ["delslots", "16383"];
+    let client = cluster::Client { description: "", is_master: false };
+    assert!(matches!(net.nodes[1].command(&words, &crate::kit::NoKeys, client, NOW), Some(Ok(_))));
+    for (i, core) in net.nodes.iter_mut().enumerate() {
+        core.set_config(config(i), NOW);
+        core.assume_own_ip("127.0.0.1", NOW);
+    }
+    net.settle();
+    assert_eq!(net.nodes[0].find_node(id).unwrap().address.ip, "127.0.0.1");
+}

@@ -48,8 +48,11 @@ view! {
 impl NodesWriter<'_> {
     /// Saves the state of the cluster state machine as durably as `save` says.
     pub fn save_nodes_conf(&mut self, save: Save) {
-        let write = self.node.nodes_file.request(save);
-        self.write_nodes_conf(write);
+        // A change that waits for an fsync must outlive a kill meanwhile, like any other: the node acts on it already.
+        for save in [Save::Soon, Save::Durable].into_iter().filter(|step| *step <= save) {
+            let write = self.node.nodes_file.request(save);
+            self.write_nodes_conf(write);
+        }
     }
 
     /// Syncs changes to disk that nothing waits for.

@@ -159,3 +159,20 @@ fn a_resharding_is_saved_with_one_fsync_and_reaches_nodes_conf_at_the_next_tick(
     assert_eq!(save_after(core, "CLUSTER DELSLOTS 1"), 2);
     assert_eq!(fs::read_dir(&folder.0).unwrap().count(), 1);
 }
+
+#[test]
+fn a_change_that_waits_for_its_fsync_outlives_a_kill() {
+    let folder = TestFolder::new();
+    let core = &mut Core::for_test_with(|config| config.general.dir = folder.0.display().to_string());
+    core.nodes_writer().save_nodes_conf(cluster::Save::Durable);
+    (0..2).for_each(|_| core.nodes_writer().synced_nodes_conf(0));
+    // The second change comes while the first is being synced.
+    for slot in ["1", "2"] {
+        let client = cluster::Client { description: "", is_master: false };
+        core.cluster.command(&["delslots", slot], &NoKeys, client, core.env.bus_now());
+        core.nodes_writer().save_nodes_conf(cluster::Save::Durable);
+    }
+    let file = folder.0.join("nodes.conf");
+    unsynced_file::recover(&file).unwrap();
+    assert_eq!(fs::read_to_string(&file).unwrap(), core.cluster.nodes_conf());
+}
