@@ -152,6 +152,35 @@ fn a_restore_that_has_failed_goes_on() {
 }
 
 #[test]
+fn a_restore_outlives_a_kill_without_an_aof() {
+    let (_server, before, backup) = backed_up();
+    let (mut target, _) = whole_server(2, &["--save", "3600 1"]);
+    succeeds(target.port, &["restore", text(&backup)]);
+    target.kill();
+    target.restart(&[]).expect("it starts");
+    let keys = [0, 1].map(|core| Client::connect_when_ok(target.port + core));
+    let count = |mut client: Client| {
+        wait_until("it has loaded", || client.info("loading") == "0");
+        client.line("KEYS *").items().len()
+    };
+    assert_eq!(keys.map(count).iter().sum::<usize>(), before.0.len());
+    let (volatile, _) = whole_server(1, &["--save", ""]);
+    assert!(succeeds(volatile.port, &["restore", text(&backup)]).contains("a restart loses its keys"));
+}
+
+#[test]
+fn a_backup_of_format_1_is_restored() {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("regression/released/unreleased/backup");
+    let (target, mut client) = whole_server(3, &[]);
+    succeeds(target.port, &["restore", text(&sample)]);
+    let lines = ["DBSIZE", "GET a", "HGET b field", "EXPIRETIME c", "FCALL one 0"];
+    assert_eq!(
+        lines.map(|line| client.line(line).to_string()),
+        [":3", "\"1\"", "\"2\"", ":4102444800", ":1"]
+    );
+}
+
+#[test]
 fn all_databases_are_restored_or_the_restore_is_refused() {
     let (server, mut client) = whole_server(2, &[]);
     client.lines(["SET a first", "SELECT 5", "SET a sixth"].map(String::from));

@@ -3,9 +3,9 @@
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
-use kit::{Client, ringmaster};
+use kit::{Client, ringmaster, wait_until};
 
-use super::{command, fails_with, layout, machine, name, succeeds, three_machines};
+use super::{command, ctl, fails_with, layout, machine, name, succeeds, three_machines};
 use crate::reshard::Writer;
 
 #[test]
@@ -23,6 +23,22 @@ fn nothing_changes_without_consent_or_with_a_doubtful_plan() {
     fails_with(port, &["restart", "true", "--yes"], "have no replica in another process");
     assert_eq!(layout(port), [[2, 0, 16384]]);
     assert_eq!(Client::connect(other.port).line("GET a").text(), "1");
+}
+
+#[test]
+fn a_second_change_is_refused_until_the_first_has_ended() {
+    let (first, empty) = (machine(&["--bootstrap", "yes"]), machine(&[]));
+    first.connect_when_ok();
+    let mut add = command(first.port, &["add", &name(&empty)]);
+    let mut asking = add.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it was built");
+    let mut lines = BufReader::new(asking.stdout.take().expect("piped")).lines().map_while(Result::ok);
+    assert!(lines.any(|line| line == "Plan:"));
+    for words in [&["rebalance"][..], &["restart", "true", "--force"]] {
+        fails_with(first.port + 1, words, "Another ringmaster-ctl is changing this cluster");
+    }
+    succeeds(first.port, &["rebalance", "--dry-run"]);
+    asking.kill().and_then(|()| asking.wait()).expect("a child of ours");
+    wait_until("its turn has ended", || ctl(first.port, &["rebalance"]).0 == 0);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::time::UNIX_EPOCH;
 use kit::{Client, Process, Value, free_ports, ringmaster, wait_until};
 
 use super::{fails_with, succeeds, text};
+use crate::nodes::attach;
 
 /// A server of two cores, and its ingress port.
 fn server(more: &[&str]) -> (Process, u16) {
@@ -56,7 +57,7 @@ fn a_damaged_log_takes_all_cores_back_to_one_state() {
     fails_with(0, &["repair", text(&folder)], "add --yes");
     assert_eq!(fs::read(&log).ok().as_ref(), Some(&damaged));
     succeeds(0, &["repair", text(&folder), "--yes"]);
-    assert_eq!(fs::read(find(&home, ".kept-")).ok(), Some(damaged));
+    assert_eq!(fs::read(find(&find(&home, ".kept-"), ".incr.")).ok(), Some(damaged));
     succeeds(0, &["check", text(&folder)]);
     let both = restarted(&mut server, ingress).line("MGET a b");
     let [a, b] = [0, 1].map(|at| both.items()[at].text().parse::<u32>().expect("a number"));
@@ -82,6 +83,38 @@ fn a_point_in_time_undoes_a_flush() {
     client.line("MSET a 1 b 1");
     assert!(server.end());
     assert_eq!(restarted(&mut server, ingress).line("DBSIZE"), Value::Integer(203));
+}
+
+#[test]
+fn a_point_in_time_that_a_promoted_replica_overwrites_can_be_had_again() {
+    let options =
+        ["--appendonly", "yes", "--aof-timestamp-enabled", "yes", "--repl-diskless-sync-delay", "0"];
+    let mut master = ringmaster(1, &[&["--bootstrap", "yes"][..], &options].concat());
+    let mut client = master.connect_when_ok();
+    // It is only in the base file.
+    client.lines(["SET a old", "BGREWRITEAOF"].map(String::from));
+    wait_until("it is rewritten", || {
+        master.info("aof_rewrites") == "1" && master.info("aof_rewrite_in_progress") == "0"
+    });
+    let replica = ringmaster(1, &options);
+    attach(&replica, &master);
+    let time = UNIX_EPOCH.elapsed().expect("it is past").as_secs().to_string();
+    wait_until("the next second has begun", || client.line("TIME").items()[0].text() > time);
+    client.lines(["FLUSHALL", "WAIT 1 0"].map(String::from));
+    assert!(master.end());
+    let folder = master.folder.clone();
+    let repair = ["repair", text(&folder), "--to", &time, "--yes"];
+    assert!(succeeds(0, &repair).contains(&format!("copies of the data: 127.0.0.1:{}.", replica.port)));
+    let (log, kept) = (folder.join("appendonlydir"), find(&folder, ".kept-"));
+    let base = find(&log, ".base.");
+    Client::connect(replica.port).line("CLUSTER FAILOVER TAKEOVER");
+    master.restart(&[]).expect("it starts");
+    wait_until("it has copied the empty data", || !base.exists());
+    assert!(master.end());
+    fs::remove_dir_all(&log).and_then(|()| fs::rename(kept, &log)).expect("folders of ours");
+    succeeds(0, &repair);
+    let redis = kit::standalone_peer("REDIS8_SERVER", &["--dir", text(&folder), "--appendonly", "yes"]);
+    wait_until("it has the key", || Client::connect(redis.port).line("GET a").text() == "old");
 }
 
 #[test]

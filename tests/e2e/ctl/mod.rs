@@ -86,3 +86,19 @@ fn the_status_begins_with_what_is_wrong() {
         assert!(code == 3 && text.contains(cause), "{text}");
     }
 }
+
+#[test]
+fn all_nodes_are_reached_by_tls_with_a_certificate() {
+    let authority = crate::tls::TestAuthority::new();
+    let (server, port) = authority.server(2, &[]);
+    server.connect_when_ok().line("SET b 1");
+    let [ca, own, key] = ["ca.crt", "own.crt", "own.key"].map(|name| authority.path(name));
+    let folder = server.folder.join("backup");
+    let tls = ["--tls", "--cacert", &ca, "--cert", &own, "--key", &key];
+    wait_until("it is up", || ctl(port, &[&tls[..], &["status"]].concat()).0 == 0);
+    succeeds(port, &[&tls[..], &["backup", text(&folder)]].concat());
+    assert!(succeeds(0, &["check", text(&folder)]).contains("1 key"));
+    fails_with(port, &["status"], "TLS");
+    let stranger = crate::tls::TestAuthority::new();
+    fails_with(port, &["--tls", "--cacert", &stranger.path("ca.crt"), "status"], "certificate");
+}

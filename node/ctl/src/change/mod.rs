@@ -2,14 +2,17 @@
 //!
 //! - `steps`: carries out a plan.
 //! - `restart`: the rolling restart.
+//! - `turn`: one change at a time.
 
 mod restart;
 mod steps;
+mod turn;
 
 use std::time::{Duration, Instant};
 
 pub use restart::restart;
 use steps::Cast;
+use turn::Turn;
 
 use crate::Result;
 use crate::cli::Layout;
@@ -65,6 +68,7 @@ fn cast_of(survey: &Survey, leaving: &[String]) -> (Cast, Vec<Member>) {
 impl Change<'_> {
     pub fn run(&self, session: &mut Session) -> Result<()> {
         let mut survey = session.survey()?;
+        let _turn = (!self.options.consent.dry_run).then(|| Turn::take(session, &survey)).transpose()?;
         if survey.check_coverage().is_err() && survey.owners().next().is_some() {
             // A failover or the last step of a migration may be under way.
             survey = session.wait(|_, survey| Ok(survey.check_coverage().err()))?;

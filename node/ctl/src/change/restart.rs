@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
 
 use super::steps::Cast;
+use super::turn::Turn;
 use super::{AGAIN, cast_of, check_ready};
 use crate::Result;
 use crate::cli::Restart;
@@ -20,6 +21,7 @@ const BEGUN: &str = "-- ringmaster-ctl: a restart has begun";
 
 pub fn restart(session: &mut Session, options: &Restart) -> Result<()> {
     let survey = session.survey()?;
+    let _turn = (!options.consent.dry_run).then(|| Turn::take(session, &survey)).transpose()?;
     check_ready(&survey, &[])?;
     survey.check_coverage()?;
     let address = |process: &Group| &survey.nodes[process.nodes[0]].line.address;

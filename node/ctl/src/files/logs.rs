@@ -123,9 +123,15 @@ fn plan(logs: &[Log], cuts: &[Option<Place>], has_siblings: bool, changes: &mut 
     for (log, cut) in logs.iter().zip(cuts) {
         let Some(place) = cut.iter().chain(&log.end).min() else { continue };
         // The last file first, so that an interruption leaves no gap.
+        let mut is_kept = false;
         for (file, (path, size)) in log.files.iter().enumerate().skip(place.file).rev() {
             let length = if file == place.file { place.offset } else { 0 };
-            changes.extend((length < *size).then(|| Change::Cut { path: path.clone(), length, size: *size }));
+            if length < *size {
+                changes.extend(
+                    (!std::mem::replace(&mut is_kept, true)).then(|| Change::Keep { path: path.clone() }),
+                );
+                changes.push(Change::Cut { path: path.clone(), length, size: *size });
+            }
         }
     }
     // The marks that stay may tell of commands that are gone. A start does not look at those of a run that has ended.

@@ -11,12 +11,14 @@ use config::durable;
 use rdb::file::SAVED_SLOTS;
 use rdb::format::Family;
 
-use super::{beginning, logs, name_of};
+use super::{beginning, logs};
 use crate::Result;
 use crate::console::counted;
 use crate::snapshot::{self, Output, failed};
 
 pub enum Change {
+    /// Gives a second name to a file that is about to be replaced, or to the whole AOF that it is a part of.
+    Keep { path: PathBuf },
     /// Keeps the first `length` bytes of an AOF.
     Cut { path: PathBuf, length: u64, size: u64 },
     /// Keeps the keys of an RDB file that come before its damage.
@@ -37,12 +39,16 @@ impl Change {
                 counted(*keys, "key"),
                 path.display()
             )),
-            Change::BeginRun { .. } => None,
+            Change::Keep { .. } | Change::BeginRun { .. } => None,
         }
     }
 
     pub fn make(&self) -> Result<()> {
         match self {
+            Change::Keep { path } => {
+                say!("  The original is kept as {}.", keep(path).map_err(failed(path))?.display());
+                Ok(())
+            }
             Change::Cut { path, length, .. } => replace(path, |mut new| {
                 File::open(path)
                     .and_then(|old| io::copy(&mut old.take(*length), &mut new))
@@ -72,29 +78,42 @@ fn salvage(path: &Path, new: &File) -> Result<()> {
     output.end().map_err(failed(path))
 }
 
+/// Returns the second name. A part of an AOF is of no use without its base file, which the server deletes at the next
+/// rewrite or full synchronization.
+fn keep(path: &Path) -> io::Result<PathBuf> {
+    let path = path.canonicalize()?;
+    let folder = path.parent().filter(|folder| logs::manifest_in(folder).is_some());
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+    let mut names = (now..).map(|time| folder.unwrap_or(&path).with_added_extension(format!("kept-{time}")));
+    let kept = names.find(|name| !name.exists()).expect("the numbers do not end");
+    // Not every file system has links. An empty file is not replaced, so the server would write to both names.
+    let link = |from: &Path, to: &Path| match fs::metadata(from)?.len() > 0 && fs::hard_link(from, to).is_ok()
+    {
+        true => Ok(()),
+        false => fs::copy(from, to).and_then(|_| File::open(to)?.sync_all()),
+    };
+    if let Some(folder) = folder {
+        fs::create_dir(&kept)?;
+        for file in fs::read_dir(folder)?.flatten().filter(|entry| entry.path().is_file()) {
+            link(&file.path(), &kept.join(file.file_name()))?;
+        }
+        File::open(&kept)?.sync_all()?;
+    } else {
+        link(&path, &kept)?;
+    }
+    durable::sync_folder_of(&kept).map(|()| kept)
+}
+
 /// Gives `path` the content that `write` makes, with the same owner.
 fn replace(path: &Path, write: impl FnOnce(&File) -> Result<()>) -> Result<()> {
     let path = &path.canonicalize().map_err(failed(path))?;
-    // As the server does: not into the folder of an AOF, where it would be taken for a lost part.
-    let folder = path.with_file_name("");
-    let folder = logs::manifest_in(&folder).and(folder.parent()).unwrap_or(&folder);
-    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-    let kept =
-        (now..).map(|time| folder.join(format!("{}.kept-{time}", name_of(path)))).find(|name| !name.exists());
-    let (kept, temporary) = (kept.expect("the numbers do not end"), path.with_added_extension("incomplete"));
+    let temporary = path.with_added_extension("incomplete");
     let new = File::create(&temporary).map_err(failed(&temporary))?;
     let put = || {
         let old = fs::metadata(path)?;
         fchown(&new, Some(old.uid()), Some(old.gid()))?;
         new.set_permissions(old.permissions()).and_then(|()| new.sync_all())?;
-        // Not every file system has links.
-        fs::hard_link(path, &kept)
-            .or_else(|_| fs::copy(path, &kept).and_then(|_| File::open(&kept)?.sync_all()))?;
-        durable::sync_folder_of(&kept).and_then(|()| durable::rename(&temporary, path))
+        durable::rename(&temporary, path)
     };
-    write(&new)
-        .and_then(|()| put().map_err(failed(path)))
-        .inspect_err(|_| drop(fs::remove_file(&temporary)))?;
-    say!("  The original is now {}.", kept.display());
-    Ok(())
+    write(&new).and_then(|()| put().map_err(failed(path))).inspect_err(|_| drop(fs::remove_file(&temporary)))
 }

@@ -19,8 +19,9 @@ use rdb::file::SAVED_SLOTS;
 use crate::Result;
 use crate::backup::Backup;
 use crate::cli::Consent;
-use crate::console::{self, counted};
+use crate::console::{self, counted, some_of};
 use crate::snapshot::{self, Flaw, Summary, failed};
+use crate::survey::Line;
 
 /// The result of an examination.
 #[derive(Default)]
@@ -30,6 +31,8 @@ struct Findings {
     /// What is wrong beyond repair.
     losses: Vec<String>,
     changes: Vec<Change>,
+    /// The addresses of the other nodes in the shards of these files.
+    copies: Vec<String>,
     /// The number of files that were read.
     files: usize,
 }
@@ -59,7 +62,7 @@ pub fn repair(path: &Path, to: Option<u64>, consent: Consent) -> Result<()> {
         );
     }
     let _locks = lock(path)?;
-    let Findings { faults, losses, changes, .. } = examine(path, to)?;
+    let Findings { faults, losses, changes, copies, .. } = examine(path, to)?;
     if !losses.is_empty() {
         return Err(format!("{}\nNothing was changed.", losses.join("\n")));
     }
@@ -70,7 +73,20 @@ pub fn repair(path: &Path, to: Option<u64>, consent: Consent) -> Result<()> {
     faults.iter().for_each(|fault| say!("DAMAGED: {fault}"));
     say!("Plan:");
     changes.iter().filter_map(Change::describe).for_each(|line| say!("  {line}"));
-    say!("Replicas will copy the result. If one of them has better data, let it take over instead.");
+    if !copies.is_empty() {
+        say!(
+            "These nodes have copies of the data: {}. A master among them overwrites the result, and a replica copies it.",
+            some_of(&copies)
+        );
+        say!(
+            "{}",
+            match to {
+                Some(_) =>
+                    "Stop them, and take their directories back to the same time before you start any server.",
+                None => "If one of them has better data, let it take over instead.",
+            }
+        );
+    }
     if console::agrees(consent)? {
         changes
             .iter()
@@ -247,6 +263,11 @@ impl Findings {
             0,
         );
         let state = state.inspect_err(|e| self.losses.push(format!("{}: {e}", path.display())));
+        let lines = Line::parse_all(&String::from_utf8_lossy(&text));
+        let head = |line: &Line| line.master.clone().unwrap_or_else(|| line.id.clone());
+        let own = lines.iter().find(|line| line.is_myself).map(head);
+        let copies = lines.iter().filter(|line| !line.is_myself && Some(head(line)) == own);
+        self.copies.extend(copies.map(|line| line.address.to_string()));
         Ok(state.is_ok_and(|state| !state.myself().slots.is_empty()))
     }
 
@@ -288,7 +309,7 @@ impl Findings {
         match change.filter(|_| may_shrink) {
             Some(change) => {
                 self.faults.push(fault);
-                self.changes.push(change);
+                self.changes.extend([Change::Keep { path: path.to_owned() }, change]);
             }
             None => self.losses.push(fault),
         }
