@@ -129,7 +129,13 @@ fn bench(port: &str, arguments: &[&str]) -> Output {
 }
 
 fn text(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
+    String::from_utf8_lossy(&output.stdout).into_owned() + &remarks(output)
+}
+
+/// The standard error, without the line that each run begins with on a machine that forbids io_uring.
+fn remarks(output: &Output) -> String {
+    let all = String::from_utf8_lossy(&output.stderr);
+    all.split_inclusive('\n').filter(|line| !line.starts_with("note: using epoll")).collect()
 }
 
 /// GET and SET of a correct single server.

@@ -82,7 +82,7 @@ fn an_interrupted_run_is_marked_and_counts_what_is_known() {
         "{}",
         counts(&report)
     );
-    assert!(String::from_utf8_lossy(&output.stderr).starts_with("INTERRUPTED"), "{}", text(&output));
+    assert!(crate::remarks(&output).starts_with("INTERRUPTED"), "{}", text(&output));
 }
 
 #[test]

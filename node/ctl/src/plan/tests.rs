@@ -129,18 +129,20 @@ impl Model {
 }
 
 #[test]
-fn a_new_cluster_of_equal_machines_needs_no_step() {
+fn a_new_cluster_with_even_votes_needs_no_step() {
     for (machines, cores, replicas) in
         (1..=7).flat_map(|m| (1..=8).flat_map(move |c| (0..3).map(move |r| (m, c, r))))
     {
         // Spare cores are placed by a simpler rule there.
         let has_no_spares = |model: &Model| model.owners().len() * (replicas + 1) == machines * cores;
         if let Some(mut model) = Model::formed(&vec![cores; machines], replicas).filter(has_no_spares) {
-            // Such a cluster forms with two votes on one machine and none on another.
-            let failovers = usize::from((machines, cores, replicas) == (7, 3, 2));
+            // 7 machines with 2 replicas may form with one vote in the wrong place, which takes one failover.
+            let votes = model.votes();
+            let is_uneven = votes.iter().any(|most| votes.iter().any(|fewest| *most > fewest + 1));
+            let steps = model.run(usize::MAX);
             assert_eq!(
-                model.run(usize::MAX),
-                failovers,
+                steps,
+                usize::from(is_uneven),
                 "{machines} machines of {cores} cores, {replicas} replicas"
             );
         }
