@@ -3,8 +3,9 @@
 //! - `survey`: asks all nodes of a cluster, and groups them into processes and machines. `status` shows that.
 //! - `plan`: the steps from one layout to another, without I/O. `change` carries them out.
 //! - `backup`: backups, and their restore and export.
+//! - `save`: ends a change or a restore with the keys on disk.
 //! - `files`: checks and repairs data files, without a server.
-//! - `snapshot`: reads and writes RDB files for these two.
+//! - `snapshot`: reads and writes RDB files for `backup` and `files`.
 //!
 //! The program keeps no state of its own. A command that was interrupted finds from the cluster or the files what is left.
 
@@ -18,6 +19,7 @@ mod change;
 mod cli;
 mod files;
 mod plan;
+mod save;
 mod snapshot;
 mod status;
 mod survey;

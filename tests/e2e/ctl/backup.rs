@@ -146,6 +146,9 @@ fn a_restore_that_has_failed_goes_on() {
     client.line("ACL SETUSER default resetkeys ~ringmaster-ctl:* ~kept:*");
     fails_with(target.port, &["restore", text(&backup)], "The restore is incomplete");
     assert_ne!(client.line("DBSIZE"), Value::Integer(0));
+    let partial = target.folder.join("partial");
+    succeeds(target.port, &["backup", text(&partial)]);
+    assert!(succeeds(0, &["check", text(&partial)]).contains("a restore that had not ended"));
     client.line("ACL SETUSER default allkeys");
     succeeds(target.port, &["restore", text(&backup)]);
     check_has(&mut client, &before);

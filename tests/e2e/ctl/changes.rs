@@ -19,7 +19,7 @@ fn nothing_changes_without_consent_or_with_a_doubtful_plan() {
     assert!(succeeds(port, &["add", &name(&empty), "--dry-run"]).contains("16384 -> 8192"));
     fails_with(port, &["add", &name(&other), "--yes"], "has keys or belongs to another cluster");
     fails_with(port, &["add", &name(&empty), "--replicas", "2", "--yes"], "would need 3 machines");
-    fails_with(port, &["remove", &name(&first), "--yes"], "there would be 0");
+    fails_with(port, &["remove", &name(&first), "--yes"], "No machine would be left");
     fails_with(port, &["restart", "true", "--yes"], "have no replica in another process");
     assert_eq!(layout(port), [[2, 0, 16384]]);
     assert_eq!(Client::connect(other.port).line("GET a").text(), "1");
@@ -39,6 +39,21 @@ fn a_second_change_is_refused_until_the_first_has_ended() {
     succeeds(first.port, &["rebalance", "--dry-run"]);
     asking.kill().and_then(|()| asking.wait()).expect("a child of ours");
     wait_until("its turn has ended", || ctl(first.port, &["rebalance"]).0 == 0);
+}
+
+#[test]
+fn a_replaced_machine_leaves_its_keys_on_the_disk_of_the_new_one() {
+    let saves = ["--save", "3600 1"];
+    let (old, mut new) = (machine(&["--bootstrap", "yes"]), machine(&saves));
+    for (core, key) in [(0, "b"), (1, "a")] {
+        assert_eq!(Client::connect_when_ok(old.port + core).line(&format!("SET {key} 1")).text(), "OK");
+    }
+    succeeds(old.port, &["replace", &name(&old), &name(&new), "--yes"]);
+    new.kill();
+    new.restart(&[]).expect("it starts");
+    for port in [new.port, new.port + 1] {
+        wait_until("it has its key", || Client::connect(port).line("DBSIZE") == kit::Value::Integer(1));
+    }
 }
 
 #[test]

@@ -245,3 +245,12 @@ fn an_aof_stays_outdated_until_the_replica_has_answered() {
         wait_until("the replica takes over", || is_master(&replica) && ask(&replica, "GET b") == "new");
     }
 }
+
+#[test]
+fn the_keys_of_a_full_synchronization_count_for_the_save_points() {
+    let master = ringmaster(1, &["--bootstrap", "yes", "--repl-diskless-sync-delay", "0"]);
+    master.connect_when_ok().line("SET a 1");
+    let replica = ringmaster(1, &["--save", "1 1"]);
+    attach(&replica, &master);
+    wait_until("it has saved", || replica.info("rdb_saves") != "0");
+}

@@ -74,7 +74,12 @@ impl Backup {
         };
         let mut backup = Backup { parts, id, summary: Summary::default() };
         let (mut total, mut keys) = (Summary::default(), 0);
-        let summaries = backup.read(|_, _| {
+        let summaries = backup.read(|_, entry| {
+            if entry.key() == restore::MARK.as_bytes() {
+                say!(
+                    "WARNING: this backup was taken during a restore that had not ended, so it may lack keys."
+                );
+            }
             keys += 1;
             Ok(())
         });

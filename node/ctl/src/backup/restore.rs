@@ -10,12 +10,12 @@ use rdb::format::Family;
 use store::{DbIndex, Entry};
 
 use super::Backup;
-use crate::Result;
 use crate::console::{Progress, counted};
 use crate::snapshot::STEP_BYTES;
 use crate::survey::{Address, Node, Session, Survey};
+use crate::{Result, save};
 
-const MARK: &str = "ringmaster-ctl:unfinished-restore";
+pub const MARK: &str = "ringmaster-ctl:unfinished-restore";
 
 /// The most commands in a batch. Their replies must fit into the buffers of a socket.
 const BATCH: usize = 512;
@@ -64,9 +64,12 @@ pub fn restore(session: &mut Session, path: &Path, merge: bool) -> Result<()> {
         targets[marked].call(&["DEL", MARK])
     };
     run().map_err(|why| format!("{why}\nThe restore is incomplete. Run the same command again to go on."))?;
-    save(session, &survey).map_err(|why| {
+    let volatile = save::masters(session).map_err(|why| {
         format!("{why}\nAll keys are restored, but a restart would lose them. Remove the cause, and run BGSAVE on each master.")
     })?;
+    volatile
+        .iter()
+        .for_each(|name| say!("{name} has neither an AOF nor save points, so a restart loses its keys."));
     let kept: u64 = targets.iter().map(|target| target.kept).sum();
     let rest = if kept > 0 { format!(", and {kept} were there already") } else { String::new() };
     say!("Done: restored {}{rest}.", counted(backup.summary.keys - kept, "key"));
@@ -121,44 +124,6 @@ fn load(backup: &Backup, targets: &mut [Target], by_slot: &[usize]) -> Result<()
         targets[by_slot[key_slot(entry.key()).index()]].add(database, entry)
     })?;
     targets.iter_mut().try_for_each(Target::flush)
-}
-
-/// Has each process save that keeps its data only in snapshots. Its next save point may be an hour away.
-fn save(session: &mut Session, survey: &Survey) -> Result<()> {
-    let mut saving = Vec::new();
-    for process in survey.processes() {
-        let mut nodes = process.nodes.iter().map(|node| &survey.nodes[*node]);
-        let Some(node) = nodes.find(|node| node.has_slots() && node.info.number("aof_enabled") == 0) else {
-            continue;
-        };
-        match session.call(&node.line.address, &["CONFIG", "GET", "save"])?.list() {
-            [_, points] if !points.text().is_empty() => saving.push((node, false)),
-            _ => say!("{} has neither an AOF nor save points, so a restart loses its keys.", process.name),
-        }
-    }
-    let advance = |session: &Session, now: &Survey| {
-        let mut state = None;
-        for (node, has_begun) in &mut saving {
-            let (name, info) = (node.name(), &now.node(&node.line.id)?.info);
-            if info.text("run_id") != node.info.text("run_id") {
-                return Err(format!("{name} has stopped or restarted meanwhile."));
-            } else if !*has_begun {
-                // It is refused while an earlier save runs, which may lack keys.
-                let refusal = session.call(&node.line.address, &["BGSAVE"]).err();
-                *has_begun = refusal.is_none();
-                state = refusal.or(Some(format!("{name} is saving")));
-            } else if info.number("rdb_bgsave_in_progress") > 0 {
-                state = Some(format!(
-                    "{name} has been saving for {} s",
-                    info.number("rdb_current_bgsave_time_sec")
-                ));
-            } else if info.text("rdb_last_bgsave_status") != "ok" {
-                return Err(format!("{name} cannot save; its log says why."));
-            }
-        }
-        Ok(state)
-    };
-    session.wait(advance).map(drop)
 }
 
 /// # Errors

@@ -262,6 +262,8 @@ fn carry_out(session: &mut Session, all: &Survey, leaving: &[String], replicas: 
         }
         stages.iter().try_for_each(|stage| cast.run(session, stage).map(drop))?;
     }
+    // The files of the former masters may be the only ones with the keys, and are about to be overwritten.
+    crate::save::masters(session)?;
     await_clients(session, &running)?;
     remove(session, &running)
 }

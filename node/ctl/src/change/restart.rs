@@ -47,6 +47,9 @@ pub fn restart(session: &mut Session, options: &Restart) -> Result<()> {
         say!("An earlier run was interrupted, and this one goes on with it. To begin anew, add --all.");
     }
     say!("Plan: restart {}.", Vec::from_iter(processes.iter().map(|it| &it.name[..])).join(", then "));
+    if !unprotected.is_empty() {
+        say!("These masters have no replica, and come back with only what they have saved: {unprotected}.");
+    }
     if !console::agrees(options.consent)? {
         return Ok(());
     }

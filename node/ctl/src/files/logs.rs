@@ -61,7 +61,11 @@ pub fn scan(path: &Path, start: u64, visit: impl FnMut(Item<'_>)) -> Result<End>
 }
 
 pub fn describe_end(path: &Path, end: End, size: u64) -> String {
-    let what = if end.is_corrupt { "are not a command" } else { "are an incomplete command or transaction" };
+    let what = if end.is_corrupt {
+        "are not a command. The last value before them may be damaged too"
+    } else {
+        "are an incomplete command or transaction"
+    };
     format!("{}: the {} bytes from offset {} on {what}.", path.display(), size - end.valid, end.valid)
 }
 
@@ -111,7 +115,7 @@ pub fn examine(sources: &[Source], to: Option<u64>, findings: &mut Findings) -> 
         )),
         Err(Mismatch::OtherRun { core, witness, .. } | Mismatch::Short { core, witness, .. }) => {
             findings.losses.push(format!(
-                "The AOF of core {core}{} is missing, or does not belong to that of core {witness}.",
+                "The AOF of core {core}{} is missing or was emptied, or does not belong to that of core {witness}.",
                 place(core)
             ));
         }

@@ -63,6 +63,9 @@ pub fn assign(members: &[Member], replicas: usize) -> Result<Vec<Shard>> {
     let mut by_machine = vec![Vec::new(); machines];
     staying().for_each(|node| by_machine[members[node].machine].push(node));
     by_machine.retain(|nodes| !nodes.is_empty());
+    if by_machine.is_empty() {
+        return Err("No machine would be left.".to_owned());
+    }
     let Some(count) = cluster::plan_shards(&by_machine, replicas).map(|shards| shards.len()) else {
         return Err(format!(
             "{} for each master would need {}, and there would be {}. Use --replicas to have fewer.",

@@ -228,7 +228,11 @@ impl Session {
                 seen.drain(..seen.len().saturating_sub(256));
                 since = Instant::now();
             } else if since.elapsed() > self.patience {
-                return Err(format!("No progress for {} s: {state}.", self.patience.as_secs()));
+                return Err(format!(
+                    "No progress for {} s: {}.",
+                    self.patience.as_secs(),
+                    state.trim_end_matches('.')
+                ));
             }
             thread::sleep(POLL_INTERVAL.max(start.elapsed().min(Duration::from_secs(1))));
         }

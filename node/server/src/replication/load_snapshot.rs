@@ -120,7 +120,9 @@ fn install_snapshot(host: &mut impl LinkHost, staged: StagedLoad) -> Result<(), 
     host.role_switch().disconnect_replicas();
     notice!("PRIMARY <-> REPLICA sync: Flushing old data");
     let stream_db = staged.stream_db();
-    staged.install(host, ExistingKeys::Replaced).map_err(failed)?;
+    let counts = staged.install(host, ExistingKeys::Replaced).map_err(failed)?;
+    // No file has these keys yet. That there are none must be saved too.
+    host.data_mut().add_dirty(counts.loaded + 1);
     host.replication_mut().set_stream_db(stream_db);
     host.cluster_mut().snapshot_received();
     restart_aof(host);
