@@ -141,7 +141,11 @@ fn it_is_one_call_with_its_whole_size_and_leaves_no_memory() {
         let text = Client::connect(server.port + core).line("INFO memory").text();
         text.lines().find_map(|line| line.strip_prefix("used_memory:")?.parse().ok()).unwrap()
     };
+    let empty = [0, 1].map(used);
     KEYS.into_iter().for_each(|key| fill(&mut client, key, "RPUSH @ $"));
+    wait_until("the buffers of the requests have shrunk", || {
+        (0..2).all(|core| used(core) - empty[usize::from(core)] < ELEMENTS as i64 * 520 + 600_000)
+    });
     let before = [0, 1].map(used);
     pipeline(&mut client, "", "LRANGE a 0 -1; LRANGE b 0 -1");
     assert!(client.line("INFO commandstats").text().contains("cmdstat_lrange:calls=2,"));
