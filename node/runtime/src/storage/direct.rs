@@ -37,7 +37,7 @@ pub(super) fn start(cpus: Option<Mask>) -> io::Result<Sender<Job>> {
     let run = move || {
         stand_aside(cpus);
         let executor =
-            executor().inspect_err(|e| notice!("Direct I/O is not available ({e}). Files are buffered."));
+            executor(cpus).inspect_err(|e| notice!("Direct I/O is not available ({e}). Files are buffered."));
         for job in &jobs {
             match &executor {
                 Ok(executor) => executor.run(serve(job, &jobs)),
@@ -49,8 +49,10 @@ pub(super) fn start(cpus: Option<Mask>) -> io::Result<Sender<Job>> {
     Ok(sender)
 }
 
-fn executor() -> io::Result<LocalExecutor> {
-    io_uring::IoUring::new(1)?;
+fn executor(cpus: Option<Mask>) -> io::Result<LocalExecutor> {
+    let ring = io_uring::IoUring::new(1)?;
+    // All rings of a thread share the kernel's workers, which do not inherit its CPUs. An error leaves them on any CPU.
+    cpus.inspect(|cpus| _ = ring.submitter().register_iowq_aff(cpus.as_raw()));
     match fs::canonicalize("/sys/dev/block/0:0") {
         Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
         _ => {}
