@@ -106,6 +106,18 @@ fn its_options_and_errors_are_those_of_redis() {
     assert_eq!(here.line("GET {a}1").text(), "1");
 }
 
+#[test]
+fn a_refused_login_or_database_leaves_no_copy_at_the_target() {
+    let (server, target) = (ours(), ours());
+    let (mut here, mut there) = (Client::connect(server.port), Client::connect(target.port));
+    here.line("SET a 1");
+    for rest in ["7 10000", "0 10000 AUTH2 nobody wrong"] {
+        let reply = here.line(&format!("MIGRATE 127.0.0.1 {} a {rest}", target.port));
+        assert!(reply.to_string().starts_with("-ERR Target instance replied"), "{reply}");
+        assert_eq!([here.line("EXISTS a"), there.line("EXISTS a")], [1, 0].map(Value::Integer));
+    }
+}
+
 /// A server that accepts one connection and replies only when told to.
 struct Silent(TcpListener);
 
@@ -116,10 +128,12 @@ impl Silent {
         (Silent(listener), port)
     }
 
-    /// Reads `words` lines, then runs `meanwhile`, then sends `answers`.
+    /// Accepts SELECT, reads `words` lines, then runs `meanwhile`, then sends `answers`.
     fn answer_after(&self, words: usize, answers: &str, meanwhile: impl FnOnce()) {
         let (mut stream, _) = self.0.accept().expect("a connection");
         let mut lines = BufReader::new(stream.try_clone().expect("a socket")).split(b'\n');
+        (0..5).for_each(|_| drop(lines.next()));
+        stream.write_all(b"+OK\r\n").expect("it is read");
         (0..words).for_each(|_| drop(lines.next()));
         meanwhile();
         stream.write_all(answers.as_bytes()).expect("it is read");
@@ -135,8 +149,8 @@ fn others_are_served_and_writes_to_the_key_wait() {
     let mut mover = Client::connect(server.port);
     mover.send(format!("MIGRATE 127.0.0.1 {port} foo 0 20000\r\n").as_bytes());
     let mut writers: Vec<Client> = (0..3).map(|_| Client::connect(server.port)).collect();
-    // The lines are: *2 $6 SELECT $1 0 *4 $14 RESTORE-ASKING
-    target.answer_after(7, "+OK\r\n+OK\r\n", || {
+    // The lines are: *4 $14 RESTORE-ASKING
+    target.answer_after(3, "+OK\r\n", || {
         assert_eq!(client.line("GET foo").text(), "1");
         assert_eq!(client.line("SET bar 1"), Value::ok());
         writers[0].send(b"SET foo 2 GET\r\n");

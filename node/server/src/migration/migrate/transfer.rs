@@ -6,7 +6,6 @@
 
 use std::cell::RefCell;
 use std::io;
-use std::mem::take;
 
 use bytes::Bytes;
 use commands::Error;
@@ -124,12 +123,23 @@ impl Attempt {
             resp::write_command(&mut out, [&b"SELECT"[..], db.as_bytes()].into_iter());
             preamble += 1;
         }
+        // Keys sent behind a refused AUTH or SELECT might be stored all the same, and outlive their deletion here.
+        if preamble > 0 {
+            write(&mut target.stream, &mut out, job.args.timeout).await.map_err(|e| ("writing", e))?;
+            let mut replies = ReplyReader::default();
+            for _ in 0..preamble {
+                let reply = replies.read(&mut target.stream, job.args.timeout, status).await;
+                self.error_reply = self.error_reply.take().or(reply.map_err(|e| ("reading", e))?.err());
+            }
+            if self.error_reply.is_some() {
+                return Ok(());
+            }
+        }
         let mut keys: Vec<_> =
             job.args.keys.iter().enumerate().map(|(i, key)| (key.clone(), i < job.named)).collect();
         for may_repeat in [true, false] {
-            let sent =
-                self.send(host, job, target, take(&mut out), keys).await.map_err(|e| ("writing", e))?;
-            let replies = self.read_replies(job, &mut target.stream, take(&mut preamble), sent, may_repeat);
+            let sent = self.send(host, job, target, keys).await.map_err(|e| ("writing", e))?;
+            let replies = self.read_replies(job, &mut target.stream, sent, may_repeat);
             keys = replies.await.map_err(|e| ("reading", e))?;
             if keys.is_empty() {
                 break;
@@ -139,17 +149,16 @@ impl Attempt {
         Ok(())
     }
 
-    /// Sends `out`, followed by all keys that still exist. Returns these keys, and for each whether the client named
+    /// Sends all keys that still exist. Returns these keys, and for each whether the client named
     /// it.
     async fn send(
         &self,
         host: &RefCell<impl HasData>,
         job: &Job,
         Connection { stream, family, .. }: &mut Connection,
-        mut out: Vec<u8>,
         keys: Vec<(Bytes, bool)>,
     ) -> io::Result<Vec<(Bytes, bool)>> {
-        let mut sent = Vec::new();
+        let (mut out, mut sent) = (Vec::new(), Vec::new());
         if let Some(sender) = job.sender {
             let words = ["CLUSTER", "SYNCSLOTS", "SENDS", sender.as_str(), &job.args.slot.to_string()];
             resp::write_command(&mut out, words.iter().map(|word| word.as_bytes()));
@@ -181,19 +190,11 @@ impl Attempt {
         &mut self,
         job: &Job,
         stream: &mut Channel,
-        preamble: usize,
         sent: Vec<(Bytes, bool)>,
         may_repeat: bool,
     ) -> io::Result<Vec<(Bytes, bool)>> {
         let mut again = Vec::new();
         let mut replies = ReplyReader::default();
-        for _ in 0..preamble {
-            if let Err(text) = replies.read(stream, job.args.timeout, status).await? {
-                self.error_reply.get_or_insert(text);
-            }
-        }
-        // If AUTH or SELECT failed, the keys may be in the wrong database, so they do not count as arrived.
-        let is_accepted = self.error_reply.is_none();
         if job.sender.is_some() {
             // A target that refuses the sender closes the connection. Any other error does no harm.
             _ = replies.read(stream, job.args.timeout, status).await?;
@@ -201,14 +202,14 @@ impl Attempt {
         let mut unreplicated = Vec::new();
         for (key, named) in sent {
             match replies.read(stream, job.args.timeout, status).await? {
-                Ok(()) if is_accepted && job.awaits_replicas => unreplicated.push(key),
-                Ok(()) if is_accepted => self.arrived.push(key),
-                Err(text) if is_accepted && may_repeat && text == WRONG_VERSION => again.push((key, named)),
+                Ok(()) if job.awaits_replicas => unreplicated.push(key),
+                Ok(()) => self.arrived.push(key),
+                Err(text) if may_repeat && text == WRONG_VERSION => again.push((key, named)),
                 Err(text) if named => {
                     self.error_reply.get_or_insert(text);
                 }
                 // A key that was only sent along stays here after an error, without telling the client.
-                Ok(()) | Err(_) => {}
+                Err(_) => {}
             }
         }
         if job.awaits_replicas {
