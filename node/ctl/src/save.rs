@@ -3,11 +3,10 @@
 use crate::Result;
 use crate::survey::{Session, Survey};
 
-/// Has each process with masters write a snapshot, or waits for its AOF. Returns the names of those that have neither save
-/// points nor an AOF.
-pub fn masters(session: &mut Session) -> Result<Vec<String>> {
+/// Has each process with masters write a snapshot, or waits for its AOF. Warns of those that keep nothing on disk.
+pub fn masters(session: &mut Session) -> Result<()> {
     let survey = session.survey()?;
-    let (mut saving, mut volatile) = (Vec::new(), Vec::new());
+    let mut saving = Vec::new();
     for process in survey.processes() {
         let mut nodes = process.nodes.iter().map(|node| &survey.nodes[*node]);
         let Some(node) = nodes.find(|node| node.has_slots() && node.info.number("aof_enabled") == 0) else {
@@ -15,7 +14,7 @@ pub fn masters(session: &mut Session) -> Result<Vec<String>> {
         };
         match session.call(&node.line.address, &["CONFIG", "GET", "save"])?.list() {
             [_, points] if !points.text().is_empty() => saving.push((node, false)),
-            _ => volatile.push(process.name),
+            _ => say!("{} has neither an AOF nor save points, so a restart loses its keys.", process.name),
         }
     }
     let advance = |session: &Session, now: &Survey| {
@@ -38,7 +37,7 @@ pub fn masters(session: &mut Session) -> Result<Vec<String>> {
         }
         Ok(state)
     };
-    session.wait(advance).map(|_| volatile)
+    session.wait(advance).map(drop)
 }
 
 /// After a full synchronization, an AOF has the keys only when its rewrite has ended.

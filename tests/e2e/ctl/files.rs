@@ -1,6 +1,7 @@
 //! `check` and `repair`.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
@@ -56,7 +57,9 @@ fn a_damaged_log_takes_all_cores_back_to_one_state() {
     fails_with(0, &["repair", text(&home.join("appendonlydir")), "--yes"], "one of several cores");
     fails_with(0, &["repair", text(&folder)], "add --yes");
     assert_eq!(fs::read(&log).ok().as_ref(), Some(&damaged));
+    fs::set_permissions(home.join("appendonlydir"), fs::Permissions::from_mode(0o710)).expect("it is ours");
     succeeds(0, &["repair", text(&folder), "--yes"]);
+    assert_eq!(fs::metadata(find(&home, ".kept-")).expect("it exists").permissions().mode() & 0o777, 0o710);
     assert_eq!(fs::read(find(&find(&home, ".kept-"), ".incr.")).ok(), Some(damaged));
     succeeds(0, &["check", text(&folder)]);
     let both = restarted(&mut server, ingress).line("MGET a b");

@@ -64,12 +64,9 @@ pub fn restore(session: &mut Session, path: &Path, merge: bool) -> Result<()> {
         targets[marked].call(&["DEL", MARK])
     };
     run().map_err(|why| format!("{why}\nThe restore is incomplete. Run the same command again to go on."))?;
-    let volatile = save::masters(session).map_err(|why| {
+    save::masters(session).map_err(|why| {
         format!("{why}\nAll keys are restored, but a restart would lose them. Remove the cause, and run BGSAVE on each master.")
     })?;
-    volatile
-        .iter()
-        .for_each(|name| say!("{name} has neither an AOF nor save points, so a restart loses its keys."));
     let kept: u64 = targets.iter().map(|target| target.kept).sum();
     let rest = if kept > 0 { format!(", and {kept} were there already") } else { String::new() };
     say!("Done: restored {}{rest}.", counted(backup.summary.keys - kept, "key"));

@@ -126,16 +126,14 @@ pub fn examine(sources: &[Source], to: Option<u64>, findings: &mut Findings) -> 
 fn plan(logs: &[Log], cuts: &[Option<Place>], has_siblings: bool, changes: &mut Vec<Change>) {
     for (log, cut) in logs.iter().zip(cuts) {
         let Some(place) = cut.iter().chain(&log.end).min() else { continue };
+        let first = changes.len();
         // The last file first, so that an interruption leaves no gap.
-        let mut is_kept = false;
         for (file, (path, size)) in log.files.iter().enumerate().skip(place.file).rev() {
             let length = if file == place.file { place.offset } else { 0 };
-            if length < *size {
-                changes.extend(
-                    (!std::mem::replace(&mut is_kept, true)).then(|| Change::Keep { path: path.clone() }),
-                );
-                changes.push(Change::Cut { path: path.clone(), length, size: *size });
-            }
+            changes.extend((length < *size).then(|| Change::Cut { path: path.clone(), length, size: *size }));
+        }
+        if let Some(Change::Cut { path, .. }) = changes.get(first) {
+            changes.insert(first, Change::Keep { path: path.clone() });
         }
     }
     // The marks that stay may tell of commands that are gone. A start does not look at those of a run that has ended.

@@ -90,14 +90,14 @@ fn keep(path: &Path) -> io::Result<PathBuf> {
     let link = |from: &Path, to: &Path| match fs::metadata(from)?.len() > 0 && fs::hard_link(from, to).is_ok()
     {
         true => Ok(()),
-        false => fs::copy(from, to).and_then(|_| File::open(to)?.sync_all()),
+        false => fs::copy(from, to).and_then(|_| sync_like(&File::open(to)?, from)),
     };
     if let Some(folder) = folder {
         fs::create_dir(&kept)?;
         for file in fs::read_dir(folder)?.flatten().filter(|entry| entry.path().is_file()) {
             link(&file.path(), &kept.join(file.file_name()))?;
         }
-        File::open(&kept)?.sync_all()?;
+        sync_like(&File::open(&kept)?, folder)?;
     } else {
         link(&path, &kept)?;
     }
@@ -109,11 +109,13 @@ fn replace(path: &Path, write: impl FnOnce(&File) -> Result<()>) -> Result<()> {
     let path = &path.canonicalize().map_err(failed(path))?;
     let temporary = path.with_added_extension("incomplete");
     let new = File::create(&temporary).map_err(failed(&temporary))?;
-    let put = || {
-        let old = fs::metadata(path)?;
-        fchown(&new, Some(old.uid()), Some(old.gid()))?;
-        new.set_permissions(old.permissions()).and_then(|()| new.sync_all())?;
-        durable::rename(&temporary, path)
-    };
+    let put = || sync_like(&new, path).and_then(|()| durable::rename(&temporary, path));
     write(&new).and_then(|()| put().map_err(failed(path))).inspect_err(|_| drop(fs::remove_file(&temporary)))
+}
+
+/// Gives `new` the owner and the permissions of `old`, and syncs it. A repair often runs as root, and the server does not.
+fn sync_like(new: &File, old: &Path) -> io::Result<()> {
+    let old = fs::metadata(old)?;
+    fchown(new, Some(old.uid()), Some(old.gid()))?;
+    new.set_permissions(old.permissions()).and_then(|()| new.sync_all())
 }
