@@ -98,6 +98,33 @@ fn a_takeover_fails_the_script_and_undoes_it() {
 }
 
 #[test]
+fn a_demoted_master_holds_all_of_it_until_its_full_sync() {
+    for (is_ingress, is_in_multi) in [(false, false), (false, true), (true, false), (true, true)] {
+        let server = Server::start(1, &QUICK);
+        let (master, replica) = (&server.process, ringmaster(1, &[]));
+        attach(&replica, master);
+        nodes::all_agree(&[master, &replica]);
+        assert_eq!(ask(&replica, "CONFIG SET repl-diskless-sync yes repl-diskless-sync-delay 600"), "OK");
+        let port = if is_ingress { server.ingress } else { master.port };
+        let (mut caller, mut reader) = (Client::connect(port), Client::connect(master.port));
+        let script = format!("EVAL {SCRIPT} 2 {{b}}1 {{b}}2");
+        if is_in_multi {
+            for line in ["MULTI", &script, "INCR {b}3"] {
+                assert!(!caller.line(line).is_error());
+            }
+        }
+        send(&mut caller, if is_in_multi { "EXEC" } else { &script });
+        wait_until("the script is suspended", || reader.line("PING").text().starts_with("BUSY"));
+        assert_eq!(ask(&replica, "CLUSTER FAILOVER TAKEOVER"), "OK");
+        wait_until("the master is demoted", || master.log().contains("Connecting to PRIMARY"));
+        expect(&mut Client::connect(port), "AUTH nobody wrong", "-WRONGPASS");
+        assert_eq!(next(&mut caller).matches("-UNBLOCKED").count(), 1 + usize::from(is_in_multi));
+        expect(&mut reader, "READONLY", "+OK");
+        expect(&mut reader, "EXISTS {b}1 {b}2 {b}3", if is_in_multi { ":3" } else { ":2" });
+    }
+}
+
+#[test]
 fn a_shutdown_saves_all_of_it() {
     let mut server = Server::start(2, &[&QUICK[..], &["--save", "3600 1"]].concat());
     let mut script = Script::start(server.ingress, "PING", "2 a b", 0.5);

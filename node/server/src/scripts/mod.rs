@@ -19,7 +19,8 @@
 //! - Saves, rewrites, full synchronizations, expiry, eviction and slot balancing are not started (`core::cron`).
 //! - Slot migrations stand still on both sides (`spawn_between_scripts`).
 //! - A manual failover pauses writes only after the script. If the core is demoted without a pause, the script's client
-//!   gets an error, and the core synchronizes in full.
+//!   gets an error, and the core synchronizes in full. Until then it can be read and saved, so a script that has written
+//!   there finishes its writes ([`Demotion`]).
 //! - A replica keeps what its master sends (`replication::apply`).
 
 mod confined;
@@ -37,7 +38,6 @@ mod tests;
 
 use std::cell::RefCell;
 use std::future::poll_fn;
-use std::mem;
 use std::pin::pin;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
@@ -88,6 +88,16 @@ const UNKILLABLE: Error = Error::new(
      termination or kill the server in a hard way using the SHUTDOWN NOSAVE command.",
 );
 
+/// Whether a core has become a replica while a script was suspended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Demotion {
+    None,
+    /// Neither the script nor its transaction had written there, and now they cannot.
+    BeforeWrites,
+    /// They may go on writing there. All of it will be overwritten.
+    AfterWrites,
+}
+
 /// The scripting state of a core.
 pub struct Scripting {
     /// The Lua engine with all loaded scripts and functions.
@@ -104,8 +114,8 @@ pub struct Scripting {
     waiting_tasks: Vec<Waker>,
     /// The end of a pause for a manual failover that waits too, by the clock of the bus.
     postponed_pause: Option<u64>,
-    /// This core has become a replica under the suspended script, whose writes here will be overwritten.
-    is_demoted: bool,
+    /// Whether this core has become a replica under the suspended script.
+    demotion: Demotion,
     /// A client without a connection, for server commands called by scripts.
     internal_client: Option<Box<Client>>,
     /// Set by DEBUG SET-DISABLE-DENY-SCRIPTS: scripts may call commands that are otherwise denied.
@@ -197,7 +207,7 @@ impl Scripting {
             was_busy: false,
             waiting_tasks: Vec::new(),
             postponed_pause: None,
-            is_demoted: false,
+            demotion: Demotion::None,
             internal_client: None,
             allows_denied_commands: false,
             frozen_us: None,
@@ -293,6 +303,9 @@ impl Scripting {
     /// Notes that a script of the ingress is suspended on another core, or has ended.
     fn set_suspended_at_sibling(&mut self, script: Option<ScriptKind>) {
         self.suspended_at_sibling = script;
+        if script.is_none() {
+            self.demotion = Demotion::None;
+        }
         self.was_busy = true;
     }
 
@@ -307,7 +320,7 @@ impl Scripting {
         if !self.was_busy || self.is_busy() {
             return false;
         }
-        (self.was_busy, self.is_demoted) = (false, false);
+        (self.was_busy, self.demotion) = (false, Demotion::None);
         self.waiting_tasks.drain(..).for_each(Waker::wake);
         true
     }
@@ -325,12 +338,16 @@ impl Scripting {
     /// Notes that this core has become a replica. That concerns a script on this core alone, and one that `has_written`
     /// here.
     pub fn note_demotion(&mut self, has_written: bool) {
-        self.is_demoted |= has_written || self.running.as_ref().is_some_and(|running| !running.is_cross_core);
+        if has_written {
+            self.demotion = Demotion::AfterWrites;
+        } else if self.running.as_ref().is_some_and(|running| !running.is_cross_core) {
+            self.demotion = Demotion::BeforeWrites;
+        }
     }
 
-    /// Whether [`Scripting::note_demotion`] has concerned the script that ends now.
-    fn take_demotion(&mut self) -> bool {
-        mem::take(&mut self.is_demoted)
+    /// Whether the script has written on this core as a master, and so goes on using the slots that it had.
+    pub fn outlives_master(&self) -> bool {
+        self.demotion == Demotion::AfterWrites
     }
 
     /// Takes the suspended script, if there is one, to resume it. Freezes its clock again.

@@ -214,6 +214,8 @@ impl ScriptCalls<'_> {
             Route::Here => {}
             // The script has deleted its key, which MIGRATE had not moved yet. So no other core has it.
             Route::Ask(_) if running.caller.is_confined => {}
+            Route::Node(_)
+                if self.scripting.outlives_master() && self.cluster.is_mine_or_my_masters(slot) => {}
             Route::Node(_) | Route::Ask(_) => return Err(NOT_LOCAL),
             Route::Refuse(error) => return Err(route_error(command, &error)),
         }

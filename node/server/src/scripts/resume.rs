@@ -11,7 +11,7 @@ use crate::client::log_clients::HasLogClients;
 use crate::coordinator::Coordinate;
 use crate::scripts::drive::{TimeLimit, end_script, run_steps};
 use crate::scripts::{
-    Caller, HasScripts, RemainingExec, RunScripts, RunningScript, ScriptKind, SuspendedScript,
+    Caller, Demotion, HasScripts, RemainingExec, RunScripts, RunningScript, ScriptKind, SuspendedScript,
 };
 
 /// Time slice of a suspended script per event loop iteration.
@@ -24,14 +24,13 @@ pub const DEMOTED: Error = Error::new(
 
 /// What it takes to bring a suspended script to its end.
 pub trait ResumeScripts: RunScripts + HasLogClients {
-    /// Runs the `rest` of the script's transaction, if there is one, and sends the reply to the client that waits. If a
-    /// core `is_demoted`, the rest fails.
+    /// Runs the `rest` of the script's transaction, if there is one, and sends the reply to the client that waits.
     fn complete_request(
         &mut self,
         caller: Caller,
         reply: Reply,
         rest: Option<RemainingExec>,
-        is_demoted: bool,
+        demotion: Demotion,
     );
 }
 
@@ -64,10 +63,10 @@ pub fn run_slice(host: &mut impl ResumeScripts) {
             end_script(host, finished, &mut reply);
             let cores =
                 if is_cross_core { host.all_cores() } else { [host.env().index()].into_iter().collect() };
-            let is_demoted =
-                host.on_cores(&cores, |host| host.scripting_mut().take_demotion()).contains(&true);
+            let demotions = host.on_cores(&cores, |host| host.scripting().demotion);
+            let demotion = demotions.into_iter().max().unwrap_or(Demotion::None);
             let mut calls = host.script_calls();
-            if is_demoted {
+            if demotion != Demotion::None {
                 probe::mark(Mark::ScriptOutlivesMaster);
                 calls.telemetry.fail(&mut reply, (0, 0), &DEMOTED);
             }
@@ -76,7 +75,10 @@ pub fn run_slice(host: &mut impl ResumeScripts) {
             calls.count(command, &Args::new(&words), started, failed);
             calls.telemetry.record_hot_keys(command, &Args::new(&words), started, reply.len(), false);
             host.log_clients().set_log_client(caller.context.session, mark);
-            host.complete_request(caller, reply, rest, is_demoted);
+            host.complete_request(caller, reply, rest, demotion);
+            if !host.scripting().is_suspended() {
+                host.scripting_mut().demotion = Demotion::None;
+            }
         }
     }
     host.env().set_clock(now_ms);

@@ -118,6 +118,8 @@ pub struct RemainingExec {
     pub slot: Option<Slot>,
     /// The reply so far.
     pub reply: Reply,
+    /// What the client gets in its place after a demotion: an error for each command from then on.
+    pub failure: Option<Reply>,
 }
 
 /// A script that was suspended because it exceeded its time limit.

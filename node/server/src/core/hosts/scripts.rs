@@ -12,7 +12,7 @@ use crate::command::{Demand, Execute, Obstacle};
 use crate::core::Core;
 use crate::exec::multi::resume_transaction;
 use crate::ingress::{admit_across_cores, run_data_across_cores, run_server_command};
-use crate::scripts::{Caller, RemainingExec, ResumeScripts, RunScripts};
+use crate::scripts::{Caller, Demotion, RemainingExec, ResumeScripts, RunScripts};
 
 impl RunScripts for Core {
     #[inline]
@@ -71,10 +71,10 @@ impl ResumeScripts for Core {
         caller: Caller,
         reply: Reply,
         rest: Option<RemainingExec>,
-        is_demoted: bool,
+        demotion: Demotion,
     ) {
         let whole = match rest {
-            Some(rest) => resume_transaction(self, caller, rest, &reply, is_demoted),
+            Some(rest) => resume_transaction(self, caller, rest, &reply, demotion),
             None => Some(reply),
         };
         if let Some(whole) = whole {

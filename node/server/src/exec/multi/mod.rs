@@ -24,7 +24,7 @@ use crate::command::Execute;
 use crate::exec::write_deferred_pushes;
 use crate::propagation::Propagate;
 use crate::pubsub::HasPubSub;
-use crate::scripts::{Caller, DEMOTED, HasInternalClient, HasScripts, RemainingExec};
+use crate::scripts::{Caller, DEMOTED, Demotion, HasInternalClient, HasScripts, RemainingExec};
 use crate::telemetry::HasTelemetry;
 
 /// What it takes to run the commands of a transaction.
@@ -41,7 +41,8 @@ fn run_transaction<H: RunQueue>(host: &mut H, client: &mut Client, transaction: 
     let (slot, mut queue) = (transaction.slot(), transaction.into_queue().into());
     if !run_queue(host, client, &mut queue, slot, H::exec_context) {
         // The replies so far are in the client's buffer. The rest follows when the script has finished.
-        host.scripting_mut().keep_exec(RemainingExec { queue, slot, reply: Reply::new(client.proto()) });
+        let reply = Reply::new(client.proto());
+        host.scripting_mut().keep_exec(RemainingExec { queue, slot, reply, failure: None });
     }
 }
 
@@ -74,21 +75,26 @@ fn run_queue<H: RunQueue>(
     true
 }
 
-/// Continues a transaction whose script has completed with `reply`. If a core `is_demoted`, the rest fails. Returns the
+/// Continues a transaction whose script has completed with `reply`. After a `demotion`, the rest fails. Returns the
 /// reply of the transaction, or `None` if another script was suspended.
 pub fn resume_transaction(
     host: &mut (impl RunQueue + HasClients + HasPusher + HasPubSub + HasInternalClient),
     caller: Caller,
     mut rest: RemainingExec,
     reply: &Reply,
-    is_demoted: bool,
+    demotion: Demotion,
 ) -> Option<Reply> {
     rest.reply.append(reply);
-    if is_demoted {
-        for _ in rest.queue.drain(..) {
-            let mark = rest.reply.mark();
-            host.telemetry_mut().fail(&mut rest.reply, mark, &DEMOTED);
+    if demotion != Demotion::None && rest.failure.is_none() {
+        let mut failure = mem::replace(&mut rest.reply, Reply::new(reply.proto));
+        for _ in &rest.queue {
+            let mark = failure.mark();
+            host.telemetry_mut().fail(&mut failure, mark, &DEMOTED);
         }
+        rest.failure = Some(failure);
+    }
+    if demotion == Demotion::BeforeWrites {
+        rest.queue.clear();
     }
     let session = caller.context.session;
     let is_own = session.core == host.env().index();
@@ -122,7 +128,7 @@ fn run_rest(
     });
     mem::swap(client.reply_mut(), &mut rest.reply);
     if is_complete {
-        return Some(rest.reply);
+        return Some(rest.failure.unwrap_or(rest.reply));
     }
     host.scripting_mut().keep_exec(rest);
     None

@@ -22,6 +22,7 @@ use crate::keyspace::{Data, KeyReader};
 use crate::mesh::sized_message::Parcel;
 use crate::migration::Migration;
 use crate::process::env::Env;
+use crate::scripts::Scripting;
 
 /// How many cores are asked for one key. The limit breaks a loop of cores that each take the other for the owner.
 const HOPS_MAX: usize = 64;
@@ -44,6 +45,7 @@ view! {
         pause: &'a Pause,
         cluster: &'a Cluster,
         data: &'a Data,
+        scripting: &'a Scripting,
         migration: &'a Migration,
     }
     pub trait HasLocator { fn locator(&self); }
@@ -218,9 +220,22 @@ pub(super) fn locate(
     confirm_owners(host, &slots);
     let owner = |(key, slot): (&&[u8], Slot)| match confirmed_owner(host, slot) {
         Some(core) => Ok(core),
-        None => follow_key(host, question, key),
+        None => follow_key(host, question, key)
+            .or_else(|obstacle| demoted_owner(host, question, slot).ok_or(obstacle)),
     };
     keys.iter().zip(slots).map(owner).collect()
+}
+
+/// The core that had `slot` until it became a replica, under the script that has written there.
+fn demoted_owner(host: &mut impl LocateKeys, question: Question, slot: Slot) -> Option<u16> {
+    if question.demand.may_refuse || !host.coordinator().has_lock() {
+        return None;
+    }
+    let answers = host.on_cores(&host.all_cores(), |core| {
+        let Locator { cluster, scripting, .. } = core.locator();
+        scripting.outlives_master() && cluster.is_mine_or_my_masters(slot)
+    });
+    host.all_cores().into_iter().zip(answers).find_map(|(core, is_owner)| is_owner.then_some(core))
 }
 
 /// The usual case in a process of replicas, in one job for all: the cores that replicate `keys` admit this command.
