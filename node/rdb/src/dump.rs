@@ -11,7 +11,10 @@ use store::{EntryRef, Value};
 use crate::crc64;
 use crate::decode::{Decoded, Decoder};
 use crate::encode::{Encoder, kind_of};
-use crate::format::{FROM_REDIS_8_10, Family, PRODUCERS_FIELD, VERSION, Versions, kind, op};
+use crate::format::{
+    FROM_REDIS_8_10, Family, PRODUCERS_FIELD, VERSION, VERSION_REDIS_7_4, VERSION_VALKEY_MIN, Versions, kind,
+    op,
+};
 use crate::modules::{ForeignType, SkippedData};
 use crate::reader::{Read, ReadError, Reader};
 use crate::writer::Writer;
@@ -151,8 +154,8 @@ pub fn check_footer(payload: &[u8], checks: Checks) -> Result<u16, DumpError> {
     let (covered, checksum) = payload.split_last_chunk().ok_or(DumpError::Footer)?;
     let (_, version) = covered.split_last_chunk().ok_or(DumpError::Footer)?;
     let version = u16::from_le_bytes(*version);
-    // Redis 8.10 passes HIMPORT on as a RESTORE without a checksum.
-    let has_none = *checksum == [0; 8] && FROM_REDIS_8_10.contains(&version);
+    // Since 8.4, Redis sends the keys of a slot migration without a checksum, and passes them on like that.
+    let has_none = *checksum == [0; 8] && (VERSION_REDIS_7_4..VERSION_VALKEY_MIN).contains(&version);
     let is_intact =
         checks.skip_checksum || has_none || u64::from_le_bytes(*checksum) == crc64::update(0, covered);
     if checks.versions.include(version) && is_intact { Ok(version) } else { Err(DumpError::Footer) }

@@ -31,7 +31,7 @@ impl StreamPlace {
     pub(super) fn write_some(self, stream: &Stream, end: usize, out: &mut Writer) -> Option<StreamPlace> {
         match self {
             StreamPlace::Start => {
-                out.length(stream.log.node_ids().len() as u64);
+                out.length(stream.log.filled_node_count() as u64);
                 Some(StreamPlace::Nodes(StreamId::MIN))
             }
             StreamPlace::Nodes(from) => Some(write_nodes(stream, from, end, out)),
@@ -87,7 +87,7 @@ pub fn write_producers(entry: EntryRef<'_>, out: &mut Writer) {
 }
 
 fn write_nodes(stream: &Stream, from: StreamId, end: usize, out: &mut Writer) -> StreamPlace {
-    for (base, listpack) in stream.log.nodes_from(from) {
+    for (base, listpack) in stream.log.filled_nodes_from(from) {
         if out.len() >= end {
             return StreamPlace::Nodes(base);
         }

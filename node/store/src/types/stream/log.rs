@@ -115,9 +115,17 @@ impl Log {
         self.nodes.iter().map(|(&base, node)| (base, node.to_listpack(base)))
     }
 
-    /// Like [`Self::nodes`], starting at the ID `from`.
-    pub fn nodes_from(&self, from: StreamId) -> impl Iterator<Item = (StreamId, Listpack)> {
-        self.nodes.range(from..).map(|(&base, node)| (base, node.to_listpack(base)))
+    /// The number of nodes that have entries. Only the first one can be without.
+    pub fn filled_node_count(&self) -> usize {
+        self.nodes.len() - usize::from(self.nodes.first_key_value().is_some_and(|(_, node)| node.live() == 0))
+    }
+
+    /// Those nodes, starting at the ID `from`. Redis 8.8 refuses a file that has any other.
+    pub fn filled_nodes_from(&self, from: StreamId) -> impl Iterator<Item = (StreamId, Listpack)> {
+        self.nodes
+            .range(from..)
+            .filter(|(_, node)| node.live() > 0)
+            .map(|(&base, node)| (base, node.to_listpack(base)))
     }
 
     /// The IDs of the nodes.
@@ -382,7 +390,7 @@ impl Log {
     }
 
     /// Deletes single entries at the front of the first node. As in Redis, the node stays even if all its
-    /// entries are deleted; this is visible in RDB files.
+    /// entries are deleted; this is visible in XINFO STREAM.
     fn trim_first_node(&mut self, to: Trim) {
         let Some(mut first) = self.nodes.first_entry() else { return };
         let base = *first.key();
@@ -427,7 +435,7 @@ pub struct LogBuilder {
 }
 
 impl LogBuilder {
-    /// Appends a node.
+    /// Appends a node, unless all its entries are deleted.
     ///
     /// # Errors
     /// [`Corrupt`] if the node is malformed or IDs are out of order.
@@ -435,6 +443,9 @@ impl LogBuilder {
         let node = Node::from_listpack(base, listpack).ok_or(Corrupt)?;
         if self.last.is_some_and(|last| base <= last) {
             return Err(Corrupt);
+        }
+        if node.live() == 0 {
+            return Ok(());
         }
         let top = node.entries(base).rev().find(|entry| !entry.is_deleted()).map(|entry| entry.id);
         self.last = top.or(self.last);
