@@ -30,6 +30,7 @@ mod users;
 
 pub use check::{Denial, Reason};
 pub use log::{Context, Entry, Event, Log, merge};
+pub use password::Password;
 pub use rule::{RuleError, SetError};
 pub use selector::{Defaults, Selector};
 pub use user::{User, UserId};

@@ -1,5 +1,7 @@
 //! Received gossip about other nodes, and ping extensions in which a node describes itself.
 
+use base::NodeId;
+
 use crate::effects::Save;
 use crate::node::{Flags, Node, NodeIndex};
 use crate::state::Cluster;
@@ -7,6 +9,9 @@ use crate::wire::{Extension, GossipEntry, Heartbeat};
 
 /// How far ahead another node's clock may be before its pong times are ignored, ms.
 const CLOCK_TOLERANCE_MS: u64 = 500;
+
+/// The user name with which Redis nodes log in to each other. No ACL user can have it, because of the space.
+pub const REDIS_NODE: &str = "internal connection";
 
 impl Cluster {
     /// Processes the gossip of `sender`. Gossip of an unknown sender counts only when `trusted`, that is, in a MEET.
@@ -102,10 +107,15 @@ impl Cluster {
         }
     }
 
+    /// The passwords for [`REDIS_NODE`] that Redis nodes have announced. In time, they all adopt the least one.
+    pub fn redis_secrets(&self) -> impl Iterator<Item = &NodeId> {
+        self.nodes.iter().filter_map(|(_, node)| node.secret.as_deref())
+    }
+
     /// Updates `sender` from its ping extensions. A value that it no longer sends is cleared.
     pub(crate) fn extensions_received(&mut self, sender: NodeIndex, beat: &Heartbeat, now: u64) {
         let (mut hostname, mut human_name, mut ipv4, mut ipv6, mut zone) = ("", "", "", "", "");
-        let (mut tcp_port, mut tls_port, mut shard) = (0, 0, None);
+        let (mut tcp_port, mut tls_port, mut shard, mut secret) = (0, 0, None, None);
         for extension in &beat.extensions {
             match extension {
                 Extension::Hostname(text) => hostname = text,
@@ -116,6 +126,7 @@ impl Cluster {
                 Extension::ClientPort(port) => tcp_port = *port,
                 Extension::ClientTlsPort(port) => tls_port = *port,
                 Extension::ShardId(id) => shard = Some(*id),
+                Extension::Secret(text) => secret = Some(Box::new(*text)),
                 Extension::Forgotten(id, ttl_s) => self.forget_by_gossip(*id, *ttl_s, now),
                 Extension::Unknown(..) => {} // Newer servers may send more extensions; they are not worth a log line.
             }
@@ -125,6 +136,7 @@ impl Cluster {
         // 7.0), each replica makes up another one.
         let shard = node.master.map(|master| self.nodes[master].shard_id).or(shard).unwrap_or(node.shard_id);
         let node = &mut self.nodes[sender];
+        node.secret = secret;
         let mut changed = false;
         for (field, value) in [
             (&mut node.hostname, hostname),
@@ -149,7 +161,7 @@ impl Cluster {
     }
 
     /// Sets the shard of a node and of its replicas.
-    pub(crate) fn set_shard(&mut self, node: NodeIndex, shard: base::NodeId) {
+    pub(crate) fn set_shard(&mut self, node: NodeIndex, shard: NodeId) {
         if self.nodes[node].shard_id != shard {
             self.nodes[node].shard_id = shard;
             self.todo.request_save(Save::Soon);
@@ -162,7 +174,7 @@ impl Cluster {
     }
 
     /// Handles a ban from another node's gossip: removes the node and bans it here too.
-    fn forget_by_gossip(&mut self, id: base::NodeId, ttl_s: u64, now: u64) {
+    fn forget_by_gossip(&mut self, id: NodeId, ttl_s: u64, now: u64) {
         let Some(node) = self.nodes.find(id) else { return };
         if node == self.me || self.nodes[self.me].master == Some(node) || self.bans.contains(id, now) {
             return;

@@ -51,7 +51,9 @@ impl Cluster {
     /// Grants `slots` to the node `to`, which has their keys. Writes must be paused until [`Cluster::end_grant`]. Returns
     /// whether that must wait for the target's claim, or until the slots are no longer [granted](Cluster::is_granted).
     pub fn grant_slots(&mut self, slots: &[Slot], to: NodeId, now: u64) -> bool {
-        let must_lapse = self.find_node(to).is_some_and(|node| node.is_ringmaster && !node.sibling);
+        let must_lapse = self
+            .find_node(to)
+            .is_some_and(|node| node.is_ringmaster && !node.sibling || node.secret.is_some());
         self.add_grant(slots.iter().copied().collect(), to, must_lapse, now);
         self.save_later(must_lapse);
         self.finish(now);

@@ -86,6 +86,7 @@ pub use commands::{Client, Keys, Reply};
 pub use config::{BUS_PORT_OFFSET, Config, EndpointType, NoFailover, Ports};
 pub use effects::{Effect, Level, Save};
 pub use fsync_barrier::{FsyncBarrier, Write};
+pub use gossip::REDIS_NODE;
 pub use handover::resolve_handovers;
 pub use health::{DownReason, State};
 pub use identities::{Found, restore_identities};

@@ -186,6 +186,8 @@ pub struct Node {
     pub client_tcp_port: u16,
     /// TLS port announced to clients; 0 means the real one (Valkey 9).
     pub client_tls_port: u16,
+    /// The password for other nodes that it last announced. Only Redis 8 has one.
+    pub secret: Option<Box<NodeId>>,
 }
 
 impl Node {
@@ -207,6 +209,7 @@ impl Node {
             client_ipv6: String::new(),
             client_tcp_port: 0,
             client_tls_port: 0,
+            secret: None,
             zone: String::new(),
             created: now,
             ping_sent: 0,

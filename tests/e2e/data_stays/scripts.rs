@@ -110,7 +110,7 @@ fn a_demoted_master_holds_all_of_it_until_its_full_sync() {
         let script = format!("EVAL {SCRIPT} 2 {{b}}1 {{b}}2");
         if is_in_multi {
             for line in ["MULTI", &script, "INCR {b}3"] {
-                assert!(!caller.line(line).is_error());
+                assert!(!caller.line(line).to_string().starts_with('-'), "{line}");
             }
         }
         send(&mut caller, if is_in_multi { "EXEC" } else { &script });

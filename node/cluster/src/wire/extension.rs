@@ -5,8 +5,8 @@
 //! ```
 //!
 //! Text ends with a zero byte and is padded with zeros. Unknown types are skipped, for compatibility with newer
-//! servers. So is a known type with unexpected data: Redis 8 uses type 4 for a secret of 40 characters without a zero
-//! byte, and Valkey uses it for an address.
+//! servers. So is a known type with unexpected data. Valkey uses type 4 for an address, and Redis 8 for a secret of 40 hex
+//! digits without a zero byte.
 
 use base::{NODE_ID_LEN, NodeId};
 
@@ -45,6 +45,8 @@ pub enum Extension<'a> {
     ClientTlsPort(u16),
     /// Availability zone (Valkey 9).
     Zone(&'a str),
+    /// The password with which Redis nodes log in to each other (Redis 8). It has the form of a node ID.
+    Secret(NodeId),
     /// An unknown type and its data.
     Unknown(u16, &'a [u8]),
 }
@@ -72,6 +74,7 @@ impl<'a> Extension<'a> {
         Some(match kind {
             HOSTNAME => Extension::Hostname(string()?),
             HUMAN_NAME => Extension::HumanName(string()?),
+            CLIENT_IPV4 if data.len() == NODE_ID_LEN && !data.contains(&0) => Extension::Secret(id()?),
             CLIENT_IPV4 => Extension::ClientIpv4(string()?),
             CLIENT_IPV6 => Extension::ClientIpv6(string()?),
             ZONE => Extension::Zone(string()?),
@@ -112,6 +115,10 @@ impl<'a> Extension<'a> {
             Extension::ShardId(id) => {
                 out.extend_from_slice(id.as_bytes());
                 SHARD_ID
+            }
+            Extension::Secret(secret) => {
+                out.extend_from_slice(secret.as_bytes());
+                CLIENT_IPV4
             }
             Extension::Unknown(kind, data) => {
                 out.extend_from_slice(data);

@@ -75,6 +75,11 @@ impl Stream {
         }
     }
 
+    /// Takes over a socket that is connected.
+    pub fn new(socket: OwnedFd) -> Stream {
+        Stream(prepare(socket))
+    }
+
     /// A second handle of the same connection, so that one task can read while another writes.
     pub fn duplicate(&self) -> Stream {
         Stream(self.0.clone())

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use commands::table;
 use resp::Proto;
 use runtime::allocator;
-use runtime::ring::{ClientRing, Op};
+use runtime::ring::ClientRing;
 
 use crate::client::Clients;
 use crate::client::activity::Activity;
@@ -24,6 +24,7 @@ use crate::client::endpoint::Endpoint;
 use crate::client::options::Options;
 use crate::client::pause::Resume;
 use crate::client::permissions::{self, AccessControl, Authorize};
+use crate::client::task_channels::PromisedChannel;
 use crate::client::wait::Wait;
 use crate::mesh::Mesh;
 use crate::mesh::message::Message;
@@ -56,13 +57,20 @@ pub(super) struct Moves {
     first_lead: u16,
     /// Connections that leave for these cores when the ring has stopped receiving.
     leaving: Vec<(SessionId, u16)>,
+    /// Those that go to tasks instead.
+    pub(super) promised: Vec<(SessionId, PromisedChannel)>,
     /// How many may still be sent back until the load is measured again.
     surplus: usize,
 }
 
 impl Default for Moves {
     fn default() -> Moves {
-        Moves { first_lead: probe::limit(FIRST_LEAD, 2), leaving: Vec::new(), surplus: 0 }
+        Moves {
+            first_lead: probe::limit(FIRST_LEAD, 2),
+            leaving: Vec::new(),
+            promised: Vec::new(),
+            surplus: 0,
+        }
     }
 }
 
@@ -167,7 +175,7 @@ impl Clients {
     /// Whether a connection waits to leave.
     #[inline]
     pub fn has_leaving(&self) -> bool {
-        !self.moves.leaving.is_empty()
+        !self.moves.leaving.is_empty() || !self.moves.promised.is_empty()
     }
 
     /// Decides whether this core takes connections or sends some back. It works for `busy_share` of its time.
@@ -195,13 +203,12 @@ view! {
 /// Stops receiving from the connections that leave, and sends those that the ring has let go of. The messages of the
 /// siblings must just have been handled, so that a CLIENT LIST or CLIENT KILL among them has seen these connections.
 pub fn send_leaving(host: &mut (impl HasMover + Resume), ring: &mut ClientRing) {
+    host.mover().clients.keep_promises(ring);
     for (session, core) in mem::take(&mut host.mover().clients.moves.leaving) {
         let Mover { env, telemetry, mesh, clients, .. } = host.mover();
         let Some(mut client) = clients.take(session) else { continue };
         if client.is_open() && client.endpoint.receiving {
-            if !mem::replace(&mut client.endpoint.recv_paused, true) {
-                ring.cancel_recv(client.token(Op::Recv), client.fd());
-            }
+            client.stop_receiving(ring);
             clients.moves.leaving.push((session, core));
             clients.put(client);
         } else if env.process().client_moves().begin(core, env.bus_now())

@@ -52,6 +52,7 @@ mod scheduling;
 pub mod sockets;
 pub mod subscriber_rules;
 mod table;
+pub mod task_channels;
 #[cfg(test)]
 mod tests;
 pub mod transaction;
@@ -200,11 +201,8 @@ impl Clients {
         now_ms: u64,
     ) -> SessionId {
         let (peer, local, _) = addresses(&socket, ListenerKind::Node);
-        let mut client = Client::new(
-            Endpoint::new(socket, ListenerKind::Node, &peer, &local),
-            Login::trusted(user),
-            now_ms,
-        );
+        let endpoint = Endpoint::new(socket, ListenerKind::Node, &peer, &local);
+        let mut client = Client::new(endpoint, Login::trusted(user), now_ms);
         client.role = Role::Master;
         client.endpoint.secure = tls;
         let index = self.table.insert(Box::new(client));

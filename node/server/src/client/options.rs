@@ -53,6 +53,11 @@ pub(super) struct Options {
 }
 
 impl Client {
+    /// See [`Client::name`].
+    pub fn set_name(&mut self, name: Bytes) {
+        self.options.name = name;
+    }
+
     /// The name from CLIENT SETNAME; empty if it has none.
     #[inline]
     pub fn name(&self) -> &Bytes {

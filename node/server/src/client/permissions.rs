@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use acl::{Context, Denial, Event, Reason, User, UserId, Users};
+use acl::{Context, Defaults, Denial, Event, Reason, User, UserId, Users};
 use commands::table::{CommandRef, Run, ServerCommand};
 use commands::{Args, CommandResult, Error, table};
 use config::Allowed;
@@ -246,6 +246,14 @@ pub fn log_in(
     };
     client.login = Login::new(known, true, &host.authorizer().access.users);
     true
+}
+
+/// Logs in a Redis node that has proved to be of this cluster. It may only ask for slots.
+pub(super) fn log_in_node(host: &mut impl Authorize, client: &mut Client, name: &[u8]) {
+    let (id, defaults) = (UserId::new(u32::MAX).expect("it is not 0"), Defaults { all_channels: false });
+    let user = User::new(id, name, defaults).with_rules(&[b"on", b"+cluster|syncslots"], defaults);
+    client.login =
+        Login::new(Arc::new(user.expect("the rules are valid")), true, &host.authorizer().access.users);
 }
 
 /// The checks that only some commands or clients need. The caller skips them if none of them can fail, and

@@ -121,7 +121,11 @@ pub fn move_slots(host: &mut impl HandoverHost, slots: SlotSet, target: NodeId) 
     let must_copy = is_recorded(host.propagation(), host.cluster()) || host.coordinator().in_transaction();
     match host.mesh().core_of(target).filter(|_| !must_copy) {
         Some(core) => hand_over(host, &slots.iter().collect::<Vec<Slot>>(), core),
-        None => copy_slots(host, slots, target),
+        None => {
+            check_may_copy(host)?;
+            begin_export(host, slots, target, None);
+            Ok(())
+        }
     }
 }
 
@@ -130,13 +134,12 @@ fn is_recorded(propagation: &Propagation, cluster: &Cluster) -> bool {
     propagation.has_own_targets() || cluster.has_replicas()
 }
 
-fn copy_slots(host: &mut (impl GiveSlots + ExportHost), slots: SlotSet, target: NodeId) -> Result<(), Error> {
+/// Fails if no export may begin now.
+pub fn check_may_copy(host: &(impl GiveSlots + ExportHost)) -> Result<(), Error> {
     if host.shutdown_forbids_moves() {
         return Err(SHUTTING_DOWN);
     }
-    check_not_replaced(host.cluster())?;
-    begin_export(host, slots, target);
-    Ok(())
+    check_not_replaced(host.cluster())
 }
 
 /// Moves the tables of `slots` to the sibling `to`.

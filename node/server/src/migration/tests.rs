@@ -181,7 +181,7 @@ fn keys_that_migrate_is_sending_can_be_read_but_neither_written_nor_moved() {
 #[test]
 fn an_export_learns_of_changes_in_its_slots_and_fails_on_a_flush() {
     let Pair { source, target, .. } = &mut Pair::new();
-    begin_export(source, [SLOT].into_iter().collect(), target.cluster.my_id());
+    begin_export(source, [SLOT].into_iter().collect(), target.cluster.my_id(), None);
     let name = source.migration.log.iter().next().unwrap().name;
     for line in ["SET {b}1 v", "SET {b}1 w", "GET {b}2", "SET f v"] {
         assert!(!source.request(0, line).starts_with('-'), "{line}");

@@ -107,6 +107,11 @@ impl ReplyReader {
         }
     }
 
+    /// What was received after the last reply.
+    pub fn into_unread(mut self) -> Vec<u8> {
+        self.received.split_off(self.parsed)
+    }
+
     /// The next reply, if all of it has arrived. Empty lines, which servers send as keepalives, are skipped.
     fn next_received(&mut self) -> io::Result<Option<ParsedReply<'_>>> {
         self.parsed += self.received[self.parsed..].iter().take_while(|byte| b"\r\n".contains(byte)).count();

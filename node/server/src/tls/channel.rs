@@ -71,7 +71,8 @@ impl Channel {
         Ok(Channel::new(stream, secure))
     }
 
-    fn new(stream: Stream, secure: Option<TlsSession>) -> Channel {
+    /// Wraps a connection, with its session if it has one.
+    pub fn new(stream: Stream, secure: Option<TlsSession>) -> Channel {
         let share = |session| Rc::new(Shared { session: RefCell::new(session), sending: Cell::new(false) });
         Channel { stream, secure: secure.map(share), plain: Vec::new(), ended: false }
     }

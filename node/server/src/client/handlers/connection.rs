@@ -1,7 +1,9 @@
 //! Commands about the client's own connection: AUTH, HELLO, PING, ECHO, QUIT, SELECT, READONLY, READWRITE,
 //! ASKING.
 
-use cluster::Cluster;
+use acl::Password;
+use base::NodeId;
+use cluster::{Cluster, REDIS_NODE};
 use commands::{CommandResult, Error, Origin, error};
 use resp::{Proto, Reply, parse_integer};
 
@@ -31,7 +33,7 @@ const BAD_NAME: Error = Error::new("ERR Client names cannot contain spaces, newl
 const NO_SUCH_DB: Error = Error::new("ERR SELECT is not allowed in cluster mode");
 
 /// AUTH password | user password
-pub fn auth(host: &mut impl Authorize, call: &mut Call<'_>) -> CommandResult {
+pub fn auth(host: &mut (impl Authorize + HasGreeter), call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     let (user, password) = match args.len() {
         2 if host.authorizer().access().users().default_user().needs_no_password() => {
@@ -41,7 +43,12 @@ pub fn auth(host: &mut impl Authorize, call: &mut Call<'_>) -> CommandResult {
         3 => (args[1], args[2]),
         _ => return Err(error::SYNTAX),
     };
-    log_in(host, call, user, password)?;
+    let is_secret = |secret: &NodeId| Password::of(secret.as_bytes()).matches(&Password::of(password));
+    let secrets = || host.greeter().cluster.redis_secrets();
+    match user == REDIS_NODE.as_bytes() && secrets().any(is_secret) {
+        true => permissions::log_in_node(host, call.client, user),
+        false => log_in(host, call, user, password)?,
+    }
     call.client.reply.ok();
     Ok(())
 }

@@ -90,9 +90,16 @@ pub fn fail_silent_imports(host: &mut impl AbortHost) {
 
 /// Fails the import of `session`, if it has one, because a command that it had to wait for failed.
 pub fn fail_import_of(host: &mut impl AbortHost, session: SessionId, error: &Error) {
-    if let Some(import) = host.migration_mut().imports.take_of(session) {
+    if host.migration().imports.of(session).is_some() {
         warning!("A command of a slot migration failed: {error}");
-        drop_import(host, &import, COMMAND_FAILED);
+        fail_import_because(host, session, COMMAND_FAILED);
+    }
+}
+
+/// Fails the import of `session`, if it has one.
+pub fn fail_import_because(host: &mut impl AbortHost, session: SessionId, why: &str) {
+    if let Some(import) = host.migration_mut().imports.take_of(session) {
+        drop_import(host, &import, why);
     }
 }
 

@@ -9,11 +9,11 @@ use bytes::Bytes;
 use commands::table::{CommandRef, Group};
 use commands::{Args, Effects};
 use smallvec::SmallVec;
-use store::types::List;
 use store::types::list::Side;
+use store::types::{List, Stream};
 use store::{Databases, DbIndex};
 
-use crate::migration::atomic::outbox::{Key, Outbox};
+use crate::migration::atomic::outbox::{Key, Outbox, Peer};
 
 /// Describes what the command `args` has just done in the selected database.
 pub fn describe_command(outbox: &mut Outbox, keys: &Databases, args: &Args<'_>, effects: &Effects) {
@@ -67,13 +67,18 @@ impl Changes<'_> {
                 self.outbox.rename(self.key(from), self.key(to));
                 self.described.push(self.key(to));
             }
-            // Valkey has no idempotent producers.
-            ("xadd", [_, key, b"IDMP", _, _, rest @ ..], _) if self.outbox.is_for_valkey() => {
-                self.add(&[&[b"XADD", *key], rest].concat())
-            }
-            (_, _, [at])
-                if edits_value(command) && !(self.outbox.is_for_valkey() && valkey_lacks(command, &args)) =>
+            // Valkey and Redis 8.4 have no idempotent producers. Redis skips a command that it does not know.
+            ("xadd", [_, key, b"IDMP", producer, name, rest @ ..], _)
+                if self.outbox.peer() != Peer::Ringmaster =>
             {
+                self.add(&[&[b"XADD", *key], rest].concat());
+                let stream = self.keys.get(key_slot(key), key).and_then(|entry| entry.get::<Stream>());
+                if let Some(stream) = stream.filter(|_| self.outbox.peer() == Peer::Redis) {
+                    let id = stream.log.counters().last_id.to_string();
+                    self.queue(key, &[b"XIDMPRECORD", key, producer, name, id.as_bytes()]);
+                }
+            }
+            (_, _, [at]) if edits_value(command) && !may_refuse(self.outbox.peer(), command, &args) => {
                 self.queue(words[*at], words)
             }
             _ => _ = command.each_written_key(&args, &mut |at| self.send_again(self.key(words[at]))),
@@ -124,10 +129,18 @@ fn edits_value(command: CommandRef) -> bool {
         || matches!(command.name, "append" | "setrange" | "pexpireat" | "persist")
 }
 
-/// Whether Valkey would refuse such a command. A field that is named like an option only costs time.
-fn valkey_lacks(command: CommandRef, args: &Args<'_>) -> bool {
-    match command.name {
-        "xadd" | "xtrim" => (2..args.len()).any(|at| args.is(at, "delref") || args.is(at, "acked")),
-        name => matches!(name, "xnack" | "xcfgset" | "xidmprecord"),
+/// Whether `peer` may refuse such a command. A field that is named like an option only costs time.
+fn may_refuse(peer: Peer, command: CommandRef, args: &Args<'_>) -> bool {
+    /// The last expiry time of a hash field in Redis, unix ms.
+    const REDIS_FIELD_TIME_MAX: i64 = (1 << 46) - 1;
+    match (peer, command.name) {
+        (Peer::Ringmaster, _) => false,
+        (Peer::Valkey, "xadd" | "xtrim") => {
+            (2..args.len()).any(|at| args.is(at, "delref") || args.is(at, "acked"))
+        }
+        (Peer::Redis, "hsetex") => {
+            args.is(2, "pxat") && args.integer(3).is_ok_and(|at| at > REDIS_FIELD_TIME_MAX)
+        }
+        (_, name) => matches!(name, "xnack" | "xcfgset" | "xidmprecord"),
     }
 }

@@ -20,10 +20,11 @@ use crate::keyspace::Data;
 use crate::mesh::HasMesh;
 use crate::migration::atomic::exports::{MigrationError, final_state};
 use crate::migration::atomic::grant::Grant;
-use crate::migration::atomic::link::{Link, connect_to};
-use crate::migration::atomic::outbox::Outbox;
+use crate::migration::atomic::link::{Link, establish_command, log_in_to};
+use crate::migration::atomic::outbox::{Outbox, Peer};
 use crate::migration::atomic::role_forbids_migration;
 use crate::migration::atomic::sender::Sender;
+use crate::migration::atomic::to_redis::RedisRequest;
 use crate::migration::log::{Direction, MigrationJob, random_name};
 use crate::migration::{HasMigration, Migration};
 use crate::process::env::Env;
@@ -31,11 +32,13 @@ use crate::propagation::Propagate;
 use crate::replication::{HasReplication, Replication};
 use crate::scheduler::HasScheduler;
 use crate::scheduler::tasks::Spawn;
-use crate::scripts::spawn_between_scripts;
+use crate::scripts::{HasScripts, spawn_between_scripts};
 use crate::tls::HasTls;
 
 /// How often to check whether the keys that have left are freed.
 const FREED_POLL: Duration = Duration::from_millis(10);
+
+const ASK_AT_REDIS: &str = "The target is a Redis node: run CLUSTER MIGRATION IMPORT on it";
 
 view! {
     /// The steps of an export that do not wait.
@@ -60,6 +63,7 @@ pub trait ExportHost:
     + HasMesh
     + HasTls
     + HasScheduler
+    + HasScripts
     + Propagate
     + Spawn
     + EvictionHost
@@ -69,16 +73,17 @@ pub trait ExportHost:
 {
 }
 
-/// Starts moving `slots` to the node `target`, which is in another process or cannot take over tables.
-pub fn begin_export(host: &mut impl ExportHost, slots: SlotSet, target: NodeId) {
+/// Starts moving `slots` to the node `target`, which is in another process or cannot take over tables. A Redis node
+/// must have `asked` for them.
+pub fn begin_export(host: &mut impl ExportHost, slots: SlotSet, target: NodeId, asked: Option<RedisRequest>) {
     let numbers: Vec<Slot> = slots.iter().collect();
-    let name = host.exporter().begin(slots, target);
+    let name = host.exporter().begin(slots, target, asked.as_ref().map(|request| request.name));
     notice!("Slot migration {name} started: exporting {} slots to node {target}.", numbers.len());
     host.update_event_recording();
     spawn_between_scripts(host, move |host| async move {
         let task = Task { host, name, slots: numbers, target, is_paused: Cell::new(false) };
         let mut duplicated_bytes = 0;
-        let outcome = task.run(&mut duplicated_bytes).await;
+        let outcome = task.run(asked, &mut duplicated_bytes).await;
         end_export(&mut *task.host.borrow_mut(), name, &task.slots, task.is_paused.get(), outcome);
         task.await_freeing(duplicated_bytes).await;
     });
@@ -117,17 +122,21 @@ fn end_export(
 }
 
 impl Exporter<'_> {
-    /// Adds an export of `slots`, and returns its name.
-    fn begin(&mut self, slots: SlotSet, target: NodeId) -> NodeId {
-        let name = random_name(self.random);
+    /// Adds an export of `slots`, and returns its name. A Redis target has chosen one.
+    fn begin(&mut self, slots: SlotSet, target: NodeId, name_at_redis: Option<NodeId>) -> NodeId {
+        let name = name_at_redis.unwrap_or_else(|| random_name(self.random));
         let job = MigrationJob::new(name, Direction::Export, &slots, self.cluster.my_id(), target);
         self.migration.log.begin(self.env, job, "connecting");
-        let is_ours = self.cluster.find_node(target).is_some_and(|node| node.sibling || node.is_ringmaster);
+        let peer = match self.cluster.find_node(target) {
+            Some(node) if node.sibling || node.is_ringmaster => Peer::Ringmaster,
+            _ if name_at_redis.is_some() => Peer::Redis,
+            _ => Peer::Valkey,
+        };
         let changes_max = match self.env.config().limits.client_output_buffer_limit[1].hard_bytes {
             0 => usize::MAX,
             limit_of_replicas => limit_of_replicas as usize,
         };
-        self.migration.exports.begin(name, slots, Outbox::new(!is_ours, changes_max));
+        self.migration.exports.begin(name, slots, Outbox::new(peer, changes_max));
         name
     }
 
@@ -176,13 +185,20 @@ struct Task<H> {
 
 impl<H: ExportHost> Task<H> {
     /// Adds its part of `Exports::duplicated_bytes` to `duplicated_bytes`.
-    async fn run(&self, duplicated_bytes: &mut u64) -> Result<(), MigrationError> {
+    async fn run(
+        &self,
+        asked: Option<RedisRequest>,
+        duplicated_bytes: &mut u64,
+    ) -> Result<(), MigrationError> {
         self.grant().await_replicas().await?;
-        let mut sender = Sender::new(&self.host, self.name, self.target, self.connect().await?);
+        let link = match asked {
+            Some(request) => request.accept(&self.host).await?,
+            None => self.connect().await?,
+        };
+        let mut sender = Sender::new(&self.host, self.name, self.target, link);
         self.enter("snapshotting")?;
         sender.send_all(&self.slots, duplicated_bytes).await?;
-        sender.link.send_word("SNAPSHOT-EOF").await?;
-        sender.link.expect_word("REQUEST-PAUSE").await?;
+        sender.link.end_snapshot().await?;
         self.enter("replicating")?;
         sender.catch_up().await?;
         self.enter("failover-paused")?;
@@ -219,8 +235,7 @@ impl<H: ExportHost> Task<H> {
         };
         let last_changes = async {
             sender.send_rest().await?;
-            sender.link.send_word("PAUSED").await?;
-            Ok::<(), MigrationError>(sender.link.expect_word("REQUEST-FAILOVER").await?)
+            Ok::<(), MigrationError>(sender.link.end_changes().await?)
         };
         executor::with_timeout(limit, last_changes).await.ok_or_else(unpaused)??;
         let latest = deadline - limit / 2;
@@ -243,20 +258,16 @@ impl<H: ExportHost> Task<H> {
     }
 
     async fn connect(&self) -> Result<Link, MigrationError> {
-        let (me, ranges) = {
+        let command = {
             let host = &mut *self.host.borrow_mut();
             host.migration_mut().exports.check(self.name)?;
-            (
-                host.cluster().my_id(),
-                host.migration().exports.slots(self.name).map(SlotSet::ranges).unwrap_or_default(),
-            )
+            if host.cluster().find_node(self.target).is_some_and(|node| node.secret.is_some()) {
+                return Err(MigrationError::Failed(ASK_AT_REDIS.into()));
+            }
+            establish_command(host.cluster().my_id(), self.name, &self.slots.iter().copied().collect())
         };
-        let mut link = connect_to(&self.host, self.target).await?;
-        let mut words: Vec<String> =
-            ["CLUSTER", "SYNCSLOTS", "ESTABLISH", "SOURCE"].map(str::to_owned).into();
-        words.extend([me.to_string(), "NAME".into(), self.name.to_string(), "SLOTSRANGE".into()]);
-        words.extend(ranges.iter().flat_map(|(first, last)| [first.to_string(), last.to_string()]));
-        link.send(&words.iter().map(|word| word.as_bytes()).collect::<Vec<_>>()).await?;
+        let mut link = log_in_to(&self.host, self.target).await?;
+        link.send(&command.split(' ').map(str::as_bytes).collect::<Vec<_>>()).await?;
         link.expect_established().await?;
         link.send_word("ACK").await?;
         Ok(link)

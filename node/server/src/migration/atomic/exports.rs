@@ -10,6 +10,7 @@ use commands::Args;
 use commands::table::{Command, Group};
 use store::DbIndex;
 
+use crate::client::task_channels::PromisedChannel;
 use crate::keyspace::Data;
 use crate::migration::atomic::changes::{describe_command, describe_deletion};
 use crate::migration::atomic::outbox::Outbox;
@@ -21,6 +22,8 @@ struct Export {
     outbox: Outbox,
     /// Set when the migration must stop.
     error: Option<MigrationError>,
+    /// The second connection of a Redis target, until the task takes it.
+    snapshot_channel: Option<PromisedChannel>,
 }
 
 /// Why a migration did not complete.
@@ -58,7 +61,7 @@ pub struct Exports {
 impl Exports {
     /// Adds an export of `slots`.
     pub fn begin(&mut self, name: NodeId, slots: SlotSet, outbox: Outbox) {
-        self.running.push(Export { name, slots, outbox, error: None });
+        self.running.push(Export { name, slots, outbox, error: None, snapshot_channel: None });
     }
 
     /// Removes an export.
@@ -166,6 +169,11 @@ impl Exports {
     pub fn outbox(&mut self, name: NodeId) -> Result<&mut Outbox, MigrationError> {
         let Some(export) = self.get(name) else { return Err(MigrationError::Cancelled) };
         export.error.take().map_or(Ok(&mut export.outbox), Err)
+    }
+
+    /// Where a running export keeps the second connection of its Redis target.
+    pub fn snapshot_channel(&mut self, name: NodeId) -> Option<&mut Option<PromisedChannel>> {
+        self.get(name).map(|export| &mut export.snapshot_channel)
     }
 
     fn get(&mut self, name: NodeId) -> Option<&mut Export> {

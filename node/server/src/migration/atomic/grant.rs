@@ -63,7 +63,7 @@ impl<H: ExportHost> Grant<'_, H> {
         if is_reached { Ok(()) } else { Err(MigrationError::Failed(REPLICAS_LAG.into())) }
     }
 
-    /// Grants the slots. Returns whether the target has taken them. Only a target of another kind of server is given up
+    /// Grants the slots. Returns whether the target has taken them. Only a Valkey target is given up
     /// at the `deadline`.
     pub async fn make(&self, link: &mut Link, deadline: Instant) -> Result<bool, MigrationError> {
         let (shard, mut must_lapse, save) = {
@@ -86,7 +86,7 @@ impl<H: ExportHost> Grant<'_, H> {
         self.hold_reads(must_lapse);
         // A write that fails may have arrived all the same, so commands stay paused.
         let patience = deadline.saturating_duration_since(Instant::now());
-        let _ = executor::with_deadline(patience, link.send_word("FAILOVER-GRANTED")).await;
+        let _ = executor::with_deadline(patience, link.grant()).await;
         let is_sibling = self.host.borrow().mesh().core_of(self.target).is_some();
         while !self.have_left(shard) {
             if !must_lapse && self.host.borrow().cluster().is_granted_until_lapse(self.slots[0]) {

@@ -2,10 +2,11 @@
 //! commands.
 
 use std::cell::RefCell;
-use std::io;
 use std::time::{Duration, Instant};
+use std::{io, mem};
 
 use base::NodeId;
+use cluster::SlotSet;
 use resp::{ParsedReply, ReplyHeader};
 use runtime::executor;
 
@@ -23,6 +24,9 @@ const KEEPALIVE: Duration = Duration::from_secs(1);
 /// How long to wait for input that has already arrived.
 const LOOK: Duration = Duration::from_millis(10);
 
+/// The state of a Redis target that has applied all changes that it had put aside.
+pub const APPLYING: &str = "wait-stream-eof";
+
 /// A connection to another node, with the commands that are queued for it.
 pub struct Link {
     stream: Channel,
@@ -31,12 +35,33 @@ pub struct Link {
     input: ReplyReader,
     /// When the last keepalive was sent.
     last_keepalive: Instant,
+    /// Set if the other node is a Redis node that imports slots.
+    redis: Option<RedisTarget>,
+}
+
+/// Redis takes the snapshot on one connection, and then the changes on another. It says how many bytes of those it has
+/// applied.
+struct RedisTarget {
+    /// The connection that is not in use.
+    other: Channel,
+    sent: u64,
 }
 
 impl Link {
     /// Wraps a connection. `limit` is the longest wait for any single read or write.
-    fn new(stream: Channel, limit: Duration) -> Link {
-        Link { stream, limit, out: Vec::new(), input: ReplyReader::default(), last_keepalive: Instant::now() }
+    pub fn new(stream: Channel, limit: Duration) -> Link {
+        let (out, input) = (Vec::new(), ReplyReader::default());
+        Link { stream, limit, out, input, last_keepalive: Instant::now(), redis: None }
+    }
+
+    /// Like [`Link::new`], for the two connections that a Redis target has opened.
+    pub fn to_redis(snapshot: Channel, changes: Channel, limit: Duration) -> Link {
+        Link { redis: Some(RedisTarget { other: changes, sent: 0 }), ..Link::new(snapshot, limit) }
+    }
+
+    /// The connection, and what was received but not read.
+    pub fn into_parts(self) -> (Channel, Vec<u8>) {
+        (self.stream, self.input.into_unread())
     }
 
     /// Queues a command. The queue is sent when it is large enough.
@@ -54,13 +79,18 @@ impl Link {
     pub async fn end_commands(&mut self) -> io::Result<()> {
         if self.last_keepalive.elapsed() >= KEEPALIVE {
             self.last_keepalive = Instant::now();
-            resp::write_command(&mut self.out, [&b"CLUSTER"[..], b"SYNCSLOTS", b"ACK"].iter());
+            let words: &[&[u8]] =
+                if self.redis.is_some() { &[b"PING"] } else { &[b"CLUSTER", b"SYNCSLOTS", b"ACK"] };
+            resp::write_command(&mut self.out, words.iter());
         }
         if self.out.len() >= SEND { self.flush().await } else { Ok(()) }
     }
 
     /// Sends the queue.
     pub async fn flush(&mut self) -> io::Result<()> {
+        if let Some(redis) = &mut self.redis {
+            redis.sent += self.out.len() as u64;
+        }
         wire::write(&mut self.stream, &mut self.out, self.limit).await
     }
 
@@ -68,6 +98,29 @@ impl Link {
     pub async fn send_word(&mut self, word: &str) -> io::Result<()> {
         self.send(&[b"CLUSTER", b"SYNCSLOTS", word.as_bytes()]).await?;
         self.flush().await
+    }
+
+    /// Says that all keys were sent once, and waits until the target is ready for their changes.
+    pub async fn end_snapshot(&mut self) -> io::Result<()> {
+        self.send_word("SNAPSHOT-EOF").await?;
+        let Some(redis) = &mut self.redis else { return self.expect_word("REQUEST-PAUSE").await };
+        mem::swap(&mut self.stream, &mut redis.other);
+        redis.sent = 0;
+        self.await_target().await
+    }
+
+    /// Says that all changes were sent, and waits until the target is ready for the slots.
+    pub async fn end_changes(&mut self) -> io::Result<()> {
+        if self.redis.is_some() {
+            return self.await_target().await;
+        }
+        self.send_word("PAUSED").await?;
+        self.expect_word("REQUEST-FAILOVER").await
+    }
+
+    /// Lets the target claim the slots.
+    pub async fn grant(&mut self) -> io::Result<()> {
+        self.send_word(if self.redis.is_some() { "STREAM-EOF" } else { "FAILOVER-GRANTED" }).await
     }
 
     /// Reads from the target of a migration, and sends keepalives meanwhile. If its host has restarted, only sending
@@ -95,7 +148,7 @@ impl Link {
     }
 
     /// Waits for `CLUSTER SYNCSLOTS word`, ignoring keepalives.
-    pub async fn expect_word(&mut self, word: &str) -> io::Result<()> {
+    async fn expect_word(&mut self, word: &str) -> io::Result<()> {
         let words = self.read_past_keepalives().await?;
         if has_word(&words, word) { Ok(()) } else { Err(io::Error::other(words.join(" "))) }
     }
@@ -109,10 +162,42 @@ impl Link {
         }
     }
 
-    /// Waits until a Ringmaster target has run all commands so far. It replies to CAPA, whereas an ACK may be a keepalive.
+    /// Waits until the target has run all commands so far. Valkey cannot be asked for that.
     pub async fn await_target(&mut self) -> io::Result<()> {
-        self.send_word("CAPA").await?;
-        check_ok(&self.read_past_keepalives().await?)
+        self.flush().await?;
+        let Some(RedisTarget { sent, .. }) = self.redis else {
+            // Ringmaster replies to CAPA, whereas an ACK may be a keepalive.
+            self.send_word("CAPA").await?;
+            return check_ok(&self.read_past_keepalives().await?);
+        };
+        loop {
+            let words = self.read_from_target().await?;
+            let applied =
+                words.get(4).filter(|_| words[3] == APPLYING).and_then(|offset| offset.parse().ok());
+            if applied >= Some(sent) {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Sends `command`, whose words are separated by spaces, and returns the words of the reply.
+    pub async fn ask(&mut self, command: &str) -> io::Result<Vec<String>> {
+        resp::write_command(&mut self.out, command.split(' ').collect::<Vec<_>>().iter());
+        self.flush().await?;
+        self.input.read(&mut self.stream, self.limit, words_of).await
+    }
+
+    /// Like [`Link::ask`], and fails unless the reply is `status`.
+    pub async fn expect(&mut self, command: &str, status: &str) -> io::Result<()> {
+        let words = self.ask(command).await?;
+        if words == [status] { Ok(()) } else { Err(io::Error::other(words.join(" "))) }
+    }
+
+    /// Logs in.
+    pub async fn log_in(&mut self, user: &str, password: &str) -> io::Result<()> {
+        let words: Vec<&str> = ["AUTH", user, password].into_iter().filter(|word| !word.is_empty()).collect();
+        resp::write_command(&mut self.out, words.iter());
+        self.expect_ok().await
     }
 
     /// Sends the queue and waits for `+OK`.
@@ -148,7 +233,35 @@ fn words_of(reply: ParsedReply<'_>) -> Vec<String> {
     }
 }
 
-/// Connects to another node, with the endpoint, TLS settings and credentials that a replica uses for its master.
+/// The first command of a migration, with the words of its slots.
+pub fn establish_command(source: NodeId, name: NodeId, slots: &SlotSet) -> String {
+    format!("CLUSTER SYNCSLOTS ESTABLISH SOURCE {source} NAME {name} SLOTSRANGE {}", range_words(slots))
+}
+
+/// The first and the last slot of each range.
+pub fn range_words(slots: &SlotSet) -> String {
+    slots.ranges().iter().map(|(first, last)| format!("{first} {last}")).collect::<Vec<_>>().join(" ")
+}
+
+/// The longest wait for a single read or write of a migration.
+pub fn patience(host: &impl HasEnv) -> Duration {
+    Duration::from_secs(u64::from(host.env().config().replication.repl_timeout))
+}
+
+/// Like [`connect_to`], and logs in with the credentials that a replica uses for its master.
+pub async fn log_in_to(
+    host: &RefCell<impl HasEnv + HasCluster + HasTls>,
+    node: NodeId,
+) -> Result<Link, MigrationError> {
+    let mut link = connect_to(host, node).await?;
+    let config = host.borrow().env().config().clone();
+    if !config.replication.masterauth.is_empty() {
+        link.log_in(&config.replication.masteruser, &config.replication.masterauth).await?;
+    }
+    Ok(link)
+}
+
+/// Connects to another node, with the endpoint and the TLS settings that a replica uses for its master.
 pub async fn connect_to(
     host: &RefCell<impl HasEnv + HasCluster + HasTls>,
     node: NodeId,
@@ -162,14 +275,6 @@ pub async fn connect_to(
         (node.address.ip.clone(), node.main_port(tls.is_some()), tls, host.env().config().clone())
     };
     let (address, source) = (executor::resolve(&ip, port).await?, settings::source_address(&config));
-    let limit = Duration::from_secs(u64::from(config.replication.repl_timeout));
-    let mut link = Link::new(Channel::connect(address, source, limit, tls).await?, limit);
-    let (user, password) = (&config.replication.masteruser, &config.replication.masterauth);
-    if !password.is_empty() {
-        let words = [&b"AUTH"[..], user.as_bytes(), password.as_bytes()];
-        let words: Vec<&[u8]> = words.into_iter().filter(|word| !word.is_empty()).collect();
-        link.send(&words).await?;
-        link.expect_ok().await?;
-    }
-    Ok(link)
+    let limit = patience(&*host.borrow());
+    Ok(Link::new(Channel::connect(address, source, limit, tls).await?, limit))
 }

@@ -21,11 +21,13 @@
 //!   what is left to send, `changes` adds the commands for large keys to it, and `sender` empties it.
 //! - The target: `imports` is its state, and `import` its steps. `import_replicas` and `import_file` make the keys safe
 //!   before they are claimed, `abort` ends an import that fails, and `request` asks a source to begin.
+//! - Redis has a protocol of its own: `to_redis` and `from_redis`.
 
 mod abort;
 mod changes;
 mod export;
 mod exports;
+mod from_redis;
 mod grant;
 mod import;
 mod import_file;
@@ -35,6 +37,7 @@ mod link;
 mod outbox;
 mod request;
 mod sender;
+mod to_redis;
 
 use cluster::Cluster;
 use commands::Error;
@@ -49,6 +52,7 @@ pub use self::import::{ImportHost, SyncSlotsHost, advance_import, begin_import, 
 pub use self::import_file::ImportFileHost;
 pub use self::imports::Imports;
 pub use self::request::{RequestHost, request_import};
+pub use self::to_redis::{ONLY_FIRST_DATABASE, RedisRequest};
 
 pub const NOT_A_MASTER: Error = Error::new("ERR Slot migration can only be used on primary nodes.");
 

@@ -31,6 +31,14 @@ const PAUSE_BYTES_MAX: usize = 256 * 1024;
 /// A key with its database.
 pub type Key = (DbIndex, Bytes);
 
+/// The kind of server that gets the keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Peer {
+    Ringmaster,
+    Valkey,
+    Redis,
+}
+
 /// The progress of encoding a key.
 pub struct Encoding {
     pub key: Key,
@@ -56,7 +64,7 @@ pub enum Encoded {
 
 /// What an export still has to send.
 pub struct Outbox {
-    is_for_valkey: bool,
+    peer: Peer,
     dirty: HashSet<Key>,
     /// The followed keys, with the bytes that it took to send each. None of them is dirty.
     followed: HashMap<Key, usize>,
@@ -74,9 +82,9 @@ pub struct Outbox {
 }
 
 impl Outbox {
-    pub fn new(is_for_valkey: bool, changes_max: usize) -> Outbox {
+    pub fn new(peer: Peer, changes_max: usize) -> Outbox {
         Outbox {
-            is_for_valkey,
+            peer,
             dirty: HashSet::new(),
             followed: HashMap::new(),
             followed_bytes: 0,
@@ -88,9 +96,8 @@ impl Outbox {
         }
     }
 
-    /// Whether the target is not known to be Ringmaster.
-    pub fn is_for_valkey(&self) -> bool {
-        self.is_for_valkey
+    pub fn peer(&self) -> Peer {
+        self.peer
     }
 
     pub fn follows_any(&self) -> bool {
@@ -196,7 +203,7 @@ impl Outbox {
             CommandBuilder::of("GETDEL").bytes(&key.1).write(&mut self.ready);
         }
         let Some(entry) = entry else { return Encoded::Gone };
-        let rewriter = rewriter.get_or_insert_with(if self.is_for_valkey {
+        let rewriter = rewriter.get_or_insert_with(if self.peer == Peer::Valkey {
             Rewriter::for_valkey
         } else {
             Rewriter::default

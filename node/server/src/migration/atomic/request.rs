@@ -1,4 +1,5 @@
-//! A migration that the target begins (CLUSTER MIGRATION IMPORT): it sends CLUSTER MIGRATESLOTS to the source.
+//! A migration that the target begins (CLUSTER MIGRATION IMPORT): it sends CLUSTER MIGRATESLOTS to the source,
+//! unless that is a Redis node.
 
 use std::cell::RefCell;
 use std::time::{Duration, Instant};
@@ -7,11 +8,15 @@ use base::{NodeId, Random};
 use cluster::{Cluster, SlotSet};
 use runtime::executor;
 
+use crate::client::HasClients;
+use crate::client::permissions::HasAccess;
 use crate::cluster_node::HasCluster;
+use crate::migration::Migration;
+use crate::migration::atomic::abort::AbortHost;
 use crate::migration::atomic::exports::{MigrationError, final_state};
-use crate::migration::atomic::link::connect_to;
+use crate::migration::atomic::from_redis::import_from_redis;
+use crate::migration::atomic::link::{log_in_to, range_words};
 use crate::migration::log::{Direction, MigrationJob, REQUESTED, random_name};
-use crate::migration::{HasMigration, Migration};
 use crate::process::env::{Env, HasEnv};
 use crate::scheduler::tasks::Spawn;
 use crate::tls::HasTls;
@@ -31,7 +36,10 @@ view! {
 }
 
 /// What it takes to send a command to the source in a task.
-pub trait RequestHost: HasSlotRequester + HasEnv + HasCluster + HasTls + HasMigration + Spawn {}
+pub trait RequestHost:
+    HasSlotRequester + HasEnv + HasCluster + HasTls + HasClients + HasAccess + AbortHost + Spawn
+{
+}
 
 /// Asks `source` for `slots`. Returns the name of the migration on this node.
 pub fn request_import(host: &mut impl RequestHost, slots: SlotSet, source: NodeId) -> NodeId {
@@ -57,11 +65,15 @@ async fn request<H: RequestHost>(
     source: NodeId,
     name: NodeId,
 ) -> Result<(), MigrationError> {
-    let ranges: String = slots.ranges().iter().map(|(first, last)| format!(" {first} {last}")).collect();
-    let command = format!("CLUSTER MIGRATESLOTS SLOTSRANGE{ranges} NODE {}", host.borrow().cluster().my_id());
-    let mut link = connect_to(host, source).await?;
-    link.send(&command.split(' ').map(str::as_bytes).collect::<Vec<_>>()).await?;
-    link.expect_ok().await?;
+    if host.borrow().cluster().find_node(source).is_some_and(|node| node.secret.is_some()) {
+        return import_from_redis(host, slots, source, name).await;
+    }
+    let command = format!(
+        "CLUSTER MIGRATESLOTS SLOTSRANGE {} NODE {}",
+        range_words(slots),
+        host.borrow().cluster().my_id()
+    );
+    log_in_to(host, source).await?.expect(&command, "+OK").await?;
     let (start, limit_s) = (Instant::now(), host.borrow().env().config().replication.repl_timeout);
     let waits = |host: &H| {
         host.migration().log.requested(source, slots) == Some(name)

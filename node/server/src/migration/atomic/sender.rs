@@ -13,7 +13,8 @@ use crate::eviction;
 use crate::migration::atomic::export::ExportHost;
 use crate::migration::atomic::exports::MigrationError;
 use crate::migration::atomic::link::Link;
-use crate::migration::atomic::outbox::{Encoded, Encoding, Key, Outbox};
+use crate::migration::atomic::outbox::{Encoded, Encoding, Key, Outbox, Peer};
+use crate::migration::atomic::to_redis::ONLY_FIRST_DATABASE;
 use crate::migration::wire::SEND;
 use crate::propagation::journal::Kind;
 use crate::scheduler::BACKGROUND_SLICE;
@@ -68,7 +69,7 @@ impl<'a, H: ExportHost> Sender<'a, H> {
             }
             self.send_changes().await?;
             // Otherwise the target would work off the socket buffers during the pause. Valkey cannot be asked.
-            if !self.with_outbox(|outbox, _| outbox.is_for_valkey())? {
+            if self.with_outbox(|outbox, _| outbox.peer())? != Peer::Valkey {
                 self.link.await_target().await?;
             }
         }
@@ -121,6 +122,9 @@ impl<'a, H: ExportHost> Sender<'a, H> {
 
     /// Sends the present value of a key, for the first time or `again`.
     async fn send_key(&mut self, key: Key, again: bool) -> Result<Encoded, MigrationError> {
+        if key.0 != 0 && self.with_outbox(|outbox, _| outbox.peer())? == Peer::Redis {
+            return Err(MigrationError::Failed(ONLY_FIRST_DATABASE.into()));
+        }
         // A sibling gets expired keys too, because the replicas of the process wait for their deletion.
         let now_ms = if self.to_sibling { 0 } else { clock::unix_ms() };
         let begun = self.with_outbox(|outbox, _| outbox.begin(key, again, now_ms))?;

@@ -11,9 +11,11 @@ use cluster::{Cluster, Owner, SlotSet};
 use commands::{CommandResult, Error, error};
 use resp::parse_integer;
 
+use crate::client::HasClients;
 use crate::client::call::Call;
 use crate::migration::HasMigration;
 use crate::migration::atomic::{MANUAL_MIGRATION, NOT_A_MASTER, SyncSlotsHost, advance_import, begin_import};
+use crate::migration::handlers::redis;
 use crate::migration::handover::{HandoverHost, move_slots};
 use crate::migration::log::Direction;
 use crate::replication::{Wait, WaitKind};
@@ -38,27 +40,14 @@ const NONE_ONGOING: Error = Error::new("ERR No migrations ongoing");
 
 /// CLUSTER MIGRATESLOTS SLOTSRANGE first last [first last ...] NODE id [SLOTSRANGE ... NODE id ...]
 pub fn migrate_slots(host: &mut impl HandoverHost, call: &mut Call<'_>) -> CommandResult {
-    if !host.cluster().myself().is_master() {
-        return Err(NOT_A_MASTER);
-    }
-    if host.cluster().has_open_slots() {
-        return Err(MANUAL_MIGRATION);
-    }
+    check_source(host.cluster())?;
     let (mut groups, mut all, mut at) = (Vec::new(), SlotSet::default(), 2);
     while at < call.args.len() {
         let slots = read_ranges(call, &mut at)?;
         let target = read_target(host.cluster(), call, &mut at)?;
-        if slots.iter().any(|slot| host.cluster().owner(slot) != Owner::Me) {
-            return Err(NOT_SERVED);
-        }
+        check_move(host, &slots, target)?;
         if !slots.iter().all(|slot| all.insert(slot)) {
             return Err(OVERLAP);
-        }
-        if host.cluster().find_node(target).is_none_or(|node| !node.is_master()) {
-            return Err(NOT_TO_A_MASTER);
-        }
-        if let Some(slot) = slots.iter().find(|slot| host.migration().is_exporting(*slot)) {
-            return Err(Error::text(format!("ERR I am already migrating slot {slot}.")));
         }
         groups.push((slots, target));
     }
@@ -69,9 +58,32 @@ pub fn migrate_slots(host: &mut impl HandoverHost, call: &mut Call<'_>) -> Comma
     Ok(())
 }
 
+/// Fails if this node can give no slots away.
+pub(super) fn check_source(cluster: &Cluster) -> CommandResult {
+    if !cluster.myself().is_master() {
+        return Err(NOT_A_MASTER);
+    }
+    if cluster.has_open_slots() { Err(MANUAL_MIGRATION) } else { Ok(()) }
+}
+
+/// Fails if `slots` cannot move to `target`.
+pub(super) fn check_move(host: &impl HandoverHost, slots: &SlotSet, target: NodeId) -> CommandResult {
+    if slots.iter().any(|slot| host.cluster().owner(slot) != Owner::Me) {
+        return Err(NOT_SERVED);
+    }
+    if host.cluster().find_node(target).is_none_or(|node| !node.is_master()) {
+        return Err(NOT_TO_A_MASTER);
+    }
+    match slots.iter().find(|slot| host.migration().is_exporting(*slot)) {
+        Some(slot) => Err(Error::text(format!("ERR I am already migrating slot {slot}."))),
+        None => Ok(()),
+    }
+}
+
 /// Parses `SLOTSRANGE` and all ranges after it.
 fn read_ranges(call: &Call<'_>, at: &mut usize) -> Result<SlotSet, Error> {
-    if !call.args.is(*at, "slotsrange") {
+    // valkey-cli 9.1 sends the word with its zero byte.
+    if !call.args.is(*at, "slotsrange") && !call.args.is(*at, "slotsrange\0") {
         return Err(error::SYNTAX);
     }
     *at += 1;
@@ -161,11 +173,17 @@ pub fn cancel_slot_migrations(host: &mut impl HasMigration, call: &mut Call<'_>)
 
 /// CLUSTER SYNCSLOTS: the protocol between source and target. `ESTABLISH SOURCE id NAME name SLOTSRANGE first last ...`
 /// starts a migration, `CAPA ...` announces capabilities, the other words advance the migration. `SENDS id slot`
-/// and `REPLICATED ms` belong to MIGRATE instead.
-pub fn sync_slots(host: &mut impl SyncSlotsHost, call: &mut Call<'_>) -> CommandResult {
+/// and `REPLICATED ms` belong to MIGRATE instead, and CONF, SYNC and RDBCHANNEL come from Redis.
+pub fn sync_slots(
+    host: &mut (impl SyncSlotsHost + HandoverHost + HasClients),
+    call: &mut Call<'_>,
+) -> CommandResult {
     let word = String::from_utf8_lossy(call.args[2]).to_ascii_lowercase();
     match word.as_str() {
         "establish" => establish(host, call),
+        "conf" if call.args.len() == 5 && call.args.is(3, "node-id") => redis::note_node(host, call),
+        "sync" if call.args.len() >= 6 && call.args.len().is_multiple_of(2) => redis::sync(host, call),
+        "rdbchannel" if call.args.len() == 4 => redis::take_snapshot_channel(host, call),
         "sends" if call.args.len() == 5 => begin_batch(host, call),
         "replicated" if call.args.len() == 4 => await_replicas(host, call),
         "capa" => {

@@ -1,4 +1,5 @@
-//! CLUSTER MIGRATION: the command of Redis 8.4 for atomic slot migrations. In Redis the target begins them.
+//! CLUSTER MIGRATION: the command of Redis 8.4 for atomic slot migrations. In Redis the target begins them. And the
+//! steps of CLUSTER SYNCSLOTS with which a Redis node asks for slots (`migration::atomic::to_redis`).
 //!
 //! Source: <https://redis.io/commands/cluster-migration/>
 
@@ -7,17 +8,26 @@ use cluster::Owner;
 use commands::{CommandResult, Error, error};
 use resp::Reply;
 
+use crate::client::HasClients;
 use crate::client::call::Call;
 use crate::cluster_node::handlers::NOT_ON_INGRESS;
 use crate::mesh::HasMesh;
-use crate::migration::atomic::{AbortHost, RequestHost, cancel_migration, request_import};
+use crate::migration::atomic::{
+    ONLY_FIRST_DATABASE, RedisRequest, RequestHost, begin_export, cancel_migration, request_import,
+};
+use crate::migration::handlers::atomic::{check_move, check_source};
 use crate::migration::handlers::slot_keys;
-use crate::migration::log::{Direction, MigrationJob};
+use crate::migration::handover::{HandoverHost, check_may_copy};
+use crate::migration::log::{Direction, MigrationJob, REQUESTED};
 
 const UNKNOWN: Error = Error::new("ERR unknown argument");
 
+const UNKNOWN_NODE: Error = Error::new("ERR The target is not known as a Redis node of this cluster");
+
+const INVALID_TASK: Error = Error::new("ERR Invalid task id");
+
 /// CLUSTER MIGRATION IMPORT first last [first last ...] | CANCEL ID id | CANCEL ALL | STATUS ID id | STATUS ALL
-pub fn migration(host: &mut (impl RequestHost + AbortHost + HasMesh), call: &mut Call<'_>) -> CommandResult {
+pub fn migration(host: &mut (impl RequestHost + HasMesh), call: &mut Call<'_>) -> CommandResult {
     if call.client.is_ingress() && host.mesh().cores() > 1 {
         return Err(NOT_ON_INGRESS);
     }
@@ -106,4 +116,68 @@ fn write_status(job: &MigrationJob, reply: &mut Reply) {
         reply.bulk(name.as_bytes());
         reply.integer(number);
     }
+}
+
+/// CLUSTER SYNCSLOTS CONF NODE-ID id: the connection is named after its node.
+pub(super) fn note_node(host: &impl HandoverHost, call: &mut Call<'_>) -> CommandResult {
+    let node = NodeId::from_bytes(call.args[4]).ok().and_then(|id| host.cluster().find_node(id));
+    node.filter(|node| node.secret.is_some()).ok_or(UNKNOWN_NODE)?;
+    call.client.set_name(call.args.to_bytes(4));
+    call.client.reply_mut().ok();
+    Ok(())
+}
+
+/// CLUSTER SYNCSLOTS SYNC name first last [first last ...]. The export replies.
+pub(super) fn sync(host: &mut (impl HandoverHost + HasClients), call: &mut Call<'_>) -> CommandResult {
+    let (name, slots) = (task_of(call)?, slot_keys::ranges(call, 4)?);
+    let target = NodeId::from_bytes(call.client.name()).map_err(|_| UNKNOWN_NODE)?;
+    host.cluster().find_node(target).filter(|node| node.secret.is_some()).ok_or(UNKNOWN_NODE)?;
+    check_source(host.cluster())?;
+    check_move(host, &slots, target)?;
+    check_may_copy(host)?;
+    let keys = host.data().keys();
+    if slots.iter().any(|slot| keys.total_in_slot(slot) > keys.of(0).map_or(0, |first| first.slot_len(slot)))
+    {
+        return Err(Error::text(format!("ERR {ONLY_FIRST_DATABASE}")));
+    }
+    if host.migration().exports.slots(name).is_some() {
+        return Err(INVALID_TASK);
+    }
+    let changes = host.clients_mut().promise_to_task(call.client);
+    begin_export(host, slots, target, Some(RedisRequest { name, changes }));
+    Ok(())
+}
+
+/// CLUSTER SYNCSLOTS RDBCHANNEL name. The export replies.
+pub(super) fn take_snapshot_channel(
+    host: &mut (impl HandoverHost + HasClients),
+    call: &mut Call<'_>,
+) -> CommandResult {
+    let name = task_of(call)?;
+    if !host
+        .migration()
+        .log
+        .iter()
+        .any(|job| job.name == name && job.direction == Direction::Export && job.state == REQUESTED)
+    {
+        return Err(INVALID_TASK);
+    }
+    let promise = host.clients_mut().promise_to_task(call.client);
+    if let Some(place) = host.migration_mut().exports.snapshot_channel(name) {
+        *place = Some(promise);
+    }
+    Ok(())
+}
+
+/// The task that a connection asks for. It will cease to be a client, so nothing else may refer to it.
+fn task_of(call: &Call<'_>) -> Result<NodeId, Error> {
+    let client = &call.client;
+    let is_in_use = client.is_subscriber()
+        || client.is_monitor()
+        || client.is_replica()
+        || client.transaction().is_some();
+    if is_in_use || client.is_ingress() || client.is_importing() || !call.may_block {
+        return Err(error::SYNTAX);
+    }
+    NodeId::from_bytes(call.args[3]).map_err(|_| INVALID_TASK)
 }

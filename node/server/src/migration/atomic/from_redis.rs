@@ -1,0 +1,230 @@
+//! An import from a Redis node, whose protocol is shown in `to_redis`.
+//!
+//! A task is the target for Redis, and the source for its own core, to which it is connected as a client. So the keys
+//! take the same way as those of any other import.
+//!
+//! Redis pauses its writes at the first acknowledgement that is near enough to the end of its stream. It does not say when
+//! that was, and resumes them after a timeout. A claim that comes later would lose those writes.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::io;
+use std::time::{Duration, Instant};
+
+use base::NodeId;
+use cluster::{REDIS_NODE, SlotSet};
+use commands::Args;
+use resp::Limits;
+use runtime::executor;
+use smallvec::SmallVec;
+
+use crate::client::input::{Input, Next};
+use crate::migration::atomic::abort::fail_import_because;
+use crate::migration::atomic::exports::{MigrationError, final_state};
+use crate::migration::atomic::link::{APPLYING, Link, connect_to, establish_command, patience, range_words};
+use crate::migration::atomic::request::RequestHost;
+use crate::migration::wire::{self, SEND};
+use crate::process::session::SessionId;
+use crate::tls::channel::Channel;
+
+/// The source's own limits have already been applied.
+const LIMITS: Limits = Limits { bulk_max: i64::MAX, authenticated: true };
+
+/// Time between two acknowledgements.
+const ACK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Imports `slots`, as the migration `name`.
+pub async fn import_from_redis<H: RequestHost>(
+    host: &RefCell<H>,
+    slots: &SlotSet,
+    source: NodeId,
+    name: NodeId,
+) -> Result<(), MigrationError> {
+    let (me, limit) = (host.borrow().cluster().my_id(), patience(&*host.borrow()));
+    let mut changes = log_in(host, source).await?;
+    let pause = SourcePause::ask(&mut changes).await?;
+    changes.expect(&format!("CLUSTER SYNCSLOTS CONF NODE-ID {me}"), "+OK").await?;
+    changes
+        .expect(&format!("CLUSTER SYNCSLOTS SYNC {name} {}", range_words(slots)), "+RDBCHANNELSYNCSLOTS")
+        .await?;
+    let mut snapshot = log_in(host, source).await?;
+    snapshot.expect(&format!("CLUSTER SYNCSLOTS RDBCHANNEL {name}"), "+SLOTSSNAPSHOT").await?;
+    let (session, mut core) = connect_to_core(host, source)?;
+    core.expect(&establish_command(source, name, slots), "+OK").await?;
+    let mut relay = Relay { host, source, core };
+    let outcome = relay.run(Commands::new(snapshot, limit), Commands::new(changes, limit), pause).await;
+    if outcome.is_err() {
+        fail_import_because(&mut *host.borrow_mut(), session, &final_state(outcome).1);
+    }
+    Ok(())
+}
+
+/// Connects to Redis as a node of its cluster. It may have adopted the least secret since it last announced its own.
+async fn log_in<H: RequestHost>(host: &RefCell<H>, source: NodeId) -> Result<Link, MigrationError> {
+    let mut link = connect_to(host, source).await?;
+    let own = host.borrow().cluster().find_node(source).and_then(|node| node.secret.as_deref().copied());
+    let least = host.borrow().cluster().redis_secrets().min().copied();
+    let mut outcome = Ok(());
+    for secret in [own, least].into_iter().flatten() {
+        outcome = link.log_in(REDIS_NODE, secret.as_str()).await;
+        if outcome.is_ok() {
+            break;
+        }
+    }
+    Ok(outcome.map(|()| link)?)
+}
+
+fn connect_to_core(host: &RefCell<impl RequestHost>, source: NodeId) -> io::Result<(SessionId, Link)> {
+    let host = &mut *host.borrow_mut();
+    let (user, now_ms) = (host.access().users().default_user().clone(), host.env().now_ms());
+    let (session, channel) = host.clients_mut().connect_task(&format!("{source}:0"), user, now_ms)?;
+    Ok((session, Link::new(channel, patience(host))))
+}
+
+/// Tells since when the source may have paused its writes.
+struct SourcePause {
+    /// How near to the end of the stream an acknowledgement must be, in bytes.
+    lag_max: u64,
+    length: Duration,
+    /// The acknowledgements that are that near: their offsets, and when they were sent.
+    acks: VecDeque<(u64, Instant)>,
+}
+
+impl SourcePause {
+    async fn ask(link: &mut Link) -> Result<SourcePause, MigrationError> {
+        let mut number = async |directive: &str| {
+            let words = link.ask(&format!("CONFIG GET {directive}")).await?;
+            let unknown =
+                || format!("The source does not tell its {directive}: Redis 8.4 or newer is needed");
+            words
+                .get(1)
+                .and_then(|value| value.parse::<u64>().ok())
+                .ok_or_else(|| MigrationError::Failed(unknown()))
+        };
+        let lag_max = number("cluster-slot-migration-handoff-max-lag-bytes").await?;
+        let length = Duration::from_millis(number("cluster-slot-migration-write-pause-timeout").await?);
+        Ok(SourcePause { lag_max, length, acks: VecDeque::new() })
+    }
+
+    /// Forgets the acknowledgements that cannot have begun the pause, since the stream has grown to `offset`.
+    fn note_stream(&mut self, offset: u64) {
+        while self.acks.front().is_some_and(|(acked, _)| acked.saturating_add(self.lag_max) < offset) {
+            self.acks.pop_front();
+        }
+    }
+
+    /// Whether the pause is certain to be in its first half, which leaves the second for the claim.
+    fn is_young(&self) -> bool {
+        self.acks.front().is_some_and(|(_, sent)| sent.elapsed() < self.length / 2)
+    }
+}
+
+/// The commands that Redis sends on one of its connections.
+struct Commands {
+    channel: Channel,
+    limit: Duration,
+    input: Input,
+    /// The bytes of those that were passed on.
+    offset: u64,
+}
+
+impl Commands {
+    fn new(link: Link, limit: Duration) -> Commands {
+        let (channel, unread) = link.into_parts();
+        Commands { channel, limit, input: Input::with_rest(&unread), offset: 0 }
+    }
+
+    /// Waits up to `limit` for more bytes. Returns whether any have come.
+    async fn receive(&mut self, limit: Duration) -> io::Result<bool> {
+        let mut buffer = vec![0; SEND];
+        let Some(count) = executor::with_timeout(limit, self.channel.read(&mut buffer)).await.transpose()?
+        else {
+            return Ok(false);
+        };
+        self.input.append(&buffer[..count]);
+        if count == 0 { Err(io::Error::other("The source has closed the connection")) } else { Ok(true) }
+    }
+
+    async fn acknowledge(&mut self) -> io::Result<()> {
+        let (offset, mut out) = (self.offset.to_string(), Vec::new());
+        resp::write_command(&mut out, ["CLUSTER", "SYNCSLOTS", "ACK", APPLYING, &offset].iter());
+        wire::write(&mut self.channel, &mut out, self.limit).await
+    }
+}
+
+/// Passes the commands of Redis on to this core.
+struct Relay<'a, H> {
+    host: &'a RefCell<H>,
+    source: NodeId,
+    core: Link,
+}
+
+impl<H: RequestHost> Relay<'_, H> {
+    /// The changes wait at the source while the snapshot comes.
+    async fn run(
+        &mut self,
+        mut snapshot: Commands,
+        mut changes: Commands,
+        mut pause: SourcePause,
+    ) -> Result<(), MigrationError> {
+        let silent = || MigrationError::Failed("Timed out waiting for the source".into());
+        while !self.pass_on(&mut snapshot, "snapshot-eof").await? {
+            snapshot.receive(snapshot.limit).await?.then_some(()).ok_or_else(silent)?;
+        }
+        drop(snapshot);
+        self.core.end_snapshot().await?;
+        let (mut heard, mut next_ack) = (Instant::now(), Instant::now());
+        while !self.pass_on(&mut changes, "stream-eof").await? {
+            pause.note_stream(changes.offset);
+            if Instant::now() >= next_ack {
+                pause.acks.push_back((changes.offset, Instant::now()));
+                changes.acknowledge().await?;
+                next_ack = Instant::now() + ACK_INTERVAL;
+            }
+            if changes.receive(ACK_INTERVAL).await? {
+                heard = Instant::now();
+            } else if heard.elapsed() > changes.limit {
+                return Err(silent());
+            }
+        }
+        pause.note_stream(changes.offset);
+        self.core.end_changes().await?;
+        if !pause.is_young() {
+            return Err(MigrationError::Failed("The source may have resumed its writes".into()));
+        }
+        self.core.grant().await?;
+        Ok(self.core.await_target().await?)
+    }
+
+    /// Passes on the commands that have arrived whole. Returns whether `CLUSTER SYNCSLOTS last` was among them.
+    async fn pass_on(&mut self, from: &mut Commands, last: &str) -> Result<bool, MigrationError> {
+        loop {
+            let next = from.input.next(&LIMITS).map_err(|error| io::Error::other(error.to_string()))?;
+            if let Next::Incomplete = next {
+                break;
+            }
+            let (bytes, parser) = from.input.request();
+            let words: SmallVec<[&[u8]; 3]> = parser.args(bytes).take(3).collect();
+            let (args, copy) = (Args::new(&words), |link: &mut Link| {
+                from.input.each_part(|part| link.queue().extend_from_slice(part.bytes()))
+            });
+            match () {
+                () if args.is(0, "cluster") && args.is(2, last) => return Ok(true),
+                // The sizes of the slots.
+                () if args.is(0, "cluster") && args.is(2, "conf") => {}
+                // The libraries stay if the import fails, as in Redis.
+                () if args.is(0, "function") => {
+                    let (_, mut core) = connect_to_core(self.host, self.source)?;
+                    copy(&mut core);
+                    core.expect_ok().await?;
+                }
+                () => copy(&mut self.core),
+            }
+            from.offset += from.input.request_len() as u64;
+            from.input.advance();
+        }
+        self.core.end_commands().await?;
+        self.core.flush().await?;
+        Ok(false)
+    }
+}
