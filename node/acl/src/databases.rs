@@ -29,7 +29,9 @@ pub fn denied(allowed: &BTreeSet<u32>, selected: u32, command: &Command, args: &
     let named = match command.name {
         "select" | "swapdb" => return (1..args.len()).find(is_denied),
         // These reach all databases.
-        "flushall" | "flushslot" | "trimslots" | "migrateslots" | "migration" => return Some(0),
+        "flushall" | "flushslot" | "trimslots" | "migrateslots" | "cancelslotmigrations" | "migration" => {
+            return Some(0);
+        }
         "move" => (2..args.len()).find(is_denied),
         "copy" => (4..args.len()).filter(|at| args.is(at - 1, "db")).find(is_denied),
         _ => None,

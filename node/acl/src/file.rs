@@ -28,7 +28,7 @@ impl Users {
             let words: Vec<&[u8]> = line.split(|byte| matches!(byte, b' ' | b'\t')).collect();
             let rest = if words[0].eq_ignore_ascii_case(b"user") { &words[1..] } else { &[] };
             match rest {
-                _ if line.is_empty() => {}
+                _ if line.is_empty() || line[0] == b'#' => {}
                 [name, ..] if !check_name(name) => {
                     let name = String::from_utf8_lossy(name);
                     let _ =
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn a_file_is_taken_whole() {
-        let text = "user alice on >pw ~a* +@all\r\n\r\n  USER\tbob on\tnopass  (+get ~b) \n";
+        let text = "# who may\n  #user eve on\nuser alice on >pw ~a* +@all\r\n\r\n  USER\tbob on\tnopass  (+get ~b) \n";
         let users = load(text).unwrap();
         let names: Vec<&[u8]> = users.iter().map(|user| user.name()).collect();
         assert_eq!(names, [&b"alice"[..], b"bob", b"default"]);

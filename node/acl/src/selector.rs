@@ -84,11 +84,11 @@ impl Selector {
         Ok(())
     }
 
-    /// Applies a key rule: `~pattern`, `%R~pattern`, `%W~pattern` or `%RW~pattern`.
+    /// Applies a key rule: `~pattern`, `%R~pattern`, `%W~pattern` or `%RW~pattern`. Without `~`, the pattern is empty.
     fn add_keys(&mut self, rule: &[u8]) -> Result<(), RuleError> {
         let Allowed::Listed(keys) = &mut self.keys else { return Err(RuleError::KeysAfterAll) };
-        let tilde = rule.iter().position(|byte| *byte == b'~').ok_or(RuleError::Syntax)?;
-        let (sign, text) = (&rule[..tilde], &rule[tilde + 1..]);
+        let tilde = rule.iter().position(|byte| *byte == b'~');
+        let (sign, text) = tilde.map_or((rule, &[][..]), |tilde| (&rule[..tilde], &rule[tilde + 1..]));
         let access = match sign.to_ascii_uppercase().as_slice() {
             b"%R" => READ,
             b"%W" => WRITE,

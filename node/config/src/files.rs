@@ -18,6 +18,11 @@ pub trait Files {
     fn read_stdin(&mut self) -> io::Result<Vec<u8>>;
     /// The paths that match a pattern, sorted.
     fn glob(&mut self, pattern: &str) -> Vec<String>;
+    /// The same for a pattern that is relative to `dir`, which is no pattern itself.
+    fn glob_in(&mut self, dir: &str, pattern: &str) -> Vec<String> {
+        let escape = |letter| if "*?[".contains(letter) { format!("[{letter}]") } else { letter.to_string() };
+        self.glob(&format!("{}/{pattern}", dir.chars().map(escape).collect::<String>()))
+    }
     /// The absolute path of an existing directory.
     fn resolve_dir(&mut self, dir: &str) -> io::Result<String>;
 }

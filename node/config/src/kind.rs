@@ -178,6 +178,9 @@ fn parse_bool(text: &str) -> Result<Value, String> {
 fn parse_int(text: &str, min: i128, max: i128, unit: Unit) -> Result<Value, String> {
     let (parsed, error) = match unit {
         Unit::Decimal => (parse_plain(text), "argument couldn't be parsed into an integer"),
+        Unit::Memory if min < 0 && text.starts_with('-') => {
+            (parse_plain(text), "argument must be a memory value")
+        }
         Unit::Memory => (parse_memory(text), "argument must be a memory value"),
         Unit::MemoryOrPercent => {
             let percent = text.strip_suffix('%').and_then(parse_plain).filter(|n| *n >= 0);

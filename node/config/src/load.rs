@@ -274,14 +274,18 @@ impl Loader<'_> {
         }))
     }
 
+    /// A relative path is first looked for in the working directory, and then in a `dir` that was set before, as in Redis.
     fn include(&mut self, path: &str, at: &SourceLine) -> Result<(), ConfigError> {
-        if !path.contains(['*', '?', '[']) {
-            return self.load_file(path, Some(at));
+        let is_pattern = path.contains(['*', '?', '[']);
+        let mut found = self.files.glob(path);
+        if found.is_empty() && self.used.contains(DIR) && !path.starts_with('/') {
+            let dir = self.config.general.dir.trim_end_matches('/');
+            found = self.files.glob_in(dir, path);
         }
-        for found in self.files.glob(path) {
-            self.load_file(&found, Some(at))?;
+        if found.is_empty() && !is_pattern {
+            found.push(path.to_owned());
         }
-        Ok(())
+        found.iter().try_for_each(|path| self.load_file(path, Some(at)))
     }
 
     /// The users defined by `requirepass` and the `user` lines.

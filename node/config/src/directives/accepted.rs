@@ -11,6 +11,7 @@ use crate::row::{
 
 const FOREGROUND: &str = "the server runs in the foreground; use systemd or a container, or set logfile and start it with 'setsid -f'";
 const MODULES: &str = "modules are not supported";
+const NO_COPY: &str = "large values are always sent without a copy";
 const NO_FORK: &str = "the server never forks";
 const NO_SYNC_FILES: &str = "RDB files written for a full sync are always deleted";
 const OOM_SCORE: &str = "the process keeps the OOM score that it was started with";
@@ -60,8 +61,12 @@ pub const ROWS: &[Row] = &[
         .hidden()
         .without_effect("during loading, clients are served at fixed time intervals"),
     // Threads and CPUs.
-    number("io-threads", 1, 128, "1").fixed().without_effect(THREADS),
-    yes_no("io-threads-do-reads", "yes").fixed().without_effect(THREADS),
+    number("io-threads", 1, 256, "1").without_effect(THREADS),
+    yes_no("io-threads-do-reads", "yes").without_effect(THREADS),
+    yes_no("io-threads-always-active", "no").hidden().without_effect(THREADS),
+    number("min-io-threads-avoid-copy-reply", 0, INT_MAX, "7").hidden().without_effect(NO_COPY),
+    number("min-string-size-avoid-copy-reply", 0, INT_MAX, "16384").hidden().without_effect(NO_COPY),
+    number("min-string-size-avoid-copy-reply-threaded", 0, INT_MAX, "65536").hidden().without_effect(NO_COPY),
     number("events-per-io-thread", 0, INT_MAX, "2").without_effect(THREADS),
     number("prefetch-batch-max-size", 0, 128, "16").without_effect(THREADS),
     optional("server-cpulist").alias("server_cpulist").fixed().without_effect(PINNED),
@@ -87,11 +92,18 @@ pub const ROWS: &[Row] = &[
     number("active-defrag-max-scan-fields", 1, LONG_MAX, "1000")
         .without_effect("collections of any size are defragmented in small steps"),
     // Commands and modules.
+    yes_no("lua-enable-insecure-api", "no")
+        .alias("lua-enable-deprecated-api")
+        .hidden()
+        .without_effect("scripts never have getfenv, setfenv and newproxy"),
     one_of("enable-module-command", &["no", "yes", "local"], "no").fixed().without_effect(MODULES),
     // Replication, files and the cluster.
     yes_no("dual-channel-replication-enabled", "no").without_effect("a full sync uses one connection"),
+    number("cluster-message-gossip-perc", 1, 100, "10")
+        .hidden()
+        .without_effect("a heartbeat describes at most a tenth of the nodes"),
     one_of("cluster-config-save-behavior", &["sync", "best-effort"], "sync")
         .without_effect("nodes.conf is always synced to disk"),
-    memory("slot-migration-max-failover-repl-bytes", 0, LONG_MAX, "0")
+    memory("slot-migration-max-failover-repl-bytes", -1, LONG_MAX, "0")
         .without_effect("a slot changes owner once its whole migration stream is transferred"),
 ];

@@ -27,6 +27,12 @@ pub const ROWS: &[Row] = &[
     number("cluster-compatibility-sample-ratio", 0, 100, "0")
         .without_effect("see the count of CROSSSLOT errors in INFO errorstats"),
     memory("cluster-slot-migration-handoff-max-lag-bytes", 0, LONG_MAX, "1mb").without_effect(HANDOFF),
+    number("cluster-slot-migration-max-archived-tasks", 1, INT_MAX, "32")
+        .hidden()
+        .without_effect("see cluster-slot-migration-log-max-len"),
+    number("cluster-slot-migration-sync-buffer-drain-timeout", 0, LONG_MAX, "60000")
+        .hidden()
+        .without_effect(HANDOFF),
     number("cluster-slot-migration-write-pause-timeout", 0, LONG_MAX, "10000").without_effect(HANDOFF),
     number("hash-min-template-entries", 0, LONG_MAX, "0").without_effect(TEMPLATES),
     number("hash-max-template-entries", 0, LONG_MAX, "0").without_effect(TEMPLATES),
@@ -34,6 +40,9 @@ pub const ROWS: &[Row] = &[
     number("hash-rdb-load-max-template-entries", 0, LONG_MAX, "0").without_effect(TEMPLATES),
     number("hash-rdb-load-template-disassembly-threshold", 0, LONG_MAX, "0").without_effect(TEMPLATES),
     yes_no("key-memory-histograms", "no").without_effect("use INFO keysizes or redis-cli --memkeys"),
+    yes_no("lazyexpire-nested-arbitrary-keys", "yes")
+        .hidden()
+        .without_effect("SCAN and RANDOMKEY always delete the expired keys that they find"),
     number("lookahead", 1, INT_MAX, "16")
         .without_effect("the requests of an event loop iteration are always parsed ahead"),
     optional("preload-file")
