@@ -15,6 +15,8 @@ pub enum CommandError {
     NotAMaster,
     /// SETSLOT with a replica as the target.
     TargetNotAMaster,
+    /// SETSLOT MIGRATING or IMPORTING with this node as the other one.
+    TargetIsMyself,
     /// An invalid slot number.
     BadSlot,
     /// ADDSLOTS of a slot that already has an owner.
@@ -99,6 +101,7 @@ impl fmt::Display for CommandError {
             E::DontKnowNode(id) => write!(f, "ERR I don't know about node {id}"),
             E::NotAMaster => f.write_str("ERR The specified node is not a master"),
             E::TargetNotAMaster => f.write_str("ERR Target node is not a master"),
+            E::TargetIsMyself => f.write_str("ERR Target node is myself"),
             E::BadSlot => f.write_str("ERR Invalid or out of range slot"),
             E::SlotBusy(slot) => write!(f, "ERR Slot {slot} is already busy"),
             E::SlotUnassigned(slot) => write!(f, "ERR Slot {slot} is already unassigned"),

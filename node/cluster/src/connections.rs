@@ -7,6 +7,7 @@ use crate::links::{ConnectFailure, Link, LinkId};
 use crate::node::{Flags, NodeIndex};
 use crate::receive::Source;
 use crate::state::Cluster;
+use crate::stats::is_pubsub;
 use crate::wire::{self, HeartbeatKind, Packet, WireError};
 
 /// The most links at once: two for each node the table can hold.
@@ -142,7 +143,14 @@ impl Cluster {
         if let Some(count) = self.stats.received.get_mut(usize::from(kind & !wire::LIGHT)) {
             *count += 1;
         }
-        if self.debug.drop_packet_type == Some(kind & !wire::LIGHT) {
+        if is_pubsub(kind & !wire::LIGHT) {
+            self.stats.pubsub_bytes_received += bytes.len() as u64;
+        }
+        if self
+            .debug
+            .drop_packet_type
+            .is_some_and(|dropped| dropped == kind & !wire::LIGHT || dropped == Cluster::ALL_PACKETS)
+        {
             self.log_warning("Dropping packet that matches debug drop filter".into());
             if self.debug.close_link_on_drop {
                 self.log_warning(format!("Closing link for matching packet type {kind}"));

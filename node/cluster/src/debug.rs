@@ -4,6 +4,9 @@ use crate::command_error::CommandError;
 use crate::state::Cluster;
 
 impl Cluster {
+    /// The type that stands for all types (-2).
+    pub const ALL_PACKETS: u16 = u16::MAX;
+
     /// DEBUG DROP-CLUSTER-PACKET-FILTER: drops received packets of this type; `None` (-1) drops none.
     pub fn debug_drop_packets(&mut self, kind: Option<u16>) {
         self.debug.drop_packet_type = kind;

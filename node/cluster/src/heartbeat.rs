@@ -11,7 +11,7 @@ use crate::census::Count;
 use crate::links::LinkId;
 use crate::node::{Flags, Node, NodeIndex};
 use crate::state::Cluster;
-use crate::wire::{Body, Extension, GossipEntry, Heartbeat, HeartbeatKind, message_flag};
+use crate::wire::{Body, Extension, GossipEntry, Header, Heartbeat, HeartbeatKind, message_flag};
 
 /// The fewest gossip entries in a heartbeat.
 const MIN_GOSSIP: usize = 3;
@@ -28,6 +28,19 @@ impl Cluster {
             self.nodes[node].ping_sent = now;
         }
         let bytes = self.heartbeat(kind, node, now);
+        self.send_on(link, bytes);
+    }
+
+    /// Answers a PING with `header` on a link. The sender may be unknown here and still know this node, which has been reset.
+    /// It must then learn the new shard ID.
+    pub(crate) fn answer_ping(&mut self, link: LinkId, header: &Header, now: u64) {
+        let is_stranger = self.links.get(link).is_some_and(|link| link.node.is_none());
+        if !is_stranger || header.message_flags & message_flag::EXTENSIONS == 0 {
+            return self.send_heartbeat_on(link, HeartbeatKind::Pong, now);
+        }
+        let gossip = self.gossip(MIN_GOSSIP, None, now);
+        let beat = Heartbeat { kind: HeartbeatKind::Pong, gossip, extensions: self.extensions(now) };
+        let bytes = self.packet(message_flag::EXTENSIONS, Body::Heartbeat(beat));
         self.send_on(link, bytes);
     }
 
@@ -73,7 +86,7 @@ impl Cluster {
         self.heartbeat_with(share.max(MIN_GOSSIP), kind, receiver, now)
     }
 
-    /// A heartbeat with gossip about `wanted` random nodes and all suspects.
+    /// A heartbeat with [`Cluster::gossip`].
     fn heartbeat_with(
         &mut self,
         wanted: usize,
@@ -81,14 +94,19 @@ impl Cluster {
         receiver: Option<NodeIndex>,
         now: u64,
     ) -> Bytes {
+        let gossip = self.gossip(wanted, receiver, now);
+        let understood = receiver.is_some_and(|node| self.nodes[node].flags.has(Flags::EXTENSIONS));
+        let extensions = if understood { self.extensions(now) } else { Vec::new() };
+        self.packet(message_flag::EXTENSIONS, Body::Heartbeat(Heartbeat { kind, gossip, extensions }))
+    }
+
+    /// Gossip about `wanted` random nodes and all suspects.
+    fn gossip(&mut self, wanted: usize, receiver: Option<NodeIndex>, now: u64) -> Vec<GossipEntry> {
         let mut chosen = self.choose_gossip(wanted, receiver);
         if self.nodes.count(Count::Suspects) > 0 {
             chosen.extend(self.nodes.select(|node| node.flags.has(Flags::PFAIL) && !node.in_handshake()));
         }
-        let gossip = chosen.into_iter().map(|node| self.gossip_entry(&self.nodes[node], now)).collect();
-        let understood = receiver.is_some_and(|node| self.nodes[node].flags.has(Flags::EXTENSIONS));
-        let extensions = if understood { self.extensions(now) } else { Vec::new() };
-        self.packet(message_flag::EXTENSIONS, Body::Heartbeat(Heartbeat { kind, gossip, extensions }))
+        chosen.into_iter().map(|node| self.gossip_entry(&self.nodes[node], now)).collect()
     }
 
     /// Chooses the gossip for `receiver`: random nodes that are reachable or own slots.

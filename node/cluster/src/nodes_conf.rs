@@ -62,7 +62,7 @@ struct Range {
 /// The contents of the lines parsed so far.
 #[derive(Default)]
 struct Parsed {
-    nodes: Vec<(Node, bool)>,
+    nodes: Vec<Node>,
     ids: BTreeSet<NodeId>,
     masters: Vec<(NodeId, NodeId, usize)>,
     moves: Vec<Move>,
@@ -267,7 +267,7 @@ impl Parsed {
             return Err(format!("duplicate entry for node {id}"));
         }
         let mut node = Node::new(id, random.node_id(), flags(words[2])?, now);
-        let has_shard = address(words[1], config.tls_cluster, &mut node)?;
+        address(words[1], config.tls_cluster, &mut node)?;
         // The name came in an extension. Without extensions in the first ping, that node would forget this one's name.
         node.flags.set(Flags::EXTENSIONS, !node.hostname.is_empty());
         if node.is_failed() {
@@ -288,7 +288,7 @@ impl Parsed {
         for word in &words[8..] {
             self.slots(word, id, line)?;
         }
-        self.nodes.push((node, has_shard));
+        self.nodes.push(node);
         Ok(())
     }
 
@@ -313,8 +313,7 @@ impl Parsed {
         let whole = |reason: &str| ConfError { line: 0, reason: reason.into() };
         let myself = self.myself.ok_or_else(|| whole("no node has the myself flag"))?;
         let mut cluster = Cluster::empty(config, random, now);
-        let has_shard: Vec<(NodeId, bool)> = self.nodes.iter().map(|(node, has)| (node.id, *has)).collect();
-        for (node, _) in self.nodes {
+        for node in self.nodes {
             cluster.nodes.insert(node).ok_or_else(|| whole("too many nodes"))?;
         }
         let find = |cluster: &Cluster, id: NodeId, line: usize| {
@@ -329,9 +328,9 @@ impl Parsed {
             }
             cluster.set_master_of(replica, Some(master));
         }
-        for (id, has) in has_shard {
-            let index = find(&cluster, id, 0)?;
-            if let (false, Some(master)) = (has, cluster.nodes[index].master) {
+        // Older files have no shard IDs, and some of Valkey 8 have two for one shard.
+        for index in cluster.nodes.indexes() {
+            if let Some(master) = cluster.nodes[index].master {
                 cluster.nodes[index].shard_id = cluster.nodes[master].shard_id;
             }
         }
@@ -440,14 +439,14 @@ fn flags(text: &str) -> Result<Flags, String> {
     Ok(flags)
 }
 
-/// Parses `IP:PORT[@BUS][,HOSTNAME[,NAME=VALUE...]]` into `node`. Returns whether it has a shard ID. Texts that could
+/// Parses `IP:PORT[@BUS][,HOSTNAME[,NAME=VALUE...]]` into `node`. Texts that could
 /// not be written back are left out; the node announces them again.
-fn address(text: &str, tls: bool, node: &mut Node) -> Result<bool, String> {
+fn address(text: &str, tls: bool, node: &mut Node) -> Result<(), String> {
     let text_of = |value: &str| accepted_text(value.as_bytes()).to_owned();
     let mut fields = text.split(',');
     let host = fields.next().unwrap_or_default();
     node.hostname = text_of(fields.next().unwrap_or_default());
-    let (mut has_tcp, mut has_tls, mut has_shard) = (false, false, false);
+    let (mut has_tcp, mut has_tls) = (false, false);
     let mut last = "";
     for field in fields {
         let (name, value) = match field.split_once('=') {
@@ -458,7 +457,7 @@ fn address(text: &str, tls: bool, node: &mut Node) -> Result<bool, String> {
         };
         last = name;
         match name {
-            "shard-id" => (node.shard_id, has_shard) = (node_id(value)?, true),
+            "shard-id" => node.shard_id = node_id(value)?,
             "nodename" => node.human_name = text_of(value),
             "client-ipv4" => node.client_ipv4 = text_of(value),
             "client-ipv6" => node.client_ipv6 = text_of(value),
@@ -483,7 +482,7 @@ fn address(text: &str, tls: bool, node: &mut Node) -> Result<bool, String> {
         Some(bus) => number(bus, "bus port")?,
         None => port.checked_add(crate::config::BUS_PORT_OFFSET).ok_or("the bus port is out of range")?,
     };
-    Ok(has_shard)
+    Ok(())
 }
 
 /// Parses `N` or `N-M`.

@@ -215,8 +215,15 @@ impl Cluster {
             }
             let _ = write!(text, "cluster_stats_messages_{direction}:{}\r\n", counts.iter().sum::<u64>());
         }
-        let exceeded = self.stats.buffer_limit_exceeded;
-        let _ = write!(text, "total_cluster_links_buffer_limit_exceeded:{exceeded}\r\n");
+        for (name, count) in [
+            ("cluster_stats_bytes_sent", self.stats.bytes_sent),
+            ("cluster_stats_bytes_received", self.stats.bytes_received),
+            ("cluster_stats_pubsub_bytes_sent", self.stats.pubsub_bytes_sent),
+            ("cluster_stats_pubsub_bytes_received", self.stats.pubsub_bytes_received),
+            ("total_cluster_links_buffer_limit_exceeded", self.stats.buffer_limit_exceeded),
+        ] {
+            let _ = write!(text, "{name}:{count}\r\n");
+        }
         self.write_sibling_info(&mut text);
         self.write_in_sync_info(&mut text);
         text

@@ -202,7 +202,7 @@ impl Cluster {
                 self.handle_meet(link, header, now);
                 self.gossip_received(None, true, beat, now);
             }
-            self.send_heartbeat_on(link, HeartbeatKind::Pong, now);
+            self.answer_ping(link, header, now);
         }
         let Some(sender) = sender else { return };
         self.handshake_done(sender);

@@ -11,6 +11,7 @@ use crate::node::NodeIndex;
 use crate::siblings::SiblingMessage;
 use crate::slot_set::SlotBits;
 use crate::state::Cluster;
+use crate::stats::is_pubsub;
 use crate::wire::{self, Body, Header, Packet, message_flag, own_flag};
 
 /// The most bytes held for a link that is still being opened. More are dropped, as on a broken link.
@@ -110,6 +111,9 @@ impl Cluster {
             *count += 1;
         }
         self.stats.bytes_sent += bytes.len() as u64;
+        if is_pubsub(kind) {
+            self.stats.pubsub_bytes_sent += bytes.len() as u64;
+        }
     }
 
     /// All other nodes except those still in a handshake.

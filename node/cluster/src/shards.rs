@@ -35,6 +35,8 @@ pub struct SlotNode {
 /// A shard in CLUSTER SHARDS.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Shard {
+    /// Shard ID.
+    pub id: NodeId,
     /// Slot ranges as `(first, last)`, inclusive, in order.
     pub slots: Vec<(Slot, Slot)>,
     /// The nodes, master first.
@@ -112,12 +114,12 @@ impl Cluster {
         for (index, node) in self.nodes.iter().filter(|(_, node)| !node.in_handshake()) {
             shards.entry(node.shard_id).or_default().push(index);
         }
-        let view = |mut members: Vec<NodeIndex>| {
+        let view = |(id, mut members): (NodeId, Vec<NodeIndex>)| {
             members.sort_by_key(|m| (self.nodes[*m].is_replica(), self.nodes[*m].id));
             let slots = members.iter().flat_map(|m| self.nodes[*m].slots.ranges()).collect();
-            Shard { slots, nodes: members.into_iter().map(|m| self.shard_node(m, asker)).collect() }
+            Shard { id, slots, nodes: members.into_iter().map(|m| self.shard_node(m, asker)).collect() }
         };
-        shards.into_values().map(view).collect()
+        shards.into_iter().map(view).collect()
     }
 
     fn shard_node(&self, index: NodeIndex, asker: ClientTransport) -> ShardNode {
@@ -126,8 +128,8 @@ impl Cluster {
         let ports = node.address.ports;
         ShardNode {
             id: node.id,
-            port: (ports.tcp != 0).then_some(ports.tcp),
-            tls_port: (ports.tls != 0).then_some(ports.tls),
+            port: (ports.tcp != 0).then(|| node.client_port(false)),
+            tls_port: (ports.tls != 0).then(|| node.client_port(true)),
             ip: client_ip(node, asker).into(),
             endpoint: self.endpoint(node, asker).0.into(),
             hostname: (!node.hostname.is_empty()).then(|| node.hostname.clone()),

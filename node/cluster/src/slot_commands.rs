@@ -127,6 +127,9 @@ impl Cluster {
                 self.nodes.find(id).ok_or_else(|| CommandError::UnknownNode(id.to_string()))?
             }
         };
+        if other == self.me && !matches!(action, SetSlot::Node(_)) {
+            return Err(CommandError::TargetIsMyself);
+        }
         if self.nodes[other].is_replica() {
             return Err(CommandError::TargetNotAMaster);
         }

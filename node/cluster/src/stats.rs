@@ -15,6 +15,11 @@ pub(crate) const TYPE_NAMES: [&str; 11] = [
     "publishshard",
 ];
 
+/// Whether packets of this type carry a published message.
+pub(crate) fn is_pubsub(kind: u16) -> bool {
+    TYPE_NAMES.get(usize::from(kind)).is_some_and(|name| name.starts_with("publish"))
+}
+
 /// Counters of sent and received packets and bytes.
 #[derive(Debug, Clone, Default)]
 pub struct Stats {
@@ -26,6 +31,10 @@ pub struct Stats {
     pub bytes_sent: u64,
     /// Bytes received.
     pub bytes_received: u64,
+    /// The part of the bytes sent that was for Pub/Sub.
+    pub pubsub_bytes_sent: u64,
+    /// The same of the bytes received.
+    pub pubsub_bytes_received: u64,
     /// Links closed because their send buffer exceeded `cluster-link-sendbuf-limit`.
     pub buffer_limit_exceeded: u64,
     /// Packets rejected as malformed.

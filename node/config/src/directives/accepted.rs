@@ -95,7 +95,7 @@ pub const ROWS: &[Row] = &[
     yes_no("lua-enable-insecure-api", "no")
         .alias("lua-enable-deprecated-api")
         .hidden()
-        .without_effect("scripts never have getfenv, setfenv and newproxy"),
+        .without_effect("the Lua functions that scripts may use are fixed"),
     one_of("enable-module-command", &["no", "yes", "local"], "no").fixed().without_effect(MODULES),
     // Replication, files and the cluster.
     yes_no("dual-channel-replication-enabled", "no").without_effect("a full sync uses one connection"),

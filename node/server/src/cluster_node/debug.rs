@@ -18,8 +18,11 @@ view! {
 
 /// DEBUG DROP-CLUSTER-PACKET-FILTER packet-type
 pub fn drop_packets(host: &mut impl HasBusDebugger, call: &mut Call<'_>) -> CommandResult {
-    let kind = call.args.integer(2)?;
-    host.bus_debugger().cluster.debug_drop_packets(u16::try_from(kind).ok());
+    let kind = match call.args.integer(2)? {
+        -2 => Some(Cluster::ALL_PACKETS),
+        kind => u16::try_from(kind).ok(),
+    };
+    host.bus_debugger().cluster.debug_drop_packets(kind);
     call.client.reply_mut().ok();
     Ok(())
 }

@@ -15,11 +15,13 @@ use crate::client::call::Call;
 use crate::cluster_node::{ClusterEvents, ClusterNode, HasCluster, HasClusterNode};
 use crate::keyspace::{Data, HasData};
 use crate::mesh::Mesh;
+use crate::migration::info::HasMigrationInfo;
 use crate::migration::{HasStepDetector, Migration, note_listed_keys};
 use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::propagation::batch::DatabaseSpan;
 use crate::replication::{Replication, Wait, WaitKind};
+use crate::telemetry::Fields;
 
 /// Default time that SETSLOT waits for replicas, in milliseconds.
 const SET_SLOT_TIMEOUT_MS: u64 = 2000;
@@ -301,8 +303,11 @@ pub fn finish_set_slot(
 }
 
 /// CLUSTER INFO
-pub fn info(host: &impl HasCluster, call: &mut Call<'_>) -> CommandResult {
-    call.client.reply_mut().verbatim("txt", &host.cluster().info_text());
+pub fn info(host: &(impl HasCluster + HasMigrationInfo), call: &mut Call<'_>) -> CommandResult {
+    let (mut text, mut fields) = (host.cluster().info_text(), Fields::default());
+    host.migration_info().add_tasks(&mut fields);
+    fields.write(&mut text);
+    call.client.reply_mut().verbatim("txt", &text);
     Ok(())
 }
 
@@ -389,7 +394,7 @@ pub fn shards(host: &impl HasCluster, call: &mut Call<'_>) -> CommandResult {
     let reply = call.client.reply_mut();
     reply.array(shards.len());
     for shard in &shards {
-        reply.map(2);
+        reply.map(3);
         reply.bulk(b"slots");
         reply.array(2 * shard.slots.len());
         for (first, last) in &shard.slots {
@@ -399,6 +404,8 @@ pub fn shards(host: &impl HasCluster, call: &mut Call<'_>) -> CommandResult {
         reply.bulk(b"nodes");
         reply.array(shard.nodes.len());
         shard.nodes.iter().for_each(|node| shard_node(reply, node));
+        reply.bulk(b"id");
+        reply.bulk(shard.id.as_bytes());
     }
     Ok(())
 }

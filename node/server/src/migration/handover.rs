@@ -121,17 +121,19 @@ pub fn move_slots(host: &mut impl HandoverHost, slots: SlotSet, target: NodeId) 
     let must_copy = is_recorded(host.propagation(), host.cluster()) || host.coordinator().in_transaction();
     match host.mesh().core_of(target).filter(|_| !must_copy) {
         Some(core) => hand_over(host, &slots.iter().collect::<Vec<Slot>>(), core),
-        None => {
-            check_may_copy(host)?;
-            begin_export(host, slots, target, None);
-            Ok(())
-        }
+        None => copy_slots(host, slots, target),
     }
 }
 
 /// Whether replicas or an append-only file would miss a table that moves. A replica that is not connected counts too.
 fn is_recorded(propagation: &Propagation, cluster: &Cluster) -> bool {
     propagation.has_own_targets() || cluster.has_replicas()
+}
+
+fn copy_slots(host: &mut (impl GiveSlots + ExportHost), slots: SlotSet, target: NodeId) -> Result<(), Error> {
+    check_may_copy(host)?;
+    begin_export(host, slots, target, None);
+    Ok(())
 }
 
 /// Fails if no export may begin now.

@@ -16,7 +16,6 @@ use cluster::{REDIS_NODE, SlotSet};
 use commands::Args;
 use resp::Limits;
 use runtime::executor;
-use smallvec::SmallVec;
 
 use crate::client::input::{Input, Next};
 use crate::migration::atomic::abort::fail_import_because;
@@ -204,7 +203,9 @@ impl<H: RequestHost> Relay<'_, H> {
                 break;
             }
             let (bytes, parser) = from.input.request();
-            let words: SmallVec<[&[u8]; 3]> = parser.args(bytes).take(3).collect();
+            let mut args = parser.args(bytes);
+            let words: [&[u8]; 3] = std::array::from_fn(|_| args.next().unwrap_or_default());
+            drop(args);
             let (args, copy) = (Args::new(&words), |link: &mut Link| {
                 from.input.each_part(|part| link.queue().extend_from_slice(part.bytes()))
             });

@@ -22,6 +22,9 @@ pub fn clusterscan(host: &mut (impl HasEnv + HasCluster + HasData), call: &mut C
     let serves =
         |cluster: &Cluster, slot| cluster.serves(slot) || readonly && cluster.is_mine_or_my_masters(slot);
     let cluster = host.cluster();
+    if scan.slot.is_some() && !cluster.is_ok() && !cluster.config().allow_reads_when_down {
+        return Err(route::DOWN);
+    }
     if let Some(slot) = scan.slot.filter(|slot| !serves(cluster, *slot)) {
         let Owner::Node(node) = cluster.owner(slot) else { return Err(route::NOT_SERVED) };
         return Err(route::moved(cluster, slot, node, call.client.transport()));
