@@ -291,7 +291,7 @@ pub fn permit(
     args: &Args<'_>,
     context: Context,
 ) -> Result<(), Denial> {
-    let Err(denial) = client.login.user.check_in(client.options.db.into(), &command, args) else {
+    let Err(denial) = client.login.user.check_in(client.next_db().into(), &command, args) else {
         return Ok(());
     };
     let line = host.describe_client(client);

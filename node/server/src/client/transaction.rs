@@ -2,11 +2,16 @@
 //!
 //! A core runs one command at a time, so a transaction needs no lock: EXEC runs the queued commands without a break.
 
+use std::collections::HashSet;
+use std::hash::BuildHasher;
+
 use base::Slot;
 use bytes::Bytes;
 use commands::table::{CommandRef, Flags};
 use commands::{Args, Error};
+use foldhash::fast::FixedState;
 use smallvec::SmallVec;
+use store::DbIndex;
 
 use crate::client::connection::Client;
 use crate::client::pause::MAY_WRITE;
@@ -19,6 +24,8 @@ pub struct Queued {
     pub flags: Flags,
     /// Its arguments.
     pub args: Vec<Bytes>,
+    /// The database that it will run in, if it is in the transaction of a client.
+    pub db: DbIndex,
 }
 
 /// The WATCH and MULTI state of a client.
@@ -28,6 +35,8 @@ pub struct Transaction {
     queueing: bool,
     /// The queued commands.
     queue: Vec<Queued>,
+    /// The database that the last SELECT among them names.
+    selected: Option<DbIndex>,
     /// A command could not be queued: EXEC will fail.
     has_errors: bool,
     /// The slot of its keys; `None` until a command names a key.
@@ -38,6 +47,8 @@ pub struct Transaction {
     watches: bool,
     /// For ingress clients: the other cores whose keys it watches.
     watched_siblings: Vec<u16>,
+    /// Hashes of those keys, to count them. A key that was named twice may be there twice.
+    keys_at_siblings: SmallVec<[u64; 2]>,
     /// One of these keys has changed.
     changed_at_sibling: bool,
 }
@@ -53,7 +64,7 @@ pub const EXEC_ABORT: Error = Error::new("EXECABORT Transaction discarded becaus
 impl Queued {
     /// Copies the arguments, to run the command later.
     pub fn new(command: CommandRef, flags: Flags, args: &Args<'_>) -> Queued {
-        Queued { command, flags, args: (0..args.len()).map(|i| args.to_bytes(i)).collect() }
+        Queued { command, flags, args: (0..args.len()).map(|i| args.to_bytes(i)).collect(), db: 0 }
     }
 
     /// Its arguments, for [`Args::new`].
@@ -77,6 +88,11 @@ impl Transaction {
     pub fn push(&mut self, queued: Queued, slot: Option<Slot>) {
         self.cross_slot |= slot.is_some_and(|slot| *self.slot.get_or_insert(slot) != slot);
         self.queue.push(queued);
+    }
+
+    /// Notes that the last queued command selects `db`.
+    pub fn select(&mut self, db: DbIndex) {
+        self.selected = Some(db);
     }
 
     /// The queued commands.
@@ -130,14 +146,27 @@ impl Transaction {
     }
 
     /// The client watches a key of another core.
-    pub fn watch_at(&mut self, core: u16) {
+    pub fn watch_at(&mut self, core: u16, db: DbIndex, key: &[u8]) {
+        let keys = &mut self.keys_at_siblings;
+        if keys.len() == keys.capacity() {
+            keys.sort_unstable();
+            keys.dedup();
+            keys.reserve(keys.len());
+        }
+        keys.push(FixedState::default().hash_one((db, key)));
         if !self.watched_siblings.contains(&core) {
             self.watched_siblings.push(core);
         }
     }
 
+    /// The number of keys of other cores that the client watches.
+    pub fn count_keys_at_siblings(&self) -> usize {
+        self.keys_at_siblings.iter().collect::<HashSet<_>>().len()
+    }
+
     /// Returns the other cores on which the caller must now end the watches.
     pub fn unwatch_siblings(&mut self) -> Vec<u16> {
+        self.keys_at_siblings = SmallVec::new();
         std::mem::take(&mut self.watched_siblings)
     }
 
@@ -173,6 +202,12 @@ impl Client {
     /// Like [`Client::transaction_mut`], but creates that state if there is none.
     pub fn open_transaction(&mut self) -> &mut Transaction {
         self.transaction.get_or_insert_default()
+    }
+
+    /// The database in which its next command will run. Between MULTI and EXEC, a queued SELECT counts.
+    #[inline]
+    pub fn next_db(&self) -> DbIndex {
+        self.transaction.as_ref().and_then(|transaction| transaction.selected).unwrap_or(self.db())
     }
 
     /// Its further commands are queued.

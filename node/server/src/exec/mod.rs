@@ -33,6 +33,7 @@ use commands::{Args, CommandResult, table};
 
 use crate::client::HasClients;
 use crate::client::connection::Client;
+use crate::client::exec_context::ExecContext;
 use crate::client::handlers::client::apply_missed_kills;
 use crate::client::push::HasPusher;
 use crate::client::transaction::{Queued, exec_abort_for};
@@ -245,14 +246,22 @@ impl Core {
             // It is EXEC that waits.
             Ok(()) | Err(Obstacle::Later) => {}
         }
-        client.open_transaction().push(Queued::new(command, flags, args), place.slot());
+        let queued = Queued { db: client.next_db(), ..Queued::new(command, flags, args) };
+        client.open_transaction().push(queued, place.slot());
+        if matches!(command.run, Run::Server(ServerCommand::Select))
+            && let Ok(db) =
+                args.integer(1).and_then(|number| self.data.settings().database(client.origin(), number))
+        {
+            client.open_transaction().select(db);
+        }
         client.reply_mut().simple("QUEUED");
         Ok(())
     }
 
     fn ask_owners(&mut self, client: &Client, demand: Demand, args: &Args<'_>) -> Result<(), Obstacle> {
         self.begin_cross_core(true).map_err(Obstacle::State)?;
-        let admitted = ingress::admit_across_cores(self, demand, args, self.exec_context(client));
+        let context = ExecContext { db: client.next_db(), ..self.exec_context(client) };
+        let admitted = ingress::admit_across_cores(self, demand, args, context);
         self.end_cross_core(true);
         admitted
     }

@@ -4,7 +4,6 @@ use base::Slot;
 use cluster::Cluster;
 use commands::table::CommandRef;
 use commands::{Args, Error, table};
-use store::DbIndex;
 
 use crate::client::connection::Client;
 use crate::client::transaction::{Queued, Transaction};
@@ -89,7 +88,7 @@ impl Router<'_> {
         match KeyReader::new(self.env, self.cluster, self.data).route(
             command,
             args,
-            client.db(),
+            client.next_db(),
             slot,
             route_flags,
         ) {
@@ -197,7 +196,7 @@ impl Router<'_> {
             transport: client.transport(),
             ..RouteFlags::default()
         };
-        let presence = || self.present_keys(client.db(), transaction, slot);
+        let presence = || self.present_keys(transaction, slot);
         match route::route(self.cluster, sample.command, slot, route_flags, presence) {
             Route::Here => Ok(None),
             Route::Ask(_) if transaction.has_writes() && self.migration.holds_writes_in(slot) => {
@@ -210,13 +209,13 @@ impl Router<'_> {
     }
 
     /// Which keys of the queued commands exist on this core.
-    fn present_keys<'a>(&self, db: DbIndex, transaction: &'a Transaction, slot: Slot) -> KeysPresent<'a> {
+    fn present_keys<'a>(&self, transaction: &'a Transaction, slot: Slot) -> KeysPresent<'a> {
         let mut presence = KeysPresent::default();
         for queued in transaction.queue() {
             let words = queued.words();
             // A command with malformed key arguments is refused when it runs.
             let _ = queued.command.each_key(&Args::new(&words), &mut |i| {
-                presence.add(words[i], self.data.keys().get_in(db, slot, words[i]).is_some());
+                presence.add(words[i], self.data.keys().get_in(queued.db, slot, words[i]).is_some());
             });
         }
         presence

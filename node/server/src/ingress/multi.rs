@@ -38,7 +38,8 @@ pub fn watch_on_process(
             watch_key(host, client.session(), client.db(), key_slot(key), key);
             continue;
         };
-        client.open_transaction().watch_at(core);
+        let db = client.db();
+        client.open_transaction().watch_at(core, db, key);
         let mut forwarder = host.forwarder();
         let header = forwarder.header(client, Kind::Watch, command, key_slot(key), reply_seq);
         forwarder.send(&header, &Args::new(&[args[0], key]), core);

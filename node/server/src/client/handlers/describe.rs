@@ -92,7 +92,11 @@ impl<'a> Inspector<'a> {
         line.number("psub", subscriptions(Kind::Pattern));
         line.number("ssub", subscriptions(Kind::Shard));
         line.number("multi", queue.map_or(-1, |queue| queue.len() as i64));
-        line.number("watch", self.watch.count_of(session));
+        line.number(
+            "watch",
+            self.watch.count_of(session)
+                + client.transaction().map_or(0, Transaction::count_keys_at_siblings),
+        );
         line.number("qbuf", input);
         line.number("qbuf-free", input_memory.saturating_sub(input));
         line.number("argv-mem", argument_bytes);

@@ -28,6 +28,7 @@ pub(super) use locate::{Locator, confirm_owners, counts_moving_keys};
 use crate::blocking::HasBlocked;
 use crate::client::HasClients;
 use crate::client::connection::Client;
+use crate::client::exec_context::ExecContext;
 use crate::client::log_clients::HasLogClients;
 use crate::client::reply_queue::ReplyEntry;
 use crate::client::transaction::Transaction;
@@ -179,7 +180,7 @@ fn admit_request(
             host,
             Demand::request(queued.command, queued.flags),
             &Args::new(&queued.words()),
-            context,
+            ExecContext { db: queued.db, ..context },
         )?;
     }
     let watched = transaction.unwatch_siblings();
