@@ -12,7 +12,7 @@ use crate::replication::HasReplication;
 use crate::replication::accept::HasSyncAcceptor;
 use crate::replication::info::HasReplicationInfo;
 use crate::replication::process::{Address, FailoverPlan, has_replica_core, has_slots};
-use crate::replication::waits::{HasWaiter, WaitHost, WaitKind, answer_waits};
+use crate::replication::waits::{HasWaiter, WAITAOF_WITHOUT_LOG, WaitHost, WaitKind, answer_waits};
 
 const NO_REPLICAOF: Error = Error::new("ERR REPLICAOF not allowed in cluster mode.");
 
@@ -27,9 +27,6 @@ const WAITAOF_ON_REPLICA: Error = Error::new(
     "ERR WAITAOF cannot be used with replica instances. Please also note that writes to replicas are just local and are \
      not propagated.",
 );
-
-const WAITAOF_WITHOUT_LOG: Error =
-    Error::new("ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.");
 
 const LOCAL_OUT_OF_RANGE: Error = Error::new("ERR value is out of range, value must between 0 and 1");
 
@@ -176,7 +173,7 @@ pub fn wait(host: &mut impl WaitCommandHost, call: &mut Call<'_>) -> CommandResu
         return Err(WAIT_ON_REPLICA);
     }
     let replicas = call.args.integer(1)?;
-    let timeout_ms = timeout_ms(call, 2)?;
+    let timeout_ms = timeout_ms(host, call, 2)?;
     wait_for(host, call, usize::try_from(replicas).unwrap_or(0), WaitKind::Acked, timeout_ms);
     Ok(())
 }
@@ -190,7 +187,7 @@ pub fn waitaof(host: &mut impl WaitCommandHost, call: &mut Call<'_>) -> CommandR
     }
     let replicas = call.args.integer(2)?;
     let replicas = usize::try_from(replicas).map_err(|_| error::NOT_POSITIVE)?;
-    let timeout_ms = timeout_ms(call, 3)?;
+    let timeout_ms = timeout_ms(host, call, 3)?;
     if is_replica(host, call) {
         return Err(WAITAOF_ON_REPLICA);
     }
@@ -241,8 +238,11 @@ fn wait_for(
 }
 
 /// Parses argument `index` as a timeout in milliseconds; 0 means no limit.
-fn timeout_ms(call: &Call<'_>, index: usize) -> Result<u64, Error> {
+fn timeout_ms(host: &impl WaitCommandHost, call: &Call<'_>, index: usize) -> Result<u64, Error> {
     let not_integer = Error::new("ERR timeout is not an integer or out of range");
     let timeout = parse_integer(call.args[index]).ok_or(not_integer)?;
+    if timeout.checked_add_unsigned(host.env().now_ms()).is_none() {
+        return Err(Error::new("ERR timeout is out of range"));
+    }
     u64::try_from(timeout).map_err(|_| Error::new("ERR timeout is negative"))
 }

@@ -17,6 +17,9 @@ use crate::replication::role::NO_REPLICAS;
 use crate::storage::Aof;
 use crate::telemetry::Telemetry;
 
+pub const WAITAOF_WITHOUT_LOG: Error =
+    Error::new("ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.");
+
 /// What happens when a wait ends.
 pub enum WaitKind {
     /// WAIT: the reply is the number of replicas that applied the write.
@@ -53,6 +56,13 @@ pub struct Wait {
     pub deadline_ms: Option<u64>,
     /// What happens at the end.
     pub kind: WaitKind,
+}
+
+impl Wait {
+    /// Whether it waits for an append-only file that has been turned off.
+    fn is_hopeless(&self, env: &Env) -> bool {
+        matches!(self.kind, WaitKind::Synced { local: true }) && !env.config().persistence.appendonly
+    }
 }
 
 /// How far a write has got: whether this node has fsynced it, and how many replicas have applied or fsynced it.
@@ -181,11 +191,12 @@ impl Replication {
         }
     }
 
-    /// The sessions whose waits are satisfied or timed out, oldest first.
-    fn finished_waits(&self, cluster: &Cluster, synced: Option<u64>, now_ms: u64) -> Vec<SessionId> {
+    /// The sessions whose waits are satisfied, timed out or hopeless, oldest first.
+    fn finished_waits(&self, env: &Env, cluster: &Cluster, synced: Option<u64>) -> Vec<SessionId> {
         let is_over = |wait: &&Wait| {
             self.progress(cluster, wait, synced).satisfies(wait)
-                || wait.deadline_ms.is_some_and(|at| at <= now_ms)
+                || wait.deadline_ms.is_some_and(|at| at <= env.now_ms())
+                || wait.is_hopeless(env)
         };
         self.waits.iter().filter(is_over).map(|wait| wait.session).collect()
     }
@@ -259,9 +270,7 @@ pub fn answer_waits(host: &mut impl WaitHost) {
     if waiter.replication.waits.is_empty() {
         return;
     }
-    for session in
-        waiter.replication.finished_waits(waiter.cluster, waiter.synced_offset(), waiter.env.now_ms())
-    {
+    for session in waiter.replication.finished_waits(waiter.env, waiter.cluster, waiter.synced_offset()) {
         // A script or a transaction that has begun would be refused halfway.
         if !host.is_in_request() || !host.replica_waiter().replication.waits.sets_slot(session) {
             answer_wait(host, session);
@@ -281,6 +290,7 @@ pub fn answer_wait(host: &mut impl WaitHost, session: SessionId) -> bool {
     let Some(wait) = waiter.replication.waits.remove(session) else { return false };
     let progress = waiter.replication.progress(waiter.cluster, &wait, waiter.synced_offset());
     let answer = match &wait.kind {
+        _ if wait.is_hopeless(waiter.env) => Err(WAITAOF_WITHOUT_LOG),
         WaitKind::SetSlot { .. } | WaitKind::MovedKeys if !progress.satisfies(&wait) => Err(NO_REPLICAS),
         WaitKind::SetSlot { words, .. } => host.finish_set_slot(words, session),
         WaitKind::Acked | WaitKind::Synced { .. } | WaitKind::MovedKeys => Ok(()),
