@@ -30,6 +30,11 @@ struct Options {
 }
 
 impl Options {
+    /// ENTRIESREAD. A group cannot have read more entries than were ever added.
+    fn entries_read_of(&self, stream: &Stream) -> Option<u64> {
+        self.entries_read.map(|read| read.min(stream.log.counters().entries_added))
+    }
+
     fn parse(args: &Args<'_>, is_create: bool) -> Result<Options, Error> {
         let (mut options, mut at) = (Options::default(), 5);
         while at < args.len() {
@@ -82,11 +87,12 @@ pub(crate) fn create(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
         return Err(bad_subcommand(args, "XGROUP"));
     }
     let last_id = if args[4] == b"$" { last_id } else { parse_id(args[4])? };
-    let groups = &mut ctx.db.write_or_create::<Stream>(key)?.groups;
-    if groups.contains_key(name) {
+    let stream = ctx.db.write_or_create::<Stream>(key)?;
+    if stream.groups.contains_key(name) {
         return Err(BUSY_GROUP);
     }
-    groups.insert(name.into(), Group::new(last_id, options.entries_read));
+    let group = Group::new(last_id, options.entries_read_of(stream));
+    stream.groups.insert(name.into(), group);
     if is_new {
         ctx.wrote(key, Class::Stream, "xgroup-create");
     } else {
@@ -102,7 +108,7 @@ pub(crate) fn set_id(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     let options = Options::parse(args, false)?;
     let (key, name) = (args[2], args[3]);
     let stream = stream_of(ctx, key)?;
-    let last_id = stream.log.counters().last_id;
+    let (last_id, entries_read) = (stream.log.counters().last_id, options.entries_read_of(stream));
     let group = stream.groups.get_mut(name).ok_or_else(|| no_such_group_in(key, name))?;
     if args.len() > SET_ID_ARGS_MAX {
         return Err(bad_subcommand(args, "XGROUP"));
@@ -111,7 +117,7 @@ pub(crate) fn set_id(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
         b"$" => last_id,
         id => StreamId::parse_bound(id, 0).ok_or(INVALID_ID)?,
     };
-    group.entries_read = options.entries_read;
+    group.entries_read = entries_read;
     ctx.db.effects.dirty += 1;
     ctx.notify(key, Class::Stream, "xgroup-setid");
     ctx.reply.ok();

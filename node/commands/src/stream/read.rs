@@ -173,10 +173,10 @@ pub(crate) fn xread(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     let request = Request::parse(args, false, ctx.now_ms())?;
     let mut after = Vec::with_capacity(request.keys.len());
     for (key, id) in request.keys.iter().zip(request.ids) {
-        let last = ctx.db.read::<Stream>(key)?.map_or(StreamId::MIN, |stream| stream.log.counters().last_id);
+        let log = ctx.db.read::<Stream>(key)?.map(|stream| &stream.log);
         after.push(match *id {
-            b"$" => last,
-            b"+" => last.prev().unwrap_or(StreamId::MIN),
+            b"$" => log.map_or(StreamId::MIN, |log| log.counters().last_id),
+            b"+" => log.and_then(|log| log.last_entry_id()?.prev()).unwrap_or(StreamId::MIN),
             b">" => return Err(NEW_IN_XREAD),
             id => parse_id(id)?,
         });

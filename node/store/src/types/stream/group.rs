@@ -9,7 +9,7 @@
 //! seen. So they fit into the files of all versions of Redis and Valkey.
 
 use super::id::StreamId;
-use super::log::Log;
+use super::log::{Counters, Log};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -229,13 +229,14 @@ impl Group {
 
     /// Number of entries that the group has not read yet. None if deletions make it impossible to know.
     pub fn lag(&self, log: &Log) -> Option<i64> {
-        let added = log.counters().entries_added;
-        if added == 0 {
-            return Some(0);
+        let Counters { length, first_id, max_deleted_id, entries_added, .. } = *log.counters();
+        // What was trimmed before the group read it is not waiting for it.
+        if length == 0 || self.last_id < first_id && max_deleted_id < first_id {
+            return Some(length as i64);
         }
         let known = self.entries_read.filter(|_| !log.has_gap_from(self.last_id));
         let read = known.or_else(|| log.added_up_to(self.last_id))?;
-        Some(added.wrapping_sub(read) as i64)
+        Some(entries_added.saturating_sub(read) as i64)
     }
 
     /// Estimated bytes of allocated memory, without this value itself.
