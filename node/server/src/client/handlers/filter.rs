@@ -1,5 +1,7 @@
 //! The filters of CLIENT LIST and CLIENT KILL.
 
+use std::collections::HashSet;
+
 use commands::{Args, Error, error};
 use resp::parse_integer;
 
@@ -13,16 +15,19 @@ type Test<'a> = Box<dyn Fn(&Client) -> bool + 'a>;
 
 /// The conditions that a client must all meet.
 pub struct Filter<'a> {
-    tests: Vec<Test<'a>>,
+    /// With their names. That of an opposite begins with `not-`.
+    tests: Vec<(String, Test<'a>)>,
     /// SKIPME, if it is given.
     pub(super) skips_caller: Option<bool>,
 }
 
 impl<'a> Filter<'a> {
-    /// Parses the arguments after the subcommand. Most filters have an opposite that begins with `NOT-`.
+    /// Parses the arguments after the subcommand. Most filters have an opposite that begins with `NOT-`. A client has
+    /// only one value for most, so the last one that is given counts. All IDs count.
     pub fn parse(inspector: &'a Inspector<'a>, words: &[&'a [u8]]) -> Result<Filter<'a>, Error> {
         let args = Args::new(words);
         let (mut filter, mut at) = (Filter { tests: Vec::new(), skips_caller: None }, 2);
+        let mut wanted_ids = HashSet::new();
         while at < args.len() {
             let word = String::from_utf8_lossy(args[at]).to_ascii_lowercase();
             let value = *words.get(at + 1).ok_or(error::SYNTAX)?;
@@ -43,12 +48,24 @@ impl<'a> Filter<'a> {
                         }));
                     }
                     at += ids.len() - 1;
+                    if wanted {
+                        wanted_ids.extend(ids);
+                        continue;
+                    }
                     Box::new(move |client| ids.contains(&(client.id as i64)))
                 }
                 "maxage" | "idle" if !wanted => return Err(error::SYNTAX),
                 _ => test(inspector, name, value)?,
             };
-            filter.tests.push(Box::new(move |client| test(client) == wanted));
+            if wanted && !matches!(name, "flags" | "capa" | "maxage" | "idle") {
+                filter.tests.retain(|(earlier, _)| *earlier != word);
+            }
+            filter.tests.push((word, Box::new(move |client| test(client) == wanted)));
+        }
+        if !wanted_ids.is_empty() {
+            filter
+                .tests
+                .push(("id".to_owned(), Box::new(move |client| wanted_ids.contains(&(client.id as i64)))));
         }
         Ok(filter)
     }
@@ -56,7 +73,7 @@ impl<'a> Filter<'a> {
     /// Whether `client` meets the conditions. A closed connection, which stays in the list until io_uring has released
     /// it, never does.
     pub fn matches(&self, client: &Client) -> bool {
-        !client.is_closed() && self.tests.iter().all(|test| test(client))
+        !client.is_closed() && self.tests.iter().all(|(_, test)| test(client))
     }
 }
 
