@@ -38,7 +38,8 @@ impl Cluster {
         if !is_stranger || header.message_flags & message_flag::EXTENSIONS == 0 {
             return self.send_heartbeat_on(link, HeartbeatKind::Pong, now);
         }
-        let gossip = self.gossip(MIN_GOSSIP, None, now);
+        let chosen = self.nodes_for_gossip(MIN_GOSSIP, None);
+        let gossip = chosen.into_iter().map(|node| self.gossip_entry(&self.nodes[node], now)).collect();
         let beat = Heartbeat { kind: HeartbeatKind::Pong, gossip, extensions: self.extensions(now) };
         let bytes = self.packet(message_flag::EXTENSIONS, Body::Heartbeat(beat));
         self.send_on(link, bytes);
@@ -86,7 +87,7 @@ impl Cluster {
         self.heartbeat_with(share.max(MIN_GOSSIP), kind, receiver, now)
     }
 
-    /// A heartbeat with [`Cluster::gossip`].
+    /// A heartbeat with gossip about [`Cluster::nodes_for_gossip`].
     fn heartbeat_with(
         &mut self,
         wanted: usize,
@@ -94,19 +95,20 @@ impl Cluster {
         receiver: Option<NodeIndex>,
         now: u64,
     ) -> Bytes {
-        let gossip = self.gossip(wanted, receiver, now);
+        let chosen = self.nodes_for_gossip(wanted, receiver);
+        let gossip = chosen.into_iter().map(|node| self.gossip_entry(&self.nodes[node], now)).collect();
         let understood = receiver.is_some_and(|node| self.nodes[node].flags.has(Flags::EXTENSIONS));
         let extensions = if understood { self.extensions(now) } else { Vec::new() };
         self.packet(message_flag::EXTENSIONS, Body::Heartbeat(Heartbeat { kind, gossip, extensions }))
     }
 
-    /// Gossip about `wanted` random nodes and all suspects.
-    fn gossip(&mut self, wanted: usize, receiver: Option<NodeIndex>, now: u64) -> Vec<GossipEntry> {
+    /// `wanted` random nodes and all suspects.
+    fn nodes_for_gossip(&mut self, wanted: usize, receiver: Option<NodeIndex>) -> Vec<NodeIndex> {
         let mut chosen = self.choose_gossip(wanted, receiver);
         if self.nodes.count(Count::Suspects) > 0 {
             chosen.extend(self.nodes.select(|node| node.flags.has(Flags::PFAIL) && !node.in_handshake()));
         }
-        chosen.into_iter().map(|node| self.gossip_entry(&self.nodes[node], now)).collect()
+        chosen
     }
 
     /// Chooses the gossip for `receiver`: random nodes that are reachable or own slots.

@@ -73,6 +73,11 @@ impl<'a> Db<'a> {
         Db { no_touch, no_touch_by_reads: no_touch | self.no_touch_by_reads, ..self }
     }
 
+    /// Undoes [`Db::no_touch`].
+    pub(crate) fn ignore_no_touch(&mut self, settings: &Settings) {
+        (self.no_touch, self.no_touch_by_reads) = (false, settings.only_writes_touch);
+    }
+
     /// Runs `work` on the keys of database `db`. The caller of the handler has deleted an expired key there; see
     /// [`crate::other_database`].
     pub(crate) fn in_database<R>(&mut self, db: DbIndex, work: impl FnOnce(&mut Self) -> R) -> R {

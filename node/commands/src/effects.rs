@@ -117,6 +117,8 @@ pub struct Effects {
     pub databases: Option<DatabaseChange>,
     /// The work that is left for another core. The caller that lent keys to the command passes it on.
     pub owners_part: Option<OwnersPart>,
+    /// Hash fields that were deleted because they got an expiry time in the past.
+    pub expired_fields: usize,
     /// Lookups that found a key (`keyspace_hits`).
     pub hits: u64,
     /// Lookups that found no key (`keyspace_misses`).
@@ -224,6 +226,7 @@ impl Effects {
         }
         self.databases = None;
         self.expired.clear();
+        self.expired_fields = 0;
         self.hits = 0;
         self.misses = 0;
     }

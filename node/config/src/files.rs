@@ -20,7 +20,8 @@ pub trait Files {
     fn glob(&mut self, pattern: &str) -> Vec<String>;
     /// The same for a pattern that is relative to `dir`, which is no pattern itself.
     fn glob_in(&mut self, dir: &str, pattern: &str) -> Vec<String> {
-        let escape = |letter| if "*?[".contains(letter) { format!("[{letter}]") } else { letter.to_string() };
+        let escape =
+            |letter: char| if "*?[".contains(letter) { format!("[{letter}]") } else { letter.to_string() };
         self.glob(&format!("{}/{pattern}", dir.chars().map(escape).collect::<String>()))
     }
     /// The absolute path of an existing directory.

@@ -247,6 +247,16 @@ fn file_errors() {
 }
 
 #[test]
+fn an_include_is_also_looked_for_in_dir() {
+    let more =
+        [("/data/a", "port 2"), ("/data/b.conf", "hz 6"), ("c", "timeout 1"), ("/data/c", "timeout 2")];
+    let load = |text| load_with(&[&[("f", text)][..], &more].concat(), &["f"]);
+    let config = load("dir /data\ninclude a\ninclude *.conf\ninclude c").unwrap().config;
+    assert_eq!((config.network.port, config.general.hz, config.network.timeout), (2, 6, 1));
+    assert!(load("include a\ndir /data").is_err());
+}
+
+#[test]
 fn includes() {
     let files = [("f", "port 1\ninclude a\ninclude d/*.conf\ninclude none/*\nhz 7"), ("a", "port 2\nhz 6")];
     let more = [("d/1.conf", "timeout 1"), ("d/2.conf", "timeout 2"), ("d/3.txt", "timeout 3")];

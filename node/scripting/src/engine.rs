@@ -400,7 +400,7 @@ fn push_array(stack: &mut Stack<'_>, words: &[&[u8]]) {
 }
 
 fn code_of(text: &str) -> String {
-    text.split(' ').next().unwrap_or_default().to_owned()
+    text.split([' ', '\r', '\n']).next().unwrap_or_default().to_owned()
 }
 
 /// The result of a script that could not be started.

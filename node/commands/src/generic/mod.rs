@@ -53,8 +53,9 @@ pub(crate) fn exists(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     Ok(())
 }
 
-/// `TOUCH key [key ...]`: the number of existing keys.
+/// `TOUCH key [key ...]`: the number of existing keys. It marks them as used even after CLIENT NO-TOUCH.
 pub(crate) fn touch(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
+    ctx.db.ignore_no_touch(ctx.settings);
     let mut count = 0;
     ctx.for_each_key(args, 1, |ctx, at| count += i64::from(ctx.db.find(args[at]).is_some()));
     ctx.reply.integer(count);

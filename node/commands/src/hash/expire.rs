@@ -113,7 +113,7 @@ fn set(ctx: &mut Ctx<'_>, args: &Args<'_>, timing: Timing, command: &str) -> Com
     if !changed.is_empty() {
         let over = at <= now;
         if over {
-            propagate_delete(ctx, key, &changed)
+            report_expired(ctx, key, &changed)
         } else {
             propagate_expiry(ctx, key, at, &changed);
             ctx.db.mark_field_expiry(key);
@@ -150,6 +150,12 @@ pub(super) fn unix_ms(
         return Err(invalid_expire(command));
     }
     timing.unix_ms(value, now, command).map(i64::unsigned_abs)
+}
+
+/// Counts and propagates the deletion of fields that were given a time in the past.
+pub(super) fn report_expired(ctx: &mut Ctx<'_>, key: &[u8], fields: &[&[u8]]) {
+    ctx.db.effects.expired_fields += fields.len();
+    propagate_delete(ctx, key, fields);
 }
 
 /// Propagates the deletion of fields as an HDEL.

@@ -4,7 +4,7 @@ use resp::IntegerText;
 use store::types::Hash;
 use store::types::hash::Expiry;
 
-use super::expire::{propagate_delete, propagate_expiry, propagate_persist, unix_ms};
+use super::expire::{propagate_delete, propagate_expiry, propagate_persist, report_expired, unix_ms};
 use super::read::reply_value;
 use super::{FIELD_COUNT, counted_fields, fields_keyword, options_first};
 use crate::args::Args;
@@ -125,7 +125,7 @@ pub(crate) fn hgetex(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     }
     let event = match at {
         Some(_) if over => {
-            propagate_delete(ctx, key, &changed);
+            report_expired(ctx, key, &changed);
             "hexpired"
         }
         Some(at) => {
@@ -185,7 +185,7 @@ fn delete_expired(ctx: &mut Ctx<'_>, key: &[u8], pairs: &[[&[u8]; 2]]) -> Comman
     if deleted.is_empty() {
         ctx.notify(key, Class::Hash, "hset");
     } else {
-        propagate_delete(ctx, key, &deleted);
+        report_expired(ctx, key, &deleted);
         ctx.wrote(key, Class::Hash, "hset");
     }
     ctx.notify(key, Class::Hash, "hexpire");

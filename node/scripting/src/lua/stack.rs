@@ -389,6 +389,20 @@ impl<'a> Stack<'a> {
         unsafe { ffi::lua_insert(self.raw(), index) }
     }
 
+    /// Whether the table at `table` has a metatable whose field `name` is true. It needs room for two values.
+    pub fn has_metafield(&mut self, table: c_int, name: &str) -> bool {
+        self.check_table(table);
+        let top = self.top();
+        // SAFETY: it is a table, and the caller has made room for its metatable.
+        let has_metatable = unsafe { ffi::lua_getmetatable(self.raw(), table) } != 0;
+        if has_metatable {
+            self.get_field(top + 1, name);
+        }
+        let is_set = has_metatable && self.boolean(top + 2);
+        self.truncate(top);
+        is_set
+    }
+
     /// Pops a table and makes it the metatable of the one at `table`.
     pub fn set_metatable(&mut self, table: c_int) {
         self.check_table(table);

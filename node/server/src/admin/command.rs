@@ -300,7 +300,9 @@ fn keys_in(args: &Args<'_>) -> Result<Keys, Error> {
         return Err(BAD_COUNT);
     }
     let mut keys = Vec::new();
-    row.each_key_use(args, &mut |index, flags| keys.push((index, flags))).map_err(|_| BAD_ARGUMENTS)?;
+    if row.each_key_use(args, &mut |index, flags| keys.push((index, flags))).is_err() {
+        keys.clear();
+    }
     if keys.is_empty() && !row.has(table::NO_MANDATORY_KEYS) {
         return Err(BAD_ARGUMENTS);
     }

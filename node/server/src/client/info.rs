@@ -3,6 +3,7 @@
 use crate::blocking::BlockedClients;
 use crate::client::connection::Client;
 use crate::client::handlers::describe::Inspector;
+use crate::client::pause::{Pause, PauseReason, PauseScope};
 use crate::client::postponed::PostponedWork;
 use crate::client::wait::Wait;
 use crate::process::env::Env;
@@ -50,6 +51,7 @@ view! {
     /// Reads the limit on clients, and everything that they may wait for.
     pub struct ClientInfo<'a> {
         env: &'a Env,
+        pause: &'a Pause,
         postponed: &'a PostponedWork,
         blocked: &'a BlockedClients,
         replication: &'a Replication,
@@ -74,5 +76,23 @@ impl ClientInfo<'_> {
         fields.max("client_recent_max_input_buffer", totals.longest_input);
         fields.max("client_recent_max_output_buffer", totals.longest_output);
         fields.sum("blocked_clients", waiting as u64 + totals.paused);
+    }
+
+    /// The pause, with the names of Valkey.
+    pub fn add_pause(&self, fields: &mut Fields) {
+        let pause = self.pause.strictest(self.env.now_ms());
+        let reason = pause.map_or("none", |(reason, ..)| match reason {
+            PauseReason::Client => "client_pause",
+            PauseReason::Failover | PauseReason::ProcessFailover => "failover_in_progress",
+            PauseReason::Shutdown => "shutdown_in_progress",
+        });
+        let actions =
+            pause.map_or("none", |(_, scope, _)| if scope == PauseScope::Writes { "write" } else { "all" });
+        fields.first("paused_reason", reason);
+        fields.first("paused_actions", actions);
+        fields.first(
+            "paused_timeout_milliseconds",
+            pause.map_or(0, |(.., until_ms)| until_ms - self.env.now_ms()),
+        );
     }
 }

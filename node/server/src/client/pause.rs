@@ -106,6 +106,17 @@ impl Pause {
         (self.until_ms > now_ms).then_some(self.until_ms)
     }
 
+    /// The strictest pause in force, and of those the longest: its reason, its scope and when it ends.
+    pub fn strictest(&self, now_ms: u64) -> Option<(PauseReason, PauseScope, u64)> {
+        use PauseReason::{Client, Failover, ProcessFailover, Shutdown};
+        let all = [Client, Failover, Shutdown, ProcessFailover]
+            .map(|reason| (reason, self.periods[reason as usize]));
+        let in_force = all.into_iter().filter(|(_, period)| period.until_ms > now_ms);
+        in_force
+            .map(|(reason, period)| (reason, period.scope, period.until_ms))
+            .max_by_key(|(_, scope, until_ms)| (*scope, *until_ms))
+    }
+
     /// Whether a write would be lost, because a replica is about to take over at the present offset.
     pub fn is_for_failover(&self, now_ms: u64) -> bool {
         self.periods[PauseReason::Failover as usize].until_ms > now_ms

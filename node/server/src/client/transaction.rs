@@ -3,13 +3,12 @@
 //! A core runs one command at a time, so a transaction needs no lock: EXEC runs the queued commands without a break.
 
 use std::collections::HashSet;
-use std::hash::BuildHasher;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use base::Slot;
 use bytes::Bytes;
 use commands::table::{CommandRef, Flags};
 use commands::{Args, Error};
-use foldhash::fast::FixedState;
 use smallvec::SmallVec;
 use store::DbIndex;
 
@@ -153,7 +152,7 @@ impl Transaction {
             keys.dedup();
             keys.reserve(keys.len());
         }
-        keys.push(FixedState::default().hash_one((db, key)));
+        keys.push(BuildHasherDefault::<DefaultHasher>::default().hash_one((db, key)));
         if !self.watched_siblings.contains(&core) {
             self.watched_siblings.push(core);
         }

@@ -38,6 +38,7 @@ impl Core {
         let effects = self.data.effects();
         self.telemetry.count_lookups(effects.hits, effects.misses);
         self.telemetry.count_expired_keys(effects.expired.len());
+        self.telemetry.count_expired_fields(effects.expired_fields);
         let (dirty, is_observed) = (effects.dirty, effects.listening);
         self.data.add_dirty(dirty);
         // A write that follows REPLICAOF in a transaction. The master's stream does not lead to these keys.

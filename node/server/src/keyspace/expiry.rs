@@ -110,6 +110,7 @@ fn expire_selected(host: &mut impl ExpiryHost) -> ExpireSlice {
                 let Data { keys, snapshots, .. } = host.data_mut();
                 snapshots.removed(keys, slot, entry.view());
                 key_expired(host, entry.key());
+                host.key_writer().telemetry.count_actively_expired(1, 0);
                 // Freed later in time slices, or at the end of this block with `lazyfree-lazy-expire no`.
                 if is_lazy {
                     host.data_mut().garbage.push(entry);
@@ -139,6 +140,7 @@ fn expire_fields(host: &mut impl ExpiryHost, slot: Slot, key: &[u8], now_ms: u64
         entry.remove();
     }
     telemetry.count_expired_fields(fields.len());
+    telemetry.count_actively_expired(0, fields.len());
     data.effects.reset();
     data.effects.wrote(key, Class::Hash, "hexpired");
     if empty {

@@ -76,20 +76,26 @@ impl KeyspaceInfo<'_> {
 
     /// Section Keysizes.
     pub fn key_sizes(&self) -> KeySizes {
-        let keys = self.data.keys();
         let mut sizes = KeySizes { is_left_out: !self.cluster.has_keys_of_process(), ..KeySizes::default() };
-        if keys.len() <= SAMPLE_KEYS {
-            keys.iter()
-                .for_each(|(_, entry)| sizes.add(entry.value_type(), entry.value().element_count(), 1.0));
-        } else {
-            let mut random = Random::new(self.env.now_ms());
-            let each = keys.len() as f64 / SAMPLE_KEYS as f64;
-            for _ in 0..SAMPLE_KEYS {
-                if let Some((_, entry)) = keys.random_key(&mut || random.next_u64()) {
-                    sizes.add(entry.value_type(), entry.value().element_count(), each);
-                }
+        let in_use = || self.data.keys().each().filter(|(_, keys)| !keys.is_empty());
+        let (looks, mut random) =
+            (SAMPLE_KEYS.div_ceil(in_use().count().max(1)), Random::new(self.env.now_ms()));
+        for (db, keys) in in_use() {
+            if keys.len() <= looks {
+                keys.iter().for_each(|(_, entry)| {
+                    sizes.add(db, entry.value_type(), entry.value().element_count(), 1.0)
+                });
+                continue;
             }
-            sizes.sampled = SAMPLE_KEYS;
+            for (_, entry) in (0..looks).filter_map(|_| keys.random_key(&mut || random.next_u64())) {
+                sizes.add(
+                    db,
+                    entry.value_type(),
+                    entry.value().element_count(),
+                    keys.len() as f64 / looks as f64,
+                );
+            }
+            sizes.sampled += looks;
         }
         sizes
     }
@@ -111,13 +117,16 @@ struct Database {
     /// merged across cores, an average cannot.
     expires: u64,
     ttl_ms: u128,
+    /// Number of hashes with fields that expire.
+    timed_hashes: u64,
 }
 
 impl Database {
     fn of(keys: &Keyspace, now_ms: u64) -> Database {
         let average = u128::from(keys.average_ttl_ms(now_ms));
         let expires = keys.expires_len() as u64;
-        Database { keys: keys.len() as u64, expires, ttl_ms: average * u128::from(expires) }
+        let timed_hashes = keys.count_hashes_with_expiry(SAMPLE_KEYS / 4) as u64;
+        Database { keys: keys.len() as u64, expires, ttl_ms: average * u128::from(expires), timed_hashes }
     }
 }
 
@@ -135,14 +144,20 @@ impl DatabaseSizes {
             own.keys += more.keys;
             own.expires += more.expires;
             own.ttl_ms += more.ttl_ms;
+            own.timed_hashes += more.timed_hashes;
         }
     }
 
     /// Writes section Keyspace.
     pub fn write(&self, text: &mut String) {
-        for (db, Database { keys, expires, ttl_ms }) in &self.databases {
+        for (db, Database { keys, expires, ttl_ms, timed_hashes }) in &self.databases {
             let average = ttl_ms / u128::from(*expires).max(1);
-            let _ = write!(text, "db{db}:keys={keys},expires={expires},avg_ttl={average}\r\n");
+            let _ = write!(text, "db{db}:keys={keys},expires={expires},avg_ttl={average}");
+            // Under the names of Redis and of Valkey. Older tools expect three numbers, and know no such hashes.
+            if *timed_hashes > 0 {
+                let _ = write!(text, ",subexpiry={timed_hashes},keys_with_volatile_items={timed_hashes}");
+            }
+            text.push_str("\r\n");
         }
     }
 }
@@ -150,8 +165,8 @@ impl DatabaseSizes {
 /// The histograms of section Keysizes.
 #[derive(Debug, Default)]
 pub struct KeySizes {
-    /// For each type the number of keys per bin. The map's key is the lower bound of the bin.
-    counts: [BTreeMap<usize, f64>; Type::ALL.len()],
+    /// For each database and each index of a type, the number of keys by the lower bound of their bin.
+    counts: BTreeMap<(DbIndex, usize), BTreeMap<usize, f64>>,
     /// Number of sampled keys; 0 if all keys were counted.
     sampled: usize,
     /// As in [`DatabaseSizes`].
@@ -160,9 +175,9 @@ pub struct KeySizes {
 
 impl KeySizes {
     /// Counts a key of this size. A sampled key counts `times` times.
-    fn add(&mut self, kind: Type, size: usize, times: f64) {
+    fn add(&mut self, db: DbIndex, kind: Type, size: usize, times: f64) {
         let from = size.checked_ilog2().map_or(0, |power| 1 << power);
-        *self.counts[kind as usize].entry(from).or_default() += times;
+        *self.counts.entry((db, kind as usize)).or_default().entry(from).or_default() += times;
     }
 
     /// Adds the counts of another core.
@@ -173,20 +188,19 @@ impl KeySizes {
         if other.is_left_out {
             return;
         }
-        for (own, more) in self.counts.iter_mut().zip(other.counts) {
+        for (place, more) in other.counts {
+            let own = self.counts.entry(place).or_default();
             more.into_iter().for_each(|(from, count)| *own.entry(from).or_default() += count);
         }
         self.sampled += other.sampled;
     }
 
     pub fn write(&self, text: &mut String) {
-        for (kind, counts) in Type::ALL.iter().zip(&self.counts) {
-            if let Some(name) = kind.keysizes_name()
-                && !counts.is_empty()
-            {
+        for ((db, kind), counts) in &self.counts {
+            if let Some(name) = Type::ALL[*kind].keysizes_name() {
                 let bins: Vec<String> =
                     counts.iter().map(|(from, count)| format!("{}={count:.0}", label(*from))).collect();
-                let _ = write!(text, "db0_distrib_{name}:{}\r\n", bins.join(","));
+                let _ = write!(text, "db{db}_distrib_{name}:{}\r\n", bins.join(","));
             }
         }
         if self.sampled > 0 {
@@ -210,11 +224,11 @@ mod tests {
     fn sizes_fall_between_powers_of_two() {
         let mut sizes = KeySizes::default();
         for len in [0, 1, 2, 3, 4, 1023, 1024, 2047, 2048] {
-            sizes.add(Type::String, len, 1.0);
+            sizes.add(0, Type::String, len, 1.0);
         }
         let mut other = KeySizes::default();
-        other.add(Type::String, 6, 2.6);
-        other.add(Type::Stream, 6, 1.0);
+        other.add(0, Type::String, 6, 2.6);
+        other.add(0, Type::Stream, 6, 1.0);
         sizes.merge(other);
         let mut text = String::new();
         sizes.write(&mut text);

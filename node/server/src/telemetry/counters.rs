@@ -68,7 +68,8 @@ impl Telemetry {
     pub fn count_denial(&mut self, reason: Reason) {
         *match reason {
             Reason::Command => &mut self.stats.denied_commands,
-            Reason::Key | Reason::Database => &mut self.stats.denied_keys,
+            Reason::Key => &mut self.stats.denied_keys,
+            Reason::Database => &mut self.stats.denied_databases,
             Reason::Auth => &mut self.stats.denied_logins,
             Reason::Channel => &mut self.stats.denied_channels,
         } += 1;
@@ -110,6 +111,12 @@ impl Telemetry {
     /// Counts expired hash fields that were deleted.
     pub fn count_expired_fields(&mut self, fields: usize) {
         self.stats.expired_fields += fields as u64;
+    }
+
+    /// Counts keys and hash fields once more, because active expiry has found them.
+    pub fn count_actively_expired(&mut self, keys: usize, fields: usize) {
+        self.stats.actively_expired_keys += keys as u64;
+        self.stats.actively_expired_fields += fields as u64;
     }
 
     /// Counts an active expiry cycle that reached its time limit.

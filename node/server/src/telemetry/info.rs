@@ -55,6 +55,9 @@ impl TelemetryInfo<'_> {
         let stats = &self.telemetry.stats;
         fields.sum("expired_keys", stats.expired_keys);
         fields.sum("expired_fields", stats.expired_fields);
+        fields.sum("expired_subkeys", stats.expired_fields);
+        fields.sum("expired_keys_active", stats.actively_expired_keys);
+        fields.sum("expired_subkeys_active", stats.actively_expired_fields);
         fields.sum("expired_time_cap_reached_count", stats.expire_time_cap_reached);
         fields.sum("evicted_keys", stats.evicted_keys);
         fields.sum("evicted_clients", stats.evicted_clients);
@@ -106,6 +109,8 @@ impl TelemetryInfo<'_> {
         fields.sum("acl_access_denied_cmd", stats.denied_commands);
         fields.sum("acl_access_denied_key", stats.denied_keys);
         fields.sum("acl_access_denied_channel", stats.denied_channels);
+        fields.sum("acl_access_denied_db", stats.denied_databases);
+        fields.zeros(&["acl_access_denied_tls_cert"]);
         fields.max("ringmaster_busy_share", stats.loop_stats.busy_share());
         fields.sum("ringmaster_forwarded_commands", stats.forwarded);
         fields.sum("ringmaster_commands_for_siblings", stats.run_for_siblings);
@@ -135,6 +140,10 @@ impl TelemetryInfo<'_> {
         fields.first("used_cpu_user_children", Value::Micros(children.user_us));
         fields.sum("used_cpu_sys_main_thread", Value::Micros(thread.system_us));
         fields.sum("used_cpu_user_main_thread", Value::Micros(thread.user_us));
+        fields.sum(
+            "used_active_time_main_thread",
+            Value::Micros(self.telemetry.stats.loop_stats.nanoseconds / 1000),
+        );
     }
 
     /// Notes that `used` bytes are in use, and returns the peak.
@@ -245,7 +254,7 @@ impl TelemetryInfo<'_> {
         let lacked = [
             ("login", stats.denied_logins),
             ("command", stats.denied_commands),
-            ("key", stats.denied_keys),
+            ("key", stats.denied_keys + stats.denied_databases),
             ("channel", stats.denied_channels),
         ];
         lacked.into_iter().map(|(what, count)| Sample::labelled("lacked", what, count as f64)).collect()

@@ -114,6 +114,10 @@ pub struct Stats {
     pub(super) expired_keys: u64,
     /// Expired hash fields that were deleted.
     pub(super) expired_fields: u64,
+    /// The expired keys that active expiry has found.
+    pub(super) actively_expired_keys: u64,
+    /// The same for hash fields.
+    pub(super) actively_expired_fields: u64,
     /// Keys evicted because of `maxmemory`.
     pub(super) evicted_keys: u64,
     /// Time for which memory exceeded `maxmemory`, in microseconds.
@@ -139,6 +143,8 @@ pub struct Stats {
     pub(super) denied_commands: u64,
     /// Commands denied because of a key.
     pub(super) denied_keys: u64,
+    /// Commands denied because of a database.
+    pub(super) denied_databases: u64,
     /// Commands denied because of a channel.
     pub(super) denied_channels: u64,
     /// Commands of ingress clients forwarded to siblings.

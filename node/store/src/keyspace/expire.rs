@@ -91,6 +91,16 @@ impl Keyspace {
         slice
     }
 
+    /// The number of hashes with fields that expire. It is estimated if that takes more than `looks` keys to examine.
+    pub fn count_hashes_with_expiry(&self, looks: usize) -> usize {
+        let tables =
+            || self.totals.slots_with_field_expiry.iter().map(|slot| &self.slots[slot.index()].table);
+        let found =
+            tables().flat_map(|table| table.iter()).take(looks).filter(|entry| field_expiry(entry).is_some());
+        let (found, keys) = (found.count(), tables().map(|table| table.len()).sum::<usize>());
+        found * keys / keys.clamp(1, looks.max(1))
+    }
+
     /// The first slot at or after the current position that has keys or fields that expire, wrapping around.
     fn next_to_sweep(&self) -> Option<Slot> {
         let from = self.sweep.slot;

@@ -3,7 +3,7 @@
 //! `null` becomes the null pointer, `cjson.null`, because a table cannot contain nil. Unless `decode_invalid_numbers`
 //! is off, numbers may also have forms that JSON forbids but C's `strtod` accepts (`0x10`, `inf`, `nan`).
 
-use super::{Settings, settings};
+use super::{IS_ARRAY, Settings, settings};
 use crate::lua::{NativeError, Stack};
 
 /// cjson.decode(text)
@@ -141,6 +141,12 @@ impl Decoder<'_> {
         self.descend(stack)?;
         stack.push_table(0, 0);
         let table = stack.top();
+        if self.settings.decode_array_with_array_mt {
+            stack.push_table(0, 1);
+            stack.push_boolean(true);
+            stack.set_field(table + 1, IS_ARRAY);
+            stack.set_metatable(table);
+        }
         let mut token = self.token();
         if token.0 != Token::ArrayEnd {
             for i in 1.. {

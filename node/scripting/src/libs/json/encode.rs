@@ -1,12 +1,13 @@
 //! Converts Lua values to JSON.
 //!
-//! A table is an array if all its keys are positive integers and it is not too sparse. An empty table is an object.
+//! A table is an array if all its keys are positive integers and it is not too sparse. An empty table is an object,
+//! unless its metatable says otherwise.
 
 use std::ffi::c_int;
 
 use base::number::format_general;
 
-use super::{InvalidNumbers, Settings, settings};
+use super::{IS_ARRAY, InvalidNumbers, Settings, settings};
 use crate::lua::{Kind, NativeError, Stack};
 
 /// cjson.encode(value)
@@ -88,7 +89,9 @@ impl Encoder {
             return Err(NativeError::Text(format!("Cannot serialise, excessive nesting ({depth})")));
         }
         match self.array_length(stack, table)? {
-            Some(len) if len > 0 => self.array(stack, table, len, depth),
+            Some(len) if len > 0 || stack.has_metafield(table, IS_ARRAY) => {
+                self.array(stack, table, len, depth)
+            }
             _ => self.object(stack, table, depth),
         }
     }

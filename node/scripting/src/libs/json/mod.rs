@@ -19,6 +19,7 @@ struct Settings {
     decode_max_depth: i32,
     encode_invalid_numbers: InvalidNumbers,
     decode_invalid_numbers: bool,
+    decode_array_with_array_mt: bool,
     encode_keep_buffer: bool,
     encode_number_precision: i32,
 }
@@ -31,6 +32,9 @@ enum InvalidNumbers {
     Null,
 }
 
+/// A table whose metatable has this field is an array, even if it is empty.
+const IS_ARRAY: &str = "__is_cjson_array";
+
 const DEFAULTS: Settings = Settings {
     sparse_convert: false,
     sparse_ratio: 2,
@@ -39,6 +43,7 @@ const DEFAULTS: Settings = Settings {
     decode_max_depth: 1000,
     encode_invalid_numbers: InvalidNumbers::Refused,
     decode_invalid_numbers: true,
+    decode_array_with_array_mt: false,
     encode_keep_buffer: true,
     encode_number_precision: 14,
 };
@@ -55,6 +60,9 @@ const FUNCTIONS: &[(&str, Native)] = &[
     ("encode_keep_buffer", |stack| switch(stack, |settings| &mut settings.encode_keep_buffer)),
     ("encode_invalid_numbers", encode_invalid_numbers),
     ("decode_invalid_numbers", |stack| switch(stack, |settings| &mut settings.decode_invalid_numbers)),
+    ("decode_array_with_array_mt", |stack| {
+        switch(stack, |settings| &mut settings.decode_array_with_array_mt)
+    }),
     ("new", new),
 ];
 

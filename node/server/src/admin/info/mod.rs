@@ -241,6 +241,7 @@ fn add_clients(host: &impl ReadInfo, totals: &ClientTotals, fields: &mut Fields)
     host.blocking_info().add_timeouts(fields);
     host.keyspace_info().add_watched_keys(fields);
     host.blocking_info().add_keys(fields);
+    host.client_info().add_pause(fields);
 }
 
 /// Section Stats, in the order of Redis.

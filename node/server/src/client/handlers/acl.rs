@@ -272,7 +272,9 @@ fn log_count(args: &Args<'_>) -> Result<usize, Error> {
 /// Writes the newest entries, as many as ACL LOG asks for. `entries` may come from several cores.
 pub fn write_log(entries: &[Entry], host: &impl HasEnv, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
     let mut entries = merge(entries);
-    entries.truncate(log_count(args)?.min(host.env().config().security.acllog_max_len as usize));
+    // With a limit of 0, the entries stay until the next denial.
+    let max = Some(host.env().config().security.acllog_max_len as usize).filter(|max| *max > 0);
+    entries.truncate(log_count(args)?.min(max.unwrap_or(usize::MAX)));
     reply.array(entries.len());
     entries.iter().for_each(|entry| write_entry(reply, entry, host.env().now_ms()));
     Ok(())
