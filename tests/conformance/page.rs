@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kit::{Client, Process, Value, empty_peer, ringmaster};
+use kit::{Client, Process, Value, empty_peer, has_redis_8_8, ringmaster};
 
 /// The beginnings of what Redis or Valkey have and Ringmaster has not, each with the reason.
-const MISSING: &[(&str, &str)] = &[("V", "no: vector sets are a module")];
+const MISSING: &[(&str, &str)] =
+    &[("AR", "no: arrays are not implemented"), ("V", "no: vector sets are a module")];
 
 /// The options of each command and subcommand.
 type Commands = BTreeMap<String, BTreeSet<String>>;
@@ -66,6 +67,9 @@ fn table(servers: &[Commands; 3]) -> String {
 
 #[test]
 fn the_page_has_the_commands_of_both_families() {
+    if !has_redis_8_8() {
+        return;
+    }
     let ask = |server: Process| commands(&Client::connect(server.port).line("COMMAND DOCS"));
     let table =
         table(&[empty_peer("REDIS8_SERVER"), empty_peer("VALKEY_SERVER"), ringmaster(1, &[])].map(ask));

@@ -190,11 +190,30 @@ pub fn has_io_uring() -> bool {
     let error = std::io::Error::last_os_error();
     let is_allowed = error.raw_os_error() == Some(libc::EFAULT);
     if !is_allowed {
-        let name = std::thread::current().name().unwrap_or_default().to_owned();
-        // `eprintln!` would be hidden unless the test fails.
-        writeln!(std::io::stderr(), "NOT RUN on io_uring: {name}: {error}").expect("it can be written");
+        say_not_run("on io_uring", &error.to_string());
     }
     is_allowed
+}
+
+/// Whether `REDIS8_SERVER` is Redis 8.8. If not, says that the calling test has not run.
+pub fn has_redis_8_8() -> bool {
+    let version = run(&peer_binary("REDIS8_SERVER").display().to_string(), &["--version"]).stdout;
+    let version = String::from_utf8_lossy(&version);
+    if !version.contains("v=8.8.") {
+        say_not_run("with Redis 8.8", version.trim());
+    }
+    version.contains("v=8.8.")
+}
+
+/// A program that comes with the server in `variable`, such as `valkey-cli`.
+pub fn peer_tool(variable: &str, name: &str) -> String {
+    peer_binary(variable).with_file_name(name).display().to_string()
+}
+
+fn say_not_run(how: &str, why: &str) {
+    let name = std::thread::current().name().unwrap_or_default().to_owned();
+    // `eprintln!` would be hidden unless the test fails.
+    writeln!(std::io::stderr(), "NOT RUN {how}: {name}: {why}").expect("it can be written");
 }
 
 /// Whether a server on `port` replies to PING.
