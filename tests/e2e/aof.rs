@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use kit::{Client, Process, Value, copy_folder, encode, ringmaster, run, standalone_peer, wait_until};
 
 use crate::dataset::{digest, fill, server};
+use crate::one_server::{Server, expect, next, send};
 
 const ALWAYS: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
 
@@ -393,4 +394,16 @@ fn what_one_command_did_is_one_in_the_log() {
     let log = String::from_utf8(fs::read(growing(&server)).unwrap()).unwrap();
     let words: Vec<&str> = log.split("\r\n").filter(|word| !word.starts_with(['*', '$'])).collect();
     assert_eq!(words.join(" ").trim(), "SELECT 0 MULTI SET a 1 INCR a EXEC FLUSHALL FLUSHALL");
+}
+
+#[test]
+fn waitaof_ends_when_the_file_is_turned_off() {
+    let server = Server::start(2, &["--appendonly", "yes", "--appendfsync", "no"]);
+    let (mut admin, mut clients) = (server.client(), [server.client(), server.core(0)]);
+    clients.iter_mut().for_each(|client| expect(client, "INCR b", ":"));
+    clients.iter_mut().for_each(|client| send(client, "WAITAOF 1 1 0"));
+    wait_until("both wait", || server.core(0).info("blocked_clients") == "2");
+    expect(&mut admin, "CONFIG SET appendonly no", "+OK");
+    clients.iter_mut().for_each(|client| assert!(next(client).starts_with("-ERR WAITAOF cannot be used")));
+    expect(&mut admin, "WAIT 1 9223372036854775807", "-ERR timeout is out of range");
 }

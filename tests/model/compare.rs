@@ -34,6 +34,7 @@ const CLOCKLESS: i64 = 4_000;
 
 /// Whether two replies are equivalent.
 pub fn same(how: Compare, theirs: &Value, ours: &Value) -> bool {
+    let (theirs, ours) = (&without_lag(theirs), &without_lag(ours));
     match how {
         Compare::Ignored => true,
         Compare::Near => near(theirs, ours),
@@ -47,6 +48,18 @@ pub fn same(how: Compare, theirs: &Value, ours: &Value) -> bool {
             same(Compare::Encoding, theirs, ours) || theirs.text() == "embstr" && ours.text() == "int"
         }
         how => reduce(how, theirs) == reduce(how, ours),
+    }
+}
+
+/// The lag of a consumer group is that of Redis, which `e2e/cluster/newer_commands.rs` compares.
+fn without_lag(reply: &Value) -> Value {
+    let (Value::Array(items) | Value::Typed(_, items)) = reply else { return reply.clone() };
+    let is_lag = |at: usize| at > 0 && matches!(&items[at - 1], Value::Bulk(name) if name == b"lag");
+    let items =
+        items.iter().enumerate().map(|(at, item)| if is_lag(at) { Value::Null } else { without_lag(item) });
+    match reply {
+        Value::Typed(kind, _) => Value::Typed(*kind, items.collect()),
+        _ => Value::Array(items.collect()),
     }
 }
 

@@ -4,6 +4,7 @@ mod guide;
 mod mixed;
 mod newer_commands;
 mod newer_peers;
+mod redis_migration;
 mod tools;
 
 use kit::{Process, ringmaster, run, wait_until};

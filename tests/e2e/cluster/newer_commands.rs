@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use kit::{Client, Value, encode, ringmaster, ringmaster_with_file, wait_until};
+use base::Random;
+use kit::{Client, Process, Value, encode, ringmaster, ringmaster_with_file, wait_until};
 
 use super::create;
 use crate::dataset::server;
-use crate::nodes::Implementation::{Ours, Valkey};
+use crate::nodes::Implementation::{Ours, Redis8, Valkey};
 use crate::nodes::{all_agree, ask};
 
 /// Runs a command on the node that `port` redirects it to.
@@ -151,4 +152,35 @@ fn reads_do_not_protect_a_key_under_lrm() {
     assert!(matches!(client.line("OBJECT IDLETIME b"), Value::Integer(1000..)));
     client.line("INCR b");
     assert!(matches!(client.line("OBJECT IDLETIME b"), Value::Integer(..1000)));
+}
+
+#[test]
+fn the_lag_and_the_newest_entry_of_a_stream_are_those_of_redis() {
+    let (ours, redis) = (Ours.master(), Redis8.master());
+    let (mut clients, mut random) = ([&ours, &redis].map(Process::connect_when_ok), Random::new(48));
+    let (mut last, mut lines) = (0, Vec::new());
+    for step in 0..3000 {
+        let (id, count) = (random.below(last + 2), random.below(6));
+        let line = match random.below(12) {
+            _ if step % 30 == 0 => {
+                (last, lines) = (0, Vec::new());
+                "DEL s".to_owned()
+            }
+            0..4 => {
+                last += 1;
+                format!("XADD s {last} a 1")
+            }
+            4 => format!("XDEL s {id}"),
+            5 => format!("XDEL s {last}"),
+            6 => format!("XTRIM s MAXLEN {count}"),
+            7 => format!("XGROUP CREATE s g{} {id} MKSTREAM", count % 2),
+            8 => format!("XGROUP SETID s g0 {id} ENTRIESREAD {}", 2 * id),
+            _ => format!("XREADGROUP GROUP g{} c COUNT 2 NOACK STREAMS s >", count % 2),
+        };
+        lines.push(line.clone());
+        for line in [&line, "XINFO GROUPS s", "XREAD STREAMS s +"] {
+            let [own, theirs] = clients.each_mut().map(|client| client.line(line));
+            assert_eq!(own, theirs, "{line} after {lines:?}");
+        }
+    }
 }

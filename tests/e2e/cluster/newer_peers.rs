@@ -2,11 +2,12 @@
 
 use std::fs;
 
-use kit::{Client, Process, Value, wait_until};
+use kit::{Client, Process, Value, peer_tool, run, wait_until};
 
 use crate::dataset::fill;
 use crate::nodes::Implementation::{self, Ours, Redis8, Valkey};
 use crate::nodes::{address, all_agree, ask, attach, cluster, is_master, manage, same_data};
+use crate::one_server::expect;
 use crate::replication::writer::Writer;
 
 /// A hash in slot 0 with a field that expires, which each family stores in a way of its own.
@@ -169,4 +170,44 @@ fn an_unknown_command_stops_replication() {
     assert_eq!(ask(&replica, "CLUSTER REPLICATE NO ONE"), "OK");
     all_agree(&[&master, &replica]);
     assert!(is_master(&replica) && replica.connect_when_ok().line("DBSIZE") == Value::Integer(0));
+}
+
+#[test]
+fn redis_takes_a_stream_whose_first_node_was_emptied() {
+    let [ours, redis] = [Ours, Redis8].map(Implementation::master);
+    expect(&mut ours.connect_when_ok(), "XADD s 1 a 1;XADD s 5 a 2;XDEL s 5;XTRIM s MINID 3", ":1");
+    carry(&ours, &redis);
+    expect(&mut redis.connect_when_ok(), "XADD s 5 a 1", "-ERR The ID specified in XADD is equal or smaller");
+}
+
+#[test]
+fn valkey_cli_reshards_and_rebalances_with_atomic_migration() {
+    let (masters, _) = cluster([Ours, Ours, Valkey], &[]);
+    let (first, [from, to]) = (address(&masters[0]), [0, 1].map(|at| ask(&masters[at], "CLUSTER MYID")));
+    ask(&masters[0], "SET {06S}a 1");
+    let reshard =
+        ["reshard", &first, "--cluster-from", &from, "--cluster-to", &to, "--cluster-slots", "3000"];
+    for (words, owner) in [(&reshard[..], 1), (&["rebalance", &first], 0)] {
+        let options = ["--cluster-yes", "--cluster-use-atomic-slot-migration"];
+        let output =
+            run(&peer_tool("VALKEY_SERVER", "valkey-cli"), &[&["--cluster"], words, &options].concat());
+        assert!(output.status.success(), "{output:?}");
+        all_agree(&masters.iter().collect::<Vec<_>>());
+        assert_eq!(ask(&masters[owner], "GET {06S}a"), "1");
+    }
+}
+
+#[test]
+fn shards_show_announced_ports_and_a_replica_that_was_reset() {
+    let (master, replica) = (Ours.master(), Ours.empty());
+    ask(&replica, "CONFIG SET cluster-announce-client-port 6400");
+    attach(&replica, &master);
+    let mut client = Client::connect(master.port);
+    wait_until("the port is known", || client.line("CLUSTER SHARDS").to_string().contains("\"port\", :6400"));
+    assert_eq!(ask(&replica, "CLUSTER RESET"), "OK");
+    let id = ask(&replica, "CLUSTER MYSHARDID");
+    let has_id = |shard: &Value| shard.items()[5].text() == id;
+    wait_until("it has a shard of its own", || client.line("CLUSTER SHARDS").items().iter().any(has_id));
+    let to_itself = format!("CLUSTER SETSLOT 0 MIGRATING {}", ask(&master, "CLUSTER MYID"));
+    expect(&mut client, &to_itself, "-ERR Target node is myself");
 }

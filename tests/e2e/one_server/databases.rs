@@ -90,3 +90,37 @@ fn a_user_stays_in_its_databases() {
         "-ERR ACL failure in script",
     );
 }
+
+#[test]
+fn a_queued_command_is_judged_in_the_database_that_it_will_run_in() {
+    let server = Server::start(2, &["--cluster-databases", "4"]);
+    let mut admin = server.client();
+    admin.call(&[
+        "ACL",
+        "SETUSER",
+        "app",
+        "on",
+        "nopass",
+        "(db=0 ~* +@all -@read)",
+        "(db=2 ~* +@all -@write)",
+    ]);
+    for mut client in [server.client_on(0), server.client_on(1), server.core(0)] {
+        expect(&mut client, "AUTH app any;MULTI;SET b 1;SELECT 2;GET b;SELECT 0;DEL b;EXEC", "*[+OK, +OK, ");
+        expect(&mut client, "MULTI;SET b 1;SELECT 2;SET b 2", "-NOPERM");
+        expect(&mut client, "EXEC", "-EXECABORT");
+        expect(&mut admin, "EXISTS b", ":0");
+    }
+}
+
+#[test]
+fn a_queued_command_is_routed_by_the_keys_of_its_database() {
+    let server = Server::start(2, &["--cluster-databases", "4"]);
+    let (mut source, mut target) = (server.core(0), server.core(1));
+    let [from, to] = [&mut source, &mut target].map(|core| core.line("CLUSTER MYID").text());
+    expect(&mut source, "SET {b}0 zero;SELECT 2;SET {b}2 two;SELECT 0", "+OK");
+    expect(&mut target, &format!("CLUSTER SETSLOT 3300 IMPORTING {from}"), "+OK");
+    expect(&mut source, &format!("CLUSTER SETSLOT 3300 MIGRATING {to}"), "+OK");
+    expect(&mut source, "MULTI;SELECT 2;GET {b}2;SELECT 0;GET {b}0;EXEC", "*[+OK, two, +OK, zero]");
+    // Written here, it would hide what the target has under that name.
+    expect(&mut source, "MULTI;SELECT 2;SET {b}0 other", "-ASK");
+}

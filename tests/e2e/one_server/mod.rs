@@ -5,6 +5,7 @@ mod blocking;
 mod client_moves;
 mod databases;
 mod import;
+mod introspection;
 mod replicas;
 mod roles;
 mod scripts;

@@ -1,0 +1,88 @@
+//! What INFO, CLIENT and CONFIG tell an operator about the whole process.
+
+use kit::{Value, wait_until};
+
+use super::{Server, expect};
+
+#[test]
+fn info_has_sizes_and_expiring_fields_of_every_database() {
+    let server = Server::start(2, &[]);
+    let client = &mut server.client();
+    expect(client, "SET a 1;SELECT 3;RPUSH a 1 2 3 4;RPUSH b 1 2 3 4 5", ":5");
+    let sizes =
+        ["db0_distrib_strings_sizes", "db3_distrib_lists_items"].map(|name| client.info_in("keysizes", name));
+    assert_eq!(sizes, ["1=1", "4=2"]);
+    expect(
+        client,
+        "HSET {a}h f 1 g 2;HSET {b}h f 1 g 2;HEXPIRE {a}h 999 FIELDS 1 f;HEXPIRE {b}h 999 FIELDS 1 f",
+        "*[:1]",
+    );
+    assert_eq!(client.info("db0"), "keys=1,expires=0,avg_ttl=0");
+    assert_eq!(client.info("db3"), "keys=4,expires=0,avg_ttl=0,subexpiry=2,keys_with_volatile_items=2");
+    expect(client, "HEXPIRE {a}h 0 FIELDS 1 f;HPEXPIRE {b}h 1 FIELDS 1 f;SET c 1 PX 1", "+OK");
+    let names = ["expired_fields", "expired_subkeys", "expired_subkeys_active", "expired_keys_active"];
+    wait_until("they are counted", || names.map(|name| client.info(name)) == ["2", "2", "1", "1"]);
+    expect(client, "CLIENT PAUSE 60000 WRITE", "+OK");
+    assert_eq!(["paused_reason", "paused_actions"].map(|name| client.info(name)), ["client_pause", "write"]);
+}
+
+#[test]
+fn a_client_counts_its_watched_keys_on_all_cores() {
+    let server = Server::start(2, &[]);
+    let mut client = server.client();
+    for (lines, count) in [("WATCH a b;WATCH b a {a}2 {b}2", 4), ("SELECT 1;WATCH a b", 6), ("UNWATCH", 0)] {
+        expect(&mut client, lines, "+OK");
+        let info = client.line("CLIENT INFO").text();
+        assert!(info.contains(&format!(" watch={count} ")), "{info}");
+    }
+}
+
+#[test]
+fn a_filter_may_be_given_twice() {
+    let server = Server::start(2, &[]);
+    let (mut admin, mut others) = (server.client(), [0, 1].map(|core| server.client_on(core)));
+    expect(&mut others[0], "CLIENT SETNAME one", "+OK");
+    expect(&mut others[1], "CLIENT SETNAME two", "+OK");
+    let ids =
+        others.each_mut().map(|client| client.line("CLIENT ID").to_string().replace(':', "ID ")).join(" ");
+    for (filter, count) in [("NAME none NAME two", 1), ("NOT-NAME one NOT-NAME two", 0), ("", 2)] {
+        assert_eq!(
+            admin.line(format!("CLIENT LIST {ids} {filter}").trim()).text().lines().count(),
+            count,
+            "{filter}"
+        );
+    }
+    assert_eq!(admin.line(&format!("CLIENT KILL {ids}")), Value::Integer(2));
+}
+
+#[test]
+fn directives_that_config_get_hides_are_known() {
+    let server = Server::start(
+        1,
+        &["--lua-enable-deprecated-api", "no", "--slot-migration-max-failover-repl-bytes", "-1"],
+    );
+    let client = &mut server.client();
+    expect(
+        client,
+        "CONFIG SET io-threads 4 min-string-size-avoid-copy-reply 0 lazyexpire-nested-arbitrary-keys no",
+        "+OK",
+    );
+    expect(
+        client,
+        "CONFIG GET slot-migration-max-failover-repl-bytes",
+        "*[slot-migration-max-failover-repl-bytes, -1]",
+    );
+    expect(client, "CONFIG GET lua-enable-*", "*[]");
+}
+
+#[test]
+fn touch_counts_after_client_no_touch() {
+    let server = Server::start(
+        2,
+        &["--maxmemory-policy", "allkeys-lfu", "--lfu-log-factor", "0", "--lfu-decay-time", "0"],
+    );
+    for key in ["a", "b"] {
+        let lines = format!("CLIENT NO-TOUCH ON;SET {key} 1;GET {key};TOUCH {key};OBJECT FREQ {key}");
+        expect(&mut server.client(), &lines, ":6");
+    }
+}
