@@ -122,6 +122,15 @@ fn reduce(mark: char, reply: Value) -> Value {
     }
 }
 
+/// No subcommands are an empty set in Valkey 9.1.0, and an empty array in 9.1.2.
+fn without_empty_sets(reply: Value) -> Value {
+    match reply {
+        Value::Typed('~', items) if items.is_empty() => Value::Array(items),
+        Value::Array(items) => Value::Array(items.into_iter().map(without_empty_sets).collect()),
+        other => other,
+    }
+}
+
 fn kind(value: &Value) -> &'static str {
     match value {
         Value::Simple(_) => "simple",
@@ -166,7 +175,11 @@ fn replay(transcript: &str, port: u16, proto: &'static str, cores: u16) -> Vec<(
         .map(|line| {
             let mark = line.chars().next().filter(|c| MARKS.contains(c));
             let command = line.trim_start_matches(MARKS);
-            (line.to_owned(), reduce(mark.unwrap_or(' '), client.call(&words(command))))
+            let reply = reduce(mark.unwrap_or(' '), client.call(&words(command)));
+            (
+                line.to_owned(),
+                if command.starts_with("COMMAND INFO") { without_empty_sets(reply) } else { reply },
+            )
         })
         .collect()
 }

@@ -5,8 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use kit::{Client, Process, Value, empty_peer, has_redis_8_8, ringmaster};
 
 /// The beginnings of what Redis or Valkey have and Ringmaster has not, each with the reason.
-const MISSING: &[(&str, &str)] =
-    &[("AR", "no: arrays are not implemented"), ("V", "no: vector sets are a module")];
+const MISSING: &[(&str, &str)] = &[
+    ("AR", "no: arrays are not implemented"),
+    ("CLUSTER SYNCSLOTS", "yes, but COMMAND DOCS does not list them"),
+    ("V", "no: vector sets are a module"),
+];
 
 /// The options of each command and subcommand.
 type Commands = BTreeMap<String, BTreeSet<String>>;

@@ -18,6 +18,9 @@ const NO_CONTENT: [&[u8]; 4] = [b"radix-tree-keys", b"radix-tree-nodes", b"seen-
 /// Reply of HPEXPIRETIME for a field that does not exist.
 const NO_FIELD: i64 = -2;
 
+/// The beginnings of the fields that Redis 8.8 has for every stream, and other servers never or only after their use.
+const ONLY_IN_REDIS: [&[u8]; 4] = [b"idmp-", b"pids-", b"iids-", b"nacked-"];
+
 type Words = Vec<Vec<u8>>;
 
 /// The content of a key.
@@ -188,7 +191,12 @@ fn content_of(reply: Value) -> Value {
     let mut items = items.into_iter();
     while let Some(item) = items.next() {
         match item {
-            Value::Bulk(name) if NO_CONTENT.contains(&&name[..]) => drop(items.next()),
+            Value::Bulk(name)
+                if NO_CONTENT.contains(&&name[..])
+                    || ONLY_IN_REDIS.iter().any(|start| name.starts_with(start)) =>
+            {
+                drop(items.next())
+            }
             item => content.push(content_of(item)),
         }
     }

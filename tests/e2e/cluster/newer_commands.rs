@@ -174,7 +174,10 @@ fn the_lag_and_the_newest_entry_of_a_stream_are_those_of_redis() {
             5 => format!("XDEL s {last}"),
             6 => format!("XTRIM s MAXLEN {count}"),
             7 => format!("XGROUP CREATE s g{} {id} MKSTREAM", count % 2),
-            8 => format!("XGROUP SETID s g0 {id} ENTRIESREAD {}", 2 * id),
+            8 => format!(
+                "XGROUP SETID s g0 {}",
+                if count < 2 { "$ ENTRIESREAD 99".into() } else { id.to_string() }
+            ),
             _ => format!("XREADGROUP GROUP g{} c COUNT 2 NOACK STREAMS s >", count % 2),
         };
         lines.push(line.clone());

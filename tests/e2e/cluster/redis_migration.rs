@@ -10,16 +10,14 @@ use crate::nodes::Implementation::{self, Ours, Redis8};
 use crate::nodes::{all_agree, ask, attach, same_data};
 use crate::one_server::expect;
 
-const ALL: &str = "0 16383";
+/// A node that loses its last slot becomes a replica.
+const NEARLY_ALL: &str = "1 16382";
 
-/// A node with all slots, and one without. Neither becomes a replica when it has none.
+/// A node with all slots, and one without.
 fn pair(owner: Implementation, other: Implementation) -> (Process, Process) {
     let nodes = (owner.master(), other.empty());
     for node in [&nodes.0, &nodes.1] {
-        assert_eq!(
-            ask(node, "CONFIG SET cluster-allow-replica-migration no repl-diskless-sync-delay 0"),
-            "OK"
-        );
+        assert_eq!(ask(node, "CONFIG SET repl-diskless-sync-delay 0"), "OK");
     }
     ask(&nodes.1, &format!("CLUSTER MEET 127.0.0.1 {}", nodes.0.port));
     all_agree(&[&nodes.0, &nodes.1]);
@@ -68,7 +66,7 @@ fn slots_go_there_and_back_under_writes() {
     let replicas = [Ours.empty(), Ours.empty()];
     attach(&replicas[0], &redis);
     attach(&replicas[1], &ours);
-    replicas.iter().for_each(|node| _ = ask(node, "CONFIG SET cluster-allow-replica-migration no"));
+    import(&mut Client::connect(ours.port), "0 0", "completed");
     let mut client = redis.connect_when_ok();
     fill(&mut client);
     expect(&mut client, "HSET timed a 1 b 2;HPEXPIREAT timed 9999999999999 FIELDS 1 a", "*[:1]");
@@ -85,7 +83,7 @@ fn slots_go_there_and_back_under_writes() {
         let moves = scope.spawn(|| {
             for (source, target) in [(&redis, &ours), (&ours, &redis), (&redis, &ours)] {
                 ask(target, "FUNCTION FLUSH");
-                import(&mut Client::connect(target.port), ALL, "completed");
+                import(&mut Client::connect(target.port), NEARLY_ALL, "completed");
                 let seen = rounds.load(Relaxed);
                 wait_until("writes go on", || rounds.load(Relaxed) > seen + 1 || writer.is_finished());
                 wait_until("the source has no keys", || {
@@ -121,6 +119,7 @@ fn nodes_with_passwords_log_in_with_the_secret_of_the_bus() {
     let (ours, redis) = pair(Ours, Redis8);
     let mut clients = [&ours, &redis].map(Process::connect_when_ok);
     expect(&mut clients[0], "SET b 1", "+OK");
+    import(&mut clients[1], "0 0", "completed");
     clients.iter_mut().for_each(|client| expect(client, "CONFIG SET requirepass word;AUTH word", "+OK"));
     for target in [1, 0] {
         import(&mut clients[target], "3300 3300", "completed");
@@ -163,7 +162,7 @@ fn slots_are_not_claimed_when_redis_may_have_resumed_its_writes() {
     let replica = Ours.empty();
     attach(&replica, &ours);
     let (mut source, mut target) = (redis.connect_when_ok(), Client::connect(ours.port));
-    expect(&mut source, "SET b 1;CONFIG SET cluster-slot-migration-write-pause-timeout 1", "+OK");
+    expect(&mut source, "SET b 1;CONFIG SET cluster-slot-migration-write-pause-timeout 0", "+OK");
     import(&mut target, "3300 3300", "failed");
     wait_until("Redis takes writes", || source.line("INCR b") == Value::Integer(2));
     expect(&mut target, "CLUSTER COUNTKEYSINSLOT 3300", ":0");

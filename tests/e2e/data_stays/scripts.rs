@@ -109,9 +109,7 @@ fn a_demoted_master_holds_all_of_it_until_its_full_sync() {
         let (mut caller, mut reader) = (Client::connect(port), Client::connect(master.port));
         let script = format!("EVAL {SCRIPT} 2 {{b}}1 {{b}}2");
         if is_in_multi {
-            for line in ["MULTI", &script, "INCR {b}3"] {
-                assert!(!caller.line(line).to_string().starts_with('-'), "{line}");
-            }
+            expect(&mut caller, &format!("MULTI;{script};INCR {{b}}3"), "+QUEUED");
         }
         send(&mut caller, if is_in_multi { "EXEC" } else { &script });
         wait_until("the script is suspended", || reader.line("PING").text().starts_with("BUSY"));

@@ -127,8 +127,11 @@ impl Encoder {
         len: usize,
         depth: i32,
     ) -> Result<(), NativeError> {
+        self.out.push(b'[');
         for i in 1..=len {
-            self.out.push(if i == 1 { b'[' } else { b',' });
+            if i > 1 {
+                self.out.push(b',');
+            }
             stack.get_item(table, i);
             let item = stack.top();
             self.value(stack, item, depth)?;

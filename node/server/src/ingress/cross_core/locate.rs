@@ -228,14 +228,15 @@ pub(super) fn locate(
 
 /// The core that had `slot` until it became a replica, under the script that has written there.
 fn demoted_owner(host: &mut impl LocateKeys, question: Question, slot: Slot) -> Option<u16> {
-    if question.demand.may_refuse || !host.coordinator().has_lock() {
+    if question.demand.may_refuse {
         return None;
     }
-    let answers = host.on_cores(&host.all_cores(), |core| {
+    let cores = if host.coordinator().has_lock() { host.all_cores() } else { distinct([host.env().index()]) };
+    let answers = host.on_cores(&cores, |core| {
         let Locator { cluster, scripting, .. } = core.locator();
         scripting.outlives_master() && cluster.is_mine_or_my_masters(slot)
     });
-    host.all_cores().into_iter().zip(answers).find_map(|(core, is_owner)| is_owner.then_some(core))
+    cores.into_iter().zip(answers).find_map(|(core, is_owner)| is_owner.then_some(core))
 }
 
 /// The usual case in a process of replicas, in one job for all: the cores that replicate `keys` admit this command.

@@ -113,8 +113,8 @@ impl SourcePause {
     }
 
     /// Whether the pause is certain to be in its first half, which leaves the second for the claim.
-    fn is_young(&self) -> bool {
-        self.acks.front().is_some_and(|(_, sent)| sent.elapsed() < self.length / 2)
+    fn is_young(&self, now: Instant) -> bool {
+        self.acks.front().is_some_and(|(_, sent)| now.duration_since(*sent) < self.length / 2)
     }
 }
 
@@ -188,7 +188,7 @@ impl<H: RequestHost> Relay<'_, H> {
         }
         pause.note_stream(changes.offset);
         self.core.end_changes().await?;
-        if !pause.is_young() {
+        if !pause.is_young(Instant::now()) {
             return Err(MigrationError::Failed("The source may have resumed its writes".into()));
         }
         self.core.grant().await?;
@@ -227,5 +227,22 @@ impl<H: RequestHost> Relay<'_, H> {
         self.core.end_commands().await?;
         self.core.flush().await?;
         Ok(false)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pause_counts_from_the_first_acknowledgement_near_the_end() {
+        let (now, length) = (Instant::now(), Duration::from_secs(100));
+        let acks = [(0, now), (500, now), (900, now)].into();
+        let mut pause = SourcePause { lag_max: 100, length, acks };
+        pause.note_stream(600);
+        assert_eq!(pause.acks.len(), 2);
+        assert!(pause.is_young(now + length / 3) && !pause.is_young(now + length / 2));
+        pause.note_stream(1001);
+        assert!(!pause.is_young(now), "no acknowledgement explains this pause");
     }
 }
