@@ -399,7 +399,8 @@ fn make_wrong(words: &mut Vec<Vec<u8>>, random: &mut Random) {
         return;
     }
     let at = 1 + random.below(words.len() as u64 - 1) as usize;
-    let is_fragile = words[0].ends_with(b"SCAN") || words[0] == b"LSET";
+    // Valkey 9.1.0 takes any word in the place of FIELDS, which later versions refuse, as we do.
+    let is_fragile = words[0].ends_with(b"SCAN") || words[0] == b"LSET" || words[at] == b"FIELDS";
     let tells_keys = at == 1 || matches!(words[at].as_slice(), b"STREAMS" | b"STORE" | b"STOREDIST");
     if is_fragile || tells_keys {
         return;
