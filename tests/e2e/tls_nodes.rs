@@ -117,6 +117,24 @@ fn a_cluster_with_redis() {
 }
 
 #[test]
+fn slots_come_from_redis_over_encrypted_links() {
+    if !kit::has_redis_8_8() {
+        return;
+    }
+    let paper = TestAuthority::new();
+    let (theirs, ours) =
+        (Node::start(&paper, |args| empty_peer_with("REDIS8_SERVER", args)), Node::ours(&paper));
+    cluster(&theirs, &ours, &[]);
+    let keys = write(&theirs);
+    assert_eq!(theirs.ask("CONFIG SET repl-diskless-sync-delay 0"), "OK");
+    ours.ask("CLUSTER MIGRATION IMPORT 0 8190");
+    let status = || Client::connect(ours.process.port).line("CLUSTER MIGRATION STATUS ALL").to_string();
+    wait_until("the import has ended", || status().contains("completed") || status().contains("failed"));
+    assert!(status().contains("completed"), "{}", status());
+    holds(&ours, keys);
+}
+
+#[test]
 fn a_stranger_is_no_node_until_its_certificate_is_replaced() {
     let (paper, strangers) = (TestAuthority::new(), TestAuthority::new());
     let (node, stranger) = (Node::ours(&paper), Node::ours(&strangers));

@@ -170,3 +170,36 @@ fn slots_are_not_claimed_when_redis_may_have_resumed_its_writes() {
     import(&mut target, "3300 3300", "completed");
     expect(&mut target, "GET b", "2");
 }
+
+#[test]
+fn slots_are_not_claimed_when_redis_has_cancelled_after_the_end_of_its_stream() {
+    if !has_redis_8_8() {
+        return;
+    }
+    let (redis, ours) = pair(Redis8, Ours);
+    let replica = Ours.empty();
+    attach(&replica, &ours);
+    let (mut source, mut target) = (redis.connect_when_ok(), Client::connect(ours.port));
+    expect(&mut source, "SET b 1;CONFIG SET cluster-slot-migration-write-pause-timeout 600000", "+OK");
+    // The target waits for its replica after the snapshot, and again after the stream.
+    replica.freeze();
+    target.line("CLUSTER MIGRATION IMPORT 3300 3300");
+    let mut source_is = |state: &str| source.line("CLUSTER MIGRATION STATUS ALL").to_string().contains(state);
+    wait_until("the snapshot has come", || {
+        target.line("CLUSTER GETSLOTMIGRATIONS").to_string().contains("waiting-for-paused")
+    });
+    redis.freeze();
+    replica.thaw();
+    wait_until("the replica has it", || {
+        target.info("slave0").contains(&format!("offset={},", target.info("master_repl_offset")))
+    });
+    replica.freeze();
+    redis.thaw();
+    wait_until("the stream has ended", || source_is("stream-eof"));
+    expect(&mut source, "CLUSTER MIGRATION CANCEL ALL;INCR b", ":2");
+    replica.thaw();
+    let mut status = || target.line("CLUSTER MIGRATION STATUS ALL").to_string();
+    wait_until("the import has ended", || status().contains("failed") || status().contains("completed"));
+    assert!(status().contains("failed"));
+    expect(&mut source, "GET b", "2");
+}

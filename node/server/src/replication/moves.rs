@@ -28,6 +28,8 @@ impl Replication {
         }
         if cluster.has_replicas() {
             self.feed_note(note, slots);
+            // A replica of Redis or Valkey does not know the note, and would acknowledge it up to a second later.
+            self.ask_for_acks();
         }
         self.offset()
     }

@@ -125,7 +125,13 @@ impl Channel {
             return self.stream.read(buffer).await;
         }
         while self.plain.is_empty() && !self.ended {
-            self.receive().await?;
+            // Redis ends a snapshot with a record that cannot be decrypted, because its child has used the session. What
+            // came before is read first, and then the stream has ended.
+            match self.receive().await {
+                Err(error) if self.plain.is_empty() => return Err(error),
+                Err(_) => self.ended = true,
+                Ok(()) => {}
+            }
         }
         let len = self.plain.len().min(buffer.len());
         buffer[..len].copy_from_slice(&self.plain[..len]);

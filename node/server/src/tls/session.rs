@@ -83,12 +83,16 @@ impl TlsSession {
             if self.session.read_tls(&mut received).unwrap_or(0) == 0 {
                 return Ok(false);
             }
-            let state = self.session.process_new_packets().map_err(explain)?;
-            plain.resize(state.plaintext_bytes_to_read().min(PORTION), 0);
+            // The records before a bad one count.
+            let state = self.session.process_new_packets().map_err(explain);
+            plain.resize(
+                state.as_ref().map_or(PORTION, |state| state.plaintext_bytes_to_read().min(PORTION)),
+                0,
+            );
             while let Ok(count @ 1..) = self.session.reader().read(&mut plain) {
                 hear(&plain[..count]);
             }
-            if state.peer_has_closed() {
+            if state?.peer_has_closed() {
                 return Ok(false);
             }
         }

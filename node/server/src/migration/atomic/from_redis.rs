@@ -50,7 +50,7 @@ pub async fn import_from_redis<H: RequestHost>(
     snapshot.expect(&format!("CLUSTER SYNCSLOTS RDBCHANNEL {name}"), "+SLOTSSNAPSHOT").await?;
     let (session, mut core) = connect_to_core(host, source)?;
     core.expect(&establish_command(source, name, slots), "+OK").await?;
-    let mut relay = Relay { host, source, core };
+    let mut relay = Relay { host, source, name, core };
     let outcome = relay.run(Commands::new(snapshot, limit), Commands::new(changes, limit), pause).await;
     if outcome.is_err() {
         fail_import_because(&mut *host.borrow_mut(), session, &final_state(outcome).1);
@@ -60,7 +60,14 @@ pub async fn import_from_redis<H: RequestHost>(
 
 /// Connects to Redis as a node of its cluster. It may have adopted the least secret since it last announced its own.
 async fn log_in<H: RequestHost>(host: &RefCell<H>, source: NodeId) -> Result<Link, MigrationError> {
-    let mut link = connect_to(host, source).await?;
+    log_in_on(connect_to(host, source).await?, host, source).await
+}
+
+async fn log_in_on<H: RequestHost>(
+    mut link: Link,
+    host: &RefCell<H>,
+    source: NodeId,
+) -> Result<Link, MigrationError> {
     let own = host.borrow().cluster().find_node(source).and_then(|node| node.secret.as_deref().copied());
     let least = host.borrow().cluster().redis_secrets().min().copied();
     let mut outcome = Ok(());
@@ -155,6 +162,7 @@ impl Commands {
 struct Relay<'a, H> {
     host: &'a RefCell<H>,
     source: NodeId,
+    name: NodeId,
     core: Link,
 }
 
@@ -188,11 +196,21 @@ impl<H: RequestHost> Relay<'_, H> {
         }
         pause.note_stream(changes.offset);
         self.core.end_changes().await?;
-        if !pause.is_young(Instant::now()) {
+        let has_resumed = executor::with_timeout(pause.length / 4, self.has_source_given_up()).await;
+        if has_resumed == Some(true) || !pause.is_young(Instant::now()) {
             return Err(MigrationError::Failed("The source may have resumed its writes".into()));
         }
         self.core.grant().await?;
         Ok(self.core.await_target().await?)
+    }
+
+    /// Whether the source has cancelled its task or has restarted, which it does not tell after the end of its stream. One
+    /// that cannot be reached takes no writes either.
+    async fn has_source_given_up(&self) -> bool {
+        let Ok(link) = connect_to(self.host, self.source).await else { return false };
+        let Ok(mut link) = log_in_on(link, self.host, self.source).await else { return true };
+        let status = link.ask(&format!("CLUSTER MIGRATION STATUS ID {}", self.name)).await;
+        !status.is_ok_and(|words| words.iter().any(|word| word == "stream-eof"))
     }
 
     /// Passes on the commands that have arrived whole. Returns whether `CLUSTER SYNCSLOTS last` was among them.

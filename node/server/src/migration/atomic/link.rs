@@ -224,10 +224,16 @@ fn check_ok(words: &[String]) -> io::Result<()> {
 
 /// The words of a command. Any other reply counts as one word, with its type byte: `+OK`.
 fn words_of(reply: ParsedReply<'_>) -> Vec<String> {
-    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     match reply.header() {
         ReplyHeader::Array(_) => {
-            reply.elements().map(|word| text(word.string().unwrap_or_default())).collect()
+            let words = |element: ParsedReply<'_>| match element.header() {
+                ReplyHeader::Array(_) => {
+                    Vec::from_iter(element.elements().map(|word| text(word.string().unwrap_or_default())))
+                }
+                _ => vec![text(element.string().unwrap_or_default())],
+            };
+            reply.elements().flat_map(words).collect()
         }
         _ => vec![text(reply.raw().trim_ascii_end())],
     }
