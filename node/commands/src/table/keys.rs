@@ -5,7 +5,7 @@
 use std::iter;
 
 use crate::args::Args;
-use crate::table::Command;
+use crate::table::{Command, CrossCore, Lend};
 
 /// How a command uses the keys of a specification, with the names of COMMAND INFO.
 pub type KeyFlags = u16;
@@ -269,7 +269,8 @@ impl Command {
     /// Like [`Command::each_key`], but only for keys that the command may create, change or delete.
     pub fn each_written_key(&self, args: &Args<'_>, each: &mut dyn FnMut(usize)) -> Result<(), KeyError> {
         self.each_key_use(args, &mut |index, flags| {
-            if flags & (RW | OW | RM) != 0 {
+            // XREADGROUP changes its groups, although it needs only the permission to read.
+            if flags & (RW | OW | RM) != 0 || self.cross_core == CrossCore::Lend(Lend::EachStream) {
                 each(index);
             }
         })

@@ -122,10 +122,17 @@ mod tests {
         let keys = [Bytes::from_static(b"a"), Bytes::from_static(b"a"), Bytes::from_static(b"b")];
         migrating.add(Slot::ZERO, &keys);
         assert!(migrating.holds_slot(Slot::ZERO));
-        for line in ["set a 1", "del x b", "copy x a", "migrate h 1 a 0 0", "eval return 0"] {
+        for line in [
+            "set a 1",
+            "del x b",
+            "copy x a",
+            "migrate h 1 a 0 0",
+            "eval return 0",
+            "xreadgroup group g c streams a >",
+        ] {
             assert!(holds(&migrating, line), "{line}");
         }
-        for line in ["get a", "set x 1", "copy a x", "sort a"] {
+        for line in ["get a", "set x 1", "copy a x", "sort a", "xread streams a 0"] {
             assert!(!holds(&migrating, line), "{line}");
         }
         migrating.remove(Slot::ZERO, &keys);
