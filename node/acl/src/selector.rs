@@ -142,6 +142,17 @@ impl Selector {
         Ok(())
     }
 
+    /// Whether a key may be read, or with `writes` written.
+    pub fn allows_key(&self, key: &[u8], writes: bool) -> bool {
+        let needed = if writes { WRITE } else { READ };
+        match &self.keys {
+            Allowed::All => true,
+            Allowed::Listed(keys) => {
+                keys.iter().any(|one| one.access & needed != 0 && one.pattern.matches(key))
+            }
+        }
+    }
+
     /// Whether all keys may be read.
     pub fn reads_every_key(&self) -> bool {
         match &self.keys {

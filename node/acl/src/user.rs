@@ -181,6 +181,12 @@ impl User {
         selectors.any(|selector| selector.check(database, found, args).is_ok() && selector.reads_every_key())
     }
 
+    /// Whether the user may read a key of database 0 that a command finds by itself, or with `writes` delete it.
+    pub fn may_use_unnamed_key(&self, found: &CommandRef, args: &Args<'_>, key: &[u8], writes: bool) -> bool {
+        self.selectors()
+            .any(|selector| selector.allows_key(key, writes) && selector.check(0, found, args).is_ok())
+    }
+
     /// Whether the user may use a channel. If it is a pattern, the user must have exactly the same pattern.
     pub fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
         self.selectors().any(|selector| selector.allows_channel(channel, is_pattern))

@@ -116,6 +116,12 @@ marks! {
     /// A pop on keys of several cores meets one that leaves it to a cross-core transaction.
     SearchNeedsLock,
 
+    // Search
+    /// A search goes on in a further slice.
+    SearchPauses,
+    /// A search begins again, because keys have moved between cores.
+    SearchBeginsAgain,
+
     // Suspended scripts
     /// A script of a cross-core transaction is suspended.
     ScriptSuspendsAllCores,

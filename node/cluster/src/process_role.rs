@@ -26,6 +26,11 @@ impl Cluster {
         replicas.find(|replica| self.is_in_process(*replica))
     }
 
+    /// Whether the keys of the master `node` are in this process, or in its replica here.
+    pub fn is_answered_in_process(&self, node: NodeIndex) -> bool {
+        self.is_in_process(node) || self.is_process_of_replicas() && self.replica_in_process(node).is_some()
+    }
+
     /// Whether this node is the replica that stands for a master in another process.
     pub fn stands_for_master(&self) -> bool {
         let is_mine = |master| self.replica_in_process(master) == Some(self.me);

@@ -33,6 +33,8 @@ pub enum Class {
     Evicted,
     /// `t`
     Stream,
+    /// `d`: commands that Redis has in modules.
+    Module,
     /// `n`: a key was created.
     New,
     /// `m`: a key that does not exist was accessed.

@@ -245,9 +245,12 @@ impl Loader<'_> {
     fn load_other(&mut self, name: &str, args: &[String], at: &SourceLine) -> Result<(), ConfigError> {
         const BAD: &str = "Bad directive or wrong number of arguments";
         if let Some(commands) = newer::module_commands(name, args) {
-            self.warnings.push(format!(
-                "{name} is accepted and has no effect: modules are not supported, so {commands} are not available"
-            ));
+            self.warnings.push(match commands {
+                "" => format!("{name} is accepted and has no effect: JSON and search are built in"),
+                _ => format!(
+                    "{name} is accepted and has no effect: modules are not supported, so {commands} are not available"
+                ),
+            });
             return Ok(());
         }
         match (name, args) {

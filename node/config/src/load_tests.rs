@@ -341,8 +341,8 @@ fn random_bytes_never_panic() {
 #[test]
 fn newer_values_and_shipped_modules_are_warnings() {
     for (line, warning) in [
-        ("loadmodule /usr/lib/redis/modules/rejson.so", "JSON.* are not available"),
-        ("search-timeout 500", "FT.* are not available"),
+        ("loadmodule /usr/lib/redis/modules/rejson.so", "JSON and search are built in"),
+        ("ts-num-threads 5", "TS.* are not available"),
         ("cluster-slot-stats-enabled CPU net", "CPU net is treated as yes"),
         (
             "notify-keyspace-events KEoS",

@@ -43,6 +43,8 @@ impl Flaw {
 pub struct Summary {
     pub aux: BTreeMap<String, String>,
     pub functions: Vec<Vec<u8>>,
+    /// The commands that define its search indexes.
+    pub indexes: Vec<Vec<Vec<u8>>>,
     pub keys: u64,
     /// The number of keys that it says it has, which may be that of one database.
     pub announced: u64,
@@ -73,6 +75,12 @@ pub fn read(path: &Path, mut visit: impl FnMut(DbIndex, &Entry) -> Result<()>) -
                 }
                 len => loader.feed(&buffer[..len]),
             },
+            Ok(Some(Event::Aux(name, value))) if name == rdb::indexes::FIELD.as_bytes() => {
+                match rdb::indexes::decode(&value) {
+                    Ok(command) => summary.indexes.push(command),
+                    Err(what) => break Some(Flaw::Damage(format!("In it, {what}"))),
+                }
+            }
             Ok(Some(Event::Aux(name, value))) => _ = summary.aux.insert(text(&name), text(&value)),
             Ok(Some(Event::Function(code))) => summary.functions.push(code),
             Ok(Some(Event::Sizes(keys, _))) => summary.announced = summary.announced.saturating_add(keys),
@@ -119,8 +127,9 @@ impl Output<'_> {
         file: &'a File,
         family: Family,
         summary: &Summary,
-        aux: Vec<(&'static str, Vec<u8>)>,
+        mut aux: Vec<(&'static str, Vec<u8>)>,
     ) -> Output<'a> {
+        aux.extend(summary.indexes.iter().map(|command| rdb::indexes::encode(command)));
         let (version, functions) = (family.version(summary.has_field_expiry), &summary.functions);
         let functions = functions.iter().cloned().map(Into::into).collect();
         let mut format =

@@ -6,12 +6,13 @@
 //! the constants of [`mod@format`] come from `store::serialize`. This crate adds what surrounds the values:
 //! [`file`](mod@file) writes the header, records and end of a file, [`snapshot`] decides which keys to write and
 //! when, and [`load`] reads files. [`dump`] handles the DUMP payloads of values, and [`functions`] those of function
-//! libraries. All of them use the checksum [`crc64`].
+//! libraries. All of them use the checksum [`crc64`]. [`indexes`] has the definitions of search indexes.
 
 pub mod crc64;
 pub mod dump;
 pub mod file;
 pub mod functions;
+pub mod indexes;
 pub mod joined;
 pub mod load;
 pub mod snapshot;

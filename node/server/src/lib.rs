@@ -28,6 +28,7 @@ mod pubsub;
 mod replication;
 mod scheduler;
 mod scripts;
+mod search;
 mod shutdown;
 mod start;
 mod storage;

@@ -100,6 +100,7 @@ impl Databases {
         self.last_id += 1;
         let mut keys = unused.unwrap_or_default().keys;
         keys.hide_slots(&self.hidden);
+        keys.list_changes(Vec::new());
         Database { id: KeyspaceId(self.last_id), keys }
     }
 
@@ -185,6 +186,8 @@ impl Databases {
         let before = self.select(one);
         if one != other {
             *self.place(one) = self.place(other).take();
+            self.list_changes(Vec::new());
+            self.place(one).iter_mut().for_each(|database| database.keys.list_changes(Vec::new()));
             self.selected_index = other;
         }
         self.select(before);

@@ -12,6 +12,7 @@ use kit::{
 
 use super::{fails_with, succeeds, text, three_machines};
 use crate::dataset;
+use crate::one_server::expect;
 use crate::reshard::{Writer, add, slots};
 
 /// A server with all slots, and a client of its ingress.
@@ -224,4 +225,18 @@ fn a_snapshot_for_a_client_is_whole_or_cancelled_if_a_slot_leaves_meanwhile() {
         "it seems whole, with {} bytes",
         snapshot.len()
     );
+}
+
+#[test]
+fn a_backup_has_documents_and_indexes() {
+    let ((server, mut client), (other, mut reader)) = (whole_server(2, &[]), whole_server(3, &[]));
+    expect(
+        &mut client,
+        "FT.CREATE i ON JSON SCHEMA $[0] AS n NUMERIC;FT.ALIASADD j i;JSON.MSET a $ [1] b $ [2]",
+        "+OK",
+    );
+    let folder = server.folder.join("backup");
+    succeeds(server.port, &["backup", text(&folder)]);
+    succeeds(other.port, &["restore", text(&folder)]);
+    expect(&mut reader, "FT.SEARCH j * SORTBY n DESC RETURN 1 $", "*[:2, b, *[$, [2]], a, *[$, [1]]]");
 }

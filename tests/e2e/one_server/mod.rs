@@ -9,6 +9,7 @@ mod introspection;
 mod replicas;
 mod roles;
 mod scripts;
+mod search;
 mod transfers;
 mod without_lock;
 

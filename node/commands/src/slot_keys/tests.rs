@@ -138,6 +138,19 @@ const SYNTAX: &[&str] = &[
     "set k 1 / get / nx / xx / ex 1 / keepttl",
     "getex k / ex 1 / persist",
     "incrbyfloat k 1",
+    "json.arrappend k $ 1",
+    "json.arrindex k $ 1",
+    "json.arrinsert k $ 0 1",
+    "json.arrtrim k $ 0 0",
+    "json.merge k $ 1",
+    "json.mget k k $",
+    "json.mset k $ 1 / k $ 2",
+    "json.numincrby k $[0] 1",
+    "json.nummultby k $[0] 2",
+    "json.numpowby k $[0] 2",
+    "json.set k $ 1 / nx",
+    "json.strappend k $[1] \"x\"",
+    "json.toggle k $[2]",
 ];
 
 /// Commands that always fail in a cluster.
@@ -154,6 +167,7 @@ const TYPES: &[(&str, &[&str])] = &[
     ("set", &["sadd k 1 2"]),
     ("sorted set", &["geoadd k 1 1 1 1.01 1 2"]),
     ("hash", &["hset k 1 1 2 2"]),
+    ("document", &[r#"json.set k $ [2,"s",true]"#]),
     ("stream", &["xadd k 1-1 1 1", "xgroup create k g 0", "xgroup create k streams 0"]),
 ];
 

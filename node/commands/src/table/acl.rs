@@ -43,9 +43,13 @@ pub const CONNECTION: Acl = 1 << 18;
 pub const TRANSACTION: Acl = 1 << 19;
 /// `@scripting`
 pub const SCRIPTING: Acl = 1 << 20;
+/// `@json`
+pub const JSON: Acl = 1 << 21;
+/// `@search`
+pub const SEARCH: Acl = 1 << 22;
 
 /// The names of the categories, by bit.
-pub const CATEGORIES: [&str; 21] = [
+pub const CATEGORIES: [&str; 23] = [
     "keyspace",
     "read",
     "write",
@@ -67,6 +71,8 @@ pub const CATEGORIES: [&str; 21] = [
     "connection",
     "transaction",
     "scripting",
+    "json",
+    "search",
 ];
 
 /// Finds a category by name, ignoring case.

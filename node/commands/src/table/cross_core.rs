@@ -85,6 +85,8 @@ pub enum Condition {
     NoKeyExists,
     /// That of the option NX or XX, if one follows the keys.
     ByOption,
+    /// Each value can be stored at its path (JSON.MSET).
+    Assignable,
 }
 
 /// What a command that borrows keys writes. It runs on the core of that key.
@@ -168,6 +170,12 @@ impl Command {
     #[inline]
     pub fn is_on_all_keys(&self) -> bool {
         matches!(self.cross_core, CrossCore::Database(_) | CrossCore::Scan)
+    }
+
+    /// Whether the command is about search indexes. It needs all cores on any port.
+    #[inline]
+    pub fn is_search(&self) -> bool {
+        self.group == Group::Search
     }
 
     /// Whether this call may read keys that it does not name: SORT with BY or GET.

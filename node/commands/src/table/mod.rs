@@ -16,6 +16,7 @@ mod generic;
 mod geo;
 mod hash;
 mod hyperloglog;
+mod json;
 mod keys;
 mod list;
 mod logs;
@@ -23,6 +24,7 @@ mod lookup;
 mod pubsub;
 mod replication;
 mod scripting;
+mod search;
 mod server;
 mod server_command;
 mod set;
@@ -105,9 +107,11 @@ pub enum Group {
     Geo,
     Hash,
     Hyperloglog,
+    Json,
     List,
     Pubsub,
     Scripting,
+    Search,
     Server,
     Set,
     SortedSet,
@@ -127,9 +131,11 @@ impl Group {
             Group::Geo => "geo",
             Group::Hash => "hash",
             Group::Hyperloglog => "hyperloglog",
+            Group::Json => "json",
             Group::List => "list",
             Group::Pubsub => "pubsub",
             Group::Scripting => "scripting",
+            Group::Search => "search",
             Group::Server => "server",
             Group::Set => "set",
             Group::SortedSet => "sorted-set",
@@ -231,11 +237,13 @@ pub const TABLE: &[&[Command]] = &[
     geo::ROWS,
     hash::ROWS,
     hyperloglog::ROWS,
+    json::ROWS,
     list::ROWS,
     logs::ROWS,
     pubsub::ROWS,
     replication::ROWS,
     scripting::ROWS,
+    search::ROWS,
     server::ROWS,
     set::ROWS,
     sorted_set::ROWS,

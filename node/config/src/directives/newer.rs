@@ -93,11 +93,11 @@ pub fn nearest_value(row: &Row, value: &str) -> Option<String> {
 }
 
 /// The modules that Redis and Valkey ship: a part of the file's name, the beginnings of their directives, and their
-/// commands.
+/// commands unless these are built in.
 const MODULES: &[(&str, &[&str], &str)] = &[
     ("bloom", &["bf-", "cf-", "bf."], "BF.*, CF.*, CMS.*, TOPK.* and TDIGEST.*"),
-    ("json", &["json."], "JSON.*"),
-    ("search", &["search-", "search."], "FT.*"),
+    ("json", &["json."], ""),
+    ("search", &["search-", "search."], ""),
     ("timeseries", &["ts-"], "TS.*"),
 ];
 

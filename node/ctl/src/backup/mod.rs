@@ -86,6 +86,11 @@ impl Backup {
         for part in summaries? {
             total.last_database = total.last_database.max(part.last_database);
             total.has_field_expiry |= part.has_field_expiry;
+            for command in part.indexes {
+                if total.indexes.iter().all(|known| known[..2] != command[..2]) {
+                    total.indexes.push(command);
+                }
+            }
             for code in part.functions {
                 match total.functions.iter().find(|known| library_name(known) == library_name(&code)) {
                     None => total.functions.push(code),

@@ -114,6 +114,18 @@ fn load(backup: &Backup, targets: &mut [Target], by_slot: &[usize]) -> Result<()
             _ => {}
         }
     }
+    // One node defines an index for its whole process.
+    for command in &backup.summary.indexes {
+        match targets[0].admin.ask(&Vec::from_iter(command.iter().map(Vec::as_slice))) {
+            Err(why) if !why.contains("already exists") => {
+                say!(
+                    "WARNING: the search index or alias {} is not restored: {why}",
+                    command[1].escape_ascii()
+                )
+            }
+            _ => {}
+        }
+    }
     let (mut progress, mut sent) = (Progress::begin(), 0);
     backup.read(|database, entry| {
         sent += 1;

@@ -1,4 +1,4 @@
-//! MODULE. Modules are not supported, but clients and tools ask for the list of loaded ones.
+//! MODULE. None can be loaded. Clients look in the list for JSON and search, which Redis has as modules.
 
 use commands::{CommandResult, Error};
 
@@ -9,9 +9,20 @@ const NOT_LOADED: Error =
 
 const NO_SUCH: Error = Error::new("ERR Error unloading module: no such module with that name");
 
+/// The names and versions of the modules whose commands are built in.
+const BUILT_IN: [(&str, i64); 2] = [("search", 21005), ("ReJSON", 20803)];
+
 /// MODULE LIST
 pub fn list(call: &mut Call<'_>) -> CommandResult {
-    call.client.reply_mut().array(0);
+    let reply = call.client.reply_mut();
+    reply.array(BUILT_IN.len());
+    for (name, version) in BUILT_IN {
+        reply.map(4);
+        ["name", name, "ver"].into_iter().for_each(|word| reply.bulk(word.as_bytes()));
+        reply.integer(version);
+        ["path", "", "args"].into_iter().for_each(|word| reply.bulk(word.as_bytes()));
+        reply.array(0);
+    }
     Ok(())
 }
 

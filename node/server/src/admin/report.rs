@@ -17,6 +17,7 @@ use crate::client::call::Call;
 use crate::client::connection::Client;
 use crate::client::handlers::acl::{log_entries, write_log};
 use crate::client::handlers::client;
+use crate::client::pause::HasPause;
 use crate::keyspace::HasData;
 use crate::keyspace::debug::digest::{self, Digests};
 use crate::process::env::HasEnv;
@@ -29,7 +30,7 @@ use crate::telemetry::stats::{ByCommand, merge_commands};
 use crate::telemetry::{Fields, HasTelemetry, commandlog, latency, slot_stats};
 
 /// What it takes to collect the reports of a core.
-pub trait Reports: ReadInfo + HasTelemetry + HasSlotReader + HasData {
+pub trait Reports: ReadInfo + HasPause + HasTelemetry + HasSlotReader + HasData {
     /// The data of FUNCTION STATS. It is refused while a script of EVAL is suspended.
     fn function_stats(&self) -> Result<Functions, Error>;
 }

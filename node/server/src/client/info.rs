@@ -51,7 +51,6 @@ view! {
     /// Reads the limit on clients, and everything that they may wait for.
     pub struct ClientInfo<'a> {
         env: &'a Env,
-        pause: &'a Pause,
         postponed: &'a PostponedWork,
         blocked: &'a BlockedClients,
         replication: &'a Replication,
@@ -77,10 +76,12 @@ impl ClientInfo<'_> {
         fields.max("client_recent_max_output_buffer", totals.longest_output);
         fields.sum("blocked_clients", waiting as u64 + totals.paused);
     }
+}
 
+impl Pause {
     /// The pause, with the names of Valkey.
-    pub fn add_pause(&self, fields: &mut Fields) {
-        let pause = self.pause.strictest(self.env.now_ms());
+    pub fn add_fields(&self, now_ms: u64, fields: &mut Fields) {
+        let pause = self.strictest(now_ms);
         let reason = pause.map_or("none", |(reason, ..)| match reason {
             PauseReason::Client => "client_pause",
             PauseReason::Failover | PauseReason::ProcessFailover => "failover_in_progress",
@@ -90,9 +91,6 @@ impl ClientInfo<'_> {
             pause.map_or("none", |(_, scope, _)| if scope == PauseScope::Writes { "write" } else { "all" });
         fields.first("paused_reason", reason);
         fields.first("paused_actions", actions);
-        fields.first(
-            "paused_timeout_milliseconds",
-            pause.map_or(0, |(.., until_ms)| until_ms - self.env.now_ms()),
-        );
+        fields.first("paused_timeout_milliseconds", pause.map_or(0, |(.., until_ms)| until_ms - now_ms));
     }
 }

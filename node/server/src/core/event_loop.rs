@@ -36,7 +36,7 @@ use crate::process::Process;
 use crate::scheduler::BACKGROUND_SLICE;
 use crate::storage::aof::commit::HasCommitter;
 use crate::tracking::HasInvalidator;
-use crate::{replication, shutdown};
+use crate::{replication, search, shutdown};
 
 /// Long work continues after this time at the latest, however busy the clients keep the core.
 const SLICE_INTERVAL_NS: u64 = 500_000;
@@ -124,6 +124,7 @@ impl EventLoop {
         core.serve_blocked();
         core.resume_clients();
         core.coordinator.end_turn(&core.env, &mut core.mesh);
+        search::keep_up(core);
         core.limit_memory();
         core.mesh.gates_mut().end_closure();
         if core.update_gate() {

@@ -185,7 +185,7 @@ impl Core {
         args: &Args<'_>,
         slot: Option<Slot>,
     ) -> CommandResult {
-        let next = if client.is_ingress() {
+        let next = if client.is_ingress() || command.is_search() {
             ingress::run_request(self, client, command, args, slot)
         } else {
             Next::RunHere

@@ -15,7 +15,7 @@ use crate::exec::multi;
 use crate::mesh::gates::RunPieces;
 use crate::pubsub::{Kind, monitor};
 use crate::telemetry::{commandlog, hotkeys, latency};
-use crate::{cluster_node, keyspace, migration, pubsub, replication, scripts, storage, tracking};
+use crate::{cluster_node, keyspace, migration, pubsub, replication, scripts, search, storage, tracking};
 
 pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if may_break_promise(call, core.coordinator.has_lock()) {
@@ -129,6 +129,12 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         | ServerCommand::FcallRo => scripts::handlers::eval(core, call),
         ServerCommand::Exec => multi::handlers::exec(core, call),
         ServerCommand::Failover => replication::handlers::failover(core, call),
+        ServerCommand::FtAggregate | ServerCommand::FtSearch => search::query::search(core, call),
+        ServerCommand::FtDefine => search::handlers::define(core, call),
+        ServerCommand::FtDropindex => search::handlers::drop_index(core, call),
+        ServerCommand::FtInfo => search::handlers::info(core, call),
+        ServerCommand::FtList => search::handlers::list(core, call),
+        ServerCommand::FtTagvals => search::handlers::tag_values(core, call),
         ServerCommand::FunctionDelete
         | ServerCommand::FunctionDump
         | ServerCommand::FunctionFlush

@@ -2,6 +2,7 @@
 
 use std::mem;
 
+use ::search::Indexes;
 use base::{Random, Slot, key_slot};
 use commands::table::{self, CommandRef};
 use commands::{Args, Ctx, Db, Decoded, Effects, ExpiredKeys, Settings, free_entry};
@@ -22,6 +23,8 @@ use crate::process::settings::{data_settings, rdb_family};
 pub struct Data {
     /// The keys. Database 0 is selected, except within a command or `in_database`.
     pub(super) keys: Databases,
+    /// The search indexes on the keys of database 0.
+    pub(super) indexes: Indexes,
     /// Removed entries that are not freed yet.
     pub(super) garbage: LazyFreeQueue,
     /// Snapshots of the keys that are being written.
@@ -54,6 +57,7 @@ impl Data {
     pub fn new(config: &Config) -> Data {
         Data {
             keys: Databases::new(),
+            indexes: Indexes::default(),
             garbage: LazyFreeQueue::new(),
             snapshots: Snapshots::default(),
             effects: Effects::default(),

@@ -50,13 +50,19 @@ pub fn prepare_other_database(
 pub fn change_databases(host: &mut impl ChangeKeys, change: DatabaseChange) {
     let keys = &host.data().keys;
     let selected = keys.selected();
+    let keeps_indexes = selected != 0 && host.data().indexes.names().next().is_some();
     match change {
         DatabaseChange::FlushAll => flush_all(host),
-        DatabaseChange::FlushSelected if keys.len() == keys.sum(Keyspace::len) => flush_all(host),
+        DatabaseChange::FlushSelected if keys.len() == keys.sum(Keyspace::len) && !keeps_indexes => {
+            flush_all(host)
+        }
         DatabaseChange::FlushSelected => {
             tell_observers(host, |db| db == selected);
             let data = host.data_mut();
             data.dirty += data.keys.len() as u64;
+            if selected == 0 {
+                data.drop_indexes();
+            }
             data.keys.flush_selected();
             data.free_flushed();
         }
@@ -68,12 +74,13 @@ pub fn change_databases(host: &mut impl ChangeKeys, change: DatabaseChange) {
     }
 }
 
-/// Deletes all keys. Their memory is freed later, in time slices.
+/// Deletes all keys and indexes. Their memory is freed later, in time slices.
 pub fn flush_all(host: &mut impl ChangeKeys) {
     tell_observers(host, |_| true);
     let data = host.data_mut();
     data.dirty += data.keys.sum(Keyspace::len) as u64;
     data.snapshots.before_flush(&data.keys);
+    data.drop_indexes();
     data.keys.flush_all();
     data.keys.take_flushed(&mut data.garbage);
 }

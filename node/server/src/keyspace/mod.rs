@@ -4,6 +4,7 @@
 //! - `databases`: FLUSHALL, FLUSHDB and SWAPDB, and work in a database other than number 0.
 //! - `deletion`: deletes evicted keys, migrated keys and whole slots.
 //! - `expiry`: active expiry and lazy freeing, in time slices.
+//! - `indexes`: the search indexes on the keys.
 //! - `route`: routes a command by the keys that this core has.
 //! - `snapshots`, `long_replies`: readers that must see the keys as they were at one moment.
 //! - `watch`: the keys under WATCH.
@@ -16,6 +17,7 @@ mod databases;
 pub mod debug;
 mod deletion;
 pub mod expiry;
+mod indexes;
 pub mod info;
 pub mod long_replies;
 mod route;

@@ -66,6 +66,7 @@ fn bit(class: Class) -> u32 {
         Class::Expired => notify::EXPIRED,
         Class::Evicted => notify::EVICTED,
         Class::Stream => notify::STREAM,
+        Class::Module => notify::MODULE,
         Class::New => notify::NEW,
         Class::Miss => notify::KEY_MISS,
     }

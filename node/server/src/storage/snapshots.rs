@@ -75,6 +75,7 @@ impl Snapshotter<'_> {
             ("used-mem", used_memory(self.env).to_string().into_bytes()),
         ];
         own_aux.extend(aux);
+        own_aux.extend(self.data.indexes().commands().iter().map(|command| rdb::indexes::encode(command)));
         File {
             version,
             aux: own_aux,

@@ -39,6 +39,8 @@ pub struct StagedLoad {
     loader: Loader,
     keys: Databases,
     functions: Vec<Vec<u8>>,
+    /// The commands that define the search indexes.
+    indexes: Vec<::search::Command>,
     expired: ExpiredPolicy,
     /// The slots whose keys are loaded; `None` for all.
     slots: Option<SlotSet>,
@@ -63,6 +65,8 @@ pub struct StagedLoad {
 pub struct StagedPart {
     tables: Vec<(DbIndex, Slot, SlotTable)>,
     functions: Vec<Vec<u8>>,
+    /// The commands that define the search indexes.
+    indexes: Vec<::search::Command>,
     origin: Family,
     /// Its memory, which counts on no core meanwhile.
     bytes: isize,
@@ -73,7 +77,7 @@ impl StagedPart {
     pub fn install(self, host: &mut impl InstallHost) -> Result<KeyCounts, String> {
         allocator::add_held_bytes(self.bytes);
         let mut staged = StagedLoad::begin(host.env(), host.data(), ExpiredPolicy::Keep);
-        (staged.functions, staged.origin) = (self.functions, self.origin);
+        (staged.functions, staged.indexes, staged.origin) = (self.functions, self.indexes, self.origin);
         for (db, slot, table) in self.tables {
             staged.counts.loaded += table.len() as u64;
             staged.keys.select(db);
@@ -93,6 +97,7 @@ impl StagedLoad {
             ),
             keys: Databases::new(),
             functions: Vec::new(),
+            indexes: Vec::new(),
             expired,
             slots: None,
             complete: false,
@@ -192,6 +197,9 @@ impl StagedLoad {
                         .map_err(|_| format!("its database {number} is beyond the last one possible"))?,
                 );
             }
+            Event::Aux(name, value) if name == rdb::indexes::FIELD.as_bytes() => {
+                self.indexes.push(rdb::indexes::decode(&value)?)
+            }
             Event::Aux(name, text) => self.read_aux_field(&name, &text),
             Event::Function(code) => self.functions.push(code),
             Event::ModuleData(module) => notice!("Skipping the auxiliary data of the module '{module}'"),
@@ -279,11 +287,12 @@ impl StagedLoad {
                     .filter(|(.., table)| !table.is_empty()),
             );
         }
-        let (functions, copied) = allocator::measure_allocation(|| self.functions.clone());
+        let ((functions, indexes), copied) =
+            allocator::measure_allocation(|| (self.functions.clone(), self.indexes.clone()));
         let keys: isize = slots.iter().map(|slot| self.slot_bytes[slot.index()]).sum();
         let bytes = keys + allocator::bytes_of(&tables) + copied;
         allocator::add_held_bytes(-bytes);
-        StagedPart { tables, functions, origin: self.origin, bytes }
+        StagedPart { tables, functions, indexes, origin: self.origin, bytes }
     }
 
     /// Moves the keys and functions of the complete snapshot into the core.
@@ -302,6 +311,9 @@ impl StagedLoad {
                 return Err(format!("RDB has duplicated key '{}'", entry.key().escape_ascii()));
             }
         }
+        let mut trial = ::search::Indexes::default();
+        let tried = self.indexes.iter().try_for_each(|command| trial.define(command));
+        tried.map_err(|error| format!("a search index cannot be created: {}", error.0))?;
         let policy = match present {
             ExistingKeys::Replaced => RestorePolicy::Flush,
             ExistingKeys::Kept => RestorePolicy::Append,
@@ -315,6 +327,10 @@ impl StagedLoad {
         host.data_mut().set_family(family);
         if present == ExistingKeys::Replaced {
             flush_all(host);
+        }
+        for command in &self.indexes {
+            // It fails only for an index that the core has already, which stays.
+            let _ = host.data_mut().indexes_mut().define(command);
         }
         self.move_keys(host.data_mut(), true);
         // Watched keys that did not exist before have changed, too.

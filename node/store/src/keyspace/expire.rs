@@ -73,6 +73,7 @@ impl Keyspace {
             self.sweep.cursor =
                 slot_table.table.sweep_marked(self.sweep.cursor, &mut expired, &mut |entry| {
                     slice.expired += 1;
+                    account.list(&entry);
                     account.removed(EntryStats::of(&entry));
                     found(slot, Expired::Key(entry));
                 });

@@ -32,6 +32,7 @@ impl<'a> EntryMut<'a> {
     /// The collection for modification, if its type is `K`.
     #[inline]
     pub fn get_mut<K: ValueType>(&mut self) -> Option<&mut K> {
+        self.account.list(&self.entry);
         // SAFETY: this handle borrows the entry exclusively, and the handle itself is borrowed while the
         // result exists.
         unsafe { self.entry.payload_mut() }
@@ -39,7 +40,8 @@ impl<'a> EntryMut<'a> {
 
     /// The collection for modification, if its type is `K`, borrowed for as long as the keyspace.
     #[inline]
-    pub fn into_mut<K: ValueType>(self) -> Option<&'a mut K> {
+    pub fn into_mut<K: ValueType>(mut self) -> Option<&'a mut K> {
+        self.account.list(&self.entry);
         // SAFETY: this handle borrows the entry exclusively for `'a`, and it is consumed here.
         unsafe { self.entry.payload_mut() }
     }
@@ -47,6 +49,7 @@ impl<'a> EntryMut<'a> {
     /// Sets or clears the expiry time of the key (Unix time in ms).
     pub fn set_expire(&mut self, expire_ms: Option<u64>) {
         self.change(|entry| entry.set_expire(expire_ms));
+        self.account.list(&self.entry);
         self.mark();
     }
 
@@ -72,6 +75,8 @@ impl<'a> EntryMut<'a> {
     }
 
     fn replaced(&mut self, old: &Entry) {
+        self.account.list(old);
+        self.account.list(&self.entry);
         self.account.replaced(EntryStats::of(old), EntryStats::of(&self.entry));
         self.mark();
     }
@@ -88,6 +93,7 @@ impl<'a> EntryMut<'a> {
 
     /// Removes the key from the keyspace.
     pub fn remove(mut self) -> Entry {
+        self.account.list(&self.entry);
         self.account.removed(EntryStats::of(&self.entry));
         self.entry.remove()
     }
@@ -117,6 +123,7 @@ pub struct KeyVacancy<'a> {
 impl<'a> KeyVacancy<'a> {
     /// Inserts `entry`, whose key must be the one that was looked up.
     pub fn insert(mut self, entry: Entry) -> EntryMut<'a> {
+        self.account.list(&entry);
         self.account.added(EntryStats::of(&entry));
         let mark = self.account.must_mark(&entry);
         EntryMut { entry: self.vacancy.insert(entry, mark), account: self.account }

@@ -7,6 +7,7 @@
 //! This module does not hide expired keys: lookups still find them. The caller knows the time and decides
 //! what a client sees.
 
+mod changes;
 mod defrag;
 mod expire;
 mod fenwick;
@@ -23,6 +24,7 @@ use std::mem;
 
 use base::{SLOT_COUNT, Slot, prefetch};
 
+pub use changes::Changes;
 pub use defrag::DefragWalk;
 pub use expire::{ExpireSlice, Expired};
 pub use garbage::LazyFreeQueue;
@@ -262,6 +264,11 @@ impl Keyspace {
     }
 
     fn swap_slot(&mut self, slot: Slot, new: SlotTable) -> SlotTable {
+        if let Some(list) = &mut self.totals.change_list
+            && new.len() + self.slots[slot.index()].len() > 0
+        {
+            list.changes.slots.insert(slot);
+        }
         let totals = self.totals.of(slot);
         let mut old = mem::replace(&mut self.slots[slot.index()], new);
         old.counts.had_field_expiry = totals.slots_with_field_expiry.contains(slot);

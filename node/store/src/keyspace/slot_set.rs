@@ -34,7 +34,7 @@ impl SlotSet {
     }
 
     /// The members, ascending.
-    pub(super) fn iter(&self) -> impl Iterator<Item = Slot> {
+    pub fn iter(&self) -> impl Iterator<Item = Slot> {
         std::iter::successors(self.next(0), |slot| self.next(slot.index() + 1))
     }
 

@@ -2,6 +2,7 @@
 
 use base::Slot;
 
+use super::changes::ChangeList;
 use super::fenwick::Fenwick;
 use super::slot_set::SlotSet;
 use crate::entry::{Entry, EntryRef};
@@ -80,6 +81,8 @@ pub(super) struct Totals {
     /// fields. The scan may then miss some.
     pub(super) changed_during_sweep: bool,
     pub(super) hidden: Option<Box<Hidden>>,
+    /// It is about hidden slots too.
+    pub(super) change_list: Option<Box<ChangeList>>,
 }
 
 /// The earliest expiry time of the fields of a hash, if any field expires.
@@ -98,6 +101,7 @@ impl Totals {
             swept_slot: Slot::ZERO,
             changed_during_sweep: false,
             hidden: None,
+            change_list: None,
         }
     }
 
@@ -140,6 +144,14 @@ impl EntryStats {
 }
 
 impl CounterUpdate<'_> {
+    /// Lists an entry that is added, removed or may be changed.
+    #[inline]
+    pub(super) fn list(&mut self, entry: &Entry) {
+        if let Some(list) = &mut self.totals.change_list {
+            list.note(self.slot, entry);
+        }
+    }
+
     /// Whether the entry must be marked in the slot's table. Also registers the slot if hash fields expire.
     #[inline]
     pub(super) fn must_mark(&mut self, entry: &Entry) -> bool {

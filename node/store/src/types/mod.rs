@@ -6,6 +6,7 @@
 //! thresholds in [`Limits`], at the same point as in Redis, because `OBJECT ENCODING` and `DUMP` show the encoding.
 
 mod blob;
+mod json;
 mod packed_or;
 pub(crate) mod string;
 #[cfg(test)]
@@ -26,6 +27,7 @@ pub mod stream;
 pub mod zset;
 
 pub use hash::Hash;
+pub use json::Json;
 pub use list::List;
 pub use set::Set;
 pub use stream::Stream;
@@ -38,7 +40,7 @@ pub use zset::Zset;
 /// export it from this module, add its name at the end of the list, and implement [`ValueType`] for it.
 macro_rules! with_collections {
     ($define:ident) => {
-        $define!(List, Set, Zset, Hash, Stream);
+        $define!(List, Set, Zset, Hash, Stream, Json);
     };
 }
 pub(crate) use with_collections;

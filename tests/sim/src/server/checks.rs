@@ -27,6 +27,7 @@ pub const IN_ORDER: &str = "requests are run and answered in order";
 pub const ONE_ORDER: &str = "all reads of a key show its writes in the same order";
 pub const ENDS: &str = "every request ends";
 pub const KEYS_COUNT_ONCE: &str = "each key is counted once";
+pub const INDEX_IS_TRUE: &str = "a search finds what a scan finds";
 pub const ONE_OWNER: &str = "each slot has one owner";
 pub const HEALS: &str = "the cluster heals";
 pub const REPLICAS_EQUAL: &str = "replicas equal their master at rest";

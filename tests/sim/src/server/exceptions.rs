@@ -154,7 +154,9 @@ impl Judge<'_> {
         }
         if self.setup.has_replicas() {
             // Keys that have moved are like a new write: the replicas have them, and a snapshot may not.
-            let is_saved = self.setup.has_save_points && !moved.is_key_by_key;
+            // Only the target saves at once, and FORCE may promote its replica after a start from an older snapshot.
+            let is_saved =
+                self.setup.has_save_points && !moved.is_key_by_key && !history.has_forced_failovers;
             let is_volatile = |end: &End| !self.has_stored_all(end) && end.files.aof != Aof::On && !is_saved;
             let has_second_fault = ends.clone().count() > 1 || !history.outages.is_empty();
             return (has_second_fault && ends.clone().any(is_volatile)).then_some(SEVERAL_FAULTS);

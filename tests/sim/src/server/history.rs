@@ -110,6 +110,8 @@ pub struct History {
     pub evictions: Vec<Span>,
     /// Slots may have gone to another process, by a move or a failover.
     pub has_handovers: bool,
+    /// CLUSTER FAILOVER FORCE was sent.
+    pub has_forced_failovers: bool,
     /// A replica may have had to synchronize again.
     pub has_resyncs: bool,
     pub has_resets: bool,

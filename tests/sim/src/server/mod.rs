@@ -4,7 +4,7 @@
 //!
 //! - What a seed draws: `setup`, the machines and their configuration; `plan` and `move_plan`, the steps; `dice`
 //! - A run: `play`, from the first start to the last step; `rest`, the checks after that
-//! - The steps: `clients` and their `requests`; `observers`, the other clients; `operator`; `moves` of slots; `faults`
+//! - The steps: `clients` and their `requests`; `observers` and `searcher`, the other clients; `operator`; `moves` of slots; `faults`
 //! - The steps where whole processes are replicas: reads of these `followers`, and `handovers` to them
 //! - `synchronous`: what differs with `synchronous-replication`
 //! - What the checks go by: `books`, all writes with their outcomes; `history`, what has happened to the servers
@@ -32,6 +32,7 @@ mod report;
 mod requests;
 mod rest;
 mod runner;
+mod searcher;
 mod seed;
 mod setup;
 mod shrink;

@@ -181,6 +181,7 @@ pub async fn fail_over(world: &'static World, dice: &mut Dice) {
         replicas = vec![dice.pick(&replicas)];
     }
     let is_forced = dice.chance(20);
+    world.history.borrow_mut().has_forced_failovers |= is_forced;
     world.history.borrow_mut().has_handovers = true;
     world.history.borrow_mut().has_resyncs = true;
     for node in replicas {

@@ -30,6 +30,7 @@ pub enum Action {
     Census,
     Consumer,
     ReadFollower,
+    Search,
 
     Subscribers,
     Save,
@@ -244,6 +245,21 @@ impl Plan {
             machine: favorite,
             seed: dice.seed(),
         });
+        // It comes last, so that it does not change the other steps of a seed.
+        if setup.is_standalone() && dice.chance(30) {
+            let other = dice.pick(&steps);
+            let (at, length) =
+                (other.at.saturating_sub(dice.micros(1000, 50_000)), dice.micros(20_000, 300_000));
+            steps.push(Step {
+                action: Action::Search,
+                at,
+                disk_events: 0,
+                times: 1,
+                length,
+                seed: dice.seed(),
+                ..other
+            });
+        }
         steps.sort_by_key(|step| step.at);
         Plan { setup, steps }
     }

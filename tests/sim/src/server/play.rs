@@ -13,7 +13,7 @@ use super::requests::{Operation, Request, library};
 use super::rest::{self, answer, eventually, healed};
 use super::setup::{Shape, address};
 use super::world::World;
-use super::{faults, followers, handovers, moves, observers, operator};
+use super::{faults, followers, handovers, moves, observers, operator, searcher};
 
 /// Plays a plan. A broken promise ends the run by `kernel::fail`.
 pub async fn play(plan: Plan) {
@@ -121,6 +121,7 @@ async fn act(world: &'static World, step: Step, dice: &mut Dice) {
         Action::SlowScript => clients::slow_script(world, step, dice).await,
         Action::Cache => _ = observers::cache(world, step, dice).await,
         Action::Census => _ = observers::census(world, step, dice).await,
+        Action::Search => _ = searcher::search(world, step, dice).await,
         Action::Consumer => _ = observers::consumer(world, step, dice).await,
         Action::ReadFollower => _ = followers::reader(world, step, dice).await,
         Action::Subscribers => _ = observers::subscribers(world, step, dice).await,

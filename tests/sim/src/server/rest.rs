@@ -139,6 +139,11 @@ pub async fn digest(world: &'static World, node: Node) -> Result<String, Unmet> 
     Ok(format!("{libraries} libraries, and {keys} keys in database 0, with the digest {digest}"))
 }
 
+/// The names of the search indexes of a process that has all slots.
+async fn indexes(world: &'static World, machine: usize) -> Result<String, Unmet> {
+    Ok(format!("the indexes {}", answer(world, Node::ingress(machine), "FT._LIST").await?))
+}
+
 async fn compare_replicas(world: &'static World, views: &[View]) -> Result<(), Unmet> {
     for replica in views.iter().filter(|view| !view.is_master()) {
         let is_its_master = |view: &&View| Some(&view.myself.id) == replica.myself.master.as_ref();
@@ -174,6 +179,9 @@ async fn digests(world: &'static World, machine: usize) -> Result<Vec<String>, U
     let mut digests = Vec::new();
     for node in world.cores_of(machine) {
         digests.push(digest(world, node).await?);
+    }
+    if world.setup.is_standalone() {
+        digests.push(indexes(world, machine).await?);
     }
     Ok(digests)
 }

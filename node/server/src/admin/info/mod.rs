@@ -26,6 +26,7 @@ use crate::blocking::info::HasBlockingInfo;
 use crate::client::connection::Client;
 use crate::client::handlers::describe::HasInspector;
 use crate::client::info::{ClientTotals, HasClientInfo};
+use crate::client::pause::HasPause;
 use crate::cluster_node::info::HasClusterInfo;
 use crate::eviction::info::HasEvictionInfo;
 use crate::keyspace::info::{DatabaseSizes, HasKeyspaceInfo, KeySizes};
@@ -141,7 +142,7 @@ impl Info {
     /// Collects the sections that `args` (INFO [section ...]) asks for. For `running` and `of_process` see
     /// [`Memory::measure`].
     pub fn collect(
-        host: &impl ReadInfo,
+        host: &(impl ReadInfo + HasPause),
         args: &Args<'_>,
         running: Option<&Client>,
         of_process: bool,
@@ -150,11 +151,15 @@ impl Info {
             Memory::measure(host, running, of_process),
             running.is_some_and(|client| client.origin() == Origin::Ingress),
         );
-        Info(
-            requested(args)
-                .map(|(section, title)| (title, section.collect(host, &memory, for_ingress)))
-                .collect(),
-        )
+        let collect = |(section, title): (Section, _)| {
+            let mut parts = section.collect(host, &memory, for_ingress);
+            // No metric has these fields.
+            if let (Section::Clients, [Part::Fields(fields)]) = (section, &mut parts[..]) {
+                host.pause().add_fields(host.env().now_ms(), fields);
+            }
+            (title, parts)
+        };
+        Info(requested(args).map(collect).collect())
     }
 
     /// Merges the data of another core for the same arguments.
@@ -241,7 +246,6 @@ fn add_clients(host: &impl ReadInfo, totals: &ClientTotals, fields: &mut Fields)
     host.blocking_info().add_timeouts(fields);
     host.keyspace_info().add_watched_keys(fields);
     host.blocking_info().add_keys(fields);
-    host.client_info().add_pause(fields);
 }
 
 /// Section Stats, in the order of Redis.

@@ -5,6 +5,8 @@ use commands::{Args, CommandResult, Error};
 use resp::Reply;
 
 use crate::admin::report::{CoreReport, ReportRequest};
+use crate::blocking::Unblock;
+use crate::client::exec_context::ExecContext;
 use crate::client::permissions::update_users;
 use crate::coordinator::{Coordinate, Share};
 use crate::core::Core;
@@ -12,6 +14,7 @@ use crate::ingress::import::{ApplyImport, ImportFiles, ShareFunctions};
 use crate::ingress::{CollectReports, FanOut, LocateKeys, RunAcrossCores, RunForwarded, RunRequests};
 use crate::process::session::SessionId;
 use crate::scripts::Caller;
+use crate::search::query::RunSearches;
 use crate::{blocking, eviction, ingress, migration, replication, scripts};
 
 impl Coordinate for Core {
@@ -93,3 +96,17 @@ impl RunRequests for Core {}
 impl RunAcrossCores for Core {}
 impl ApplyImport for Core {}
 impl ImportFiles for Core {}
+
+impl RunSearches for Core {
+    fn awaits_search(&self, context: ExecContext) -> bool {
+        self.clients.is_current(context.session) && !self.env.process().is_stopping()
+    }
+
+    fn answer_search(&mut self, context: ExecContext, reply: &Reply) {
+        let Some(mut client) = self.clients.take(context.session) else { return self.end_cross_core(true) };
+        let request = ingress::open_request(self, &mut client);
+        ingress::finish_cross_core(self, &mut client, request);
+        self.clients.put(client);
+        self.send_blocked_reply(context, reply, false);
+    }
+}

@@ -191,15 +191,19 @@ fn run_in_pieces<H: RunAcrossCores>(
     };
     let cores = distinct(owners.iter().copied());
     let has = |option: &[u8]| options.iter().any(|word| word.eq_ignore_ascii_case(option));
-    let must_exist = match split.condition {
-        Condition::NoKeyExists => Some(false),
-        Condition::ByOption if has(b"nx") || has(b"xx") => Some(has(b"xx")),
-        Condition::ByOption | Condition::None => None,
+    let is_conditional = match split.condition {
+        Condition::NoKeyExists | Condition::Assignable => true,
+        Condition::ByOption => has(b"nx") || has(b"xx"),
+        Condition::None => false,
     };
-    if let Some(must_exist) = must_exist {
+    if is_conditional {
         // If the condition fails on one core, the reply of that core is the whole outcome.
-        let fails =
-            |core: &mut H| items_of(core.env().index()).any(|item| key_exists(core, item[0]) != must_exist);
+        let fails = |core: &mut H| {
+            items_of(core.env().index()).any(|item| match (key_exists(core, item[0]), split.condition) {
+                (_, Condition::Assignable) => commands::fails_to_assign(core.data().keys(), item),
+                (exists, _) => exists != (split.condition == Condition::ByOption && has(b"xx")),
+            })
+        };
         let failed = host.visit_cores(&cores, |core| in_database(core, request.context.db, fails));
         if let Some(place) = failed.iter().position(|fails| *fails) {
             return host.on_core(cores[place], |core| run_piece(core, true)).open();

@@ -172,7 +172,7 @@ pub fn admit_across_cores(
     }
     // A message touches no data, and scripts send many.
     let spans = plan_of(host.env(), command, args).is_some() && !command.has(table::PUBSUB);
-    if spans || command.is_on_all_keys() || counts_moving_keys(host.env(), command) {
+    if spans || command.is_on_all_keys() || command.is_search() || counts_moving_keys(host.env(), command) {
         return ask_all_cores(host, question);
     }
     if command.is_script()

@@ -87,8 +87,10 @@ pub(super) fn begin(
         }
     };
     // An operator's command does not queue up behind the scripts.
-    let is_on_keys =
-        matches!(command.run, Run::Data(_)) || command.is_script() || command.cross_core == CrossCore::Exec;
+    let is_on_keys = matches!(command.run, Run::Data(_))
+        || command.is_script()
+        || command.is_search()
+        || command.cross_core == CrossCore::Exec;
     if needs_siblings && is_on_keys && !host.take_turn(client.session()) {
         client.await_turn();
         return Next::Done(Ok(()));
@@ -100,12 +102,20 @@ pub(super) fn begin(
         host.end_cross_core(true);
         return Next::TurnAway(obstacle);
     }
+    Next::RunCrossCore(open_request(host, client))
+}
+
+/// Reserves what the reply of a client will wait for, within its cross-core transaction.
+pub fn open_request(
+    host: &mut (impl Coordinate + HasClients + HasTracking),
+    client: &mut Client,
+) -> OpenRequest {
     // The reply also follows the invalidations that the siblings send.
     let siblings_follow =
         replies_wait_for_siblings(host.env()) || host.tracking().of(client.index()).is_some();
     let waits = host.coordinator().has_lock() && siblings_follow && !client.is_muted();
     let commit = waits.then(|| host.clients_mut().reserve_reply(client, ReplyEntry::Commit(0)));
-    Next::RunCrossCore(OpenRequest { commit })
+    OpenRequest { commit }
 }
 
 /// Whether the reply to a transaction must wait until the files or the replicas of its other cores have it.

@@ -83,6 +83,9 @@ impl Feed {
             Event::Database(number) => self.ready.push(command(&[b"SELECT", number.to_string().as_bytes()])),
             Event::Function(code) => self.ready.push(command(&[b"FUNCTION", b"LOAD", &code])),
             Event::Key(key) => self.ready.extend(restore(key)),
+            Event::Aux(name, value) if name == rdb::indexes::FIELD.as_bytes() => {
+                self.ready.push(rdb::indexes::decode(&value)?)
+            }
             Event::Aux(name, db) if name == b"repl-stream-db" => self.stream_db = Some(db),
             Event::End => {
                 (self.bytes, self.start) = (loader.rest().to_vec(), 0);

@@ -1,4 +1,4 @@
-//! Gives new cores the functions of their siblings. Unlike keys, functions do not come along with slots.
+//! Gives new cores the functions and the search indexes of their siblings. Unlike keys, these do not come along with slots.
 
 use std::cell::RefCell;
 
@@ -39,6 +39,16 @@ fn adopt_libraries(host: &mut impl ShareFunctions, codes: &[Vec<u8>]) {
     notice!("Loaded {} function libraries from another core", codes.len());
 }
 
+fn adopt_indexes(host: &mut impl ShareFunctions, commands: &[::search::Command]) {
+    for command in commands {
+        // It fails only for an index that the core has already.
+        if host.data_mut().indexes_mut().define(command).is_ok() {
+            host.propagate(&Vec::from_iter(command.iter().map(Vec::as_slice)));
+            host.data_mut().add_dirty(1);
+        }
+    }
+}
+
 /// Once all cores have loaded their files: those that still answer LOADING take the libraries of the core that has most,
 /// and begin to serve.
 pub async fn share_functions(core: &RefCell<impl ShareFunctions>) {
@@ -51,11 +61,16 @@ pub async fn share_functions(core: &RefCell<impl ShareFunctions>) {
         Parcel::new(|| core.scripting().library_codes().map(|code| code.to_vec()).collect::<Vec<_>>())
     });
     let codes = libraries.into_iter().map(Parcel::open).rev().max_by_key(Vec::len).unwrap_or_default();
+    let indexes = core.on_cores(&cores, |core| Parcel::new(|| core.data().indexes().commands()));
+    let indexes = indexes.into_iter().map(Parcel::open).rev().max_by_key(Vec::len).unwrap_or_default();
     core.on_cores(&cores, |core| {
         if core.loading().is_loading() {
             // It may have become a replica meanwhile.
             if !codes.is_empty() && !core.cluster().myself().is_replica() {
                 adopt_libraries(core, &codes);
+            }
+            if !core.cluster().myself().is_replica() {
+                adopt_indexes(core, &indexes);
             }
             core.loading_mut().end();
             core.connect_after_loading();

@@ -124,8 +124,8 @@ impl Changes<'_> {
 
 /// Whether a command on a single key changes only a part of it.
 fn edits_value(command: CommandRef) -> bool {
-    use Group::{Bitmap, Geo, Hash, List, Set, SortedSet, Stream};
-    matches!(command.group, Bitmap | Geo | Hash | List | Set | SortedSet | Stream)
+    use Group::{Bitmap, Geo, Hash, Json, List, Set, SortedSet, Stream};
+    matches!(command.group, Bitmap | Geo | Hash | Json | List | Set | SortedSet | Stream)
         || matches!(command.name, "append" | "setrange" | "pexpireat" | "persist")
 }
 
@@ -141,6 +141,8 @@ fn may_refuse(peer: Peer, command: CommandRef, args: &Args<'_>) -> bool {
         (Peer::Redis, "hsetex") => {
             args.is(2, "pxat") && args.integer(3).is_ok_and(|at| at > REDIS_FIELD_TIME_MAX)
         }
+        // Its paths may differ from ours.
+        _ if command.group == Group::Json => true,
         (_, name) => matches!(name, "xnack" | "xcfgset" | "xidmprecord"),
     }
 }

@@ -15,7 +15,7 @@ use base::{Slot, key_slot};
 use bytes::Bytes;
 use store::serialize::rewrite::{CommandBuilder, Rewriter};
 use store::serialize::writer::Writer;
-use store::{Databases, DbIndex, EntryRef};
+use store::{Databases, DbIndex, EntryRef, Type};
 
 use crate::propagation::batch::select;
 
@@ -50,6 +50,12 @@ pub struct Encoding {
     /// `None` before the first step.
     rewriter: Option<Rewriter>,
     bytes: usize,
+}
+
+impl Encoding {
+    pub fn is_json(&self, keys: &Databases) -> bool {
+        keys.get_in(self.key.0, self.slot, &self.key.1).is_some_and(|entry| entry.value_type() == Type::Json)
+    }
 }
 
 /// The result of a step of encoding.

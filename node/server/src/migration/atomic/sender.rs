@@ -14,7 +14,7 @@ use crate::migration::atomic::export::ExportHost;
 use crate::migration::atomic::exports::MigrationError;
 use crate::migration::atomic::link::Link;
 use crate::migration::atomic::outbox::{Encoded, Encoding, Key, Outbox, Peer};
-use crate::migration::atomic::to_redis::ONLY_FIRST_DATABASE;
+use crate::migration::atomic::to_redis::{MAY_LACK_JSON, ONLY_FIRST_DATABASE};
 use crate::migration::wire::SEND;
 use crate::propagation::journal::Kind;
 use crate::scheduler::BACKGROUND_SLICE;
@@ -139,6 +139,9 @@ impl<'a, H: ExportHost> Sender<'a, H> {
     }
 
     fn encode(&self, encoding: &mut Encoding) -> Result<Encoded, MigrationError> {
+        if self.with_outbox(|outbox, keys| outbox.peer() == Peer::Redis && encoding.is_json(keys))? {
+            return Err(MigrationError::Failed(MAY_LACK_JSON.into()));
+        }
         let (encoded, follows) =
             self.with_outbox(|outbox, keys| (outbox.encode(encoding, keys), outbox.follows_any()))?;
         if follows && !self.host.borrow().data().is_recording() {

@@ -30,6 +30,8 @@ use crate::migration::atomic::link::{Link, patience};
 pub const ONLY_FIRST_DATABASE: &str =
     "The slots have keys outside database 0, which a Redis node cannot take";
 
+pub const MAY_LACK_JSON: &str = "The slots have JSON documents, which a Redis node without that module would drop. Move them with MIGRATE";
+
 /// How often to look for the second connection.
 const POLL: Duration = Duration::from_millis(1);
 

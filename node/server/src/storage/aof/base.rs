@@ -12,6 +12,8 @@ use store::{DbIndex, EntryRef};
 pub struct CommandFormat {
     /// The source code of each function library.
     pub functions: Vec<Bytes>,
+    /// The commands that define the search indexes.
+    pub indexes: Vec<::search::Command>,
     /// The time to write as an annotation, Unix time in seconds; `None` without `aof-timestamp-enabled`.
     pub timestamp_s: Option<u64>,
 }
@@ -29,6 +31,11 @@ impl Format for CommandFormat {
             CommandBuilder::of("FUNCTION").text("LOAD").bytes(code).write(out);
         }
         self.select(0, out);
+        for words in &self.indexes {
+            let mut command = Vec::new();
+            resp::write_command(&mut command, words.iter());
+            out.raw(&command);
+        }
     }
 
     fn select(&self, db: DbIndex, out: &mut Writer) {

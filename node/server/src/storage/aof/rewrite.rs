@@ -304,7 +304,12 @@ impl Rewriter<'_> {
             Format::Commands => {
                 let noted_s =
                     self.env.config().persistence.aof_timestamp_enabled.then_some(self.env.now_ms() / 1000);
-                self.snapshotter().begin_as(CommandFormat { functions, timestamp_s: noted_s }, None, on_flush)
+                let indexes = self.data.indexes().commands();
+                self.snapshotter().begin_as(
+                    CommandFormat { functions, indexes, timestamp_s: noted_s },
+                    None,
+                    on_flush,
+                )
             }
         }
     }

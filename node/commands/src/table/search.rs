@@ -1,0 +1,109 @@
+//! Rows of the search commands. An index has keys on all cores, so they hold all cores, on whichever port they arrive.
+
+use crate::table::*;
+
+const SEARCH_ROW: Command =
+    Command { acl: SEARCH, group: Group::Search, since: "8.0.0", cross_core: CrossCore::Exclusive, ..ROW };
+
+pub(super) const ROWS: &[Command] = &[
+    Command {
+        name: "ft._list",
+        arity: 1,
+        flags: READONLY,
+        summary: "Lists the indexes.",
+        run: Run::Server(ServerCommand::FtList),
+        ..SEARCH_ROW
+    },
+    Command {
+        name: "ft.aggregate",
+        arity: -3,
+        syntax: "index query [option...]",
+        flags: READONLY,
+        summary: "Groups, sorts and transforms the results of a query.",
+        run: Run::Server(ServerCommand::FtAggregate),
+        ..SEARCH_ROW
+    },
+    Command {
+        name: "ft.aliasadd",
+        arity: 3,
+        syntax: "alias index",
+        flags: WRITE | DENYOOM,
+        summary: "Gives an index another name.",
+        run: Run::Server(ServerCommand::FtDefine),
+        ..SEARCH_ROW
+    },
+    Command {
+        name: "ft.aliasdel",
+        arity: 2,
+        syntax: "alias",
+        flags: WRITE,
+        summary: "Removes another name of an index.",
+        run: Run::Server(ServerCommand::FtDefine),
+        ..SEARCH_ROW
+    },
+    Command {
+        name: "ft.aliasupdate",
+        arity: 3,
+        syntax: "alias index",
+        flags: WRITE | DENYOOM,
+        summary: "Gives an index another name, which may have been that of another index.",
+        run: Run::Server(ServerCommand::FtDefine),
+        ..SEARCH_ROW
+    },
+    Command {
+        name: "ft.alter",
+        arity: -6,
+        syntax: "index SCHEMA ADD field...",
+        flags: WRITE | DENYOOM,
+        summary: "Adds fields to an index.",
+        run: Run::Server(ServerCommand::FtDefine),
+        ..SEARCH_ROW
+    },
+    Command {
+        name: "ft.create",
+        arity: -5,
+        syntax: "index [option...] SCHEMA field...",
+        flags: WRITE | DENYOOM,
+        summary: "Creates an index of hashes or JSON documents.",
+        run: Run::Server(ServerCommand::FtDefine),
+        ..SEARCH_ROW
+    },
+    Command {
+        name: "ft.dropindex",
+        arity: -2,
+        syntax: "index [DD]",
+        flags: WRITE,
+        acl: SEARCH | DANGEROUS,
+        summary: "Deletes an index, and with DD its documents.",
+        run: Run::Server(ServerCommand::FtDropindex),
+        ..SEARCH_ROW
+    },
+    Command {
+        name: "ft.info",
+        arity: 2,
+        syntax: "index",
+        flags: READONLY,
+        summary: "Describes an index and its progress.",
+        run: Run::Server(ServerCommand::FtInfo),
+        ..SEARCH_ROW
+    },
+    Command {
+        name: "ft.search",
+        arity: -3,
+        syntax: "index query [option...]",
+        flags: READONLY,
+        summary: "Finds documents by text, tags, numbers, places or vectors.",
+        run: Run::Server(ServerCommand::FtSearch),
+        ..SEARCH_ROW
+    },
+    Command {
+        name: "ft.tagvals",
+        arity: 3,
+        syntax: "index field",
+        flags: READONLY,
+        acl: SEARCH | DANGEROUS,
+        summary: "Lists the tags in a field of an index.",
+        run: Run::Server(ServerCommand::FtTagvals),
+        ..SEARCH_ROW
+    },
+];

@@ -1,0 +1,153 @@
+//! Paths: JSONPath as Redis has it, which begins with `$`, and the older form without.
+//!
+//! The crates for JSONPath follow RFC 9535 and work on trees of `serde_json`. Redis's dialect differs from the RFC in
+//! its names, filters and older form, and documents here are no such trees.
+//!
+//! - `parse`: from the text to steps.
+//! - `select`: follows the steps through a document.
+
+mod parse;
+mod select;
+
+use regex_lite::Regex;
+use smallvec::SmallVec;
+
+use crate::{Error, Node, Place, Value};
+
+/// The longest path, in bytes.
+pub const PATH_MAX: usize = 1 << 20;
+
+/// A parsed path.
+#[derive(Clone, Default)]
+pub struct Path {
+    steps: Vec<Step>,
+    is_legacy: bool,
+}
+
+#[derive(Clone)]
+struct Step {
+    /// `..`: the selector applies to all values below too.
+    is_recursive: bool,
+    selector: Selector,
+}
+
+#[derive(Clone)]
+enum Selector {
+    /// Quoted names.
+    Names(Vec<String>),
+    Indexes(Vec<i64>),
+    Slice {
+        start: Option<i64>,
+        end: Option<i64>,
+        step: usize,
+    },
+    All,
+    Filter(Box<Filter>),
+}
+
+#[derive(Clone)]
+enum Filter {
+    Any(Vec<Filter>),
+    All(Vec<Filter>),
+    Not(Box<Filter>),
+    Exists(Operand),
+    Compare(Operand, Comparison, Operand),
+    /// `=~`, with the compiled pattern if that is a constant.
+    Matches(Operand, Operand, Option<Regex>),
+}
+
+#[derive(Clone, Copy)]
+enum Comparison {
+    Equal,
+    NotEqual,
+    Less,
+    LessOrEqual,
+    Greater,
+    GreaterOrEqual,
+}
+
+#[derive(Clone)]
+enum Operand {
+    Constant(Node),
+    /// `@`
+    Current(Vec<Step>),
+    /// `$`
+    Root(Vec<Step>),
+}
+
+/// A value that a path has found.
+pub struct Match<'a> {
+    /// The value.
+    pub value: Value<'a>,
+    /// Where it is.
+    pub place: Place,
+}
+
+/// The values that a path has found, in the order of the path.
+pub type Matches<'a> = SmallVec<[Match<'a>; 1]>;
+
+/// What a path that finds nothing asks for.
+pub enum Missing<'a> {
+    /// A child with this quoted name, of what the other path finds.
+    Member(Path, &'a str),
+    /// An element of an array.
+    Element,
+    /// No single place.
+    Unknown,
+}
+
+impl Path {
+    /// Parses a path of either form.
+    ///
+    /// # Errors
+    /// It is malformed, too long or too deeply nested.
+    pub fn parse(text: &[u8]) -> Result<Path, Error> {
+        let is_legacy = !matches!(text, [b'$'] | [b'$', b'.' | b'[', ..]);
+        let steps = match str::from_utf8(text) {
+            Ok("$" | ".") => Vec::new(),
+            Ok(text) if text.len() <= PATH_MAX => parse::steps(text, is_legacy)?,
+            Ok(_) => return Err(Error("ERR the path is longer than 1MB".into())),
+            Err(e) => return Err(Error(format!("ERR the path is not UTF-8: {e}"))),
+        };
+        Ok(Path { steps, is_legacy })
+    }
+
+    /// Whether it has the older form, for which commands reply with one value and not with an array.
+    pub fn is_legacy(&self) -> bool {
+        self.is_legacy
+    }
+
+    /// Makes it count as a path that begins with `$`.
+    pub fn end_legacy(&mut self) {
+        self.is_legacy = false;
+    }
+
+    /// Whether it stands for the whole document.
+    pub fn is_root(&self) -> bool {
+        self.steps.is_empty()
+    }
+
+    /// The values that it finds in a document.
+    ///
+    /// # Errors
+    /// It visits far more values than the document has.
+    pub fn select<'a>(&self, root: Value<'a>) -> Result<Matches<'a>, Error> {
+        select::all(&self.steps, root)
+    }
+
+    /// What would have to be added to a document in which it finds nothing.
+    pub fn missing(&self) -> Missing<'_> {
+        let is_definite = |step: &Step| match &step.selector {
+            Selector::Names(names) => !step.is_recursive && names.len() == 1,
+            Selector::Indexes(indexes) => !step.is_recursive && indexes.len() == 1,
+            _ => false,
+        };
+        match self.steps.split_last().filter(|_| self.steps.iter().all(is_definite)) {
+            Some((Step { selector: Selector::Names(names), .. }, parent)) => {
+                Missing::Member(Path { steps: parent.to_vec(), is_legacy: self.is_legacy }, &names[0])
+            }
+            Some(_) => Missing::Element,
+            None => Missing::Unknown,
+        }
+    }
+}

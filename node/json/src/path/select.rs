@@ -1,0 +1,179 @@
+//! Follows the steps of a path through a document.
+
+use std::cmp::Ordering;
+
+use regex_lite::Regex;
+
+use super::{Comparison, Filter, Match, Matches, Operand, Selector, Step};
+use crate::{Error, Kind, Place, Value};
+
+/// A path may visit this many values, and further ones for each byte of the document. `$..*..*..*` would never end.
+const VISITS_BASE: usize = 1 << 20;
+const VISITS_PER_BYTE: usize = 8;
+
+pub(super) fn all<'a>(steps: &[Step], root: Value<'a>) -> Result<Matches<'a>, Error> {
+    let mut walk = Walk { root, visits_left: VISITS_BASE + VISITS_PER_BYTE * root.text_len() };
+    let found = walk.select(steps, root);
+    if walk.visits_left == 0 {
+        Err(Error("ERR the path is too complex for this document".into()))
+    } else {
+        Ok(found)
+    }
+}
+
+struct Walk<'a> {
+    root: Value<'a>,
+    visits_left: usize,
+}
+
+impl<'a> Walk<'a> {
+    fn select(&mut self, steps: &[Step], from: Value<'a>) -> Matches<'a> {
+        let mut found = Matches::from_buf([Match { value: from, place: Place::new() }]);
+        for step in steps {
+            for Match { value, mut place } in std::mem::take(&mut found) {
+                self.step(step, value, &mut place, &mut found);
+            }
+        }
+        found
+    }
+
+    fn may_visit(&mut self) -> bool {
+        self.visits_left = self.visits_left.saturating_sub(1);
+        self.visits_left > 0
+    }
+
+    /// Adds what `step` finds at `value`, which is at `place`.
+    fn step(&mut self, step: &Step, value: Value<'a>, place: &mut Place, found: &mut Matches<'a>) {
+        if !self.may_visit() {
+            return;
+        }
+        // Redis tests a value without children itself.
+        if let Selector::Filter(filter) = &step.selector
+            && !value.is_container()
+            && self.passes(filter, value)
+        {
+            found.push(Match { value, place: place.clone() });
+        }
+        self.choose(&step.selector, value, &mut |walk, at, child| {
+            if walk.may_visit() {
+                found.push(Match { value: child, place: place.iter().copied().chain([at as u32]).collect() });
+            }
+        });
+        if step.is_recursive {
+            for (at, (_, child)) in
+                value.children().enumerate().filter(|(_, (_, child))| child.is_container())
+            {
+                place.push(at as u32);
+                self.step(step, child, place, found);
+                place.pop();
+            }
+        }
+    }
+
+    /// Calls `emit` with each child that `selector` chooses, and its index.
+    fn choose(
+        &mut self,
+        selector: &Selector,
+        value: Value<'a>,
+        emit: &mut dyn FnMut(&mut Self, usize, Value<'a>),
+    ) {
+        let children = || value.children().map(|(_, child)| child).enumerate();
+        let from_start =
+            |index: i64| if index < 0 { index.saturating_add(value.count() as i64) } else { index };
+        match selector {
+            Selector::All => children().for_each(|(at, child)| emit(self, at, child)),
+            Selector::Filter(filter) => {
+                for (at, child) in children() {
+                    if self.may_visit() && self.passes(filter, child) {
+                        emit(self, at, child);
+                    }
+                }
+            }
+            Selector::Names(names) => {
+                self.visits_left = self.visits_left.saturating_sub(names.len() - 1);
+                names
+                    .iter()
+                    .filter_map(|name| value.member(name))
+                    .for_each(|(at, child)| emit(self, at, child))
+            }
+            _ if value.kind() != Kind::Array => {}
+            Selector::Indexes(indexes) => {
+                self.visits_left = self.visits_left.saturating_sub(indexes.len() - 1);
+                for at in indexes.iter().filter_map(|index| usize::try_from(from_start(*index)).ok()) {
+                    value.child(at).into_iter().for_each(|child| emit(self, at, child));
+                }
+            }
+            Selector::Slice { start, end, step } => {
+                let bound = |index: i64| from_start(index).max(0) as usize;
+                let (start, end) = (start.map_or(0, bound), end.map_or(usize::MAX, bound));
+                if let Value::Open(_) = value {
+                    let chosen = (start..end).step_by(*step).map_while(|at| Some((at, value.child(at)?)));
+                    chosen.for_each(|(at, child)| emit(self, at, child));
+                } else {
+                    children()
+                        .take(end)
+                        .skip(start)
+                        .step_by(*step)
+                        .for_each(|(at, child)| emit(self, at, child));
+                }
+            }
+        }
+    }
+
+    fn passes(&mut self, filter: &Filter, current: Value<'a>) -> bool {
+        match filter {
+            Filter::Any(filters) => filters.iter().any(|filter| self.passes(filter, current)),
+            Filter::All(filters) => {
+                filters.iter().all(|filter| self.may_visit() && self.passes(filter, current))
+            }
+            Filter::Not(filter) => !self.passes(filter, current),
+            Filter::Exists(operand) => self.value_of(operand, current).is_some(),
+            Filter::Compare(left, comparison, right) => {
+                let both = self.value_of(left, current).zip(self.value_of(right, current));
+                let order = both.and_then(|(left, right)| compare(left, right));
+                match comparison {
+                    Comparison::Equal => order == Some(Ordering::Equal),
+                    Comparison::NotEqual => order != Some(Ordering::Equal),
+                    Comparison::Less => order == Some(Ordering::Less),
+                    Comparison::LessOrEqual => order.is_some_and(Ordering::is_le),
+                    Comparison::Greater => order == Some(Ordering::Greater),
+                    Comparison::GreaterOrEqual => order.is_some_and(Ordering::is_ge),
+                }
+            }
+            Filter::Matches(text, pattern, compiled) => {
+                let Some(text) = self.value_of(text, current).and_then(Value::as_str) else { return false };
+                match compiled {
+                    Some(compiled) => compiled.is_match(&text),
+                    None => {
+                        (self.value_of(pattern, current).and_then(Value::as_str)).is_some_and(|pattern| {
+                            Regex::new(&pattern).is_ok_and(|compiled| compiled.is_match(&text))
+                        })
+                    }
+                }
+            }
+        }
+    }
+
+    /// `None` for a path that does not find exactly one value.
+    fn value_of<'b>(&mut self, operand: &'b Operand, current: Value<'a>) -> Option<Value<'b>>
+    where
+        'a: 'b,
+    {
+        let found = match operand {
+            Operand::Constant(node) => return Some(node.value()),
+            Operand::Current(steps) => self.select(steps, current),
+            Operand::Root(steps) => self.select(steps, self.root),
+        };
+        if let [only] = &found[..] { Some(only.value) } else { None }
+    }
+}
+
+/// `None` if the values have no order and differ.
+fn compare(one: Value<'_>, other: Value<'_>) -> Option<Ordering> {
+    if let Some((one, other)) = one.as_number().zip(other.as_number()) {
+        return one.compare(other);
+    }
+    let strings = one.as_str().zip(other.as_str()).map(|(one, other)| one.cmp(&other));
+    let booleans = || one.as_bool().zip(other.as_bool()).map(|(one, other)| one.cmp(&other));
+    strings.or_else(booleans).or_else(|| one.equals(other).then_some(Ordering::Equal))
+}

@@ -1,0 +1,290 @@
+//! The expressions of APPLY and FILTER. A calculation with a missing value gives null.
+
+use std::cmp::Ordering;
+
+use super::value_of;
+use crate::scalar::{Row, Scalar};
+use crate::text::{self, Bytes};
+use crate::words::parse_float;
+use crate::{Error, Result, shown};
+
+/// The most nested operators, and the longest text in bytes.
+const NESTING_MAX: usize = 128;
+const TEXT_MAX: usize = 1 << 20;
+
+/// The longest text that `format` makes, in bytes.
+const FORMATTED_MAX: usize = 16 << 20;
+
+/// The binary operators, from those that bind least tightly.
+const LEVELS: [&[&str]; 6] =
+    [&["||"], &["&&"], &["==", "!=", "<=", ">=", "<", ">"], &["+", "-"], &["*", "/", "%"], &["^"]];
+
+type Function = fn(&[Scalar]) -> Option<Scalar>;
+
+fn number(arguments: &[Scalar], calculate: fn(f64) -> f64) -> Option<Scalar> {
+    arguments[0].number().map(calculate).map(Scalar::Number)
+}
+
+fn text_at(arguments: &[Scalar], at: usize) -> Option<Bytes> {
+    arguments.get(at)?.text()
+}
+
+/// The functions, with their least and their most arguments.
+const FUNCTIONS: &[(&str, usize, usize, Function)] = &[
+    ("abs", 1, 1, |all| number(all, f64::abs)),
+    ("case", 3, 3, |all| Some(all[if all[0].is_true() { 1 } else { 2 }].clone())),
+    ("ceil", 1, 1, |all| number(all, f64::ceil)),
+    ("contains", 2, 2, |all| {
+        let (text, part) = (text_at(all, 0)?, text_at(all, 1)?);
+        let count = if part.is_empty() {
+            text.len() + 1
+        } else {
+            text.windows(part.len()).filter(|one| **one == *part).count()
+        };
+        Some(Scalar::Number(count as f64))
+    }),
+    ("day", 1, 1, |all| number(all, |time| (time / 86_400.0).floor() * 86_400.0)),
+    ("dayofweek", 1, 1, |all| number(all, |time| ((time / 86_400.0).floor() + 4.0).rem_euclid(7.0))),
+    ("exists", 1, 1, |all| Some((all[0] != Scalar::Null).into())),
+    ("exp", 1, 1, |all| number(all, f64::exp)),
+    ("floor", 1, 1, |all| number(all, f64::floor)),
+    ("format", 1, 64, format),
+    ("hour", 1, 1, |all| number(all, |time| (time / 3600.0).floor() * 3600.0)),
+    ("log", 1, 1, |all| number(all, f64::ln)),
+    ("log2", 1, 1, |all| number(all, f64::log2)),
+    ("lower", 1, 1, |all| Some(Scalar::Text(text::fold(&text_at(all, 0)?)))),
+    ("minute", 1, 1, |all| number(all, |time| (time / 60.0).floor() * 60.0)),
+    ("split", 1, 3, split),
+    ("sqrt", 1, 1, |all| number(all, f64::sqrt)),
+    ("startswith", 2, 2, |all| Some(text_at(all, 0)?.starts_with(&text_at(all, 1)?).into())),
+    ("strlen", 1, 1, |all| Some(Scalar::Number(text_at(all, 0)?.len() as f64))),
+    ("substr", 3, 3, |all| {
+        let (text, start, count) = (text_at(all, 0)?, all[1].number()?, all[2].number()?);
+        let rest =
+            &text[text.len().min(if start < 0.0 { text.len() as f64 + start } else { start } as usize)..];
+        Some(Scalar::of_text(
+            &rest[..rest
+                .len()
+                .min(if count < 0.0 { rest.len() as f64 + count + 1.0 } else { count } as usize)],
+        ))
+    }),
+    ("to_number", 1, 1, |all| number(all, |number| number)),
+    ("to_str", 1, 1, |all| text_at(all, 0).map(Scalar::Text)),
+    ("upper", 1, 1, |all| Some(Scalar::of_text(String::from_utf8_lossy(&text_at(all, 0)?).to_uppercase()))),
+];
+
+/// `format("%s and %s", one, other)`
+fn format(arguments: &[Scalar]) -> Option<Scalar> {
+    let (pattern, mut values, mut text) = (text_at(arguments, 0)?, arguments[1..].iter(), Bytes::new());
+    let mut bytes = pattern.iter();
+    while let Some(byte) = bytes.next().filter(|_| text.len() <= FORMATTED_MAX) {
+        match (byte, (*byte == b'%').then(|| bytes.next())) {
+            (_, Some(Some(b's'))) => text.extend(values.next()?.text().unwrap_or(b"(null)"[..].into())),
+            (_, None | Some(Some(b'%'))) => text.push(*byte),
+            _ => return None,
+        }
+    }
+    (text.len() <= FORMATTED_MAX).then_some(Scalar::Text(text))
+}
+
+/// `split(text, separators, stripped)`
+fn split(arguments: &[Scalar]) -> Option<Scalar> {
+    let text = text_at(arguments, 0)?;
+    let [separators, stripped] =
+        [(1, b","), (2, b" ")].map(|(at, usual)| text_at(arguments, at).unwrap_or(usual[..].into()));
+    let parts = text.split(|byte| separators.contains(byte)).filter_map(|part| {
+        let is_kept = |byte: &u8| !stripped.contains(byte);
+        Some(Scalar::of_text(&part[part.iter().position(is_kept)?..=part.iter().rposition(is_kept)?]))
+    });
+    Some(Scalar::List(parts.collect()))
+}
+
+enum Term {
+    Constant(Scalar),
+    Property(Bytes),
+    Not(Box<Term>),
+    /// Operators of one level, from left to right.
+    Chain(Box<Term>, Vec<(&'static str, Term)>),
+    Call(Function, Vec<Term>),
+}
+
+pub(crate) struct Expression {
+    root: Term,
+    /// The names that it reads.
+    pub(super) properties: Vec<Bytes>,
+}
+
+impl Expression {
+    pub(super) fn parse(text: &[u8]) -> Result<Expression> {
+        let mut parser = Parser { text, rest: text, properties: Vec::new() };
+        let root =
+            if text.len() <= TEXT_MAX { parser.chain(0, 0)? } else { return Err(parser.syntax_error()) };
+        if parser.rest.trim_ascii().is_empty() {
+            Ok(Expression { root, properties: parser.properties })
+        } else {
+            Err(parser.syntax_error())
+        }
+    }
+
+    pub(super) fn evaluate(&self, row: &Row) -> Result<Scalar> {
+        self.root.evaluate(row)
+    }
+}
+
+impl Term {
+    fn evaluate(&self, row: &Row) -> Result<Scalar> {
+        Ok(match self {
+            Term::Constant(value) => value.clone(),
+            Term::Property(name) => value_of(row, name).clone(),
+            Term::Not(term) => (!term.evaluate(row)?.is_true()).into(),
+            Term::Chain(first, rest) => {
+                rest.iter().try_fold(first.evaluate(row)?, |left, (operator, right)| match *operator {
+                    "||" => Ok((left.is_true() || right.evaluate(row)?.is_true()).into()),
+                    "&&" => Ok((left.is_true() && right.evaluate(row)?.is_true()).into()),
+                    _ => operate(&left, operator, &right.evaluate(row)?),
+                })?
+            }
+            Term::Call(function, terms) => {
+                function(&terms.iter().map(|term| term.evaluate(row)).collect::<Result<Vec<_>>>()?)
+                    .unwrap_or(Scalar::Null)
+            }
+        })
+    }
+}
+
+fn operate(left: &Scalar, operator: &str, right: &Scalar) -> Result<Scalar> {
+    let numbers = left.number().zip(right.number());
+    let order = match (left, right) {
+        (Scalar::Number(_), _) | (_, Scalar::Number(_)) => {
+            numbers.and_then(|(left, right)| left.partial_cmp(&right))
+        }
+        (Scalar::Null, _) | (_, Scalar::Null) => (left == right).then_some(Ordering::Equal),
+        _ => Some(left.cmp(right)),
+    };
+    Ok(match (operator, numbers) {
+        ("==", _) => order.is_some_and(Ordering::is_eq).into(),
+        ("!=", _) => order.is_none_or(Ordering::is_ne).into(),
+        ("<", _) => order.is_some_and(Ordering::is_lt).into(),
+        ("<=", _) => order.is_some_and(Ordering::is_le).into(),
+        (">", _) => order.is_some_and(Ordering::is_gt).into(),
+        (">=", _) => order.is_some_and(Ordering::is_ge).into(),
+        (_, None) if *left == Scalar::Null || *right == Scalar::Null => Scalar::Null,
+        (_, None) => return Err(error!("Could not convert value to a number")),
+        ("+", Some((left, right))) => Scalar::Number(left + right),
+        ("-", Some((left, right))) => Scalar::Number(left - right),
+        ("*", Some((left, right))) => Scalar::Number(left * right),
+        ("/", Some((left, right))) => Scalar::Number(left / right),
+        ("%", Some((left, right))) => Scalar::Number(left % right),
+        (_, Some((left, right))) => Scalar::Number(left.powf(right)),
+    })
+}
+
+struct Parser<'a> {
+    text: &'a [u8],
+    rest: &'a [u8],
+    properties: Vec<Bytes>,
+}
+
+impl Parser<'_> {
+    fn syntax_error(&self) -> Error {
+        error!(
+            "Syntax error at offset {} near '{}'",
+            self.text.len() - self.rest.len(),
+            shown(&self.rest[..self.rest.len().min(24)])
+        )
+    }
+
+    fn take(&mut self, token: &str) -> bool {
+        self.rest = self.rest.trim_ascii_start();
+        self.rest.strip_prefix(token.as_bytes()).map(|rest| self.rest = rest).is_some()
+    }
+
+    fn chain(&mut self, level: usize, nesting: usize) -> Result<Term> {
+        let Some(operators) = LEVELS.get(level) else { return self.term(nesting + 1) };
+        let (first, mut rest) = (self.chain(level + 1, nesting)?, Vec::new());
+        while let Some(operator) = operators.iter().find(|operator| self.take(operator)) {
+            rest.push((*operator, self.chain(level + 1, nesting)?));
+        }
+        Ok(if rest.is_empty() { first } else { Term::Chain(Box::new(first), rest) })
+    }
+
+    fn term(&mut self, nesting: usize) -> Result<Term> {
+        if nesting > NESTING_MAX {
+            return Err(error!("ERR the expression has more than {NESTING_MAX} nested parts"));
+        }
+        if self.take("!") {
+            return Ok(Term::Not(Box::new(self.term(nesting + 1)?)));
+        }
+        if let Some(sign) = ["-", "+"].into_iter().find(|sign| self.take(sign)) {
+            return Ok(Term::Chain(
+                Box::new(Term::Constant(Scalar::Number(0.0))),
+                vec![(sign, self.term(nesting + 1)?)],
+            ));
+        }
+        if self.take("(") {
+            return self
+                .chain(0, nesting)
+                .and_then(|term| self.take(")").then_some(term).ok_or_else(|| self.syntax_error()));
+        }
+        if self.take("@") {
+            let name = Some(text::take_word(&mut self.rest))
+                .filter(|name| !name.is_empty())
+                .ok_or_else(|| self.syntax_error())?;
+            self.properties.push(name.clone());
+            return Ok(Term::Property(name));
+        }
+        match self.rest.first() {
+            Some(quote @ (b'"' | b'\'')) => self.string(*quote),
+            Some(b'0'..=b'9' | b'.') => {
+                let is_in = |at: &usize| match self.rest[*at] {
+                    b'+' | b'-' => self.rest[at - 1].eq_ignore_ascii_case(&b'e'),
+                    byte => b"0123456789.eE".contains(&byte),
+                };
+                let text = self.rest.split_off(..(0..self.rest.len()).take_while(is_in).count());
+                text.and_then(parse_float)
+                    .map(|number| Term::Constant(Scalar::Number(number)))
+                    .ok_or_else(|| self.syntax_error())
+            }
+            _ => self.call(nesting),
+        }
+    }
+
+    fn string(&mut self, quote: u8) -> Result<Term> {
+        let (mut text, mut rest) = (Bytes::new(), &self.rest[1..]);
+        loop {
+            match rest {
+                [byte, after @ ..] if *byte == quote => {
+                    self.rest = after;
+                    return Ok(Term::Constant(Scalar::Text(text)));
+                }
+                [b'\\', byte, after @ ..] | [byte, after @ ..] => {
+                    text.push(*byte);
+                    rest = after;
+                }
+                [] => return Err(self.syntax_error()),
+            }
+        }
+    }
+
+    fn call(&mut self, nesting: usize) -> Result<Term> {
+        let name = shown(&text::take_word(&mut self.rest)).to_lowercase();
+        match &name[..] {
+            "null" => return Ok(Term::Constant(Scalar::Null)),
+            "inf" => return Ok(Term::Constant(Scalar::Number(f64::INFINITY))),
+            _ if !self.take("(") => return Err(self.syntax_error()),
+            _ => {}
+        }
+        let found = FUNCTIONS.iter().find(|(own, ..)| *own == name);
+        let (_, least, most, function) =
+            found.ok_or_else(|| Error::unsupported(format_args!("the function {name}")))?;
+        let mut terms = vec![self.chain(0, nesting)?];
+        while self.take(",") {
+            terms.push(self.chain(0, nesting)?);
+        }
+        match self.take(")") {
+            true if (*least..=*most).contains(&terms.len()) => Ok(Term::Call(*function, terms)),
+            true => Err(error!("Invalid arguments for function '{name}'")),
+            false => Err(self.syntax_error()),
+        }
+    }
+}

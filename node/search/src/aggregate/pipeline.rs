@@ -1,0 +1,136 @@
+//! Passes rows through the steps of FT.AGGREGATE.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+use super::reduce::Accumulator;
+use super::{Stage, value_of};
+use crate::Result;
+use crate::request::{RESULT_BYTES_MAX, too_large};
+use crate::scalar::{Row, Scalar, row_bytes};
+use crate::text::Bytes;
+
+/// The number of rows that SORTBY gives without MAX or LIMIT, as in Redis.
+const SORTED_BY_DEFAULT: usize = 10;
+
+/// What a step has collected.
+#[derive(Default)]
+struct Held {
+    groups: BTreeMap<Vec<Scalar>, Vec<Accumulator>>,
+    rows: Vec<Row>,
+    /// The number of rows that it has got.
+    seen: u64,
+    bytes: usize,
+}
+
+/// The state of each step, and last the rows of the reply.
+pub(crate) struct Pipeline(Vec<Held>);
+
+/// Keeps the first `count` rows in the order of `keys`.
+fn arrange(held: &mut Held, keys: &[(Bytes, bool)], count: usize) {
+    held.rows.sort_by(|one, other| {
+        let mut orders =
+            keys.iter().map(|(name, descends)| value_of(one, name).order(value_of(other, name), *descends));
+        orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
+    });
+    held.rows.truncate(count);
+    held.bytes = held.rows.iter().map(row_bytes).sum();
+}
+
+impl Pipeline {
+    pub(crate) fn new(stages: &[Stage]) -> Pipeline {
+        Pipeline((0..=stages.len()).map(|_| Held::default()).collect())
+    }
+
+    /// Gives a row to the step at the index `from`.
+    pub(crate) fn push(&mut self, stages: &[Stage], from: usize, mut row: Row) -> Result<()> {
+        for (stage, held) in stages.iter().map(Some).chain([None]).zip(&mut self.0).skip(from) {
+            held.seen += 1;
+            match stage {
+                Some(Stage::Apply(expression, name)) => {
+                    let value = expression.evaluate(&row)?;
+                    match row.iter_mut().find(|(own, _)| own == name) {
+                        Some((_, old)) => *old = value,
+                        None => row.push((name.clone(), value)),
+                    }
+                    continue;
+                }
+                Some(Stage::Filter(expression)) if expression.evaluate(&row)?.is_true() => continue,
+                Some(Stage::Filter(_)) => {}
+                Some(Stage::Group(keys, reducers)) => {
+                    // A row with a list is in the group of each element.
+                    let mut groups = vec![Vec::new()];
+                    for value in keys.iter().map(|name| value_of(&row, name)) {
+                        let values = if let Scalar::List(list) = value {
+                            &list[..]
+                        } else {
+                            std::slice::from_ref(value)
+                        };
+                        if groups.len() * values.len() * keys.len() > RESULT_BYTES_MAX / 1024 {
+                            return Err(too_large());
+                        }
+                        let longer = |group: &Vec<Scalar>| {
+                            values
+                                .iter()
+                                .map(|value| [&group[..], std::slice::from_ref(value)].concat())
+                                .collect::<Vec<_>>()
+                        };
+                        groups = groups.iter().flat_map(longer).collect();
+                    }
+                    for group in groups {
+                        let accumulators = held.groups.entry(group).or_insert_with_key(|group| {
+                            held.bytes += group.iter().map(Scalar::bytes).sum::<usize>()
+                                + reducers.len() * size_of::<Accumulator>();
+                            reducers.iter().map(|_| Accumulator::default()).collect()
+                        });
+                        held.bytes += reducers
+                            .iter()
+                            .zip(accumulators)
+                            .map(|(reducer, state)| reducer.add(state, &row))
+                            .sum::<usize>();
+                    }
+                }
+                Some(Stage::Arrange { .. }) | None => {
+                    held.bytes += size_of::<Row>() + row_bytes(&row);
+                    held.rows.push(row);
+                    if let Some(Stage::Arrange { keys, offset, count }) = stage
+                        && let kept = offset + count.unwrap_or(SORTED_BY_DEFAULT)
+                        && held.rows.len() >= 2 * kept.max(32)
+                    {
+                        arrange(held, keys, kept);
+                    }
+                }
+            }
+            return if held.bytes > RESULT_BYTES_MAX { Err(too_large()) } else { Ok(()) };
+        }
+        Ok(())
+    }
+
+    /// After the last row: the number of rows before LIMIT, and those of the reply.
+    pub(crate) fn finish(mut self, stages: &[Stage]) -> Result<(u64, Vec<Row>)> {
+        let mut total = None;
+        for (at, stage) in stages.iter().enumerate() {
+            let mut held = std::mem::take(&mut self.0[at]);
+            match stage {
+                Stage::Group(keys, reducers) => {
+                    total = None;
+                    for (group, states) in held.groups {
+                        let reduced = reducers
+                            .iter()
+                            .zip(states)
+                            .map(|(reducer, state)| (reducer.name.clone(), reducer.finish(state)));
+                        self.push(stages, at + 1, keys.iter().cloned().zip(group).chain(reduced).collect())?;
+                    }
+                }
+                Stage::Arrange { keys, offset, count } => {
+                    total = Some(held.seen);
+                    arrange(&mut held, keys, offset + count.unwrap_or(SORTED_BY_DEFAULT));
+                    held.rows.into_iter().skip(*offset).try_for_each(|row| self.push(stages, at + 1, row))?;
+                }
+                Stage::Apply(..) | Stage::Filter(_) => {}
+            }
+        }
+        let last = self.0.pop().unwrap_or_default();
+        Ok((total.unwrap_or(last.seen), last.rows))
+    }
+}

@@ -1,0 +1,157 @@
+//! FT.INFO. It has the fields of Redis that describe an index, and none of those about its internals.
+
+use resp::{Proto, Reply};
+use store::Keyspace;
+
+use crate::index::{Failures, Index};
+use crate::schema::{Definition, Element, Field, Kind, Metric};
+use crate::text::Language;
+
+/// The state of an index, on one core or on all.
+#[derive(Clone, Default)]
+pub struct Summary {
+    documents: u64,
+    keys: usize,
+    unread_keys: usize,
+    unlinked_vectors: u64,
+    is_busy: bool,
+    failures: Failures,
+}
+
+/// A value in the reply.
+enum Item<'a> {
+    Text(&'a [u8]),
+    Count(u64),
+    Number(f64),
+    List(Vec<Item<'a>>),
+    /// A map, and words without a value that follow it.
+    Map(Vec<(&'static str, Item<'a>)>, Option<&'a [&'static str]>),
+}
+
+fn text(text: &str) -> Item<'_> {
+    Item::Text(text.as_bytes())
+}
+
+impl Item<'_> {
+    fn write(&self, reply: &mut Reply) {
+        match self {
+            Item::Text(text) => reply.bulk(text),
+            Item::Count(count) => reply.integer(*count as i64),
+            Item::Number(number) => reply.double(*number),
+            Item::List(items) => {
+                reply.array(items.len());
+                items.iter().for_each(|item| item.write(reply));
+            }
+            Item::Map(pairs, flags) => {
+                let is_resp3 = reply.proto == Proto::Resp3;
+                match is_resp3 {
+                    true => reply.map(pairs.len() + usize::from(flags.is_some())),
+                    false => reply.array(2 * pairs.len() + flags.map_or(0, <[_]>::len)),
+                }
+                for (name, item) in pairs {
+                    reply.simple(name);
+                    item.write(reply);
+                }
+                if let Some(flags) = flags.filter(|_| is_resp3) {
+                    reply.simple("flags");
+                    reply.array(flags.len());
+                }
+                flags.iter().copied().flatten().for_each(|flag| reply.simple(flag));
+            }
+        }
+    }
+}
+
+fn name_of<T: PartialEq>(all: &[(&'static str, T)], wanted: T) -> Item<'static> {
+    text(all.iter().find(|(_, value)| *value == wanted).map_or("", |(name, _)| name))
+}
+
+fn attribute(field: &Field) -> Item<'_> {
+    let mut pairs =
+        vec![("identifier", Item::Text(&field.source.identifier)), ("attribute", Item::Text(&field.name))];
+    match &field.kind {
+        Kind::Text { weight } => pairs.extend([("type", text("TEXT")), ("WEIGHT", Item::Number(*weight))]),
+        Kind::Tag { separator } => {
+            pairs.extend([("type", text("TAG")), ("SEPARATOR", Item::Text(separator.as_slice()))])
+        }
+        Kind::Numeric => pairs.push(("type", text("NUMERIC"))),
+        Kind::Geo => pairs.push(("type", text("GEO"))),
+        Kind::Vector(options) => {
+            pairs.extend([
+                ("type", text("VECTOR")),
+                ("algorithm", text(options.graph.map_or("FLAT", |_| "HNSW"))),
+                ("data_type", name_of(&Element::ALL, options.element)),
+                ("dim", Item::Count(options.dimensions as u64)),
+                ("distance_metric", name_of(&Metric::ALL, options.metric)),
+            ]);
+            if let Some(graph) = options.graph {
+                let counts = [("M", graph.links), ("ef_construction", graph.ef_construction)];
+                pairs.extend(counts.map(|(name, count)| (name, Item::Count(count as u64))));
+            }
+        }
+    }
+    Item::Map(pairs, Some(&field.flags))
+}
+
+impl Summary {
+    /// That of one core.
+    pub fn of(index: &Index, keys: &Keyspace) -> Summary {
+        Summary {
+            documents: index.all.len(),
+            keys: keys.len(),
+            unread_keys: index.unread_keys(keys).min(keys.len()),
+            unlinked_vectors: index.unlinked_vectors(),
+            is_busy: index.has_work(),
+            failures: index.failures.clone(),
+        }
+    }
+
+    /// Adds that of another core.
+    pub fn add(&mut self, other: Summary) {
+        self.documents += other.documents;
+        self.keys += other.keys;
+        self.unread_keys += other.unread_keys;
+        self.unlinked_vectors += other.unlinked_vectors;
+        self.is_busy |= other.is_busy;
+        self.failures.count += other.failures.count;
+        self.failures.last = self.failures.last.take().max(other.failures.last);
+    }
+
+    /// Writes the reply.
+    pub fn write(&self, definition: &Definition, reply: &mut Reply) {
+        let mut rule = vec![
+            ("key_type", text(if definition.is_json { "JSON" } else { "HASH" })),
+            ("prefixes", Item::List(definition.prefixes.iter().map(|prefix| Item::Text(prefix)).collect())),
+        ];
+        rule.extend(
+            (definition.language != Language::ENGLISH)
+                .then(|| ("default_language", text(definition.language.0))),
+        );
+        rule.push(("default_score", Item::Number(definition.score)));
+        let (key, cause) = self.failures.last.as_ref().map_or(("N/A", "N/A"), |(_, key, cause)| (key, cause));
+        let errors = vec![
+            ("indexing failures", Item::Count(self.failures.count)),
+            ("last indexing error", text(cause)),
+            ("last indexing error key", text(key)),
+        ];
+        let mut pairs = vec![
+            ("index_name", Item::Text(definition.name())),
+            ("index_options", Item::List(Vec::new())),
+            ("index_definition", Item::Map(rule, None)),
+            ("attributes", Item::List(definition.fields.iter().map(attribute).collect())),
+            ("num_docs", Item::Count(self.documents)),
+            ("hash_indexing_failures", Item::Count(self.failures.count)),
+            ("indexing", Item::Count(self.is_busy.into())),
+            ("percent_indexed", Item::Number(1.0 - self.unread_keys as f64 / self.keys.max(1) as f64)),
+            ("vectors_awaiting_graph", Item::Count(self.unlinked_vectors)),
+            ("Index Errors", Item::Map(errors, None)),
+        ];
+        if definition.has_own_stop_words {
+            pairs.push((
+                "stopwords_list",
+                Item::List(definition.stop_words.iter().map(|word| Item::Text(word)).collect()),
+            ));
+        }
+        Item::Map(pairs, None).write(reply);
+    }
+}

@@ -1,0 +1,184 @@
+//! Finds the documents that may match a query, and checks single ones.
+
+use roaring::{MultiOps, RoaringBitmap};
+use smallvec::SmallVec;
+
+use super::{Scope, is_within};
+use crate::index::{DocId, GAP};
+use crate::query::{Node, Pattern};
+
+/// The most values of a range that are collected at once. With more, each document is checked instead.
+const RANGE_MAX: usize = 32_768;
+
+/// The terms of one field that a word stands for.
+pub(super) struct Forms {
+    pub(super) field: usize,
+    /// Sorted.
+    ids: SmallVec<[u32; 4]>,
+    /// The word as it is written, if the others only have its stem.
+    pub(super) exact: Option<Option<u32>>,
+}
+
+impl Forms {
+    pub(super) fn has(&self, id: u32) -> bool {
+        self.ids.binary_search(&id).is_ok()
+    }
+}
+
+/// What a word of the query stands for in an index.
+pub(super) struct Expansion {
+    pub(super) forms: SmallVec<[Forms; 1]>,
+    pub(super) docs: RoaringBitmap,
+}
+
+/// It is valid for one version of an index.
+pub(super) struct Matcher {
+    pub(super) words: Vec<Expansion>,
+    /// The documents of INKEYS.
+    keys: RoaringBitmap,
+}
+
+impl Matcher {
+    pub(super) fn new(Scope { request, index, .. }: Scope<'_>) -> Matcher {
+        let words = request.query.words.iter().map(|word| {
+            let columns = || word.fields.iter().filter_map(|field| Some((*field, index.terms(*field)?)));
+            let forms: SmallVec<[Forms; 1]> = columns()
+                .map(|(field, terms)| {
+                    let (mut ids, exact): (SmallVec<_>, _) = match &word.pattern {
+                        Pattern::Exact(text) => (terms.id_of(text).into_iter().collect(), None),
+                        Pattern::Stemmed(text, stem) => (
+                            terms.with_stem(stem).chain(terms.id_of(text)).collect(),
+                            Some(terms.id_of(text)),
+                        ),
+                        pattern => {
+                            let found = terms
+                                .beginning_with(pattern.prefix())
+                                .filter(|(text, _)| pattern.matches(text));
+                            (found.map(|(_, id)| id).collect(), None)
+                        }
+                    };
+                    ids.sort_unstable();
+                    ids.dedup();
+                    Forms { field, ids, exact }
+                })
+                .collect();
+            let docs = columns()
+                .zip(&forms)
+                .flat_map(|((_, terms), forms)| forms.ids.iter().map(|id| terms.docs(*id)))
+                .union();
+            Expansion { forms, docs }
+        });
+        Matcher {
+            words: words.collect(),
+            keys: request.keys.iter().filter_map(|key| index.id_of(key)).collect(),
+        }
+    }
+
+    /// All documents that match and perhaps others, and whether there are no others. Only those `within` matter.
+    pub(super) fn candidates(
+        &self,
+        scope: Scope<'_>,
+        node: &Node,
+        within: Option<u64>,
+    ) -> (RoaringBitmap, bool) {
+        let index = scope.index;
+        let present = |field: usize| index.columns[field].present.clone();
+        // Checking a document costs about as much as collecting two.
+        let most = within.map_or(RANGE_MAX, |count| RANGE_MAX.min(2 * count as usize));
+        match node {
+            Node::And(children) => {
+                let (words, others): (Vec<_>, Vec<_>) =
+                    children.iter().partition(|child| matches!(child, Node::Word(_)));
+                let both = words.into_iter().chain(others).fold(
+                    None,
+                    |earlier: Option<(RoaringBitmap, bool)>, child| {
+                        let (docs, is_exact) =
+                            self.candidates(scope, child, earlier.as_ref().map(|one| one.0.len()).or(within));
+                        Some(match earlier {
+                            Some((earlier, was_exact)) => (earlier & docs, was_exact && is_exact),
+                            None => (docs, is_exact),
+                        })
+                    },
+                );
+                both.unwrap_or_else(|| (index.all.clone(), true))
+            }
+            Node::Or(children) => {
+                let mut are_exact = true;
+                let each = children.iter().map(|child| self.candidates(scope, child, within));
+                (each.inspect(|(_, is_exact)| are_exact &= is_exact).map(|(docs, _)| docs).union(), are_exact)
+            }
+            Node::Not(child) => match self.candidates(scope, child, within) {
+                (docs, true) => (&index.all - docs, true),
+                (_, false) => (index.all.clone(), false),
+            },
+            Node::Optional(_) => (index.all.clone(), true),
+            Node::Weighted(_, child) => self.candidates(scope, child, within),
+            Node::Word(at) => (self.words[*at].docs.clone(), true),
+            Node::Phrase { words, .. } => {
+                (words.iter().map(|at| &self.words[*at].docs).intersection(), false)
+            }
+            Node::Range(field, range) => index
+                .numbers(*field)
+                .within(range, most)
+                .map_or_else(|| (present(*field), false), |docs| (docs, true)),
+            Node::Circle(field, circle) => (
+                index.numbers(*field).within(&circle.latitudes(), most).unwrap_or_else(|| present(*field)),
+                false,
+            ),
+            Node::Missing(field) => (&index.all - &index.columns[*field].present, true),
+            Node::Near(target, _) => (present(scope.request.query.targets[*target].field), false),
+            Node::Keys => (self.keys.clone(), true),
+        }
+    }
+
+    pub(super) fn matches(&self, scope: Scope<'_>, node: &Node, id: DocId) -> bool {
+        let index = scope.index;
+        match node {
+            Node::And(children) => children.iter().all(|child| self.matches(scope, child, id)),
+            Node::Or(children) => children.iter().any(|child| self.matches(scope, child, id)),
+            Node::Not(child) => !self.matches(scope, child, id),
+            Node::Optional(_) => true,
+            Node::Weighted(_, child) => self.matches(scope, child, id),
+            Node::Word(at) => self.words[*at].docs.contains(id),
+            Node::Phrase { words, slop, in_order } => self.words[words[0]].forms.iter().any(|first| {
+                let in_field =
+                    |at: &usize| self.words[*at].forms.iter().find(|forms| forms.field == first.field);
+                let Some(forms) = words.iter().map(in_field).collect::<Option<SmallVec<[_; 8]>>>() else {
+                    return false;
+                };
+                let mut texts = index
+                    .terms(first.field)
+                    .into_iter()
+                    .flat_map(|terms| terms.sequence(id).split(|id| *id == GAP));
+                texts.any(|text| has_phrase(text, &forms, *slop, *in_order))
+            }),
+            Node::Range(field, range) => {
+                index.numbers(*field).of(id).iter().any(|number| range.contains(number))
+            }
+            Node::Circle(field, circle) => {
+                let places = index.numbers(*field).of(id).as_chunks().0;
+                places.iter().any(|[latitude, longitude]| circle.contains(*latitude, *longitude))
+            }
+            Node::Missing(field) => !index.columns[*field].present.contains(id),
+            Node::Near(at, radius) => {
+                let target = &scope.request.query.targets[*at];
+                is_within(index.vectors(target.field).least_distance(&target.probe, id), *radius)
+                    && scope.distance(*at, id).is_some_and(|distance| distance <= *radius)
+            }
+            Node::Keys => self.keys.contains(id),
+        }
+    }
+}
+
+/// Whether `text` has all `words` with at most `slop` others between them.
+fn has_phrase(text: &[u32], words: &[&Forms], slop: usize, in_order: bool) -> bool {
+    // For each word, where the shortest match begins that ends with it so far. In any order that is its last place.
+    let mut starts: SmallVec<[Option<usize>; 8]> = words.iter().map(|_| None).collect();
+    text.iter().enumerate().any(|(place, id)| {
+        for at in (0..words.len()).rev().filter(|at| words[*at].has(*id)) {
+            starts[at] = if in_order && at > 0 { starts[at - 1] } else { Some(place) };
+        }
+        let start = if in_order { starts[words.len() - 1] } else { starts.iter().copied().min().flatten() };
+        start.is_some_and(|start| (place + 1 - start).saturating_sub(words.len()) <= slop)
+    })
+}

@@ -1,0 +1,326 @@
+//! The part of a search that one core does.
+//!
+//! A job first finds candidates in the columns, and then visits them in steps. Keys may change between steps. Each
+//! document is then judged as it is when its turn comes, and one that is added meanwhile is not seen.
+//!
+//! - `matcher`: which documents match. `score`: how well.
+
+mod matcher;
+mod score;
+
+use std::cmp::Ordering;
+use std::collections::BinaryHeap;
+
+use roaring::RoaringBitmap;
+pub use score::Statistics;
+use smallvec::SmallVec;
+use store::Keyspace;
+
+use crate::Result;
+use crate::document::{Cell, Document};
+use crate::index::{DocId, Index, exact_distance};
+use crate::job::matcher::Matcher;
+use crate::query::Nearest;
+use crate::request::{Origin, Output, RESULT_BYTES_MAX, Request, too_large};
+use crate::scalar::{Row, Scalar, row_bytes};
+use crate::text::Bytes;
+
+/// The number of documents that a step visits.
+const STEP: usize = 64;
+
+/// Up to this number of results, they are loaded only when the job pauses. Most are displaced before that.
+const LOADED_LATE_MAX: usize = 128;
+
+/// The most vectors that a search of a graph may be expected to compare. It cannot pause.
+const GRAPH_VISITS_MAX: usize = 50_000;
+
+/// What a job works on. The index must agree with the keys.
+#[derive(Clone, Copy)]
+pub struct Scope<'a> {
+    /// The search.
+    pub request: &'a Request,
+    /// The index of this core.
+    pub index: &'a Index,
+    /// Its keys.
+    pub keys: &'a Keyspace,
+    /// Unix time in ms.
+    pub now_ms: u64,
+    /// Whether the user may read a key; `None` for all keys.
+    pub may_read: Option<&'a dyn Fn(&[u8]) -> bool>,
+}
+
+impl<'a> Scope<'a> {
+    fn document(self, id: DocId) -> Option<Document<'a>> {
+        let doc = self.index.doc(id);
+        Document::find(self.keys, self.request.definition.is_json, doc.slot(), doc.key(), self.now_ms)
+    }
+
+    /// The exact distance from a vector of the query, with the precision of Redis.
+    fn distance(self, target: usize, id: DocId) -> Option<f64> {
+        let (definition, target) = (&self.request.definition, &self.request.query.targets[target]);
+        let Ok(Cell::Vector(vector)) = self.document(id)?.cell(definition, &definition.fields[target.field])
+        else {
+            return None;
+        };
+        let distance = exact_distance(target.options.metric, &target.vector, &vector);
+        Some(if target.options.element.bytes() == 8 { distance } else { (distance as f32).into() })
+    }
+
+    fn value(self, origin: &Origin, id: DocId, score: f64) -> Option<Scalar> {
+        match origin {
+            Origin::Stored(source, form) => self.document(id)?.load(source, *form),
+            Origin::Column(field) => self.index.numbers(*field).of(id).first().copied().map(Scalar::Number),
+            Origin::Distance(target) => self.distance(*target, id).map(Scalar::Number),
+            Origin::Key => Some(Scalar::of_text(self.index.doc(id).key())),
+            Origin::Score => Some(Scalar::Number(score)),
+        }
+    }
+
+    /// What the results are ordered by in the end.
+    fn rank(self, id: DocId, score: f64) -> Rank {
+        let Output::Page(page) = &self.request.output else { return Rank(Scalar::Null, false) };
+        let value =
+            page.order.as_ref().map_or(Some(Scalar::Number(score)), |origin| self.value(origin, id, score));
+        Rank(value.unwrap_or(Scalar::Null), page.is_descending)
+    }
+
+    fn load(self, hit: &mut Hit) {
+        let (Some(id), loads) = (hit.unloaded.take(), &self.request.loads) else { return };
+        let value =
+            |(name, origin): &(Bytes, Origin)| Some((name.clone(), self.value(origin, id, hit.score)?));
+        hit.row = loads.named.iter().filter_map(value).collect();
+        if let Some((form, document)) = loads.everything.and_then(|form| Some((form, self.document(id)?))) {
+            document.load_all(form, &mut hit.row);
+        }
+        hit.later_rank = self.request.query.nearest.as_ref().map(|_| self.rank(id, hit.score));
+    }
+}
+
+/// A value to order by, and whether the largest comes first.
+pub(crate) struct Rank(Scalar, bool);
+
+/// A document that was found.
+pub(crate) struct Hit {
+    pub(crate) rank: Rank,
+    /// With KNN the rank is the distance. The nearest of all cores are then ordered by this.
+    pub(crate) later_rank: Option<Rank>,
+    pub(crate) key: Bytes,
+    pub(crate) score: f64,
+    pub(crate) row: Row,
+    unloaded: Option<DocId>,
+}
+
+/// The better one is less. Keys decide between equal ranks, so that the order does not depend on the cores.
+impl Ord for Hit {
+    fn cmp(&self, other: &Hit) -> Ordering {
+        self.rank.0.order(&other.rank.0, self.rank.1).then_with(|| self.key.cmp(&other.key))
+    }
+}
+
+impl PartialOrd for Hit {
+    fn partial_cmp(&self, other: &Hit) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Hit {
+    fn eq(&self, other: &Hit) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for Hit {}
+
+/// The state of a search on one core. It shares no memory with the index.
+pub struct Job {
+    matcher: Matcher,
+    /// The versions of the index at the beginning, and for which `matcher` was made.
+    versions: (u64, u64),
+    /// What is left to visit: first these, from the end, and then the candidates from `next` on.
+    first: Vec<DocId>,
+    candidates: RoaringBitmap,
+    next: DocId,
+    /// All candidates match.
+    is_exact: bool,
+    /// How many of the best documents it keeps; `None` if it hands all over as it finds them.
+    keeps: Option<usize>,
+    hits: BinaryHeap<Hit>,
+    bytes: usize,
+    is_done: bool,
+    /// The number of documents that match, without KNN.
+    pub(crate) total: u64,
+}
+
+impl Job {
+    /// Finds the candidates. Also returns what scores need to know of this core.
+    pub fn begin(scope: Scope<'_>) -> (Job, Statistics) {
+        let (query, version) = (&scope.request.query, scope.index.version);
+        let matcher = Matcher::new(scope);
+        let (candidates, is_exact) = matcher.candidates(scope, &query.root, None);
+        let keeps = match (&query.nearest, &scope.request.output) {
+            (Some(nearest), _) => Some(nearest.count),
+            (None, Output::Page(page)) => Some(if page.count == 0 { 0 } else { page.offset + page.count }),
+            (None, Output::Stages(_)) => None,
+        };
+        let (statistics, is_exact) = (Statistics::of(scope, &matcher), is_exact && scope.may_read.is_none());
+        let (versions, first, hits) = ((version, version), Vec::new(), BinaryHeap::new());
+        let mut job = Job {
+            matcher,
+            versions,
+            first,
+            candidates,
+            next: 0,
+            is_exact,
+            keeps,
+            hits,
+            bytes: 0,
+            is_done: false,
+            total: 0,
+        };
+        if let Some(nearest) = &query.nearest {
+            job.narrow_by_graph(scope, nearest);
+        } else if keeps == Some(0) && is_exact {
+            job.total = std::mem::take(&mut job.candidates).len();
+        }
+        (job, statistics)
+    }
+
+    /// Leaves only the candidates that the graph finds or does not have, if that is faster than comparing all.
+    fn narrow_by_graph(&mut self, scope: Scope<'_>, nearest: &Nearest) {
+        let target = &scope.request.query.targets[nearest.target];
+        let (Some(ef), Some(graph)) = (nearest.ef, target.options.graph) else { return };
+        let (vectors, count) = (scope.index.vectors(target.field), self.candidates.len() as usize);
+        let expected =
+            (ef.max(16) * graph.links).saturating_mul(scope.index.all.len() as usize) / count.max(1);
+        if expected > (count / 2).min(GRAPH_VISITS_MAX) {
+            return;
+        }
+        let is_wanted = |id| self.candidates.contains(id) && self.accepts(scope, id);
+        let found = vectors.nearest(&target.probe, ef, 8 * expected, &is_wanted);
+        if let Some(found) = found.filter(|found| found.len() >= nearest.count) {
+            self.first = found.into_iter().rev().collect();
+            self.candidates &= vectors.unlinked();
+        }
+    }
+
+    #[inline]
+    fn accepts(&self, scope: Scope<'_>, id: DocId) -> bool {
+        self.is_exact
+            || scope.index.all.contains(id)
+                && scope.index.doc(id).added <= self.versions.0
+                && scope.may_read.is_none_or(|may_read| may_read(scope.index.doc(id).key()))
+                && self.matcher.matches(scope, &scope.request.query.root, id)
+    }
+
+    /// Whether it has visited all candidates.
+    pub fn is_done(&self) -> bool {
+        self.is_done
+    }
+
+    /// Does a step, and further ones as long as `goes_on` says so. `statistics` are those of all cores.
+    ///
+    /// # Errors
+    /// The results take too much memory.
+    pub fn run(
+        &mut self,
+        scope: Scope<'_>,
+        statistics: &Statistics,
+        goes_on: &mut dyn FnMut() -> bool,
+    ) -> Result<()> {
+        if !self.is_done && self.versions.1 != scope.index.version {
+            (self.matcher, self.versions.1, self.is_exact) =
+                (Matcher::new(scope), scope.index.version, false);
+        }
+        while !self.is_done {
+            let mut ids: SmallVec<[DocId; STEP]> = (0..STEP).map_while(|_| self.first.pop()).collect();
+            if ids.is_empty() {
+                ids.extend(self.candidates.range(self.next..).take(base::probe::limit(STEP, 2)));
+                self.next = ids.last().map_or(self.next, |last| last + 1);
+            }
+            self.is_done = self.first.is_empty() && self.candidates.max().is_none_or(|last| last < self.next);
+            ids.retain(|id| self.accepts(scope, *id));
+            match &scope.request.query.nearest {
+                Some(nearest) => self.visit_near(scope, statistics, nearest, &ids),
+                None => self.visit(scope, statistics, &ids),
+            }
+            if self.bytes > RESULT_BYTES_MAX {
+                return Err(too_large());
+            }
+            if !goes_on() {
+                break;
+            }
+        }
+        if self.keeps.is_some_and(|keeps| keeps <= LOADED_LATE_MAX) {
+            let mut hits = std::mem::take(&mut self.hits).into_vec();
+            hits.iter_mut().for_each(|hit| scope.load(hit));
+            self.hits = hits.into();
+        }
+        Ok(())
+    }
+
+    /// The hit that a new one must beat, if it has as many as it keeps.
+    #[inline]
+    fn worst(&self) -> Option<&Hit> {
+        self.hits.peek().filter(|_| Some(self.hits.len()) == self.keeps)
+    }
+
+    fn visit(&mut self, scope: Scope<'_>, statistics: &Statistics, ids: &[DocId]) {
+        self.total += ids.len() as u64;
+        if self.keeps != Some(0) {
+            ids.iter().for_each(|id| base::prefetch::read(scope.index.doc(*id).key().as_ptr()));
+            for id in ids {
+                let score = self.matcher.score(scope, statistics, *id);
+                self.offer(scope, *id, scope.rank(*id, score), score);
+            }
+        }
+    }
+
+    fn visit_near(&mut self, scope: Scope<'_>, statistics: &Statistics, nearest: &Nearest, ids: &[DocId]) {
+        let target = &scope.request.query.targets[nearest.target];
+        let vectors = scope.index.vectors(target.field);
+        for (at, id) in ids.iter().enumerate().filter(|_| nearest.count > 0) {
+            ids.get(at + 2).into_iter().for_each(|later| vectors.prefetch(*later));
+            let most = self.worst().and_then(|worst| worst.rank.0.number()).unwrap_or(f64::MAX);
+            if is_within(vectors.least_distance(&target.probe, *id), most)
+                && let Some(distance) = scope.distance(nearest.target, *id)
+            {
+                let score = self.matcher.score(scope, statistics, *id);
+                self.offer(scope, *id, Rank(Scalar::Number(distance), false), score);
+            }
+        }
+    }
+
+    #[inline]
+    fn offer(&mut self, scope: Scope<'_>, id: DocId, rank: Rank, score: f64) {
+        if let Some(worst) = self.worst() {
+            let by_key = || scope.index.doc(id).key().cmp(&worst.key);
+            if rank.0.order(&worst.rank.0, rank.1).then_with(by_key).is_ge() {
+                return;
+            }
+            self.bytes = self.bytes.saturating_sub(row_bytes(&worst.row));
+            self.hits.pop();
+        }
+        let key = scope.index.doc(id).key().into();
+        let mut hit = Hit { rank, later_rank: None, key, score, row: Row::new(), unloaded: Some(id) };
+        if self.keeps.is_none_or(|keeps| keeps > LOADED_LATE_MAX) {
+            scope.load(&mut hit);
+            self.bytes += row_bytes(&hit.row);
+        }
+        self.hits.push(hit);
+    }
+
+    /// The hits that cannot be displaced any more on this core.
+    pub(crate) fn take_hits(&mut self) -> Vec<Hit> {
+        if self.keeps.is_some() && !self.is_done {
+            return Vec::new();
+        }
+        self.bytes = 0;
+        std::mem::take(&mut self.hits).into_vec()
+    }
+}
+
+/// Whether a distance of at least `least` may be `most` or less after it is rounded to 32 bits.
+#[inline]
+fn is_within(least: f64, most: f64) -> bool {
+    least - least.abs() * 1e-6 <= most
+}

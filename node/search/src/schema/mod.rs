@@ -1,0 +1,128 @@
+//! The definition of an index: the arguments of FT.CREATE.
+
+mod field;
+
+use std::collections::BTreeSet;
+
+pub(crate) use field::{Element, Field, GraphOptions, Kind, Metric, Source, VectorOptions};
+
+use crate::text::{self, Bytes, Language};
+use crate::words::Words;
+use crate::{Command, Error, Result, shown};
+
+/// The most fields of an index.
+const FIELDS_MAX: usize = 1024;
+
+/// Which keys an index has, and what it knows of them.
+pub struct Definition {
+    /// The FT.CREATE that makes it.
+    pub command: Command,
+    pub(crate) is_json: bool,
+    pub(crate) prefixes: Vec<Vec<u8>>,
+    pub(crate) language: Language,
+    /// The factor of all scores.
+    pub(crate) score: f64,
+    pub(crate) stop_words: BTreeSet<Bytes>,
+    pub(crate) has_own_stop_words: bool,
+    pub(crate) fields: Vec<Field>,
+}
+
+impl Definition {
+    /// Parses a whole FT.CREATE.
+    ///
+    /// # Errors
+    /// It is malformed, or has an option that is not supported.
+    pub fn parse(command: &[impl AsRef<[u8]>]) -> Result<Definition> {
+        let all = Vec::from_iter(command.iter().map(AsRef::as_ref));
+        let words = &mut Words(&all[1..]);
+        words.next("the index")?;
+        let mut this = Definition {
+            command: [b"FT.CREATE".to_vec()]
+                .into_iter()
+                .chain(all[1..].iter().map(|word| word.to_vec()))
+                .collect(),
+            is_json: false,
+            prefixes: Vec::new(),
+            language: Language::ENGLISH,
+            score: 1.0,
+            stop_words: text::words(text::STOP_WORDS.as_bytes()).collect(),
+            has_own_stop_words: false,
+            fields: Vec::new(),
+        };
+        while !words.take("SCHEMA") {
+            this.parse_option(words)?;
+        }
+        if this.prefixes.is_empty() {
+            this.prefixes.push(Vec::new());
+        }
+        while !words.is_empty() {
+            let field = Field::parse(words, this.is_json)?;
+            if this.field(&field.name).is_some() {
+                return Err(error!("Duplicate field in schema - {}", shown(&field.name)));
+            }
+            if this.fields.len() == FIELDS_MAX {
+                return Err(error!("Schema is limited to {FIELDS_MAX} fields"));
+            }
+            this.fields.push(field);
+        }
+        if this.fields.is_empty() { Err(error!("Fields arguments are missing")) } else { Ok(this) }
+    }
+
+    fn parse_option(&mut self, words: &mut Words<'_>) -> Result<()> {
+        match &words.keyword("SCHEMA").map_err(|_| error!("No schema found"))?[..] {
+            "ON" => match &words.keyword("ON")?[..] {
+                kind @ ("HASH" | "JSON") => self.is_json = kind == "JSON",
+                _ => return Err(error!("Invalid rule type")),
+            },
+            "PREFIX" => {
+                self.prefixes = words.counted("PREFIX")?.0.iter().map(|prefix| prefix.to_vec()).collect()
+            }
+            "LANGUAGE" => self.language = Language::named(&words.keyword("LANGUAGE")?)?,
+            "SCORE" => {
+                let score = Some(words.number("SCORE")?).filter(|score| (0.0..=1.0).contains(score));
+                self.score = score.ok_or_else(|| error!("Invalid score"))?;
+            }
+            "STOPWORDS" => {
+                self.stop_words = words.counted("STOPWORDS")?.0.iter().map(|word| text::fold(word)).collect();
+                self.has_own_stop_words = true;
+            }
+            // That is how every index is: it has room for all text fields, and keeps nothing for highlighting.
+            "MAXTEXTFIELDS" | "NOHL" => {}
+            option @ ("FILTER" | "LANGUAGE_FIELD" | "SCORE_FIELD" | "PAYLOAD_FIELD" | "TEMPORARY"
+            | "NOOFFSETS" | "NOFIELDS" | "NOFREQS" | "SKIPINITIALSCAN" | "INDEXALL") => {
+                return Err(Error::unsupported(option));
+            }
+            option => return Err(error!("Unknown argument `{option}`")),
+        }
+        Ok(())
+    }
+
+    /// This one with the fields of FT.ALTER.
+    pub(crate) fn with_fields(&self, fields: &[&[u8]]) -> Result<Definition> {
+        let (mut words, mut added) = (Words(fields), 0);
+        while !words.is_empty() {
+            Field::parse(&mut words, self.is_json)?;
+            added += 1;
+        }
+        let own = self.command.iter().map(Vec::as_slice);
+        let longer = Definition::parse(&Vec::from_iter(own.chain(fields.iter().copied())))?;
+        match longer.fields.len() == self.fields.len() + added {
+            true => Ok(longer),
+            false => Err(error!("ERR a new field must not have the name of an option")),
+        }
+    }
+
+    /// The name of the index.
+    pub fn name(&self) -> &[u8] {
+        &self.command[1]
+    }
+
+    /// The field that queries call `name`, with its index.
+    pub(crate) fn field(&self, name: &[u8]) -> Option<(usize, &Field)> {
+        self.fields.iter().enumerate().find(|(_, field)| field.name == name)
+    }
+
+    pub(crate) fn covers(&self, key: &[u8]) -> bool {
+        self.prefixes.iter().any(|prefix| key.starts_with(prefix))
+    }
+}

@@ -1,0 +1,48 @@
+//! The search indexes of a core. They are stored, replicated and flushed with the keys.
+
+use ::search::{Index, Indexes};
+use store::Keyspace;
+
+use crate::keyspace::Data;
+
+impl Data {
+    /// The indexes. They may lag behind the keys.
+    #[inline(always)]
+    pub fn indexes(&self) -> &Indexes {
+        &self.indexes
+    }
+
+    /// The indexes, for a change of their definitions.
+    pub fn indexes_mut(&mut self) -> &mut Indexes {
+        &mut self.indexes
+    }
+
+    /// As in Redis, a flush of database 0 drops all indexes.
+    pub(super) fn drop_indexes(&mut self) {
+        self.dirty += self.indexes.names().count() as u64;
+        self.indexes.clear();
+    }
+
+    /// Has the indexes read the keys that have changed, and then runs `work` with them and their keys.
+    pub fn update_indexes<R>(&mut self, now_ms: u64, work: impl FnOnce(&mut Indexes, &Keyspace) -> R) -> R {
+        let selected = self.keys.select(0);
+        self.indexes.catch_up(&mut self.keys, now_ms);
+        let result = work(&mut self.indexes, &self.keys);
+        self.keys.select(selected);
+        result
+    }
+
+    /// Makes an index agree with the keys, however long that takes, and reads it. `None` if there is none.
+    pub fn with_complete_index<R>(
+        &mut self,
+        name: &[u8],
+        now_ms: u64,
+        read: impl FnOnce(&Index) -> R,
+    ) -> Option<R> {
+        self.update_indexes(now_ms, |indexes, keys| {
+            let index = indexes.get_mut(name)?;
+            while index.scan(keys, now_ms) {}
+            Some(read(index))
+        })
+    }
+}

@@ -1,0 +1,178 @@
+//! The search commands that end at once: those that define indexes, FT.INFO, FT._LIST and FT.TAGVALS.
+
+use std::collections::BTreeSet;
+
+use ::search::{Definition, Summary, shown};
+use commands::table::{self, CommandRef};
+use commands::{Args, CommandResult, Error};
+use resp::Reply;
+
+use crate::client::call::Call;
+use crate::client::exec_context::ExecContext;
+use crate::command::{Demand, Execute, Obstacle};
+use crate::coordinator::distinct;
+use crate::ingress::admit_across_cores;
+use crate::mesh::sized_message::Parcel;
+use crate::search::{UseIndexes, agreed_definition, answering_cores, refusal};
+
+const UNKNOWN_INDEX: Error = Error::new("Unknown index name");
+
+/// FT.DROPINDEX spells it so, and some clients compare the text.
+const UNKNOWN_INDEX_TO_DROP: Error = Error::new("Unknown Index name");
+
+/// Changes the definitions of this core, and propagates that.
+fn define_here(host: &mut impl UseIndexes, words: &[&[u8]]) -> Result<(), ::search::Error> {
+    host.data_mut().indexes_mut().define(words)?;
+    host.data_mut().add_dirty(1);
+    // The definitions of the first core are those of the process.
+    host.propagate_unless_internal(words, host.env().index() != 0);
+    Ok(())
+}
+
+/// Changes the definitions on each core where that is possible. Fails if that is none.
+fn define_on(host: &mut impl UseIndexes, cores: &[u16], words: &[&[u8]]) -> CommandResult {
+    let outcomes = host.on_cores(cores, |core| {
+        let outcome = define_here(core, words);
+        Parcel::new(|| outcome.clone())
+    });
+    let outcomes = Vec::from_iter(outcomes.into_iter().map(Parcel::open));
+    outcomes.into_iter().reduce(Result::or).unwrap_or(Ok(())).map_err(refusal)
+}
+
+/// Whether the command comes from the master or the file of this core alone.
+fn is_replayed_here(host: &impl UseIndexes) -> bool {
+    host.data().is_replaying() && !host.coordinator().is_open()
+}
+
+/// FT.CREATE, FT.ALTER, FT.ALIASADD, FT.ALIASUPDATE, FT.ALIASDEL
+pub fn define(host: &mut impl UseIndexes, call: &mut Call<'_>) -> CommandResult {
+    let (args, name) = (call.args, call.command.name);
+    if is_replayed_here(host) {
+        return define_here(host, args).map_err(refusal).map(|()| call.client.reply_mut().ok());
+    }
+    if name == "ft.create" && call.client.db() != 0 && !host.data().is_replaying() {
+        return Err(Error::new("Cannot create index on db != 0"));
+    }
+    let cores = answering_cores(host)?;
+    if name == "ft.alter" {
+        agreed_definition(host, &cores, args[1]).ok_or(UNKNOWN_INDEX)?;
+    }
+    let replaces_remains = name == "ft.create" && agreed_definition(host, &cores, args[1]).is_none();
+    if replaces_remains {
+        Definition::parse(args).map_err(refusal)?;
+    }
+    host.begin_batch();
+    if replaces_remains {
+        // It fails unless some cores still have the index.
+        let _ = define_on(host, &cores, &[b"FT.DROPINDEX", args[1]]);
+    }
+    let outcome = define_on(host, &cores, args);
+    host.end_batch();
+    outcome.map(|()| call.client.reply_mut().ok())
+}
+
+/// FT.DROPINDEX index [DD]
+pub fn drop_index(host: &mut (impl UseIndexes + Execute), call: &mut Call<'_>) -> CommandResult {
+    let args = call.args;
+    let deletes_documents = match args.len() {
+        2 => false,
+        3 if args.is(2, "dd") || args[2].is_empty() => args.is(2, "dd"),
+        _ => return Err(Error::text(format!("Unknown argument `{}`", shown(args[args.len() - 1])))),
+    };
+    let cores = if is_replayed_here(host) { distinct([host.env().index()]) } else { answering_cores(host)? };
+    host.begin_batch();
+    let deleted = if deletes_documents { delete_documents(host, &cores, call) } else { Ok(()) };
+    let outcome = deleted.and_then(|()| define_on(host, &cores, &args[..2]));
+    host.end_batch();
+    outcome.map(|()| call.client.reply_mut().ok())
+}
+
+/// Deletes the documents of the index, if the user may write all of them.
+fn delete_documents(host: &mut (impl UseIndexes + Execute), cores: &[u16], call: &Call<'_>) -> CommandResult {
+    agreed_definition(host, cores, call.args[1]).ok_or(UNKNOWN_INDEX_TO_DROP)?;
+    let (user, command, words): (_, _, &[&[u8]]) = (&**call.client.user(), call.command, call.args);
+    let answers = host.on_cores(cores, |core| {
+        let now_ms = core.env().now_ms();
+        core.data_mut().with_complete_index(words[1], now_ms, |index| {
+            index.keys().all(|(_, key)| user.may_use_unnamed_key(&command, &Args::new(words), key, true))
+        })
+    });
+    if answers.contains(&Some(false)) {
+        return Err(Error::new("NOPERM No permissions to access a key"));
+    }
+    let unlink: CommandRef = table::find(b"unlink").expect("the table has UNLINK");
+    let context = ExecContext { db: 0, may_block: false, counts: false, ..host.exec_context(call.client) };
+    // A slot that is about to move takes no writes.
+    admit_across_cores(host, Demand::step(command), call.args, context).map_err(Obstacle::into_error)?;
+    host.on_cores(cores, |core| {
+        let (now_ms, mut reply) = (core.env().now_ms(), Reply::default());
+        let keys = core.data_mut().with_complete_index(words[1], now_ms, |index| {
+            Vec::from_iter(index.keys().map(|(slot, key)| (slot, key.to_vec())))
+        });
+        for (slot, key) in keys.unwrap_or_default() {
+            // It cannot fail.
+            let _ = core.run_data(&mut reply, unlink, &Args::new(&[b"UNLINK", &key]), Some(slot), context);
+            reply.clear();
+        }
+    });
+    Ok(())
+}
+
+/// FT.INFO index
+pub fn info(host: &mut impl UseIndexes, call: &mut Call<'_>) -> CommandResult {
+    let (name, cores) = (call.args[1], answering_cores(host)?);
+    let definition = agreed_definition(host, &cores, name).ok_or(UNKNOWN_INDEX)?;
+    let parts = host.visit_cores(&cores, |core| {
+        let now_ms = core.env().now_ms();
+        let summary = core.data_mut().update_indexes(now_ms, |indexes, keys| {
+            // A small index is complete at once, and keys that have just expired are not counted.
+            let index = indexes.get_mut(name)?;
+            let _ = (0..INFO_STEPS).all(|_| index.scan(keys, now_ms));
+            Some(Summary::of(index, keys))
+        });
+        Parcel::new(|| summary.clone())
+    });
+    let mut whole = Summary::default();
+    parts.into_iter().filter_map(Parcel::open).for_each(|part| whole.add(part));
+    whole.write(&definition, call.client.reply_mut());
+    Ok(())
+}
+
+/// The steps of reading keys that FT.INFO does on each core.
+const INFO_STEPS: usize = 128;
+
+/// FT._LIST
+pub fn list(host: &mut impl UseIndexes, call: &mut Call<'_>) -> CommandResult {
+    let cores = answering_cores(host)?;
+    let names = host.visit_core(cores[0], |core| {
+        Parcel::new(|| Vec::from_iter(core.data().indexes().names().map(<[u8]>::to_vec)))
+    });
+    let mut names = names.open();
+    names.retain(|name| agreed_definition(host, &cores, name).is_some());
+    write_set(names.into_iter().collect(), call.client.reply_mut());
+    Ok(())
+}
+
+/// FT.TAGVALS index field
+pub fn tag_values(host: &mut impl UseIndexes, call: &mut Call<'_>) -> CommandResult {
+    let cores = answering_cores(host)?;
+    agreed_definition(host, &cores, call.args[1]).ok_or(UNKNOWN_INDEX_TO_DROP)?;
+    let (user, command, words): (_, _, &[&[u8]]) = (&**call.client.user(), call.command, call.args);
+    let parts = host.on_cores(&cores, |core| {
+        let (now_ms, may_read) = (core.env().now_ms(), |key: &[u8]| {
+            user.may_use_unnamed_key(&command, &Args::new(words), key, false)
+        });
+        let tags =
+            core.data_mut().with_complete_index(words[1], now_ms, |index| index.tags(words[2], &may_read));
+        Parcel::new(|| tags.clone())
+    });
+    let parts = Vec::from_iter(parts.into_iter().filter_map(Parcel::open));
+    let parts = parts.into_iter().collect::<Result<Vec<_>, _>>().map_err(refusal)?;
+    write_set(parts.into_iter().flatten().collect(), call.client.reply_mut());
+    Ok(())
+}
+
+fn write_set(texts: BTreeSet<Vec<u8>>, reply: &mut Reply) {
+    reply.set(texts.len());
+    texts.iter().for_each(|text| reply.bulk(text));
+}

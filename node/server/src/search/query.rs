@@ -1,0 +1,288 @@
+//! FT.SEARCH and FT.AGGREGATE.
+//!
+//! A search runs in slices, and each slice is a cross-core transaction in which all cores work on their keys. Most searches
+//! end in the first one, and are atomic then. Between slices the cores serve their other clients.
+//!
+//! If keys move between cores meanwhile, the search begins again. After a few such times it runs without a pause.
+
+use std::cell::RefCell;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use ::acl::User;
+use ::search::{Job, Request, Results, Scope, Statistics, shown};
+use base::probe::{self, Mark};
+use commands::table::CommandRef;
+use commands::{Args, CommandResult, Error};
+use resp::Reply;
+use runtime::clock::TscInstant;
+use runtime::executor;
+use smallvec::SmallVec;
+
+use crate::client::call::Call;
+use crate::client::exec_context::ExecContext;
+use crate::command::{Demand, Execute, Obstacle};
+use crate::coordinator::Cores;
+use crate::ingress::admit_across_cores;
+use crate::mesh::sized_message::Parcel;
+use crate::scheduler::tasks::Spawn;
+use crate::search::{UseIndexes, agreed_definition, answering_cores, refusal};
+
+/// How long the cores work in one slice, in nanoseconds.
+const SLICE_NS: u64 = 500_000;
+
+/// How long the client's core first works for each sibling, in nanoseconds. Waking a thread would cost more.
+const VISIT_NS: u64 = 40_000;
+
+const RESTARTS_MAX: u32 = 3;
+
+/// How long to wait for a core that holds commands back.
+const RETRY: Duration = Duration::from_millis(1);
+
+/// What it takes to run a search.
+pub trait RunSearches: UseIndexes + Execute + Spawn {
+    /// Whether the client of a search is still there.
+    fn awaits_search(&self, context: ExecContext) -> bool;
+
+    /// Ends the open cross-core transaction, and sends the reply of a search that has paused.
+    fn answer_search(&mut self, context: ExecContext, reply: &Reply);
+}
+
+/// What tells that keys have moved to or from a core, or that the index was replaced.
+#[derive(Clone, Copy, PartialEq)]
+struct Stamp {
+    generation: u64,
+    slots: usize,
+}
+
+/// One attempt at a search. The memory of all jobs counts on the client's core.
+struct Attempt {
+    request: Request,
+    cores: Cores,
+    stamps: SmallVec<[Stamp; 4]>,
+    /// For each of `cores`.
+    jobs: Vec<Mutex<Job>>,
+    statistics: Statistics,
+    results: Results,
+}
+
+struct Search {
+    command: CommandRef,
+    user: Arc<User>,
+    attempt: Option<Attempt>,
+    restarts: u32,
+    start: TscInstant,
+}
+
+/// Says `true` until `ns` have passed. In the simulator, where work takes no time, it says so only once.
+fn timer(ns: Option<u64>) -> impl FnMut() -> bool {
+    let (start, mut calls) = (TscInstant::now(), 0..probe::limit(usize::MAX, 1));
+    move || ns.is_none_or(|ns| calls.next().is_some() && start.elapsed_ns() < ns)
+}
+
+/// FT.SEARCH, FT.AGGREGATE
+pub fn search<H: RunSearches>(host: &mut H, call: &mut Call<'_>) -> CommandResult {
+    let (command, user, context) = (call.command, call.client.user().clone(), host.exec_context(call.client));
+    let mut search = Search { command, user, attempt: None, restarts: 0, start: TscInstant::now() };
+    if search.slice(host, call.args, call.may_block, call.client.reply_mut())? {
+        return Ok(());
+    }
+    probe::mark(Mark::SearchPauses);
+    call.client.block();
+    let (words, reply) =
+        (Vec::from_iter(call.args.iter().map(|word| word.to_vec())), Reply::new(call.client.proto()));
+    host.spawn(move |host| async move {
+        let words = Vec::from_iter(words.iter().map(Vec::as_slice));
+        search.finish(&host, &Args::new(&words), context, reply).await
+    });
+    Ok(())
+}
+
+impl Search {
+    /// Runs the further slices, and replies.
+    async fn finish(
+        mut self,
+        host: &RefCell<impl RunSearches>,
+        args: &Args<'_>,
+        context: ExecContext,
+        mut reply: Reply,
+    ) {
+        let mut is_held_back = false;
+        loop {
+            if is_held_back {
+                executor::sleep(RETRY).await
+            } else {
+                executor::yield_now().await
+            }
+            let host = &mut *host.borrow_mut();
+            if !host.awaits_search(context) {
+                return;
+            }
+            is_held_back = host.begin_cross_core(true).is_err();
+            if is_held_back {
+                continue;
+            }
+            let start = TscInstant::now();
+            let outcome = match admit_across_cores(
+                host,
+                Demand::request(self.command, self.command.flags),
+                args,
+                context,
+            ) {
+                Ok(()) => self.slice(host, args, true, &mut reply),
+                Err(Obstacle::Later) => Ok(false).inspect(|_| is_held_back = true),
+                Err(obstacle) => Err(obstacle.into_error()),
+            };
+            host.telemetry_mut().add_run_time(self.command, start.elapsed_ns());
+            if let Err(error) = &outcome {
+                host.telemetry_mut().reply_error(&mut reply, error);
+            }
+            match outcome {
+                Ok(false) => host.end_cross_core(true),
+                _ => return host.answer_search(context, &reply),
+            }
+        }
+    }
+
+    /// Within a cross-core transaction: works for one slice, or to the end unless it `may_pause`. Returns whether it has
+    /// written the reply.
+    fn slice(
+        &mut self,
+        host: &mut impl UseIndexes,
+        args: &Args<'_>,
+        may_pause: bool,
+        reply: &mut Reply,
+    ) -> Result<bool, Error> {
+        let (cores, name, slice_ns) = (answering_cores(host)?, args[1], may_pause.then_some(SLICE_NS));
+        let missing = || Error::text(format!("{}: no such index", shown(name)));
+        let definition = agreed_definition(host, &cores, name).ok_or_else(missing)?;
+        let timeout_ms = self.attempt.as_ref().map_or(0, |attempt| attempt.request.timeout_ms);
+        if timeout_ms > 0 && self.start.elapsed_ns() / 1_000_000 >= timeout_ms {
+            return Err(Error::new("Timeout limit was reached"));
+        }
+        let now_ms = host.env().now_ms();
+        let Some((stamps, moves_keys)) = complete_indexes(host, &cores, name, now_ms, slice_ns) else {
+            return Ok(false);
+        };
+        if self
+            .attempt
+            .take_if(|attempt| moves_keys || attempt.cores != cores || attempt.stamps != stamps)
+            .is_some()
+        {
+            probe::mark(Mark::SearchBeginsAgain);
+            self.restarts += 1;
+        }
+        let asker = Asker { user: &self.user, command: self.command, words: args, now_ms };
+        let attempt = match &mut self.attempt {
+            Some(attempt) => attempt,
+            none => none.insert(asker.begin(
+                host,
+                Request::parse(&definition, args).map_err(refusal)?,
+                cores,
+                stamps,
+            )),
+        };
+        let slice_ns = slice_ns.filter(|_| self.restarts < RESTARTS_MAX);
+        if !asker.run(host, attempt, slice_ns)? {
+            return Ok(false);
+        }
+        let Attempt { request, results, .. } = self.attempt.take().expect("it has just run");
+        results.write(&request, reply).map(|()| true).map_err(refusal)
+    }
+}
+
+/// Makes the index agree with the keys on all `cores`; `None` if that takes longer than a slice. Also returns whether
+/// MIGRATE may be moving keys.
+fn complete_indexes<H: UseIndexes>(
+    host: &mut H,
+    cores: &[u16],
+    name: &[u8],
+    now_ms: u64,
+    slice_ns: Option<u64>,
+) -> Option<(SmallVec<[Stamp; 4]>, bool)> {
+    let work = |core: &mut H, ns: Option<u64>| {
+        let (slots, moves_keys) = (core.cluster().myself().slots.len(), core.cluster().has_open_slots());
+        core.data_mut().update_indexes(now_ms, |indexes, keys| {
+            let (index, mut goes_on) = (indexes.get_mut(name)?, timer(ns));
+            while index.scan(keys, now_ms) {
+                goes_on().then_some(())?;
+            }
+            Some((Stamp { generation: indexes.generation(), slots }, moves_keys))
+        })
+    };
+    let mut answers = host.visit_cores(cores, |core| work(core, Some(VISIT_NS)));
+    if answers.iter().any(Option::is_none) {
+        answers = host.on_cores(cores, |core| work(core, slice_ns));
+    }
+    let moves_keys = answers.iter().flatten().any(|(_, moves_keys)| *moves_keys);
+    Some((answers.into_iter().map(|answer| Some(answer?.0)).collect::<Option<_>>()?, moves_keys))
+}
+
+/// Who searches, and at which time.
+struct Asker<'a> {
+    user: &'a User,
+    command: CommandRef,
+    words: &'a [&'a [u8]],
+    now_ms: u64,
+}
+
+impl Asker<'_> {
+    /// Runs `work` on the index of a core. What it allocates counts on the client's core.
+    fn in_scope<R>(
+        &self,
+        core: &impl UseIndexes,
+        request: &Request,
+        work: impl Fn(Scope<'_>) -> R,
+    ) -> Parcel<R> {
+        let args = &Args::new(self.words);
+        let may_read = |key: &[u8]| self.user.may_use_unnamed_key(&self.command, args, key, false);
+        let is_restricted = !self.user.check_reading_every_key(0, &self.command, args);
+        let index = core.data().indexes().get(self.words[1]).expect("all cores have agreed on the index");
+        let keys = core.data().keys().of(0).expect("the index has just read these keys");
+        let may_read = is_restricted.then_some::<&dyn Fn(&[u8]) -> bool>(&may_read);
+        Parcel::new(|| work(Scope { request, index, keys, now_ms: self.now_ms, may_read }))
+    }
+
+    fn begin(
+        &self,
+        host: &mut impl UseIndexes,
+        request: Request,
+        cores: Cores,
+        stamps: SmallVec<[Stamp; 4]>,
+    ) -> Attempt {
+        let (mut jobs, mut statistics) = (Vec::new(), Statistics::default());
+        for begun in host.visit_cores(&cores, |core| self.in_scope(core, &request, Job::begin)) {
+            let (job, own) = begun.open();
+            jobs.push(Mutex::new(job));
+            statistics.add(own);
+        }
+        Attempt { results: Results::new(&request), request, cores, stamps, jobs, statistics }
+    }
+
+    /// Returns whether all jobs are done.
+    fn run<H: UseIndexes>(
+        &self,
+        host: &mut H,
+        attempt: &mut Attempt,
+        slice_ns: Option<u64>,
+    ) -> Result<bool, Error> {
+        let Attempt { request, cores, jobs, statistics, results, .. } = attempt;
+        let job = |core: u16| {
+            let at = cores.iter().position(|one| *one == core).expect("jobs run on these cores");
+            jobs[at].lock().unwrap_or_else(PoisonError::into_inner)
+        };
+        let work = |core: &mut H, ns: Option<u64>| {
+            let index = core.env().index();
+            self.in_scope(core, request, |scope| job(index).run(scope, statistics, &mut timer(ns)))
+        };
+        let busy = || Cores::from_iter(cores.iter().copied().filter(|core| !job(*core).is_done()));
+        let mut outcomes = host.visit_cores(&busy(), |core| work(core, Some(VISIT_NS)));
+        outcomes.extend(host.on_cores(&busy(), |core| work(core, slice_ns)));
+        Vec::from_iter(outcomes.into_iter().map(Parcel::open))
+            .into_iter()
+            .collect::<Result<(), _>>()
+            .map_err(refusal)?;
+        cores.iter().try_for_each(|core| results.take_from(request, &mut job(*core))).map_err(refusal)?;
+        Ok(busy().is_empty())
+    }
+}
