@@ -228,6 +228,19 @@ fn files_that_refer_to_each_other() {
     }
 }
 
+/// A JSON document, and the definition of an index with its alias.
+#[test]
+fn documents_and_indexes() {
+    let server = open(ringmaster(1, &["--bootstrap", "yes"]), "unreleased/search", &[]);
+    let mut client = Client::connect_when_ok(server.port);
+    let found = client.line("FT.SEARCH all word RETURN 1 n").to_string();
+    assert_eq!(found, r#"*[:1, "doc:1", *["n", "1.5"]]"#);
+    // What Redis Stack 7.4 replies to DUMP.
+    let payload = b"\x07\x81E\xe2R8\xdf\x91,\x03\x05\x16{\x22a\x22:[1,2.5,\x22x\x22,null]}\x00\x0c\x00\x1a\x0f\xb5\x01\x005\xa3\xf9";
+    assert_eq!(client.call(&[&b"RESTORE"[..], b"k", b"0", payload]), Value::ok());
+    assert_eq!(client.line("JSON.GET k").text(), r#"{"a":[1,2.5,"x",null]}"#);
+}
+
 /// Sample with a wrong type: a small hash without remaining field expiries, saved as one with field expiries.
 #[test]
 fn a_hash_whose_fields_had_an_expiry() {

@@ -138,7 +138,7 @@ fn queries_find_their_documents() {
         parts.sort_unstable();
         assert_eq!(parts.join(" "), keys, "{query}");
     }
-    assert_eq!(shop.ask("FT.SEARCH i -@n:[1·1]·dog NOCONTENT SORTBY n DESC"), "2 b c");
+    assert_eq!(shop.ask("FT.SEARCH i -@n:[1·1]·dogs NOCONTENT SORTBY n DESC"), "2 b c");
     assert_eq!(
         shop.ask("FT.SEARCH i @g:{big}·@g:{small}|@n:[1·1] NOCONTENT"),
         "1 a",

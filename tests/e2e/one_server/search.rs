@@ -59,9 +59,10 @@ fn a_search_follows_expiry_renames_swaps_flushes_and_slot_moves() {
     let mut client = server.client();
     expect(&mut client, "FT.CREATE i SCHEMA g TAG;HSET a g x;HSET b g x;HSET c g x", ":1");
     let all = "FT.SEARCH i @g:{x} NOCONTENT";
+    expect(&mut client, &format!("RENAME c d;{all}"), "*[:3, a, b, d]");
+    expect(&mut client, "DEBUG SET-ACTIVE-EXPIRE 0;HSET d other 1;HPEXPIRE d 1 FIELDS 1 g", "*[:");
+    wait_until("the expired field is not found", || client.line(all).to_string().starts_with("*[:2,"));
     for (change, found) in [
-        ("RENAME c d", "*[:3, a, b, d]"),
-        ("DEBUG SET-ACTIVE-EXPIRE 0;HSET d other 1;HPEXPIRE d 1 FIELDS 1 g;DEBUG SLEEP 0.002", "*[:2, a, b]"),
         ("SWAPDB 0 1", "*[:0]"),
         ("SWAPDB 0 1;SELECT 2;FLUSHDB;SELECT 0", "*[:2, a, b]"),
         ("MOVE b 1;COPY a e", "*[:2, a, e]"),
@@ -182,8 +183,12 @@ fn a_server_with_some_of_the_slots_refuses_to_search_and_keeps_documents_from_no
                 ),
             };
             ask(node, &line);
-            wait_until(outcome, || Client::connect(node.port).line(status).to_string().contains(outcome));
-            if outcome.contains("JSON") {
+            // Redis retries a refused import without giving the reason; the source has it.
+            let is_retried = outcome.contains("JSON");
+            let (witness, status) =
+                if is_retried { (&ours, "CLUSTER GETSLOTMIGRATIONS") } else { (node, status) };
+            wait_until(outcome, || Client::connect(witness.port).line(status).to_string().contains(outcome));
+            if is_retried {
                 ask(node, "CLUSTER MIGRATION CANCEL ALL");
             }
         };

@@ -179,7 +179,7 @@ const MODULE_SUBCOMMANDS: &[Command] = &[
         flags: ADMIN | NOSCRIPT,
         group: Group::Server,
         since: "4.0.0",
-        summary: "Lists the modules: none.",
+        summary: "Lists the modules whose commands are built in.",
         tips: &["nondeterministic_output_order"],
         cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::ModuleList),

@@ -53,7 +53,7 @@ pub(super) const ROWS: &[Command] = &[
     Command {
         name: "ft.alter",
         arity: -6,
-        syntax: "index SCHEMA ADD field...",
+        syntax: "index SCHEMA ADD (field type)...",
         flags: WRITE | DENYOOM,
         summary: "Adds fields to an index.",
         run: Run::Server(ServerCommand::FtDefine),
@@ -62,7 +62,7 @@ pub(super) const ROWS: &[Command] = &[
     Command {
         name: "ft.create",
         arity: -5,
-        syntax: "index [option...] SCHEMA field...",
+        syntax: "index [option...] SCHEMA (field type)...",
         flags: WRITE | DENYOOM,
         summary: "Creates an index of hashes or JSON documents.",
         run: Run::Server(ServerCommand::FtDefine),

@@ -46,8 +46,10 @@ pub struct Scope<'a> {
     /// Unix time in ms.
     pub now_ms: u64,
     /// Whether the user may read a key; `None` for all keys.
-    pub may_read: Option<&'a dyn Fn(&[u8]) -> bool>,
+    pub may_read: Option<KeyFilter<'a>>,
 }
+
+type KeyFilter<'a> = &'a dyn Fn(&[u8]) -> bool;
 
 impl<'a> Scope<'a> {
     fn document(self, id: DocId) -> Option<Document<'a>> {

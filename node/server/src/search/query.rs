@@ -66,7 +66,7 @@ struct Attempt {
     results: Results,
 }
 
-struct Search {
+struct RunningSearch {
     command: CommandRef,
     user: Arc<User>,
     attempt: Option<Attempt>,
@@ -83,7 +83,7 @@ fn timer(ns: Option<u64>) -> impl FnMut() -> bool {
 /// FT.SEARCH, FT.AGGREGATE
 pub fn search<H: RunSearches>(host: &mut H, call: &mut Call<'_>) -> CommandResult {
     let (command, user, context) = (call.command, call.client.user().clone(), host.exec_context(call.client));
-    let mut search = Search { command, user, attempt: None, restarts: 0, start: TscInstant::now() };
+    let mut search = RunningSearch { command, user, attempt: None, restarts: 0, start: TscInstant::now() };
     if search.slice(host, call.args, call.may_block, call.client.reply_mut())? {
         return Ok(());
     }
@@ -98,7 +98,7 @@ pub fn search<H: RunSearches>(host: &mut H, call: &mut Call<'_>) -> CommandResul
     Ok(())
 }
 
-impl Search {
+impl RunningSearch {
     /// Runs the further slices, and replies.
     async fn finish(
         mut self,

@@ -346,7 +346,7 @@ fn the_lag_is_known_until_a_gap_lies_ahead() {
     let (behind, at_start) = (Group::new(id(1), None), Group::new(StreamId::MIN, Some(1)));
     assert_eq!((behind.lag(&log), at_start.lag(&log)), (None, None));
     log.trim(Trim::MaxLen(1), false, 0);
-    assert_eq!(behind.lag(&log), None, "of what was trimmed, some was deleted before");
+    assert_eq!(behind.lag(&log), Some(1), "all that is left lies ahead");
     assert_eq!(at_start.lag(&log), Some(1), "all there is");
     let mut trimmed_past = Group::new(id(1), Some(1));
     trimmed_past.advance(&log, id(5));
