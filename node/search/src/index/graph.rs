@@ -19,9 +19,13 @@ use crate::schema::GraphOptions;
 
 const LEVELS_MAX: u8 = 16;
 
+/// The most documents with the same vector. More would link only with each other, and no search would get out again.
+const COPIES_MAX: usize = 3;
+
 /// The vectors that a graph is about.
 pub(super) trait Space {
     fn between(&self, one: DocId, other: DocId) -> f64;
+    fn are_equal(&self, one: DocId, other: DocId) -> bool;
     /// Tells the CPU that a vector will be read soon.
     fn prefetch(&self, doc: DocId);
 }
@@ -169,7 +173,8 @@ impl Graph {
         (walk.left > 0).then(|| found.into_iter().map(|near| near.1).collect())
     }
 
-    pub(super) fn insert(&mut self, doc: DocId, space: &impl Space) {
+    /// Returns false, and leaves the document out, if the graph has enough copies of its vector.
+    pub(super) fn insert(&mut self, doc: DocId, space: &impl Space) -> bool {
         let GraphOptions { links, ef_construction, .. } = self.options;
         let height = 1 + (1..LEVELS_MAX).take_while(|_| self.random.below(links as u64) == 0).count() as u8;
         let walk = &mut Walk { space, distance: &|other| space.between(doc, other), left: usize::MAX };
@@ -178,6 +183,9 @@ impl Graph {
         for level in (0..height.min(top)).rev() {
             let found =
                 start.map(|start| self.explore(walk, start, level, ef_construction.max(links), &|_| true));
+            if found.iter().flatten().nth(COPIES_MAX - 1).is_some_and(|near| space.are_equal(doc, near.1)) {
+                return false;
+            }
             start = found.iter().flatten().next().copied();
             chosen[usize::from(level)] = diverse(space, found.unwrap_or_default(), links);
         }
@@ -189,6 +197,7 @@ impl Graph {
         if height > top {
             self.entry = Some(doc);
         }
+        true
     }
 
     fn add_link(&mut self, from: DocId, to: DocId, level: u8, space: &impl Space) {
@@ -232,13 +241,16 @@ impl Graph {
 }
 
 /// Up to `most` of the `sorted` documents. One is left out if a chosen one is nearer to it, since a search gets there
-/// through that one.
+/// through that one. But a few always remain: a vector near all others, such as zero, cannot have links to all.
 fn diverse(space: &impl Space, sorted: Vec<Near>, most: usize) -> Vec<DocId> {
-    let mut chosen = Vec::with_capacity(most);
+    let (mut chosen, mut spare) = (Vec::with_capacity(most), Vec::new());
     for Near(distance, doc) in sorted {
         if chosen.len() < most && chosen.iter().all(|other| space.between(doc, *other) >= distance) {
             chosen.push(doc);
+        } else if spare.len() < most {
+            spare.push(doc);
         }
     }
+    chosen.extend(spare.into_iter().take((most / 2).saturating_sub(chosen.len())));
     chosen
 }

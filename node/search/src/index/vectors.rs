@@ -41,6 +41,8 @@ pub(crate) struct Vectors {
     error: f64,
     graph: Option<Graph>,
     unlinked: RoaringBitmap,
+    /// The documents that the graph has refused, because many others have the same vector.
+    copies: RoaringBitmap,
 }
 
 /// The crates with distance kernels have none for 16-bit integers. The compiler makes this one from a loop, once for each
@@ -110,6 +112,10 @@ impl Space for Points {
         self.estimate(self.rows.get(one), self.scales[one as usize].unwrap_or_default(), other).0
     }
 
+    fn are_equal(&self, one: DocId, other: DocId) -> bool {
+        self.scales[one as usize] == self.scales[other as usize] && self.rows.get(one) == self.rows.get(other)
+    }
+
     fn prefetch(&self, doc: DocId) {
         self.rows.get(doc).iter().step_by(32).take(16).for_each(|element| base::prefetch::read(element));
         base::prefetch::read(&self.scales[doc as usize]);
@@ -128,6 +134,7 @@ impl Vectors {
             error: (options.dimensions as f64).sqrt() * 0.51 / LENGTH,
             graph: options.graph.map(Graph::new),
             unlinked: RoaringBitmap::new(),
+            copies: RoaringBitmap::new(),
         }
     }
 
@@ -140,6 +147,7 @@ impl Vectors {
         }
         if let Some(graph) = &mut self.graph {
             graph.remove(doc, &self.points);
+            self.copies.remove(doc);
             _ = if new.is_some() { self.unlinked.insert(doc) } else { self.unlinked.remove(doc) };
         }
         self.points.scales[doc as usize] = new.as_ref().map(|new| new.scale);
@@ -149,14 +157,21 @@ impl Vectors {
     }
 
     /// The documents that are not in the graph yet.
-    pub(crate) fn unlinked(&self) -> &RoaringBitmap {
+    pub(super) fn unlinked(&self) -> &RoaringBitmap {
         &self.unlinked
+    }
+
+    /// The documents that a search of the graph cannot find.
+    pub(crate) fn outside_graph(&self) -> RoaringBitmap {
+        &self.unlinked | &self.copies
     }
 
     pub(super) fn link_next(&mut self) {
         if let (Some(graph), Some(doc)) = (&mut self.graph, self.unlinked.min()) {
             self.unlinked.remove(doc);
-            graph.insert(doc, &self.points);
+            if !graph.insert(doc, &self.points) {
+                self.copies.insert(doc);
+            }
         }
     }
 
