@@ -205,7 +205,10 @@ impl Cell {
             (_, None) => {
                 return Err(error!("The vector does not have the type and the dimensions of the field"));
             }
-            (_, Some(vector)) if vector.iter().all(|element| element.abs() <= ELEMENT_MAX) => {
+            // Counting is vectorized, and stopping at the first is not.
+            (_, Some(vector))
+                if vector.iter().filter(|one| one.abs() <= ELEMENT_MAX).count() == vector.len() =>
+            {
                 Cell::Vector(vector)
             }
             (_, Some(_)) => return Err(error!("The vector has an element that is not finite")),

@@ -127,8 +127,7 @@ impl<'a> Options<'a> {
                     other => return Err(Error::unsupported(format_args!("the scorer {other}"))),
                 }
             }
-            "LANGUAGE" if Language::named(&words.keyword(option)?)? == self.context.definition.language => {}
-            "LANGUAGE" => return Err(Error::unsupported("another LANGUAGE than that of the index")),
+            "LANGUAGE" => self.context.language = Language::named(&words.keyword(option)?)?,
             "HIGHLIGHT" | "SUMMARIZE" | "EXPLAINSCORE" | "EXPANDER" | "PAYLOAD" | "WITHPAYLOADS"
             | "WITHSORTKEYS" | "WITHCURSOR" | "WITHOUTCOUNT" | "FORMAT" => {
                 return Err(Error::unsupported(option));
@@ -193,6 +192,7 @@ impl Request {
         let parameters = BTreeMap::new();
         let mut options = Options {
             context: Context {
+                language: definition.language,
                 definition,
                 parameters,
                 dialect: 1,

@@ -23,46 +23,52 @@ impl Results {
     }
 
     /// Takes what a job has found since the last call.
+    pub fn take_from(&mut self, job: &mut Job) {
+        self.total += std::mem::take(&mut job.total);
+        self.hits.append(&mut job.take_hits());
+    }
+
+    /// Whether [`Results::work`] has paused. The jobs should wait then, so that their rows do not pile up.
+    pub fn is_behind(&self) -> bool {
+        !self.pipeline.waiting.is_empty()
+    }
+
+    /// Works on what it has taken, as long as `goes_on` says so. It `has_all` if all jobs are done. Returns whether the reply
+    /// can be written.
     ///
     /// # Errors
     /// A step of FT.AGGREGATE fails, or needs too much memory.
-    pub fn take_from(&mut self, request: &Request, job: &mut Job) -> Result<()> {
-        self.total += std::mem::take(&mut job.total);
-        let mut hits = job.take_hits();
-        match (&request.output, &request.query.nearest) {
-            (Output::Stages(stages), None) => {
-                hits.sort_unstable();
-                hits.into_iter().try_for_each(|hit| self.pipeline.push(stages, 0, hit.row))?
-            }
-            _ => self.hits.append(&mut hits),
+    pub fn work(
+        &mut self,
+        request: &Request,
+        has_all: bool,
+        goes_on: &mut dyn FnMut() -> bool,
+    ) -> Result<bool> {
+        if !has_all && (request.query.nearest.is_some() || matches!(request.output, Output::Page(_))) {
+            return Ok(false);
         }
-        Ok(())
-    }
-
-    /// Writes the reply, after all jobs are done.
-    ///
-    /// # Errors
-    /// As for [`Results::take_from`]. Nothing is written then.
-    pub fn write(mut self, request: &Request, reply: &mut Reply) -> Result<()> {
         self.hits.sort_unstable();
         if let Some(nearest) = &request.query.nearest {
             self.hits.truncate(nearest.count);
             self.total = self.hits.len() as u64;
         }
-        match &request.output {
-            Output::Page(page) => self.write_page(page, reply),
-            Output::Stages(stages) => {
-                self.hits.into_iter().try_for_each(|hit| self.pipeline.push(stages, 0, hit.row))?;
-                let (total, rows) = self.pipeline.finish(stages)?;
-                write_all(reply, total, &rows, 1, |row, reply| {
-                    if reply.proto == Proto::Resp3 {
-                        reply.map(2);
-                    }
-                    write_content(Some(row), reply);
-                });
-            }
+        let Output::Stages(stages) = &request.output else { return Ok(true) };
+        self.pipeline.waiting.extend(self.hits.drain(..).map(|hit| hit.row));
+        self.pipeline.work(stages, has_all, goes_on)
+    }
+
+    /// Writes the reply, when the work is done.
+    pub fn write(self, request: &Request, reply: &mut Reply) {
+        if let Output::Page(page) = &request.output {
+            return self.write_page(page, reply);
         }
-        Ok(())
+        let (total, rows) = self.pipeline.finish();
+        write_all(reply, total, &rows, 1, |row, reply| {
+            if reply.proto == Proto::Resp3 {
+                reply.map(2);
+            }
+            write_content(Some(row), reply);
+        });
     }
 
     fn write_page(mut self, page: &Page, reply: &mut Reply) {

@@ -84,15 +84,16 @@ impl Process {
             (Statistics::default(), Results::new(&request), Reply::default());
         let begun = (0..self.cores.len()).map(|core| Job::begin(self.scope(core, &request)));
         let mut jobs = Vec::from_iter(begun.map(|(job, own)| (job, statistics.add(own)).0));
-        while !jobs.iter().all(Job::is_done) {
-            for (core, job) in jobs.iter_mut().enumerate() {
+        while !results.work(&request, jobs.iter().all(Job::is_done), &mut || false)? {
+            let runs = if results.is_behind() { 0 } else { jobs.len() };
+            for (core, job) in jobs.iter_mut().enumerate().take(runs) {
                 job.run(self.scope(core, &request), &statistics, &mut || false)?;
-                results.take_from(&request, job)?;
+                results.take_from(job);
             }
             between(self);
             self.settle(false);
         }
-        results.write(&request, &mut reply)?;
+        results.write(&request, &mut reply);
         Ok(flat(ParsedReply::of(reply.as_plain().unwrap()).unwrap()))
     }
 
@@ -138,6 +139,7 @@ fn queries_find_their_documents() {
         parts.sort_unstable();
         assert_eq!(parts.join(" "), keys, "{query}");
     }
+    assert_eq!(shop.ask("FT.SEARCH i running NOCONTENT LANGUAGE german"), "1 a");
     assert_eq!(shop.ask("FT.SEARCH i -@n:[1·1]·dogs NOCONTENT SORTBY n DESC"), "2 b c");
     assert_eq!(
         shop.ask("FT.SEARCH i @g:{big}·@g:{small}|@n:[1·1] NOCONTENT"),
@@ -275,6 +277,34 @@ fn flat_is_exact_and_a_graph_nearly_so_after_changes() {
     assert_eq!(recall("FLAT 6 DISTANCE_METRIC COSINE", 0.0, cosine), 1.0);
     let of_graph = recall("HNSW 12 M 8 EF_CONSTRUCTION 50 EF_RUNTIME 40 DISTANCE_METRIC L2", 0.0, l2);
     assert!(of_graph > 0.95, "{of_graph}");
+}
+
+#[test]
+fn many_copies_of_a_vector_do_not_hide_the_others() {
+    for (metric, copy) in [("L2", 0.0), ("L2", 0.1), ("COSINE", 0.0), ("COSINE", 0.1)] {
+        let schema = format!("SCHEMA v VECTOR HNSW 6 TYPE FLOAT32 DIM 96 DISTANCE_METRIC {metric}");
+        let (random, mut process) = (&mut Random::new(3), Process::new(1, &schema));
+        let vectors = Vec::from_iter((0..2400).map(|at| {
+            let elements = (0..96).map(|_| if at % 2 == 0 { copy } else { random.next_f64() as f32 - 0.5 });
+            Vec::from_iter(elements.flat_map(f32::to_le_bytes))
+        }));
+        for (at, vector) in vectors.iter().enumerate() {
+            process.hash(&format!("k{at}"), &[b"v".to_vec(), vector.clone()]);
+        }
+        process.settle(true);
+        let mut nearest = |count: usize, at: usize| {
+            let line =
+                format!("FT.SEARCH i *=>[KNN·{count}·@v·$q] NOCONTENT LIMIT 0 99 DIALECT 2 PARAMS 2 q");
+            process.run(&[words(&line), vec![vectors[at].clone()]].concat(), |_| ()).unwrap()
+        };
+        let found = (1..2400).step_by(24).filter(|at| nearest(1, *at) == format!("1 k{at}")).count();
+        assert!(found >= 75, "{metric} {copy}: {found} of 100");
+        let is_copy = |key: &str| key.ends_with(['0', '2', '4', '6', '8']);
+        assert!(
+            (metric, copy) == ("COSINE", 0.0)
+                || nearest(20, 0).split(' ').filter(|key| is_copy(key)).count() == 21
+        );
+    }
 }
 
 #[test]

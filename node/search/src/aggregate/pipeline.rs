@@ -1,7 +1,7 @@
 //! Passes rows through the steps of FT.AGGREGATE.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use super::reduce::Accumulator;
 use super::{Stage, value_of};
@@ -23,8 +23,16 @@ struct Held {
     bytes: usize,
 }
 
-/// The state of each step, and last the rows of the reply.
-pub(crate) struct Pipeline(Vec<Held>);
+/// The steps may take long for each row, so rows wait here, and the work can pause after any of them.
+pub(crate) struct Pipeline {
+    /// The state of each step, and last the rows of the reply.
+    held: Vec<Held>,
+    /// The rows for the step at the index `first`. The steps before it have passed on all that they had.
+    pub(crate) waiting: VecDeque<Row>,
+    first: usize,
+    /// The number of rows before LIMIT, if that is not the number of those in the reply.
+    total: Option<u64>,
+}
 
 /// Keeps the first `count` rows in the order of `keys`.
 fn arrange(held: &mut Held, keys: &[(Bytes, bool)], count: usize) {
@@ -39,12 +47,32 @@ fn arrange(held: &mut Held, keys: &[(Bytes, bool)], count: usize) {
 
 impl Pipeline {
     pub(crate) fn new(stages: &[Stage]) -> Pipeline {
-        Pipeline((0..=stages.len()).map(|_| Held::default()).collect())
+        let held = (0..=stages.len()).map(|_| Held::default()).collect();
+        Pipeline { held, waiting: VecDeque::new(), first: 0, total: None }
     }
 
-    /// Gives a row to the step at the index `from`.
-    pub(crate) fn push(&mut self, stages: &[Stage], from: usize, mut row: Row) -> Result<()> {
-        for (stage, held) in stages.iter().map(Some).chain([None]).zip(&mut self.0).skip(from) {
+    /// Passes on a waiting row, and further ones as long as `goes_on` says so. If it `has_all` rows, the steps then pass on
+    /// what they have collected. Returns whether that is done.
+    pub(crate) fn work(
+        &mut self,
+        stages: &[Stage],
+        has_all: bool,
+        goes_on: &mut dyn FnMut() -> bool,
+    ) -> Result<bool> {
+        loop {
+            match self.waiting.pop_front() {
+                Some(row) => self.push(stages, row)?,
+                None if has_all && self.first < stages.len() => self.end_step(&stages[self.first]),
+                None => return Ok(has_all),
+            }
+            if !self.waiting.is_empty() && !goes_on() {
+                return Ok(false);
+            }
+        }
+    }
+
+    fn push(&mut self, stages: &[Stage], mut row: Row) -> Result<()> {
+        for (stage, held) in stages.iter().map(Some).chain([None]).zip(&mut self.held).skip(self.first) {
             held.seen += 1;
             match stage {
                 Some(Stage::Apply(expression, name)) => {
@@ -106,31 +134,33 @@ impl Pipeline {
         Ok(())
     }
 
-    /// After the last row: the number of rows before LIMIT, and those of the reply.
-    pub(crate) fn finish(mut self, stages: &[Stage]) -> Result<(u64, Vec<Row>)> {
-        let mut total = None;
-        for (at, stage) in stages.iter().enumerate() {
-            let mut held = std::mem::take(&mut self.0[at]);
-            match stage {
-                Stage::Group(keys, reducers) => {
-                    total = None;
-                    for (group, states) in held.groups {
-                        let reduced = reducers
-                            .iter()
-                            .zip(states)
-                            .map(|(reducer, state)| (reducer.name.clone(), reducer.finish(state)));
-                        self.push(stages, at + 1, keys.iter().cloned().zip(group).chain(reduced).collect())?;
-                    }
-                }
-                Stage::Arrange { keys, offset, count } => {
-                    total = Some(held.seen);
-                    arrange(&mut held, keys, offset + count.unwrap_or(SORTED_BY_DEFAULT));
-                    held.rows.into_iter().skip(*offset).try_for_each(|row| self.push(stages, at + 1, row))?;
-                }
-                Stage::Apply(..) | Stage::Filter(_) => {}
+    /// After the last row of the step at `first`: what it has collected waits for the next one.
+    fn end_step(&mut self, stage: &Stage) {
+        let mut held = std::mem::take(&mut self.held[self.first]);
+        self.first += 1;
+        match stage {
+            Stage::Group(keys, reducers) => {
+                self.total = None;
+                self.waiting.extend(held.groups.into_iter().map(|(group, states)| {
+                    let reduced = reducers
+                        .iter()
+                        .zip(states)
+                        .map(|(reducer, state)| (reducer.name.clone(), reducer.finish(state)));
+                    keys.iter().cloned().zip(group).chain(reduced).collect()
+                }));
             }
+            Stage::Arrange { keys, offset, count } => {
+                self.total = Some(held.seen);
+                arrange(&mut held, keys, offset + count.unwrap_or(SORTED_BY_DEFAULT));
+                self.waiting.extend(held.rows.into_iter().skip(*offset));
+            }
+            Stage::Apply(..) | Stage::Filter(_) => {}
         }
-        let last = self.0.pop().unwrap_or_default();
-        Ok((total.unwrap_or(last.seen), last.rows))
+    }
+
+    /// When the work is done: the number of rows before LIMIT, and those of the reply.
+    pub(crate) fn finish(mut self) -> (u64, Vec<Row>) {
+        let last = self.held.pop().unwrap_or_default();
+        (self.total.unwrap_or(last.seen), last.rows)
     }
 }

@@ -13,7 +13,6 @@ use std::collections::BinaryHeap;
 
 use roaring::RoaringBitmap;
 pub use score::Statistics;
-use smallvec::SmallVec;
 use store::Keyspace;
 
 use crate::Result;
@@ -27,6 +26,12 @@ use crate::text::Bytes;
 
 /// The number of documents that a step visits.
 const STEP: usize = 64;
+
+/// If a step only compares vectors, it visits more: at most this many, with at most this many elements in all.
+const VECTOR_STEP: (usize, usize) = (512, 256 * 1024);
+
+/// How many vectors are on their way from memory while one is compared.
+const VECTORS_AHEAD: usize = 5;
 
 /// Up to this number of results, they are loaded only when the job pauses. Most are displaced before that.
 const LOADED_LATE_MAX: usize = 128;
@@ -88,13 +93,24 @@ impl<'a> Scope<'a> {
 
     fn load(self, hit: &mut Hit) {
         let (Some(id), loads) = (hit.unloaded.take(), &self.request.loads) else { return };
-        let value =
-            |(name, origin): &(Bytes, Origin)| Some((name.clone(), self.value(origin, id, hit.score)?));
+        let nearest = self.request.query.nearest.as_ref();
+        // The rank of a hit is this distance, which is slow to compute.
+        let is_known = |origin: &Origin| matches!(origin, Origin::Distance(target) if nearest.is_some_and(|nearest| nearest.target == *target));
+        let value = |(name, origin): &(Bytes, Origin)| {
+            let value =
+                if is_known(origin) { hit.rank.0.clone() } else { self.value(origin, id, hit.score)? };
+            Some((name.clone(), value))
+        };
         hit.row = loads.named.iter().filter_map(value).collect();
         if let Some((form, document)) = loads.everything.and_then(|form| Some((form, self.document(id)?))) {
             document.load_all(form, &mut hit.row);
         }
-        hit.later_rank = self.request.query.nearest.as_ref().map(|_| self.rank(id, hit.score));
+        hit.later_rank = nearest.map(|_| match &self.request.output {
+            Output::Page(page) if page.order.as_ref().is_some_and(is_known) => {
+                Rank(hit.rank.0.clone(), page.is_descending)
+            }
+            _ => self.rank(id, hit.score),
+        });
     }
 }
 
@@ -201,7 +217,7 @@ impl Job {
         let found = vectors.nearest(&target.probe, ef, 8 * expected, &is_wanted);
         if let Some(found) = found.filter(|found| found.len() >= nearest.count) {
             self.first = found.into_iter().rev().collect();
-            self.candidates &= vectors.unlinked();
+            self.candidates &= vectors.outside_graph();
         }
     }
 
@@ -233,10 +249,22 @@ impl Job {
             (self.matcher, self.versions.1, self.is_exact) =
                 (Matcher::new(scope), scope.index.version, false);
         }
+        let step = match &scope.request.query.nearest {
+            Some(nearest) if self.is_exact => {
+                (VECTOR_STEP.1 / scope.request.query.targets[nearest.target].vector.len()).min(VECTOR_STEP.0)
+            }
+            _ => STEP,
+        };
+        let mut ids = Vec::with_capacity(step);
         while !self.is_done {
-            let mut ids: SmallVec<[DocId; STEP]> = (0..STEP).map_while(|_| self.first.pop()).collect();
+            ids.clear();
+            ids.extend((0..step).map_while(|_| self.first.pop()));
             if ids.is_empty() {
-                ids.extend(self.candidates.range(self.next..).take(base::probe::limit(STEP, 2)));
+                // `extend` would ask for their number, which the bitmap counts each time.
+                self.candidates
+                    .range(self.next..)
+                    .take(base::probe::limit(step, 2))
+                    .for_each(|id| ids.push(id));
                 self.next = ids.last().map_or(self.next, |last| last + 1);
             }
             self.is_done = self.first.is_empty() && self.candidates.max().is_none_or(|last| last < self.next);
@@ -280,10 +308,20 @@ impl Job {
     fn visit_near(&mut self, scope: Scope<'_>, statistics: &Statistics, nearest: &Nearest, ids: &[DocId]) {
         let target = &scope.request.query.targets[nearest.target];
         let vectors = scope.index.vectors(target.field);
+        let most = |job: &Job| job.worst().and_then(|worst| worst.rank.0.number()).unwrap_or(f64::MAX);
+        let (mut near, most_before) = (Vec::new(), most(self));
+        ids.iter().take(VECTORS_AHEAD).for_each(|id| vectors.prefetch(*id));
         for (at, id) in ids.iter().enumerate().filter(|_| nearest.count > 0) {
-            ids.get(at + 2).into_iter().for_each(|later| vectors.prefetch(*later));
-            let most = self.worst().and_then(|worst| worst.rank.0.number()).unwrap_or(f64::MAX);
-            if is_within(vectors.least_distance(&target.probe, *id), most)
+            ids.get(at + VECTORS_AHEAD).into_iter().for_each(|later| vectors.prefetch(*later));
+            let least = vectors.least_distance(&target.probe, *id);
+            if is_within(least, most_before) {
+                near.push((least, id));
+            }
+        }
+        // An exact distance needs the key. After the nearest, few others can still be near enough.
+        near.sort_unstable_by(|one, other| one.0.total_cmp(&other.0));
+        for (least, id) in near {
+            if is_within(least, most(self))
                 && let Some(distance) = scope.distance(nearest.target, *id)
             {
                 let score = self.matcher.score(scope, statistics, *id);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::{Node, Pattern, Query, Word};
 use crate::schema::{Definition, Kind};
-use crate::text::{self, Bytes, is_in_word};
+use crate::text::{self, Bytes, Language, is_in_word};
 use crate::words::parse_float;
 use crate::{Error, Result, shown};
 
@@ -28,6 +28,7 @@ pub(crate) struct Context<'a> {
     pub(crate) parameters: BTreeMap<&'a [u8], &'a [u8]>,
     pub(crate) dialect: usize,
     pub(crate) stems: bool,
+    pub(crate) language: Language,
     pub(crate) drops_stop_words: bool,
     /// INFIELDS
     pub(crate) fields: Option<&'a [&'a [u8]]>,
@@ -295,7 +296,7 @@ impl<'a> Parser<'a> {
         match Pattern::with_stars(before, word, after) {
             Pattern::Exact(word) if self.is_stop_word(&word) => Ok(None),
             Pattern::Exact(word) if self.stems => {
-                let stem = self.context.definition.language.stem(&word);
+                let stem = self.context.language.stem(&word);
                 self.text_word(Pattern::Stemmed(word, stem))
             }
             pattern => self.text_word(pattern),

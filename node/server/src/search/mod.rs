@@ -61,7 +61,10 @@ fn answering_cores(host: &mut impl UseIndexes) -> Result<Cores, Error> {
     if cores.len() > 1 && !host.coordinator().has_lock() {
         return Err(NEEDS_INGRESS);
     }
-    host.settle_moving_slots(&cores);
+    // Settling wakes the threads of all cores, which costs more than a small search.
+    if host.visit_cores(&cores, |core| core.data().may_get_slots_back()).contains(&true) {
+        host.settle_moving_slots(&cores);
+    }
     let answers = host
         .visit_cores(&cores, |core| (slots_answered(core.cluster()), core.cluster().has_keys_of_process()));
     if answers.iter().map(|(slots, _)| *slots).sum::<Option<usize>>().is_none_or(|slots| slots < SLOT_COUNT) {

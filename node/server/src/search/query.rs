@@ -187,7 +187,8 @@ impl RunningSearch {
             return Ok(false);
         }
         let Attempt { request, results, .. } = self.attempt.take().expect("it has just run");
-        results.write(&request, reply).map(|()| true).map_err(refusal)
+        results.write(&request, reply);
+        Ok(true)
     }
 }
 
@@ -259,7 +260,7 @@ impl Asker<'_> {
         Attempt { results: Results::new(&request), request, cores, stamps, jobs, statistics }
     }
 
-    /// Returns whether all jobs are done.
+    /// Returns whether the reply can be written.
     fn run<H: UseIndexes>(
         &self,
         host: &mut H,
@@ -276,13 +277,15 @@ impl Asker<'_> {
             self.in_scope(core, request, |scope| job(index).run(scope, statistics, &mut timer(ns)))
         };
         let busy = || Cores::from_iter(cores.iter().copied().filter(|core| !job(*core).is_done()));
-        let mut outcomes = host.visit_cores(&busy(), |core| work(core, Some(VISIT_NS)));
-        outcomes.extend(host.on_cores(&busy(), |core| work(core, slice_ns)));
-        Vec::from_iter(outcomes.into_iter().map(Parcel::open))
-            .into_iter()
-            .collect::<Result<(), _>>()
-            .map_err(refusal)?;
-        cores.iter().try_for_each(|core| results.take_from(request, &mut job(*core))).map_err(refusal)?;
-        Ok(busy().is_empty())
+        if !results.is_behind() {
+            let mut outcomes = host.visit_cores(&busy(), |core| work(core, Some(VISIT_NS)));
+            outcomes.extend(host.on_cores(&busy(), |core| work(core, slice_ns)));
+            Vec::from_iter(outcomes.into_iter().map(Parcel::open))
+                .into_iter()
+                .collect::<Result<(), _>>()
+                .map_err(refusal)?;
+            cores.iter().for_each(|core| results.take_from(&mut job(*core)));
+        }
+        results.work(request, busy().is_empty(), &mut timer(slice_ns)).map_err(refusal)
     }
 }

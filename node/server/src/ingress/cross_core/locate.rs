@@ -187,7 +187,7 @@ pub fn admit_across_cores(
 }
 
 fn ask_all_cores(host: &mut impl LocateKeys, question: Question) -> Result<(), Obstacle> {
-    let answers = host.on_cores(&host.all_cores(), |core| {
+    let answers = host.visit_cores(&host.all_cores(), |core| {
         let writes = question.demand.command.flags & MAY_WRITE != 0;
         let is_migrating = core.locator().has_keys_in_transit(writes);
         // A write that is on its way after its key would arrive in the other database, beside a key of the same name.
