@@ -2,8 +2,8 @@
 """Sends the same random documents, JSON commands and queries to Ringmaster and to the modules of Redis Stack.
 
 It prints the commands whose replies differ. Searches must find the same keys, and in the same order where SORTBY or KNN
-defines one. Two errors count as the same. The queries avoid the differences that node/docs/search.md lists.
- The exit status is 1 if there is a difference.
+defines one. Two errors count as the same. The commands avoid the differences that node/docs/search.md lists.
+The exit status is 1 if there is a difference.
 """
 
 import json
@@ -29,22 +29,28 @@ def value(depth: int) -> Any:
     return [value(depth - 1) for _ in range(count)] if choice < 7 else {random.choice("abc"): value(depth - 1) for _ in range(count)}
 
 
-def json_command() -> list[Any]:
+def json_command(peer: Client) -> list[Any]:
     simple = [".a", ".b", ".c", "[0]", "[1]", "[-1]", '["a"]']
-    many = [".*", "[*]", "[0:2]", "[1:]", "['a','b']", "[?(@>0)]", "[?(@.a==1||@.b)]", '[?(@.c!="a")]']
-    is_legacy = random.random() < 0.4
-    steps = "".join(random.choices(simple if is_legacy else simple + many, k=random.randrange(3)))
+    many = [".*", "[*]", "[0:2]", "[1:]", "['a','b']"]
+    filters = ["[?(@>0)]", "[?(@.a==1||@.b)]", '[?(@.c!="a")]']
+    is_legacy, is_read, steps = random.random() < 0.4, random.random() < 0.4, ""
+    for _ in range(random.randrange(3)):
+        may_filter = is_read or set(peer("JSON.TYPE", "k", "$" + steps) or []) <= {"array"}
+        steps += random.choice(simple if is_legacy else simple + many + filters * may_filter)
     path, text = steps or "." if is_legacy else "$" + steps, json.dumps(value(2))
     deep = path if is_legacy or random.random() < 0.7 else path + "..a"
     index = lambda: random.randint(-3, 3)
-    name, *words = random.choice([
-        ("SET", "$", json.dumps(value(4))), ("SET", path, text), ("SET", path, text, random.choice(["NX", "XX"])),
+    reads = [
+        ("ARRINDEX", deep, json.dumps(value(1)), index(), index()), ("GET", deep, "INDENT", " ", "NEWLINE", "\n"),
+        *[(name, deep) for name in "GET TYPE RESP STRLEN ARRLEN OBJLEN OBJKEYS".split()],
+    ]  # fmt: skip
+    writes = [
+        ("SET", path, text), ("SET", path, text, random.choice(["NX", "XX"])),
         ("MERGE", path, text), ("DEL", deep), ("CLEAR", path), ("TOGGLE", deep), ("STRAPPEND", deep, '"x"'),
         ("NUMINCRBY", deep, random.choice([1, 0.5])), ("NUMMULTBY", path, 2), ("ARRAPPEND", deep, text, 1),
         ("ARRINSERT", path, 0, text), ("ARRPOP", path, index()), ("ARRTRIM", path, index(), index()),
-        ("ARRINDEX", deep, json.dumps(value(1)), index(), index()), ("GET", deep, "INDENT", " ", "NEWLINE", "\n"),
-        *[(name, deep) for name in "GET TYPE RESP STRLEN ARRLEN OBJLEN OBJKEYS".split()],
-    ])  # fmt: skip
+    ]  # fmt: skip
+    name, *words = random.choice(reads if is_read else writes)
     return ["JSON." + name, "k", *words]
 
 
@@ -55,21 +61,21 @@ def vector() -> list[float]:
 def document(key: str, is_json: bool) -> list[Any]:
     text = lambda: " ".join(random.choices(WORDS, k=random.randint(1, 6)))
     tags, place = random.sample(TAGS, random.randint(1, 2)), f"{random.randint(0, 20)},{random.randint(40, 50)}"
-    fields = {"title": text(), "body": text(), "tag": tags if is_json else ", ".join(tags), "n": random.randint(-50, 50) / 2, "place": place}
+    fields = {"title": text() + " end", "body": text(), "tag": tags if is_json else ", ".join(tags), "n": random.randint(-50, 50) / 2, "place": place}
     fields = {name: field for name, field in fields.items() if random.random() < 0.9}
     fields["v"] = vector() if is_json else struct.pack("4f", *vector())
     return ["JSON.SET", key, "$", json.dumps(fields)] if is_json else ["HSET", key, *[word for pair in fields.items() for word in pair]]
 
 
-def query(depth: int) -> str:
+def query(depth: int, is_negated: bool = False) -> str:
     word = lambda: random.choice([one for one in WORDS if len(one) > 3])
     tag = lambda: "".join(char if char.isalpha() else "\\" + char for char in random.choice(TAGS))
     bound = lambda: random.choice(["", "("]) + str(random.randint(-25, 25))
     if depth and random.random() < 0.7:
         one, other = query(depth - 1), query(depth - 1)
-        return random.choice([f"({one} {other})", f"(({one}) | ({other}))", f"(-({one}))"])
+        return random.choice([f"({one} {other})", f"(({one}) | ({other}))", f"(-({query(depth - 1, True)}))"])
     return random.choice([
-        word(), f"(@title:{word()})", f"(@title|body:({word()} {word()}))", f'(@body:"{" ".join(random.sample(WORDS[:13], 2))}")',
+        word() if is_negated else f"(@title:{word()})", word(), f"(@title|body:({word()} {word()}))", f'("{" ".join(random.sample(WORDS[:13], 2))}")',
         word()[:3] + "*", random.choice(["%blu%", "%%rver%%", "(*ing)", "(*eene*)"]), f"@tag:{{{tag()}}}", f"@tag:{{{tag()} | {tag()}}}", "@tag:{da*}",
         f"@n:[{bound()} {bound()}]", f"@n:[-inf {bound()}]", f"@place:[10.3 45.2 {random.randint(50, 600)} km]",
     ])  # fmt: skip
@@ -111,9 +117,10 @@ def compare_json(pair: Pair, count: int) -> None:
     # The order of an object's names after a deletion is not defined.
     content = lambda text: text and json.loads(text)
     for _ in range(count):
-        before = pair.clients[1]("JSON.GET", "k")
+        fresh = random.choice([[value(3) for _ in range(3)], {name: value(3) for name in "abc"}])
+        before = json.dumps(fresh) if random.random() < 0.4 else pair.clients[1]("JSON.GET", "k")
         pair.check(["JSON.SET", "k", "$", before] if before else ["DEL", "k"])
-        command = json_command()
+        command = json_command(pair.clients[1])
         if pair.check(command, context=before):
             pair.check(["JSON.GET", "k"], content, (command, before))
 

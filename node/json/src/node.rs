@@ -129,11 +129,15 @@ impl Node {
         change: &mut dyn FnMut(usize, &mut Node),
     ) {
         for group in places.chunk_by(|one, other| one.0.get(depth) == other.0.get(depth)) {
-            match group[0].0.get(depth) {
-                Some(at) => {
-                    self.open().change(*at as usize, |child| child.edit_below(group, depth + 1, change))
-                }
-                None => group.iter().for_each(|(_, index)| change(*index, self)),
+            let Some(at) = group[0].0.get(depth).map(|at| *at as usize) else {
+                group.iter().for_each(|(_, index)| change(*index, self));
+                continue;
+            };
+            let edit_child = |child: &mut Node| child.edit_below(group, depth + 1, change);
+            match &self.0 {
+                // For one child it costs less to cut the text than to open it.
+                Form::Text(text) if group.len() == places.len() => *self = with_child(text, at, edit_child),
+                _ => self.open().change(at, edit_child),
             }
         }
         self.pack_if_small();
@@ -234,6 +238,21 @@ impl Node {
         }
         0
     }
+}
+
+/// The array or object `text`, with its child at the index `at` changed.
+fn with_child(text: &str, at: usize, change: impl FnOnce(&mut Node)) -> Node {
+    let (_, old) = Parts::of(text).nth(at).expect("a path has found it");
+    let (start, mut child) = (old.as_ptr().addr() - text.as_ptr().addr(), Node::of_compact(old));
+    change(&mut child);
+    if text.len() - old.len() + child.value().text_len() <= PACKED_MAX {
+        return Node(Form::Text(
+            [&text[..start], &child.value().text(), &text[start + old.len()..]].concat().into(),
+        ));
+    }
+    let mut container = Container::of_compact(text);
+    container.change(at, |old| *old = child);
+    Node(Form::Open(Box::new(container)))
 }
 
 impl Container {
