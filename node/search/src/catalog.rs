@@ -37,8 +37,10 @@ impl Indexes {
 
     /// Whether [`Indexes::work`] must be called from now on, until it returns false.
     #[inline]
-    pub fn begin_work(&mut self) -> bool {
-        self.may_have_work && !std::mem::replace(&mut self.is_working, true)
+    pub fn begin_work(&mut self, may_grow: bool) -> bool {
+        self.may_have_work
+            && (may_grow || !self.dropped.is_empty())
+            && !std::mem::replace(&mut self.is_working, true)
     }
 
     /// A number that changes when documents come or go by whole slots, or an index is replaced. A [`crate::Job`] must
@@ -80,14 +82,14 @@ impl Indexes {
         let all = Vec::from_iter(command.iter().map(AsRef::as_ref));
         let words = &mut Words(&all);
         let (verb, name) = (words.keyword("the command")?, words.next("the index")?);
-        let is_full = |count: usize| {
-            (count < NAMES_MAX).then_some(()).ok_or(error!("ERR at most {NAMES_MAX} are possible"))
+        let is_full = |count: usize, what: &str| {
+            (count < NAMES_MAX).then_some(()).ok_or(error!("ERR at most {NAMES_MAX} {what} are possible"))
         };
         match &verb[..] {
             "FT.CREATE" if self.indexes.contains_key(name) => return Err(error!("Index already exists")),
-            "FT.CREATE" => {
-                is_full(self.indexes.len()).and(Definition::parse(&all)).map(|new| self.insert(new))?
-            }
+            "FT.CREATE" => is_full(self.indexes.len(), "indexes")
+                .and(Definition::parse(&all))
+                .map(|new| self.insert(new))?,
             "FT.ALTER" if words.take("SKIPINITIALSCAN") => return Err(Error::unsupported("SKIPINITIALSCAN")),
             "FT.ALTER" if words.take("SCHEMA") && words.take("ADD") => {
                 let old = self.get(name).ok_or_else(|| error!("Unknown index name"))?;
@@ -108,7 +110,7 @@ impl Indexes {
                 if verb == "FT.ALIASADD" && self.aliases.contains_key(name) {
                     return Err(error!("Alias already exists"));
                 }
-                is_full(self.aliases.len())?;
+                is_full(self.aliases.len(), "aliases")?;
                 self.aliases.insert(name.to_vec(), target.to_vec());
             }
             "FT.ALIASDEL" => drop(self.aliases.remove(name).ok_or_else(|| error!("Alias does not exist"))?),
@@ -158,12 +160,15 @@ impl Indexes {
         }
     }
 
-    /// Does a small step of the background work, after [`Indexes::catch_up`]. Returns false if there is none.
-    pub fn work(&mut self, keys: &Keyspace, now_ms: u64) -> bool {
+    /// Does a small step of the background work, after [`Indexes::catch_up`]. Unless indexes `may_grow`, it only frees
+    /// memory. Returns false if there is nothing to do.
+    pub fn work(&mut self, keys: &Keyspace, now_ms: u64, may_grow: bool) -> bool {
         if let Some(last) = self.dropped.last_mut() {
             if last.drain() {
                 self.dropped.pop();
             }
+        } else if !may_grow {
+            self.is_working = false;
         } else if let Some(index) = self.indexes.values_mut().find(|index| !index.is_complete()) {
             index.scan(keys, now_ms);
         } else if let Some(index) = self.indexes.values_mut().find(|index| index.has_work()) {

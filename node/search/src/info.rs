@@ -1,9 +1,10 @@
-//! FT.INFO. It has the fields of Redis that describe an index, and none of those about its internals.
+//! FT.INFO. node-redis 4 reads the fields by their positions, so those up to `stopwords_list` are the ones of
+//! RediSearch 2.4, in its order. A size that is not measured here is NaN, and a count of something that does not exist is 0.
 
 use resp::{Proto, Reply};
 use store::Keyspace;
 
-use crate::index::{Failures, Index};
+use crate::index::{Failures, Index, Terms};
 use crate::schema::{Definition, Element, Field, Kind, Metric};
 use crate::text::Language;
 
@@ -11,6 +12,9 @@ use crate::text::Language;
 #[derive(Clone, Default)]
 pub struct Summary {
     documents: u64,
+    numbers_given: u64,
+    terms: u64,
+    words: u64,
     keys: usize,
     unread_keys: usize,
     unlinked_vectors: u64,
@@ -62,6 +66,14 @@ impl Item<'_> {
     }
 }
 
+fn unmeasured(name: &'static str) -> (&'static str, Item<'static>) {
+    (name, Item::Number(f64::NAN))
+}
+
+fn zeros(names: &[&'static str]) -> Item<'static> {
+    Item::Map(names.iter().map(|name| (*name, Item::Count(0))).collect(), None)
+}
+
 fn name_of<T: PartialEq>(all: &[(&'static str, T)], wanted: T) -> Item<'static> {
     text(all.iter().find(|(_, value)| *value == wanted).map_or("", |(name, _)| name))
 }
@@ -94,21 +106,28 @@ fn attribute(field: &Field) -> Item<'_> {
 }
 
 impl Summary {
-    /// That of one core.
-    pub fn of(index: &Index, keys: &Keyspace) -> Summary {
+    /// That of one core. It names a failure only if the user `may_read` its key.
+    pub fn of(index: &Index, keys: &Keyspace, may_read: impl Fn(&[u8]) -> bool) -> Summary {
+        let last = index.failures.last.clone().filter(|(_, key, _)| may_read(key));
         Summary {
             documents: index.all.len(),
+            numbers_given: index.all.max().map_or(0, |id| u64::from(id) + 1),
+            terms: (0..index.columns.len()).filter_map(|at| index.terms(at)).map(Terms::count).sum(),
+            words: index.total_length,
             keys: keys.len(),
             unread_keys: index.unread_keys(keys).min(keys.len()),
             unlinked_vectors: index.unlinked_vectors(),
             is_busy: index.has_work(),
-            failures: index.failures.clone(),
+            failures: Failures { count: index.failures.count, last },
         }
     }
 
     /// Adds that of another core.
     pub fn add(&mut self, other: Summary) {
         self.documents += other.documents;
+        self.numbers_given += other.numbers_given;
+        self.terms += other.terms;
+        self.words += other.words;
         self.keys += other.keys;
         self.unread_keys += other.unread_keys;
         self.unlinked_vectors += other.unlinked_vectors;
@@ -128,11 +147,12 @@ impl Summary {
                 .then(|| ("default_language", text(definition.language.0))),
         );
         rule.push(("default_score", Item::Number(definition.score)));
-        let (key, cause) = self.failures.last.as_ref().map_or(("N/A", "N/A"), |(_, key, cause)| (key, cause));
+        let (key, cause) =
+            self.failures.last.as_ref().map_or((&b"N/A"[..], "N/A"), |(_, key, cause)| (key, cause));
         let errors = vec![
             ("indexing failures", Item::Count(self.failures.count)),
             ("last indexing error", text(cause)),
-            ("last indexing error key", text(key)),
+            ("last indexing error key", Item::Text(key)),
         ];
         let mut pairs = vec![
             ("index_name", Item::Text(definition.name())),
@@ -140,11 +160,25 @@ impl Summary {
             ("index_definition", Item::Map(rule, None)),
             ("attributes", Item::List(definition.fields.iter().map(attribute).collect())),
             ("num_docs", Item::Count(self.documents)),
+            ("max_doc_id", Item::Count(self.numbers_given)),
+            ("num_terms", Item::Count(self.terms)),
+            ("num_records", Item::Count(self.words)),
+            unmeasured("inverted_sz_mb"),
+            unmeasured("vector_index_sz_mb"),
+            ("total_inverted_index_blocks", Item::Count(0)),
+            unmeasured("offset_vectors_sz_mb"),
+            unmeasured("doc_table_size_mb"),
+            unmeasured("sortable_values_size_mb"),
+            unmeasured("key_table_size_mb"),
+            ("records_per_doc_avg", Item::Number(self.words as f64 / self.documents.max(1) as f64)),
+            unmeasured("bytes_per_record_avg"),
+            unmeasured("offsets_per_term_avg"),
+            unmeasured("offset_bits_per_record_avg"),
             ("hash_indexing_failures", Item::Count(self.failures.count)),
             ("indexing", Item::Count(self.is_busy.into())),
             ("percent_indexed", Item::Number(1.0 - self.unread_keys as f64 / self.keys.max(1) as f64)),
-            ("vectors_awaiting_graph", Item::Count(self.unlinked_vectors)),
-            ("Index Errors", Item::Map(errors, None)),
+            ("gc_stats", zeros(&["bytes_collected", "total_ms_run", "total_cycles"])),
+            ("cursor_stats", zeros(&["global_idle", "global_total", "index_capacity", "index_total"])),
         ];
         if definition.has_own_stop_words {
             pairs.push((
@@ -152,6 +186,8 @@ impl Summary {
                 Item::List(definition.stop_words.iter().map(|word| Item::Text(word)).collect()),
             ));
         }
+        pairs.push(("vectors_awaiting_graph", Item::Count(self.unlinked_vectors)));
+        pairs.push(("Index Errors", Item::Map(errors, None)));
         Item::Map(pairs, None).write(reply);
     }
 }

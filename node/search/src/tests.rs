@@ -65,8 +65,8 @@ impl Process {
         for (keys, indexes) in &mut self.cores {
             indexes.catch_up(keys, self.now_ms);
             while indexes.get_mut(b"i").unwrap().scan(keys, self.now_ms) {}
-            indexes.begin_work();
-            while is_thorough && indexes.work(keys, self.now_ms) {}
+            indexes.begin_work(true);
+            while is_thorough && indexes.work(keys, self.now_ms, true) {}
         }
     }
 
@@ -328,4 +328,24 @@ fn any_text_is_a_query_or_an_error() {
         assert!(shop.ask(&format!("FT.SEARCH i {deep}")).contains("nested"));
     }
     assert!(shop.ask(&format!("FT.AGGREGATE i * FILTER {}", "(".repeat(100_000))).contains("nested"));
+}
+
+#[test]
+fn a_long_query_does_little_before_its_first_pause() {
+    let mut process = Process::new(1, "SCHEMA t TEXT n NUMERIC");
+    (0..100).for_each(|n| process.hash(&format!("k{n}"), &words(&format!("t dog·w{n} n {n}"))));
+    let joined = |count: usize, between: &str, part: fn(usize) -> String| {
+        format!("FT.SEARCH i {} LIMIT 0 0 DIALECT 2", Vec::from_iter((0..count).map(part)).join(between))
+    };
+    for (line, total) in [
+        (joined(100_000, "·", |_| "dog".into()), "100"),
+        (joined(2000, "·", |n| format!("@n:[{}·100]", n / 40)), "51"),
+        (joined(2000, "|", |n| format!("@n:[{}·60]", 60 - n / 40)), "50"),
+        (joined(2000, "·", |n| format!("-(w{}|x{n})", n / 40)), "50"),
+    ] {
+        let mut pauses = 0;
+        assert_eq!(process.run(&words(&line), |_| pauses += 1).unwrap(), total);
+        assert!(pauses >= 50, "{pauses} pauses in {line:.40}");
+    }
+    assert!(process.ask(&joined(1025, "|", |n| format!("*w{n}"))).ends_with("more than 1024 patterns"));
 }

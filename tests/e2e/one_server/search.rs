@@ -101,6 +101,68 @@ fn a_long_search_lets_others_run_and_waits_for_its_index() {
     });
 }
 
+/// Sets `maxmemory` to what is used now and `more` bytes, and returns it.
+fn limit_memory(client: &mut Client, more: u64, policy: &str) -> u64 {
+    let limit = client.info("used_memory").parse::<u64>().unwrap() + more;
+    expect(client, &format!("CONFIG SET maxmemory {limit} maxmemory-policy {policy}"), "+OK");
+    limit
+}
+
+#[test]
+fn the_memory_of_a_search_evicts_no_keys() {
+    let server = Server::start(2, &[]);
+    let client = &mut server.client();
+    client.lines((0..5000).map(|n| format!("HSET h:{n} b {n:02000}")));
+    expect(client, "FT.CREATE i SCHEMA b TAG NOINDEX;FT.SEARCH i * LIMIT 0 0", "*[:5000]");
+    limit_memory(client, 4_000_000, "allkeys-lru");
+    let distinct = "GROUPBY 0 REDUCE COUNT_DISTINCT 1 @b AS count";
+    expect(client, &format!("FT.AGGREGATE i * {distinct}"), "*[:1, *[count, 5000]]");
+    let longer = format!("APPLY \"format('{}'{})\" AS b", "%s".repeat(10), ",@b".repeat(10));
+    expect(client, &format!("FT.AGGREGATE i * {longer} {distinct}"), "-OOM the running searches");
+    expect(client, &format!("FT.AGGREGATE i * {distinct};DBSIZE"), ":5000");
+    wait_until("nothing is exempt any more", || {
+        client.info("mem_not_counted_for_evict").parse::<u64>().unwrap() < 2_000_000
+    });
+}
+
+#[test]
+fn an_index_that_does_not_fit_waits_for_memory() {
+    let server = Server::start(2, &[]);
+    let client = &mut server.client();
+    let words = |n: usize| Vec::from_iter((0..40).map(|at| format!("w{n}x{at}"))).join(",");
+    client.lines((0..4000).map(|n| format!("HSET h:{n} g {}", words(n))));
+    let limit = limit_memory(client, 1_000_000, "noeviction");
+    expect(client, "FT.CREATE i SCHEMA g TAG", "+OK");
+    for line in ["FT.SEARCH i *", "FT.TAGVALS i g", "FT.DROPINDEX i DD"] {
+        expect(client, line, "-OOM the index cannot be completed");
+    }
+    assert!(client.line("FT.INFO i").to_string().contains("+indexing, :1"));
+    assert!(client.info("used_memory").parse::<u64>().unwrap() < limit * 3 / 2);
+    expect(client, "CONFIG SET maxmemory 0", "+OK");
+    wait_until("the build has ended", || client.line("FT.INFO i").to_string().contains("+indexing, :0"));
+    expect(client, "FT.SEARCH i * LIMIT 0 0", "*[:4000]");
+}
+
+#[test]
+fn the_fields_of_ft_info_are_where_node_redis_4_reads_them() {
+    let server = Server::start(2, &[]);
+    let client = &mut server.client();
+    expect(client, "FT.CREATE i STOPWORDS 1 x SCHEMA t TEXT n NUMERIC;HSET a t one,two;HSET b n text", ":1");
+    let Value::Array(info) = client.line("FT.INFO i") else { panic!("FT.INFO gives no array") };
+    for (at, field) in [
+        (8, "+num_docs :1"),
+        (12, "+num_terms :2"),
+        (38, "+hash_indexing_failures :1"),
+        (42, "+percent_indexed \"1\""),
+        (44, "+gc_stats *["),
+        (46, "+cursor_stats *["),
+        (48, "+stopwords_list *[\"x\"]"),
+    ] {
+        let found = format!("{} {}", info[at], info[at + 1]);
+        assert!(found.starts_with(field), "{found} at {at}");
+    }
+}
+
 #[test]
 fn users_find_and_delete_only_their_own_keys() {
     let server = Server::start(2, &[]);
@@ -116,6 +178,12 @@ fn users_find_and_delete_only_their_own_keys() {
     expect(client, "FT.TAGVALS i g", "*[mine]");
     expect(client, "FT.DROPINDEX i DD", "-NOPERM");
     expect(client, "AUTH default x;DBSIZE", ":2");
+    expect(client, "FT.CREATE numbers PREFIX 1 other: SCHEMA g NUMERIC", "+OK");
+    for (user, sees_failure) in [("default", true), ("ann", false)] {
+        expect(client, &format!("AUTH {user} x;FT.SEARCH numbers *"), "*[:0]");
+        let info = client.line("FT.INFO numbers").to_string();
+        assert_eq!(info.contains("other:1") || info.contains("secret"), sees_failure, "{info}");
+    }
 }
 
 #[test]

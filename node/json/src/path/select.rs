@@ -8,7 +8,7 @@ use super::{Comparison, Filter, Match, Matches, Operand, Selector, Step};
 use crate::{Error, Kind, Place, Value};
 
 /// A path may visit this many values, and further ones for each byte of the document. `$..*..*..*` would never end.
-const VISITS_BASE: usize = 1 << 20;
+const VISITS_BASE: usize = 1 << 16;
 const VISITS_PER_BYTE: usize = 8;
 
 pub(super) fn all<'a>(steps: &[Step], root: Value<'a>) -> Result<Matches<'a>, Error> {

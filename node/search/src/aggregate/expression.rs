@@ -117,8 +117,10 @@ pub(crate) struct Expression {
 impl Expression {
     pub(super) fn parse(text: &[u8]) -> Result<Expression> {
         let mut parser = Parser { text, rest: text, properties: Vec::new() };
-        let root =
-            if text.len() <= TEXT_MAX { parser.chain(0, 0)? } else { return Err(parser.syntax_error()) };
+        if text.len() > TEXT_MAX {
+            return Err(error!("ERR the expression is longer than 1MB"));
+        }
+        let root = parser.chain(0, 0)?;
         if parser.rest.trim_ascii().is_empty() {
             Ok(Expression { root, properties: parser.properties })
         } else {

@@ -27,7 +27,7 @@ pub(crate) use vectors::{Probe, Vectors, exact_distance};
 use crate::document::{Cell, Document};
 use crate::schema::{Definition, Kind};
 use crate::text::Bytes;
-use crate::{Error, Result, shown};
+use crate::{Error, Result};
 
 /// The number of a document. It stays the same while the key exists, and is used again afterwards.
 pub(crate) type DocId = u32;
@@ -84,7 +84,7 @@ enum Scan {
 pub(crate) struct Failures {
     pub(crate) count: u64,
     /// The time in unix ms, the key and the cause.
-    pub(crate) last: Option<(u64, String, String)>,
+    pub(crate) last: Option<(u64, Vec<u8>, String)>,
 }
 
 /// An index on the keys of one core.
@@ -105,6 +105,8 @@ pub struct Index {
     /// The slots that must be read again, without the one in `scanning`.
     doubted: SlotSet,
     scanning: Option<(Slot, Scan)>,
+    /// Both are empty. Each write asks this of each index.
+    is_complete: bool,
 }
 
 fn name_of(slot: Slot, key: &[u8]) -> Bytes {
@@ -140,6 +142,7 @@ impl Index {
             timed: BTreeSet::new(),
             doubted: SlotSet::new(),
             scanning: None,
+            is_complete: false,
         };
         index.doubt_all_slots();
         index
@@ -205,7 +208,7 @@ impl Index {
             let cells = self.definition.fields.iter().map(|field| document.cell(&self.definition, field));
             let cells = cells.collect::<Result<Vec<Cell>>>().map_err(|Error(cause)| {
                 self.failures =
-                    Failures { count: self.failures.count + 1, last: Some((now_ms, shown(key), cause)) }
+                    Failures { count: self.failures.count + 1, last: Some((now_ms, key.to_vec(), cause)) }
             });
             Some((cells.ok()?, document.valid_until_ms()))
         });
@@ -271,6 +274,7 @@ impl Index {
 
     pub(crate) fn doubt_slot(&mut self, slot: Slot) {
         self.doubted.set(slot, true);
+        self.is_complete = false;
         self.scanning.take_if(|(scanned, _)| *scanned == slot);
     }
 
@@ -279,8 +283,8 @@ impl Index {
     }
 
     /// Whether it has read all slots.
-    pub(crate) fn is_complete(&self) -> bool {
-        self.scanning.is_none() && self.doubted.next(0).is_none()
+    pub fn is_complete(&self) -> bool {
+        self.is_complete
     }
 
     /// The number of keys in the slots that it has still to read.
@@ -333,6 +337,7 @@ impl Index {
                 return Some((slot, Scan::Documents(start)));
             }
         }
+        self.is_complete = true;
         None
     }
 

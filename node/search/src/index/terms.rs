@@ -47,6 +47,11 @@ impl Terms {
         Terms { language, ..Terms::default() }
     }
 
+    /// The number of different terms.
+    pub(crate) fn count(&self) -> u64 {
+        self.ids.len() as u64
+    }
+
     /// Replaces the terms of a document. Returns their number, and how often the most frequent one occurs.
     pub(super) fn set(&mut self, doc: DocId, terms: &[Option<Bytes>]) -> (u32, u32) {
         let sequence: SmallVec<_> =

@@ -10,6 +10,10 @@ use crate::query::{Node, Pattern};
 /// The most values of a range that are collected at once. With more, each document is checked instead.
 const RANGE_MAX: usize = 32_768;
 
+/// How much a search may collect at once, in values of ranges. That takes about as long as copying 16 bytes of a set.
+/// What a query has beyond that is checked for each document, in steps.
+pub(super) const EFFORT_MAX: usize = if cfg!(test) { 1 << 10 } else { 1 << 20 };
+
 /// The terms of one field that a word stands for.
 pub(super) struct Forms {
     pub(super) field: usize,
@@ -74,48 +78,57 @@ impl Matcher {
         }
     }
 
-    /// All documents that match and perhaps others, and whether there are no others. Only those `within` matter.
+    /// All documents that match and perhaps others, and whether there are no others. Only those `within` matter. It
+    /// takes what it costs off `effort`.
     pub(super) fn candidates(
         &self,
         scope: Scope<'_>,
         node: &Node,
         within: Option<u64>,
+        effort: &mut usize,
     ) -> (RoaringBitmap, bool) {
         let index = scope.index;
         let present = |field: usize| index.columns[field].present.clone();
         // Checking a document costs about as much as collecting two.
         let most = within.map_or(RANGE_MAX, |count| RANGE_MAX.min(2 * count as usize));
-        match node {
+        let (docs, is_exact) = match node {
             Node::And(children) => {
                 let (words, others): (Vec<_>, Vec<_>) =
                     children.iter().partition(|child| matches!(child, Node::Word(_)));
-                let both = words.into_iter().chain(others).fold(
-                    None,
-                    |earlier: Option<(RoaringBitmap, bool)>, child| {
-                        let (docs, is_exact) =
-                            self.candidates(scope, child, earlier.as_ref().map(|one| one.0.len()).or(within));
-                        Some(match earlier {
-                            Some((earlier, was_exact)) => (earlier & docs, was_exact && is_exact),
-                            None => (docs, is_exact),
-                        })
-                    },
-                );
-                both.unwrap_or_else(|| (index.all.clone(), true))
+                let (mut common, mut are_exact) = (None::<RoaringBitmap>, true);
+                for child in words.into_iter().chain(others) {
+                    if *effort == 0 {
+                        are_exact = false;
+                        break;
+                    }
+                    let within = common.as_ref().map(RoaringBitmap::len).or(within);
+                    let (docs, is_exact) = self.candidates(scope, child, within, effort);
+                    common = Some(if let Some(earlier) = common { earlier & docs } else { docs });
+                    are_exact &= is_exact;
+                }
+                (common.unwrap_or_else(|| index.all.clone()), are_exact)
             }
             Node::Or(children) => {
-                let mut are_exact = true;
-                let each = children.iter().map(|child| self.candidates(scope, child, within));
-                (each.inspect(|(_, is_exact)| are_exact &= is_exact).map(|(docs, _)| docs).union(), are_exact)
+                let (mut are_exact, mut left) = (true, children.len());
+                let each = children.iter().map_while(|child| {
+                    let (docs, is_exact) =
+                        (*effort > 0).then(|| self.candidates(scope, child, within, effort))?;
+                    (are_exact, left) = (are_exact && is_exact, left - 1);
+                    Some(docs)
+                });
+                let docs = each.union();
+                if left == 0 { (docs, are_exact) } else { (index.all.clone(), false) }
             }
-            Node::Not(child) => match self.candidates(scope, child, within) {
+            Node::Not(child) => match self.candidates(scope, child, within, effort) {
                 (docs, true) => (&index.all - docs, true),
                 (_, false) => (index.all.clone(), false),
             },
             Node::Optional(_) => (index.all.clone(), true),
-            Node::Weighted(_, child) => self.candidates(scope, child, within),
+            Node::Weighted(_, child) => self.candidates(scope, child, within, effort),
             Node::Word(at) => (self.words[*at].docs.clone(), true),
+            // More words would hardly leave fewer documents.
             Node::Phrase { words, .. } => {
-                (words.iter().map(|at| &self.words[*at].docs).intersection(), false)
+                (words.iter().take(16).map(|at| &self.words[*at].docs).intersection(), false)
             }
             Node::Range(field, range) => index
                 .numbers(*field)
@@ -128,7 +141,14 @@ impl Matcher {
             Node::Missing(field) => (&index.all - &index.columns[*field].present, true),
             Node::Near(target, _) => (present(scope.request.query.targets[*target].field), false),
             Node::Keys => (self.keys.clone(), true),
-        }
+        };
+        let values = if matches!(node, Node::Range(..) | Node::Circle(..)) {
+            most.min(docs.len() as usize)
+        } else {
+            0
+        };
+        *effort = effort.saturating_sub(values + docs.serialized_size() / 16);
+        (docs, is_exact)
     }
 
     pub(super) fn matches(&self, scope: Scope<'_>, node: &Node, id: DocId) -> bool {

@@ -18,14 +18,15 @@ use store::Keyspace;
 use crate::Result;
 use crate::document::{Cell, Document};
 use crate::index::{DocId, Index, exact_distance};
-use crate::job::matcher::Matcher;
+use crate::job::matcher::{EFFORT_MAX, Matcher};
 use crate::query::Nearest;
 use crate::request::{Origin, Output, RESULT_BYTES_MAX, Request, too_large};
 use crate::scalar::{Row, Scalar, row_bytes};
 use crate::text::Bytes;
 
-/// The number of documents that a step visits.
+/// The number of documents that a step visits. It is less for a query of more than `SHORT_QUERY` bytes.
 const STEP: usize = 64;
+const SHORT_QUERY: usize = 256;
 
 /// If a step only compares vectors, it visits more: at most this many, with at most this many elements in all.
 const VECTOR_STEP: (usize, usize) = (512, 256 * 1024);
@@ -174,7 +175,7 @@ impl Job {
     pub fn begin(scope: Scope<'_>) -> (Job, Statistics) {
         let (query, version) = (&scope.request.query, scope.index.version);
         let matcher = Matcher::new(scope);
-        let (candidates, is_exact) = matcher.candidates(scope, &query.root, None);
+        let (candidates, is_exact) = matcher.candidates(scope, &query.root, None, &mut { EFFORT_MAX });
         let keeps = match (&query.nearest, &scope.request.output) {
             (Some(nearest), _) => Some(nearest.count),
             (None, Output::Page(page)) => Some(if page.count == 0 { 0 } else { page.offset + page.count }),
@@ -210,7 +211,8 @@ impl Job {
         let (vectors, count) = (scope.index.vectors(target.field), self.candidates.len() as usize);
         let expected =
             (ef.max(16) * graph.links).saturating_mul(scope.index.all.len() as usize) / count.max(1);
-        if expected > (count / 2).min(GRAPH_VISITS_MAX) {
+        let checks = if self.is_exact { 1 } else { scope.request.query.length.div_ceil(SHORT_QUERY) };
+        if expected > (count / 2).min(GRAPH_VISITS_MAX / checks.max(1)) {
             return;
         }
         let is_wanted = |id| self.candidates.contains(id) && self.accepts(scope, id);
@@ -255,6 +257,7 @@ impl Job {
             }
             _ => STEP,
         };
+        let step = (step * SHORT_QUERY / scope.request.query.length.max(SHORT_QUERY)).max(1);
         let mut ids = Vec::with_capacity(step);
         while !self.is_done {
             ids.clear();

@@ -23,6 +23,9 @@ use crate::text::Bytes;
 /// A parsed query. Fields are given by their index in the definition.
 pub(crate) struct Query {
     pub(crate) root: Node,
+    /// The length of its text, with which the time to check one document grows.
+    pub(crate) length: usize,
+    /// Each stands once, however often the query has it.
     pub(crate) words: Vec<Word>,
     pub(crate) targets: Vec<Target>,
     pub(crate) nearest: Option<Nearest>,
@@ -60,6 +63,7 @@ impl Node {
 }
 
 /// A word or a tag to look for.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Word {
     pub(crate) fields: Vec<usize>,
     pub(crate) pattern: Pattern,

@@ -16,6 +16,9 @@ const QUERY_MAX: usize = 1 << 20;
 const WORDS_MAX: usize = 1 << 16;
 const NESTING_MAX: usize = 128;
 
+/// Each pattern may be compared with all words of the index, without a pause.
+const PATTERNS_MAX: usize = 1024;
+
 /// The longest word that may be looked for with an edit distance, in bytes.
 const FUZZY_MAX: usize = 256;
 
@@ -39,6 +42,9 @@ pub(super) struct Parser<'a> {
     text: &'a [u8],
     pub(super) rest: &'a [u8],
     pub(super) query: Query,
+    /// The indexes in [`Query::words`].
+    known_words: BTreeMap<Word, usize>,
+    patterns: usize,
     nesting: usize,
     /// The text fields that a word is looked for in now.
     fields: Vec<usize>,
@@ -58,9 +64,12 @@ pub(crate) fn parse(text: &[u8], context: &Context<'_>) -> Result<Query> {
         matches!(field.kind, Kind::Text { .. })
             && context.fields.is_none_or(|names| names.contains(&&field.name[..]))
     };
-    let query = Query { root: Node::NONE, words: Vec::new(), targets: Vec::new(), nearest: None };
+    let query =
+        Query { root: Node::NONE, length: text.len(), words: Vec::new(), targets: Vec::new(), nearest: None };
     let fields = (0..context.definition.fields.len()).filter(is_searched).collect();
-    let mut parser = Parser { context, text, rest: text, query, nesting: 0, fields, stems: context.stems };
+    let (known_words, stems) = (BTreeMap::new(), context.stems);
+    let mut parser =
+        Parser { context, text, rest: text, query, known_words, patterns: 0, nesting: 0, fields, stems };
     let root = if parser.peek().is_none() { None } else { parser.expression()? };
     if context.dialect > 1 && parser.take(b"=>") {
         parser.nearest()?;
@@ -337,13 +346,20 @@ impl<'a> Parser<'a> {
     }
 
     pub(super) fn add_word(&mut self, fields: Vec<usize>, pattern: Pattern, is_text: bool) -> Result<usize> {
-        self.query.words.push(Word { fields, pattern, is_text });
-        let at = self.query.words.len() - 1;
-        if at < WORDS_MAX {
-            Ok(at)
-        } else {
-            Err(error!("ERR the query has more than {WORDS_MAX} words and tags"))
+        let word = Word { fields, pattern, is_text };
+        if let Some(at) = self.known_words.get(&word) {
+            return Ok(*at);
         }
+        let at = self.query.words.len();
+        self.patterns += usize::from(!matches!(word.pattern, Pattern::Exact(_) | Pattern::Stemmed(..)));
+        if at == WORDS_MAX {
+            return Err(error!("ERR the query has more than {WORDS_MAX} words and tags"));
+        } else if self.patterns > PATTERNS_MAX {
+            return Err(error!("ERR the query has more than {PATTERNS_MAX} patterns"));
+        }
+        self.known_words.insert(word.clone(), at);
+        self.query.words.push(word);
+        Ok(at)
     }
 
     fn text_word(&mut self, pattern: Pattern) -> Parsed {

@@ -2,6 +2,7 @@
 
 use crate::text::Bytes;
 
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Pattern {
     Exact(Bytes),
     /// A word and its stem.

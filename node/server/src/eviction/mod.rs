@@ -33,7 +33,7 @@ use cluster::Cluster;
 use config::MaxmemoryPolicy;
 pub use evict::{check_memory, continue_eviction, make_room};
 use memory::Limit;
-pub use memory::{publish_change, publish_memory, used_memory};
+pub use memory::{is_far_over_limit, publish_change, publish_memory, used_memory};
 use pool::Pool;
 
 use crate::client::pause::Pause;
@@ -64,6 +64,8 @@ pub struct Eviction {
     out_of_memory: bool,
     /// Memory used after startup, in bytes.
     startup_memory: u64,
+    /// The bytes that paused searches hold. A read must not evict the keys that it is reading.
+    pub search_bytes: u64,
 }
 
 impl Eviction {

@@ -1,6 +1,6 @@
 //! The search indexes of a core. They are stored, replicated and flushed with the keys.
 
-use ::search::{Index, Indexes};
+use ::search::Indexes;
 use store::Keyspace;
 
 use crate::keyspace::Data;
@@ -30,19 +30,5 @@ impl Data {
         let result = work(&mut self.indexes, &self.keys);
         self.keys.select(selected);
         result
-    }
-
-    /// Makes an index agree with the keys, however long that takes, and reads it. `None` if there is none.
-    pub fn with_complete_index<R>(
-        &mut self,
-        name: &[u8],
-        now_ms: u64,
-        read: impl FnOnce(&Index) -> R,
-    ) -> Option<R> {
-        self.update_indexes(now_ms, |indexes, keys| {
-            let index = indexes.get_mut(name)?;
-            while index.scan(keys, now_ms) {}
-            Some(read(index))
-        })
     }
 }

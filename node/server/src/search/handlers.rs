@@ -13,7 +13,8 @@ use crate::command::{Demand, Execute, Obstacle};
 use crate::coordinator::distinct;
 use crate::ingress::admit_across_cores;
 use crate::mesh::sized_message::Parcel;
-use crate::search::{UseIndexes, agreed_definition, answering_cores, refusal};
+use crate::search::upkeep::{Progress, complete};
+use crate::search::{INDEX_DOES_NOT_FIT, UseIndexes, agreed_definition, answering_cores, refusal};
 
 const UNKNOWN_INDEX: Error = Error::new("Unknown index name");
 
@@ -87,28 +88,37 @@ pub fn drop_index(host: &mut (impl UseIndexes + Execute), call: &mut Call<'_>) -
     outcome.map(|()| call.client.reply_mut().ok())
 }
 
+/// Makes an index agree with the keys of `cores`, however long that takes.
+fn complete_now(host: &mut impl UseIndexes, cores: &[u16], name: &[u8]) -> CommandResult {
+    agreed_definition(host, cores, name).ok_or(UNKNOWN_INDEX_TO_DROP)?;
+    let now_ms = host.env().now_ms();
+    let progress = host.on_cores(cores, |core| complete(core, name, now_ms, || true));
+    if progress.contains(&Progress::OutOfMemory) { Err(INDEX_DOES_NOT_FIT) } else { Ok(()) }
+}
+
 /// Deletes the documents of the index, if the user may write all of them.
 fn delete_documents(host: &mut (impl UseIndexes + Execute), cores: &[u16], call: &Call<'_>) -> CommandResult {
-    agreed_definition(host, cores, call.args[1]).ok_or(UNKNOWN_INDEX_TO_DROP)?;
+    let unlink: CommandRef = table::find(b"unlink").expect("the table has UNLINK");
+    let context = ExecContext { db: 0, may_block: false, counts: false, ..host.exec_context(call.client) };
+    // A slot that is about to move takes no writes.
+    admit_across_cores(host, Demand::step(call.command), call.args, context).map_err(Obstacle::into_error)?;
+    complete_now(host, cores, call.args[1])?;
     let (user, command, words): (_, _, &[&[u8]]) = (&**call.client.user(), call.command, call.args);
     let answers = host.on_cores(cores, |core| {
-        let now_ms = core.env().now_ms();
-        core.data_mut().with_complete_index(words[1], now_ms, |index| {
+        core.data().indexes().get(words[1]).map(|index| {
             index.keys().all(|(_, key)| user.may_use_unnamed_key(&command, &Args::new(words), key, true))
         })
     });
     if answers.contains(&Some(false)) {
         return Err(Error::new("NOPERM No permissions to access a key"));
     }
-    let unlink: CommandRef = table::find(b"unlink").expect("the table has UNLINK");
-    let context = ExecContext { db: 0, may_block: false, counts: false, ..host.exec_context(call.client) };
-    // A slot that is about to move takes no writes.
-    admit_across_cores(host, Demand::step(command), call.args, context).map_err(Obstacle::into_error)?;
     host.on_cores(cores, |core| {
-        let (now_ms, mut reply) = (core.env().now_ms(), Reply::default());
-        let keys = core.data_mut().with_complete_index(words[1], now_ms, |index| {
-            Vec::from_iter(index.keys().map(|(slot, key)| (slot, key.to_vec())))
-        });
+        let mut reply = Reply::default();
+        let keys = core
+            .data()
+            .indexes()
+            .get(words[1])
+            .map(|index| Vec::from_iter(index.keys().map(|(slot, key)| (slot, key.to_vec()))));
         for (slot, key) in keys.unwrap_or_default() {
             // It cannot fail.
             let _ = core.run_data(&mut reply, unlink, &Args::new(&[b"UNLINK", &key]), Some(slot), context);
@@ -122,14 +132,15 @@ fn delete_documents(host: &mut (impl UseIndexes + Execute), cores: &[u16], call:
 pub fn info(host: &mut impl UseIndexes, call: &mut Call<'_>) -> CommandResult {
     let (name, cores) = (call.args[1], answering_cores(host)?);
     let definition = agreed_definition(host, &cores, name).ok_or(UNKNOWN_INDEX)?;
+    let (user, command, words): (_, _, &[&[u8]]) = (&**call.client.user(), call.command, call.args);
     let parts = host.visit_cores(&cores, |core| {
-        let now_ms = core.env().now_ms();
-        let summary = core.data_mut().update_indexes(now_ms, |indexes, keys| {
-            // A small index is complete at once, and keys that have just expired are not counted.
-            let index = indexes.get_mut(name)?;
-            let _ = (0..INFO_STEPS).all(|_| index.scan(keys, now_ms));
-            Some(Summary::of(index, keys))
-        });
+        // A small index is complete at once, and keys that have just expired are not counted.
+        let (now_ms, mut steps) = (core.env().now_ms(), 1..INFO_STEPS);
+        complete(core, name, now_ms, || steps.next().is_some());
+        let may_read = |key: &[u8]| user.may_use_unnamed_key(&command, &Args::new(words), key, false);
+        let summary = core
+            .data_mut()
+            .update_indexes(now_ms, |indexes, keys| Some(Summary::of(indexes.get(name)?, keys, may_read)));
         Parcel::new(|| summary.clone())
     });
     let mut whole = Summary::default();
@@ -156,15 +167,12 @@ pub fn list(host: &mut impl UseIndexes, call: &mut Call<'_>) -> CommandResult {
 /// FT.TAGVALS index field
 pub fn tag_values(host: &mut impl UseIndexes, call: &mut Call<'_>) -> CommandResult {
     let cores = answering_cores(host)?;
-    agreed_definition(host, &cores, call.args[1]).ok_or(UNKNOWN_INDEX_TO_DROP)?;
+    complete_now(host, &cores, call.args[1])?;
     let (user, command, words): (_, _, &[&[u8]]) = (&**call.client.user(), call.command, call.args);
     let parts = host.on_cores(&cores, |core| {
-        let (now_ms, may_read) = (core.env().now_ms(), |key: &[u8]| {
-            user.may_use_unnamed_key(&command, &Args::new(words), key, false)
-        });
-        let tags =
-            core.data_mut().with_complete_index(words[1], now_ms, |index| index.tags(words[2], &may_read));
-        Parcel::new(|| tags.clone())
+        let may_read = |key: &[u8]| user.may_use_unnamed_key(&command, &Args::new(words), key, false);
+        let index = core.data().indexes().get(words[1]);
+        Parcel::new(|| index.map(|index| index.tags(words[2], &may_read)))
     });
     let parts = Vec::from_iter(parts.into_iter().filter_map(Parcel::open));
     let parts = parts.into_iter().collect::<Result<Vec<_>, _>>().map_err(refusal)?;

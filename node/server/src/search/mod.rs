@@ -21,6 +21,7 @@ pub use upkeep::keep_up;
 
 use crate::cluster_node::HasCluster;
 use crate::coordinator::Cores;
+use crate::eviction::EvictionHost;
 use crate::ingress::LocateKeys;
 use crate::mesh::sized_message::Parcel;
 
@@ -31,10 +32,13 @@ const NEEDS_ALL_SLOTS: Error = Error::new(
 const NEEDS_INGRESS: Error =
     Error::new("ERR search commands in a transaction or a script are supported only on the ingress port");
 
-/// What it takes to use the indexes of all cores.
-pub trait UseIndexes: LocateKeys + HasCluster {}
+const INDEX_DOES_NOT_FIT: Error =
+    Error::new("OOM the index cannot be completed when used memory > 'maxmemory'.");
 
-impl<H: LocateKeys + HasCluster> UseIndexes for H {}
+/// What it takes to use the indexes of all cores.
+pub trait UseIndexes: LocateKeys + HasCluster + EvictionHost {}
+
+impl<H: LocateKeys + HasCluster + EvictionHost> UseIndexes for H {}
 
 fn refusal(error: ::search::Error) -> Error {
     Error::text(error.0)

@@ -16,7 +16,7 @@ use commands::table::CommandRef;
 use commands::{Args, CommandResult, Error};
 use resp::Reply;
 use runtime::clock::TscInstant;
-use runtime::executor;
+use runtime::{allocator, executor};
 use smallvec::SmallVec;
 
 use crate::client::call::Call;
@@ -26,7 +26,8 @@ use crate::coordinator::Cores;
 use crate::ingress::admit_across_cores;
 use crate::mesh::sized_message::Parcel;
 use crate::scheduler::tasks::Spawn;
-use crate::search::{UseIndexes, agreed_definition, answering_cores, refusal};
+use crate::search::upkeep::{Progress, complete};
+use crate::search::{INDEX_DOES_NOT_FIT, UseIndexes, agreed_definition, answering_cores, refusal};
 
 /// How long the cores work in one slice, in nanoseconds.
 const SLICE_NS: u64 = 500_000;
@@ -38,6 +39,8 @@ const RESTARTS_MAX: u32 = 3;
 
 /// How long to wait for a core that holds commands back.
 const RETRY: Duration = Duration::from_millis(1);
+
+const TOO_LARGE: Error = Error::new("OOM the running searches need more memory than 'maxmemory'.");
 
 /// What it takes to run a search.
 pub trait RunSearches: UseIndexes + Execute + Spawn {
@@ -53,23 +56,38 @@ pub trait RunSearches: UseIndexes + Execute + Spawn {
 struct Stamp {
     generation: u64,
     slots: usize,
+    /// MIGRATE may be moving keys.
+    moves_keys: bool,
+}
+
+type Stamps = SmallVec<[Stamp; 4]>;
+
+impl Stamp {
+    fn of(core: &impl UseIndexes) -> Stamp {
+        let (slots, moves_keys) = (core.cluster().myself().slots.len(), core.cluster().has_open_slots());
+        Stamp { generation: core.data().indexes().generation(), slots, moves_keys }
+    }
 }
 
 /// One attempt at a search. The memory of all jobs counts on the client's core.
 struct Attempt {
     request: Request,
     cores: Cores,
-    stamps: SmallVec<[Stamp; 4]>,
+    stamps: Stamps,
     /// For each of `cores`.
     jobs: Vec<Mutex<Job>>,
     statistics: Statistics,
     results: Results,
+    /// The memory that it holds.
+    bytes: isize,
 }
 
 struct RunningSearch {
     command: CommandRef,
     user: Arc<User>,
     attempt: Option<Attempt>,
+    /// Its part of `Eviction::search_bytes`.
+    exempt_bytes: u64,
     restarts: u32,
     start: TscInstant,
 }
@@ -83,7 +101,14 @@ fn timer(ns: Option<u64>) -> impl FnMut() -> bool {
 /// FT.SEARCH, FT.AGGREGATE
 pub fn search<H: RunSearches>(host: &mut H, call: &mut Call<'_>) -> CommandResult {
     let (command, user, context) = (call.command, call.client.user().clone(), host.exec_context(call.client));
-    let mut search = RunningSearch { command, user, attempt: None, restarts: 0, start: TscInstant::now() };
+    let mut search = RunningSearch {
+        command,
+        user,
+        attempt: None,
+        exempt_bytes: 0,
+        restarts: 0,
+        start: TscInstant::now(),
+    };
     if search.slice(host, call.args, call.may_block, call.client.reply_mut())? {
         return Ok(());
     }
@@ -116,7 +141,7 @@ impl RunningSearch {
             }
             let host = &mut *host.borrow_mut();
             if !host.awaits_search(context) {
-                return;
+                return self.end(host);
             }
             is_held_back = host.begin_cross_core(true).is_err();
             if is_held_back {
@@ -139,14 +164,47 @@ impl RunningSearch {
             }
             match outcome {
                 Ok(false) => host.end_cross_core(true),
-                _ => return host.answer_search(context, &reply),
+                _ => {
+                    self.end(host);
+                    return host.answer_search(context, &reply);
+                }
             }
         }
+    }
+
+    /// Keeps the memory of the attempt from causing evictions. Returns whether there is room for it.
+    fn exempt_memory(&mut self, host: &mut impl UseIndexes) -> bool {
+        let bytes = self.attempt.as_ref().map_or(0, |attempt| attempt.bytes.max(0) as u64);
+        let limit = host.env().config().limits.maxmemory;
+        let all = &mut host.eviction_mut().search_bytes;
+        *all = *all + bytes - std::mem::replace(&mut self.exempt_bytes, bytes);
+        limit == 0 || *all <= limit
+    }
+
+    fn end(&mut self, host: &mut impl UseIndexes) {
+        self.attempt = None;
+        self.exempt_memory(host);
     }
 
     /// Within a cross-core transaction: works for one slice, or to the end unless it `may_pause`. Returns whether it has
     /// written the reply.
     fn slice(
+        &mut self,
+        host: &mut impl UseIndexes,
+        args: &Args<'_>,
+        may_pause: bool,
+        reply: &mut Reply,
+    ) -> Result<bool, Error> {
+        let outcome = match self.work(host, args, may_pause, reply) {
+            Ok(false) if self.exempt_memory(host) => return Ok(false),
+            Ok(false) => Err(TOO_LARGE),
+            outcome => outcome,
+        };
+        self.end(host);
+        outcome
+    }
+
+    fn work(
         &mut self,
         host: &mut impl UseIndexes,
         args: &Args<'_>,
@@ -161,9 +219,11 @@ impl RunningSearch {
             return Err(Error::new("Timeout limit was reached"));
         }
         let now_ms = host.env().now_ms();
-        let Some((stamps, moves_keys)) = complete_indexes(host, &cores, name, now_ms, slice_ns) else {
+        if !complete_indexes(host, &cores, name, now_ms, slice_ns)? {
             return Ok(false);
-        };
+        }
+        let stamps = Stamps::from_iter(host.visit_cores(&cores, |core| Stamp::of(core)));
+        let moves_keys = stamps.iter().any(|stamp| stamp.moves_keys);
         if self
             .attempt
             .take_if(|attempt| moves_keys || attempt.cores != cores || attempt.stamps != stamps)
@@ -173,6 +233,7 @@ impl RunningSearch {
             self.restarts += 1;
         }
         let asker = Asker { user: &self.user, command: self.command, words: args, now_ms };
+        let held_before = allocator::held_bytes();
         let attempt = match &mut self.attempt {
             Some(attempt) => attempt,
             none => none.insert(asker.begin(
@@ -184,6 +245,7 @@ impl RunningSearch {
         };
         let slice_ns = slice_ns.filter(|_| self.restarts < RESTARTS_MAX);
         if !asker.run(host, attempt, slice_ns)? {
+            attempt.bytes += allocator::held_bytes() - held_before;
             return Ok(false);
         }
         let Attempt { request, results, .. } = self.attempt.take().expect("it has just run");
@@ -192,31 +254,22 @@ impl RunningSearch {
     }
 }
 
-/// Makes the index agree with the keys on all `cores`; `None` if that takes longer than a slice. Also returns whether
-/// MIGRATE may be moving keys.
-fn complete_indexes<H: UseIndexes>(
-    host: &mut H,
+/// Makes the index agree with the keys on all `cores`. Returns false if that takes longer than a slice.
+fn complete_indexes(
+    host: &mut impl UseIndexes,
     cores: &[u16],
     name: &[u8],
     now_ms: u64,
     slice_ns: Option<u64>,
-) -> Option<(SmallVec<[Stamp; 4]>, bool)> {
-    let work = |core: &mut H, ns: Option<u64>| {
-        let (slots, moves_keys) = (core.cluster().myself().slots.len(), core.cluster().has_open_slots());
-        core.data_mut().update_indexes(now_ms, |indexes, keys| {
-            let (index, mut goes_on) = (indexes.get_mut(name)?, timer(ns));
-            while index.scan(keys, now_ms) {
-                goes_on().then_some(())?;
-            }
-            Some((Stamp { generation: indexes.generation(), slots }, moves_keys))
-        })
-    };
-    let mut answers = host.visit_cores(cores, |core| work(core, Some(VISIT_NS)));
-    if answers.iter().any(Option::is_none) {
-        answers = host.on_cores(cores, |core| work(core, slice_ns));
+) -> Result<bool, Error> {
+    let mut progress = host.visit_cores(cores, |core| complete(core, name, now_ms, timer(Some(VISIT_NS))));
+    if progress.contains(&Progress::Paused) {
+        progress = host.on_cores(cores, |core| complete(core, name, now_ms, timer(slice_ns)));
     }
-    let moves_keys = answers.iter().flatten().any(|(_, moves_keys)| *moves_keys);
-    Some((answers.into_iter().map(|answer| Some(answer?.0)).collect::<Option<_>>()?, moves_keys))
+    match progress.contains(&Progress::OutOfMemory) {
+        true => Err(INDEX_DOES_NOT_FIT),
+        false => Ok(!progress.contains(&Progress::Paused)),
+    }
 }
 
 /// Who searches, and at which time.
@@ -244,20 +297,14 @@ impl Asker<'_> {
         Parcel::new(|| work(Scope { request, index, keys, now_ms: self.now_ms, may_read }))
     }
 
-    fn begin(
-        &self,
-        host: &mut impl UseIndexes,
-        request: Request,
-        cores: Cores,
-        stamps: SmallVec<[Stamp; 4]>,
-    ) -> Attempt {
+    fn begin(&self, host: &mut impl UseIndexes, request: Request, cores: Cores, stamps: Stamps) -> Attempt {
         let (mut jobs, mut statistics) = (Vec::new(), Statistics::default());
         for begun in host.visit_cores(&cores, |core| self.in_scope(core, &request, Job::begin)) {
             let (job, own) = begun.open();
             jobs.push(Mutex::new(job));
             statistics.add(own);
         }
-        Attempt { results: Results::new(&request), request, cores, stamps, jobs, statistics }
+        Attempt { results: Results::new(&request), request, cores, stamps, jobs, statistics, bytes: 0 }
     }
 
     /// Returns whether the reply can be written.
