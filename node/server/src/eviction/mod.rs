@@ -64,8 +64,8 @@ pub struct Eviction {
     out_of_memory: bool,
     /// Memory used after startup, in bytes.
     startup_memory: u64,
-    /// The bytes that paused searches hold. A read must not evict the keys that it is reading.
-    pub search_bytes: u64,
+    /// See [`Eviction::search_bytes`].
+    search_bytes: u64,
 }
 
 impl Eviction {
@@ -95,6 +95,16 @@ impl Eviction {
     #[inline(always)]
     pub fn is_out_of_memory(&self) -> bool {
         self.out_of_memory
+    }
+
+    /// The bytes that paused searches hold. They do not count: a read must not evict the keys that it is reading.
+    pub fn search_bytes(&self) -> u64 {
+        self.search_bytes
+    }
+
+    /// A paused search now holds `new` bytes instead of `old`.
+    pub fn note_search_bytes(&mut self, old: u64, new: u64) {
+        self.search_bytes = self.search_bytes + new - old;
     }
 
     /// Memory used after startup, before any keys were loaded, in bytes.

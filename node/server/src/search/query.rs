@@ -176,9 +176,8 @@ impl RunningSearch {
     fn exempt_memory(&mut self, host: &mut impl UseIndexes) -> bool {
         let bytes = self.attempt.as_ref().map_or(0, |attempt| attempt.bytes.max(0) as u64);
         let limit = host.env().config().limits.maxmemory;
-        let all = &mut host.eviction_mut().search_bytes;
-        *all = *all + bytes - std::mem::replace(&mut self.exempt_bytes, bytes);
-        limit == 0 || *all <= limit
+        host.eviction_mut().note_search_bytes(std::mem::replace(&mut self.exempt_bytes, bytes), bytes);
+        limit == 0 || host.eviction().search_bytes() <= limit
     }
 
     fn end(&mut self, host: &mut impl UseIndexes) {

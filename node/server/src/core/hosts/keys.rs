@@ -94,7 +94,7 @@ impl EvictionHost for Core {
             + self.mesh.memory()
             + self.postponed.frame_bytes()
             + self.clients.pushed_bytes()
-            + self.eviction.search_bytes
+            + self.eviction.search_bytes()
     }
 
     fn is_loading(&self) -> bool {
