@@ -337,6 +337,8 @@ pub fn push(kind: &str, out: &mut Vec<Vec<u8>>, random: &mut Random) {
         "streams" => {
             out.extend([key("stream", random).to_vec(), key("stream", random).to_vec()]);
             (0..2).for_each(|_| push("idbound", out, random));
+            // `+` works as in Redis, which `e2e/cluster/newer_commands.rs` compares.
+            out.iter_mut().rev().take(2).filter(|id| *id == b"+").for_each(|id| *id = b"$".to_vec());
         }
         // Enough numbers to exceed the thresholds.
         "numbers" => {
