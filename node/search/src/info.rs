@@ -1,5 +1,5 @@
-//! FT.INFO. node-redis 4 reads the fields by their positions, so those up to `stopwords_list` are the ones of
-//! RediSearch 2.4, in its order. A size that is not measured here is NaN, and a count of something that does not exist is 0.
+//! FT.INFO. node-redis 4 reads the fields up to `stopwords_list` by position, so their order must not change. A size
+//! that is not measured is NaN, and a count of something that does not exist is 0.
 
 use resp::{Proto, Reply};
 use store::Keyspace;
@@ -12,7 +12,7 @@ use crate::text::Language;
 #[derive(Clone, Default)]
 pub struct Summary {
     documents: u64,
-    numbers_given: u64,
+    max_doc_id: u64,
     terms: u64,
     words: u64,
     keys: usize,
@@ -111,7 +111,7 @@ impl Summary {
         let last = index.failures.last.clone().filter(|(_, key, _)| may_read(key));
         Summary {
             documents: index.all.len(),
-            numbers_given: index.all.max().map_or(0, |id| u64::from(id) + 1),
+            max_doc_id: index.all.max().map_or(0, |id| u64::from(id) + 1),
             terms: (0..index.columns.len()).filter_map(|at| index.terms(at)).map(Terms::count).sum(),
             words: index.total_length,
             keys: keys.len(),
@@ -125,7 +125,7 @@ impl Summary {
     /// Adds that of another core.
     pub fn add(&mut self, other: Summary) {
         self.documents += other.documents;
-        self.numbers_given += other.numbers_given;
+        self.max_doc_id += other.max_doc_id;
         self.terms += other.terms;
         self.words += other.words;
         self.keys += other.keys;
@@ -160,7 +160,7 @@ impl Summary {
             ("index_definition", Item::Map(rule, None)),
             ("attributes", Item::List(definition.fields.iter().map(attribute).collect())),
             ("num_docs", Item::Count(self.documents)),
-            ("max_doc_id", Item::Count(self.numbers_given)),
+            ("max_doc_id", Item::Count(self.max_doc_id)),
             ("num_terms", Item::Count(self.terms)),
             ("num_records", Item::Count(self.words)),
             unmeasured("inverted_sz_mb"),

@@ -110,37 +110,41 @@ fn limit_memory(client: &mut Client, more: u64, policy: &str) -> u64 {
 
 #[test]
 fn the_memory_of_a_search_evicts_no_keys() {
-    let server = Server::start(2, &[]);
-    let client = &mut server.client();
-    client.lines((0..5000).map(|n| format!("HSET h:{n} b {n:02000}")));
-    expect(client, "FT.CREATE i SCHEMA b TAG NOINDEX;FT.SEARCH i * LIMIT 0 0", "*[:5000]");
-    limit_memory(client, 4_000_000, "allkeys-lru");
-    let distinct = "GROUPBY 0 REDUCE COUNT_DISTINCT 1 @b AS count";
-    expect(client, &format!("FT.AGGREGATE i * {distinct}"), "*[:1, *[count, 5000]]");
-    let longer = format!("APPLY \"format('{}'{})\" AS b", "%s".repeat(10), ",@b".repeat(10));
-    expect(client, &format!("FT.AGGREGATE i * {longer} {distinct}"), "-OOM the running searches");
-    expect(client, &format!("FT.AGGREGATE i * {distinct};DBSIZE"), ":5000");
-    wait_until("nothing is exempt any more", || {
-        client.info("mem_not_counted_for_evict").parse::<u64>().unwrap() < 2_000_000
-    });
+    for cores in [1, 8] {
+        let server = Server::start(cores, &[]);
+        let client = &mut server.client();
+        client.lines((0..5000).map(|n| format!("HSET h:{n} b {n:02000}")));
+        expect(client, "FT.CREATE i SCHEMA b TAG NOINDEX;FT.SEARCH i * LIMIT 0 0", "*[:5000]");
+        limit_memory(client, 4_000_000, "allkeys-lru");
+        let distinct = "GROUPBY 0 REDUCE COUNT_DISTINCT 1 @b AS count";
+        expect(client, &format!("FT.AGGREGATE i * {distinct}"), "*[:1, *[count, 5000]]");
+        let longer = format!("APPLY \"format('{}'{})\" AS b", "%s".repeat(10), ",@b".repeat(10));
+        expect(client, &format!("FT.AGGREGATE i * {longer} {distinct}"), "-OOM the running searches");
+        expect(client, &format!("FT.AGGREGATE i * {distinct};DBSIZE"), ":5000");
+        wait_until("nothing is exempt any more", || {
+            client.info("mem_not_counted_for_evict").parse::<u64>().unwrap() < 2_000_000
+        });
+    }
 }
 
 #[test]
 fn an_index_that_does_not_fit_waits_for_memory() {
-    let server = Server::start(2, &[]);
-    let client = &mut server.client();
-    let words = |n: usize| Vec::from_iter((0..40).map(|at| format!("w{n}x{at}"))).join(",");
-    client.lines((0..4000).map(|n| format!("HSET h:{n} g {}", words(n))));
-    let limit = limit_memory(client, 1_000_000, "noeviction");
-    expect(client, "FT.CREATE i SCHEMA g TAG", "+OK");
-    for line in ["FT.SEARCH i *", "FT.TAGVALS i g", "FT.DROPINDEX i DD"] {
-        expect(client, line, "-OOM the index cannot be completed");
+    for cores in [1, 8] {
+        let server = Server::start(cores, &[]);
+        let client = &mut server.client();
+        let words = |n: usize| Vec::from_iter((0..40).map(|at| format!("w{n}x{at}"))).join(",");
+        client.lines((0..4000).map(|n| format!("HSET h:{n} g {}", words(n))));
+        let limit = limit_memory(client, 1_000_000, "noeviction");
+        expect(client, "FT.CREATE i SCHEMA g TAG", "+OK");
+        for line in ["FT.SEARCH i *", "FT.TAGVALS i g", "FT.DROPINDEX i DD"] {
+            expect(client, line, "-OOM the index cannot be completed");
+        }
+        assert!(client.line("FT.INFO i").to_string().contains("+indexing, :1"));
+        assert!(client.info("used_memory").parse::<u64>().unwrap() < limit * 3 / 2);
+        expect(client, "CONFIG SET maxmemory 0", "+OK");
+        wait_until("the build has ended", || client.line("FT.INFO i").to_string().contains("+indexing, :0"));
+        expect(client, "FT.SEARCH i * LIMIT 0 0", "*[:4000]");
     }
-    assert!(client.line("FT.INFO i").to_string().contains("+indexing, :1"));
-    assert!(client.info("used_memory").parse::<u64>().unwrap() < limit * 3 / 2);
-    expect(client, "CONFIG SET maxmemory 0", "+OK");
-    wait_until("the build has ended", || client.line("FT.INFO i").to_string().contains("+indexing, :0"));
-    expect(client, "FT.SEARCH i * LIMIT 0 0", "*[:4000]");
 }
 
 #[test]

@@ -105,7 +105,7 @@ pub struct Index {
     /// The slots that must be read again, without the one in `scanning`.
     doubted: SlotSet,
     scanning: Option<(Slot, Scan)>,
-    /// Both are empty. Each write asks this of each index.
+    /// Whether no slot is left to read. Each write needs this for each index, and searching `doubted` would be too slow.
     is_complete: bool,
 }
 

@@ -10,8 +10,8 @@ use crate::query::{Node, Pattern};
 /// The most values of a range that are collected at once. With more, each document is checked instead.
 const RANGE_MAX: usize = 32_768;
 
-/// How much a search may collect at once, in values of ranges. That takes about as long as copying 16 bytes of a set.
-/// What a query has beyond that is checked for each document, in steps.
+/// Limits the work of finding candidates, which cannot pause. One value of a range counts 1, and so do 16 bytes of a
+/// bitmap. The rest of the query is then checked for each document, in steps.
 pub(super) const EFFORT_MAX: usize = if cfg!(test) { 1 << 10 } else { 1 << 20 };
 
 /// The terms of one field that a word stands for.
@@ -78,8 +78,8 @@ impl Matcher {
         }
     }
 
-    /// All documents that match and perhaps others, and whether there are no others. Only those `within` matter. It
-    /// takes what it costs off `effort`.
+    /// All documents that match and perhaps others, and whether there are no others. Only those `within` matter. `effort`
+    /// is what remains of [`EFFORT_MAX`].
     pub(super) fn candidates(
         &self,
         scope: Scope<'_>,

@@ -24,9 +24,8 @@ use crate::request::{Origin, Output, RESULT_BYTES_MAX, Request, too_large};
 use crate::scalar::{Row, Scalar, row_bytes};
 use crate::text::Bytes;
 
-/// The number of documents that a step visits. It is less for a query of more than `SHORT_QUERY` bytes.
+/// The number of documents that a step visits. It is less for a long query.
 const STEP: usize = 64;
-const SHORT_QUERY: usize = 256;
 
 /// If a step only compares vectors, it visits more: at most this many, with at most this many elements in all.
 const VECTOR_STEP: (usize, usize) = (512, 256 * 1024);
@@ -211,8 +210,8 @@ impl Job {
         let (vectors, count) = (scope.index.vectors(target.field), self.candidates.len() as usize);
         let expected =
             (ef.max(16) * graph.links).saturating_mul(scope.index.all.len() as usize) / count.max(1);
-        let checks = if self.is_exact { 1 } else { scope.request.query.length.div_ceil(SHORT_QUERY) };
-        if expected > (count / 2).min(GRAPH_VISITS_MAX / checks.max(1)) {
+        let cost = if self.is_exact { 1 } else { scope.request.query.cost };
+        if expected > (count / 2).min(GRAPH_VISITS_MAX / cost) {
             return;
         }
         let is_wanted = |id| self.candidates.contains(id) && self.accepts(scope, id);
@@ -257,7 +256,7 @@ impl Job {
             }
             _ => STEP,
         };
-        let step = (step * SHORT_QUERY / scope.request.query.length.max(SHORT_QUERY)).max(1);
+        let step = step.div_ceil(scope.request.query.cost);
         let mut ids = Vec::with_capacity(step);
         while !self.is_done {
             ids.clear();

@@ -23,9 +23,9 @@ use crate::text::Bytes;
 /// A parsed query. Fields are given by their index in the definition.
 pub(crate) struct Query {
     pub(crate) root: Node,
-    /// The length of its text, with which the time to check one document grows.
-    pub(crate) length: usize,
-    /// Each stands once, however often the query has it.
+    /// Roughly how many times as long as for a short query it takes to check one document. At least 1.
+    pub(crate) cost: usize,
+    /// Without duplicates.
     pub(crate) words: Vec<Word>,
     pub(crate) targets: Vec<Target>,
     pub(crate) nearest: Option<Nearest>,

@@ -16,6 +16,9 @@ const QUERY_MAX: usize = 1 << 20;
 const WORDS_MAX: usize = 1 << 16;
 const NESTING_MAX: usize = 128;
 
+/// The length in bytes below which a query counts as short: see [`Query::cost`].
+const SHORT_QUERY: usize = 256;
+
 /// Each pattern may be compared with all words of the index, without a pause.
 const PATTERNS_MAX: usize = 1024;
 
@@ -64,8 +67,13 @@ pub(crate) fn parse(text: &[u8], context: &Context<'_>) -> Result<Query> {
         matches!(field.kind, Kind::Text { .. })
             && context.fields.is_none_or(|names| names.contains(&&field.name[..]))
     };
-    let query =
-        Query { root: Node::NONE, length: text.len(), words: Vec::new(), targets: Vec::new(), nearest: None };
+    let query = Query {
+        root: Node::NONE,
+        cost: 1 + text.len() / SHORT_QUERY,
+        words: Vec::new(),
+        targets: Vec::new(),
+        nearest: None,
+    };
     let fields = (0..context.definition.fields.len()).filter(is_searched).collect();
     let (known_words, stems) = (BTreeMap::new(), context.stems);
     let mut parser =

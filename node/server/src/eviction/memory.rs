@@ -61,8 +61,8 @@ pub(super) fn excess(host: &mut impl EvictionHost) -> i64 {
     (host.env().process().memory().balance() + unpublished).saturating_sub(host.eviction().limit.bytes)
 }
 
-/// Whether the process is more than a quarter over a limit that it enforces. Work that no command waits for must stop
-/// growing then. It may come that far, so that what has fitted before a restart fits again.
+/// Whether the process enforces `maxmemory` and is more than a quarter over it. Indexes are not built further then. The
+/// margin lets a full server rebuild its indexes after a restart.
 pub fn is_far_over_limit(host: &mut impl EvictionHost) -> bool {
     excess(host) > host.eviction().limit.bytes / 4 && !host.evictor().must_not_evict()
 }

@@ -23,8 +23,10 @@ use crate::client::call::Call;
 use crate::client::exec_context::ExecContext;
 use crate::command::{Demand, Execute, Obstacle};
 use crate::coordinator::Cores;
+use crate::eviction::HasEviction;
 use crate::ingress::admit_across_cores;
 use crate::mesh::sized_message::Parcel;
+use crate::process::env::HasEnv;
 use crate::scheduler::tasks::Spawn;
 use crate::search::upkeep::{Progress, complete};
 use crate::search::{INDEX_DOES_NOT_FIT, UseIndexes, agreed_definition, answering_cores, refusal};
@@ -173,14 +175,14 @@ impl RunningSearch {
     }
 
     /// Keeps the memory of the attempt from causing evictions. Returns whether there is room for it.
-    fn exempt_memory(&mut self, host: &mut impl UseIndexes) -> bool {
+    fn exempt_memory(&mut self, host: &mut (impl HasEnv + HasEviction)) -> bool {
         let bytes = self.attempt.as_ref().map_or(0, |attempt| attempt.bytes.max(0) as u64);
         let limit = host.env().config().limits.maxmemory;
         host.eviction_mut().note_search_bytes(std::mem::replace(&mut self.exempt_bytes, bytes), bytes);
         limit == 0 || host.eviction().search_bytes() <= limit
     }
 
-    fn end(&mut self, host: &mut impl UseIndexes) {
+    fn end(&mut self, host: &mut (impl HasEnv + HasEviction)) {
         self.attempt = None;
         self.exempt_memory(host);
     }
