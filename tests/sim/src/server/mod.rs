@@ -16,6 +16,7 @@ mod checks;
 mod clients;
 mod connection;
 mod dice;
+mod durations;
 mod exceptions;
 mod faults;
 mod followers;

@@ -6,9 +6,11 @@
 use std::fmt;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use super::dice::Dice;
-use super::move_plan;
 use super::setup::{Setup, Shape};
+use super::{durations, move_plan};
 
 /// All seeds from this one on have followers, so that a run can have only that shape.
 const FIRST_FOLLOWED_SEED: u64 = 1_000_000_000;
@@ -21,7 +23,7 @@ const FIRST_SYNCHRONOUS_SEED: u64 = 2_000_000_000;
 const FOLLOWED_SALT: u64 = 10_345 << 32;
 
 /// What a step does. `play` names the function for each.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Action {
     Client,
     Workers,
@@ -68,16 +70,20 @@ pub enum Action {
 }
 
 /// Something that a client, the operator or the environment does.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Step {
     pub action: Action,
     /// When it begins, counted from the moment at which the cluster is ready.
+    #[serde(with = "durations")]
     pub at: Duration,
     /// It is then put off until the disk of its machine has changed a directory or synced a file this many times.
+    #[serde(default)]
     pub disk_events: usize,
     /// How often it is taken, one time after the other.
     pub times: usize,
     /// How long it lasts, or how long the process stays down.
+    #[serde(with = "durations")]
     pub length: Duration,
     pub machine: usize,
     /// The seed of all its other choices.

@@ -1,10 +1,14 @@
 //! The machines of a run and their configuration.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use super::dice::Dice;
+use super::durations;
 
 /// The port of the first core of every process.
 pub const FIRST_PORT: u16 = 7000;
@@ -13,9 +17,10 @@ pub const MOST_CORES: usize = 4;
 pub const MOST_MACHINES: usize = 3;
 
 /// How the processes belong together. Each has a machine of its own.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Shape {
     /// One process.
+    #[default]
     Single,
     /// A process of masters, and a process of their replicas.
     Pair,
@@ -28,7 +33,9 @@ pub enum Shape {
     Followed,
 }
 
-/// What a run begins with.
+/// What a run begins with. Stored scenarios lack a new field, so its default must leave a run as it was.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct Setup {
     pub shape: Shape,
     pub machines: usize,
@@ -42,6 +49,7 @@ pub struct Setup {
     /// `appendfsync` is `always`, and not `everysec`.
     pub syncs_always: bool,
     pub has_save_points: bool,
+    #[serde(with = "durations")]
     pub node_timeout: Duration,
     pub splits_commands: bool,
     pub has_parallel_scripts: bool,
@@ -49,12 +57,14 @@ pub struct Setup {
     pub drops_replicas: bool,
     /// What every fsync and every packet between the servers take in addition, from the first step on. Saves and moves
     /// then last long enough to meet something. Neither is long enough to excuse a loss.
+    #[serde(with = "durations")]
     pub fsync_delay: Duration,
+    #[serde(with = "durations")]
     pub link_delay: Duration,
     /// The seed of the keys.
     pub seed: u64,
     /// The directives that no check depends on.
-    tuning: Vec<(&'static str, &'static str)>,
+    tuning: BTreeMap<String, String>,
 }
 
 /// Directives with values that make rare branches common. A run has about a third of them.
@@ -146,7 +156,7 @@ impl Setup {
             ),
             link_delay: if machines > 1 { delay(dice, 40_000) } else { Duration::ZERO },
             seed: dice.seed(),
-            tuning,
+            tuning: tuning.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
         }
     }
 
@@ -182,11 +192,11 @@ impl Setup {
 
     /// Whether `busy-reply-threshold` is so high that no script of the workload is suspended.
     pub fn scripts_block(&self) -> bool {
-        self.tuning.contains(&("busy-reply-threshold", "5000"))
+        self.tuning.get("busy-reply-threshold").is_none_or(|ms| ms == "5000")
     }
 
     /// The directives that all machines share and that never change.
-    fn directives(&self) -> Vec<(&'static str, String)> {
+    fn directives(&self) -> Vec<(&str, String)> {
         let mut directives = vec![
             ("appendfsync", if self.syncs_always { "always" } else { "everysec" }.to_owned()),
             ("cluster-node-timeout", self.node_timeout.as_millis().to_string()),
@@ -197,7 +207,7 @@ impl Setup {
         if self.drops_replicas {
             directives.push(("client-output-buffer-limit", "replica 32kb 0 0".to_owned()));
         }
-        directives.extend(self.tuning.iter().map(|(name, value)| (*name, (*value).to_owned())));
+        directives.extend(self.tuning.iter().map(|(name, value)| (name.as_str(), value.clone())));
         directives
     }
 
