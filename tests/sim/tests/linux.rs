@@ -145,7 +145,7 @@ fn run<F: Future<Output = ()> + 'static>(
     word: &str,
     test: impl FnOnce(Host, Process) -> F,
 ) -> Outcome {
-    kernel::run(Options { seed, trace: false, program }, || {
+    kernel::run(Options { seed, schedule: 0, trace: false, program }, || {
         let host = Host::new("server", Ipv4Addr::new(10, 0, 0, 1));
         test(host, host.start(vec![word.to_owned()]))
     })

@@ -23,8 +23,10 @@ const OVER: libc::pid_t = -1;
 /// What to run.
 #[derive(Clone, Copy)]
 pub struct Options {
-    /// Determines the whole run.
+    /// Determines the hardware and, together with `schedule`, the whole run.
     pub seed: u64,
+    /// Another number gives other delays and another order of the threads.
+    pub schedule: u64,
     /// Whether to record details.
     pub trace: bool,
     /// The main function of every process. It gets the seed and the arguments.
@@ -39,7 +41,7 @@ pub fn run<F: Future<Output = ()> + 'static>(options: Options, test: impl FnOnce
     // SAFETY: all processes of the last run have ended, and its outcome was copied.
     unsafe { memory::reset_heap() };
     in_mode(Mode::Kernel, || {
-        let kernel = Kernel::new(options.seed, options.trace).into();
+        let kernel = Kernel::new(options.seed, options.schedule, options.trace).into();
         let state = Box::into_raw(Box::new(Shared { kernel, holder: 0.into(), parent: 0.into() }));
         assert!(memory::is_shared(state.cast()), "kernel::Allocator is not the global allocator");
         SHARED.store(state, Relaxed);

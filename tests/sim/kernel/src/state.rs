@@ -93,13 +93,13 @@ pub struct Kernel {
 
 impl Kernel {
     /// A kernel without machines.
-    pub fn new(seed: u64, trace: bool) -> Kernel {
+    pub fn new(seed: u64, schedule: u64, trace: bool) -> Kernel {
         // Tests draw from the same seed. Their choices must not be related to those of the kernel.
         let mut random = Random::new(Random::new(!seed).next_u64());
         Kernel {
             now: 0,
             hardware: Hardware::draw(&mut random),
-            random,
+            random: if schedule == 0 { random } else { Random::new(random.next_u64() ^ schedule) },
             schedule: Schedule::default(),
             tasks: Tasks::default(),
             journal: Journal::new(trace),

@@ -10,6 +10,7 @@
 //! - What the checks go by: `books`, all writes with their outcomes; `history`, what has happened to the servers
 //! - What the steps use: `world`, `machine`, `connection`, `topology`
 //! - `seed`: one run; `runner`: many seeds on all CPUs; `shrink`, `report`: what is shown of a failure
+//! - `scenario`, `durations`: a failure as a file
 
 mod books;
 mod checks;
@@ -33,6 +34,7 @@ mod report;
 mod requests;
 mod rest;
 mod runner;
+mod scenario;
 mod searcher;
 mod seed;
 mod setup;
@@ -49,7 +51,10 @@ use self::seed::Replay;
 pub const USAGE: &str = "\
 sim server --seeds FIRST LAST [--first-failure]   runs these seeds on all CPUs, and prints their digest last
 sim server --seed N [--trace]                     runs one seed, and shrinks it if it fails
-sim server --seed N --steps 0,3,4 [--trace]       runs only these steps of the seed";
+sim server --seed N --steps 0,3,4 [--trace]       runs only these steps of the seed
+sim server --seed N --save FILE                   also stores the remaining steps as a scenario
+sim server --scenario FILE [--trace]              runs a scenario until it reaches its marks
+sim server --families                             lists the families of seeds, each with its first";
 
 /// Runs `sim server` with the arguments that follow these words.
 pub fn main(words: &[String]) -> ExitCode {
@@ -66,11 +71,22 @@ fn run(words: &[&str]) -> Option<bool> {
     let number = |word: &str| word.parse::<u64>().ok();
     let seeds = |first, last| Some(number(first)?..=number(last)?).filter(|seeds| !seeds.is_empty());
     let (words, trace) = words.strip_suffix(&["--trace"]).map_or((words, false), |words| (words, true));
+    let show = |replay| report::show(replay, trace).1.failure.is_none();
+    let succeeds = |path, result: Result<(), _>| result.inspect_err(|why| println!("{path}: {why}")).is_ok();
     Some(match *words {
-        ["--seed", seed] => report::show(Replay { seed: number(seed)?, steps: None }, trace),
+        ["--families"] => {
+            plan::FAMILIES.iter().for_each(|(name, first)| println!("{first} {name}"));
+            true
+        }
+        ["--scenario", path] => succeeds(path, scenario::run(path, trace)),
+        ["--seed", seed, "--save", path] => {
+            let (replay, outcome) = report::show(Replay { seed: number(seed)?, steps: None }, trace);
+            succeeds(path, scenario::save(path, &replay, &outcome)) && outcome.failure.is_none()
+        }
+        ["--seed", seed] => show(Replay { seed: number(seed)?, steps: None }),
         ["--seed", seed, "--steps", steps] => {
             let steps = steps.split(',').filter(|step| *step != "none").map(|step| step.parse().ok());
-            report::show(Replay { seed: number(seed)?, steps: Some(steps.collect::<Option<_>>()?) }, trace)
+            show(Replay { seed: number(seed)?, steps: Some(steps.collect::<Option<_>>()?) })
         }
         ["--seeds", first, last] if !trace => runner::run(seeds(first, last)?, false),
         ["--seeds", first, last, "--first-failure"] if !trace => runner::run(seeds(first, last)?, true),

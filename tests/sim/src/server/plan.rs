@@ -18,6 +18,14 @@ const FIRST_FOLLOWED_SEED: u64 = 1_000_000_000;
 /// From this one on they have `synchronous-replication` instead.
 const FIRST_SYNCHRONOUS_SEED: u64 = 2_000_000_000;
 
+/// The families of seeds, each with its first.
+pub const FAMILIES: &[(&str, u64)] = &[
+    ("general", 1),
+    ("moves", move_plan::SEEDS.start),
+    ("followers", FIRST_FOLLOWED_SEED),
+    ("synchronous", FIRST_SYNCHRONOUS_SEED),
+];
+
 /// Sets the dice that give followers to some of the other seeds. With this number, they spare the seeds that have found
 /// a fault in another shape.
 const FOLLOWED_SALT: u64 = 10_345 << 32;

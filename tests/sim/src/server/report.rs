@@ -1,7 +1,8 @@
 //! Runs one seed and prints what happened.
 
-use kernel::{Entry, Kind};
+use kernel::{Entry, Kind, Outcome};
 
+use super::plan::Plan;
 use super::seed::Replay;
 use super::shrink::shrink;
 
@@ -9,8 +10,8 @@ use super::shrink::shrink;
 const LOG_LINES: usize = 30;
 
 /// Runs `replay` and prints its plan, its events and its digest. A whole seed that fails is shrunk first, unless it is
-/// traced. Returns whether it has passed.
-pub fn show(mut replay: Replay, trace: bool) -> bool {
+/// traced. Returns the run that it has printed.
+pub fn show(mut replay: Replay, trace: bool) -> (Replay, Outcome) {
     kernel::stay_on_cpu(None);
     let mut outcome = replay.run(trace);
     if outcome.failure.is_some() && replay.steps.is_none() && !trace {
@@ -18,7 +19,17 @@ pub fn show(mut replay: Replay, trace: bool) -> bool {
         (replay, outcome) = shrink(replay.seed, outcome);
         println!("seed {} fails with {} of its {before} steps", replay.seed, replay.plan().steps.len());
     }
-    let plan = replay.plan();
+    print_run(&replay.plan(), &outcome, trace);
+    if let Some(failure) = &outcome.failure {
+        println!("seed {} FAILED the check '{}': {}", replay.seed, failure.check, failure.why);
+        println!("  everything that happened: {replay} --trace");
+    }
+    println!("digest {:016x}", outcome.digest);
+    (replay, outcome)
+}
+
+/// Prints a plan and its events.
+pub fn print_run(plan: &Plan, outcome: &Outcome, trace: bool) {
     println!("{plan}");
     plan.steps.iter().for_each(|step| println!("  {step}"));
     let shown_lines = if outcome.failure.is_some() { LOG_LINES } else { 0 };
@@ -29,10 +40,4 @@ pub fn show(mut replay: Replay, trace: bool) -> bool {
         }
         lines_left -= usize::from(*kind == Kind::Log);
     }
-    if let Some(failure) = &outcome.failure {
-        println!("seed {} FAILED the check '{}': {}", replay.seed, failure.check, failure.why);
-        println!("  everything that happened: {replay} --trace");
-    }
-    println!("digest {:016x}", outcome.digest);
-    outcome.failure.is_none()
 }

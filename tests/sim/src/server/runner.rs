@@ -12,6 +12,7 @@ use std::time::Instant;
 use base::Random;
 use base::probe::Mark;
 
+use super::scenario::is_mark;
 use super::seed::Replay;
 
 /// The first argument of a worker.
@@ -58,7 +59,6 @@ impl Totals {
     }
 
     fn print_counts(&self) {
-        let is_mark = |name: &str| Mark::ALL.iter().any(|mark| mark.name() == name);
         for (title, of_marks) in [("checks and exceptions", false), ("marks", true)] {
             println!("{:>7} {:>10}  {title}", "seeds", "times");
             for (name, (seeds, sum)) in self.counts.iter().filter(|(name, _)| is_mark(name) == of_marks) {

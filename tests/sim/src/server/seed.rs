@@ -28,10 +28,15 @@ impl Replay {
 
     /// Runs the plan in the simulator.
     pub fn run(&self, trace: bool) -> Outcome {
-        // The processes inherit this one's standard output. Its buffer must not count as their memory in some runs only.
-        let _ = std::io::stdout();
-        kernel::run(Options { seed: self.seed, trace, program: ringmaster }, || play(self.plan()))
+        run_plan(self.seed, 0, trace, || self.plan())
     }
+}
+
+/// Runs what `plan` returns. It must allocate all of that anew: see [`kernel::run`].
+pub fn run_plan(seed: u64, schedule: u64, trace: bool, plan: impl FnOnce() -> Plan) -> Outcome {
+    // The processes inherit this one's standard output. Its buffer must not count as their memory in some runs only.
+    let _ = std::io::stdout();
+    kernel::run(Options { seed, schedule, trace, program: ringmaster }, || play(plan()))
 }
 
 /// The command that repeats the run.
