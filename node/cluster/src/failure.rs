@@ -13,7 +13,7 @@ use crate::wire::{Body, own_flag};
 
 /// How long a failure report is valid, in node timeouts.
 const REPORT_VALIDITY: u64 = 2;
-/// How long a master that kept its slots stays flagged FAIL after it is reachable again, in node timeouts.
+/// How long a master with slots and replicas stays flagged FAIL after it is reachable again, in node timeouts.
 const FAIL_UNDO: u64 = 2;
 /// How many reports about one node are logged. All would be a line for each voter and each lost node.
 const LOGGED_REPORTS: usize = 4;
@@ -154,6 +154,7 @@ impl Cluster {
             self.save_later(false);
             return;
         }
+        let row = &self.nodes[node];
         if !row.is_failed() {
             return;
         }
@@ -161,12 +162,20 @@ impl Cluster {
             "replica is reachable again."
         } else if !row.is_voter() {
             "master without slots is reachable again."
+        } else if self.is_irreplaceable(node) && row.probe.gone_since().is_none() {
+            // It has not restarted, so it serves at once.
+            "master without replicas is reachable again."
         } else if now.saturating_sub(row.fail_time) > self.config.node_timeout * FAIL_UNDO {
             "is reachable again and nobody is serving its slots after some time."
         } else {
             return; // A replica may be about to take over.
         };
         self.clear_failure(node, why);
+    }
+
+    /// Whether `node` has slots, and no replica that could take them over.
+    pub(crate) fn is_irreplaceable(&self, node: NodeIndex) -> bool {
+        self.nodes[node].is_voter() && self.nodes[node].replicas.is_empty()
     }
 
     pub(crate) fn clear_failure(&mut self, node: NodeIndex, why: &str) {

@@ -3,6 +3,9 @@
 //! Each message wakes a core, and signs of life between all pairs would cost the square of their number. So the cores
 //! form a ring in the order of their IDs, and each sends to the next. Whichever cores stall, some running one misses its
 //! predecessor. It starts a *roll call*: while that lasts, all send to all, and each suspects those that stay silent.
+//!
+//! A process that has all votes is one server, and a core of it that nothing could replace is only slow. To flag it would
+//! take all keys down, and end the waits of all blocked clients.
 
 use crate::node::NodeIndex;
 use crate::siblings::SiblingMessage;
@@ -70,13 +73,17 @@ impl Cluster {
         }
     }
 
+    fn is_only_slow(&self, sibling: NodeIndex) -> bool {
+        self.is_irreplaceable(sibling) && self.process_votes() == self.size()
+    }
+
     fn check_sibling(&mut self, node: NodeIndex, whole_at: u64, now: u64) {
         if self.nodes[node].address.ip.is_empty() {
             self.nodes[node].address.ip = self.myself().address.ip.clone();
         }
         let row = &self.nodes[node];
         let alive_at = if row.is_unreachable() { row.data_received } else { row.data_received.max(whole_at) };
-        if now > alive_at + self.config.node_timeout {
+        if now > alive_at + self.config.node_timeout && !self.is_only_slow(node) {
             self.suspect(node, now);
         } else {
             self.nodes[node].pong_received = now;

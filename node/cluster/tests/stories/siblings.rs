@@ -294,7 +294,7 @@ fn a_start_finds_one_owner_after_a_chain_of_handovers() {
 }
 
 #[test]
-fn idle_cores_send_few_messages_and_still_find_those_that_stall() {
+fn the_cores_of_a_lone_process_send_few_messages_and_wait_for_those_that_stall() {
     const CORES: usize = 16;
     let assert_quiet = |net: &mut Net| {
         net.advance(12_000);
@@ -307,17 +307,53 @@ fn idle_cores_send_few_messages_and_still_find_those_that_stall() {
     let mut net = process(CORES, 0);
     assert_quiet(&mut net);
     for stalled in [1, 7, CORES - 1] {
+        net.dead.extend(0..stalled);
+        net.advance(6000);
+        net.dead.clear();
+        assert_quiet(&mut net);
+        assert!((0..CORES).all(|i| !net.logged(i, "Cluster state changed: fail")), "{stalled} stalled");
+    }
+}
+
+/// A process, and a separate master with one slot.
+fn process_beside_a_voter(cores: usize) -> Net {
+    let mut net = process(cores, 1);
+    (0..cores).for_each(|i| net.ok(i, "delslots 0"));
+    net.ok(cores, "addslots 0");
+    net.ok(cores, "meet 127.0.0.1 7000");
+    net.advance(20_000);
+    assert!(net.nodes.iter().all(|node| node.is_ok() && node.size() == cores + 1));
+    net
+}
+
+#[test]
+fn a_cluster_serves_again_as_soon_as_a_stalled_core_without_replicas_does() {
+    let mut net = process_beside_a_voter(3);
+    net.dead.extend([0]);
+    net.advance(3500);
+    assert!(!net.nodes[1..].iter().any(Cluster::is_ok));
+    net.dead.clear();
+    net.advance(1000);
+    assert!(net.nodes[..3].iter().all(Cluster::is_ok));
+}
+
+#[test]
+fn in_a_cluster_the_cores_find_those_that_stall() {
+    const CORES: usize = 16;
+    let mut net = process_beside_a_voter(CORES);
+    for stalled in [1, 7, CORES - 1] {
         net.seen.clear();
         net.dead.extend(0..stalled);
         net.advance(1400);
         assert!((stalled..CORES).all(|i| !net.logged(i, "possibly failing")), "the timeout is 2 s");
         net.advance(1600);
-        for node in &net.nodes[stalled..] {
+        for node in &net.nodes[stalled..CORES] {
             let lost = (0..CORES).filter(|i| node.find_node(net.id(*i)).unwrap().is_unreachable());
             assert!(lost.eq(0..stalled), "{}", node.nodes_text(ClientTransport::default()));
         }
         net.dead.clear();
-        assert_quiet(&mut net);
+        net.advance(12_000);
+        assert!(net.nodes.iter().flat_map(Cluster::nodes).all(|node| !node.is_unreachable()));
     }
 }
 
