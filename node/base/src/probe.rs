@@ -85,6 +85,8 @@ marks! {
     TransactionIsPostponed,
     /// A cross-core transaction makes a core take slots ahead of its other messages.
     SlotIsTakenEarly,
+    /// A command on all keys needs a further round to find the slots that are between two cores.
+    SlotsAreCollectedAgain,
 
     // Synchronous replication
     /// A replica does not stand for election, because it may lack acknowledged writes.
@@ -97,6 +99,10 @@ marks! {
     ClaimLosesToInSyncSet,
     /// A candidate has the vote of a master that may have been replaced, and asks its successor.
     CandidateAsksWitness,
+    /// A master that may have been replaced refuses a command that routing has let through.
+    DoubtfulMasterRefusesCommand,
+    /// A manual failover waits until the replicas have confirmed all replies.
+    FailoverAwaitsConfirmation,
     /// Clients are closed, because their replies cannot be confirmed.
     UnconfirmedRepliesAreDropped,
 
@@ -183,6 +189,8 @@ marks! {
     StartGathersSlots,
     /// A starting core sets aside loaded keys of other nodes' slots.
     StartKeepsForeignKeys,
+    /// A starting master loads an expired key, because replicas may have it.
+    StartKeepsExpiredKey,
     /// A start with fewer cores takes along the files of a core that is gone.
     StartRemovesCores,
 
@@ -197,6 +205,8 @@ marks! {
     AofIsRepairedByRewrite,
     /// A start cuts an incomplete command or transaction off the AOF.
     AofTailIsCut,
+    /// A start finds zeros at the end of the AOF.
+    AofEndsWithZeros,
     /// A start cuts off commands that depend on what the AOF of a sibling lacks.
     AofIsCutForSibling,
     /// Replies wait until a sibling has stored its share of a cross-core transaction.
@@ -215,8 +225,12 @@ marks! {
     FullSyncWaitsForReplica,
     /// All receivers of a snapshot have disconnected.
     FullSyncIsAbandoned,
+    /// A replica that waits for a snapshot tests its connection.
+    ReplicaProbesSilentMaster,
     /// A replica of the ingress gets one snapshot of all cores.
     FullSyncJoinsCores,
+    /// One core is flushed, so the replicas of the process need a full synchronization.
+    FlushOfCoreBreaksHistory,
     /// A process that follows a master has several cores parse one read.
     ReplicaParsesOnSeveralCores,
     /// A process that follows a master looks for the owner of each key, because a slot has moved.
@@ -229,10 +243,14 @@ marks! {
     // Slot migration
     /// An export fails or is cancelled.
     ExportFails,
+    /// A master that may have been replaced refuses to move slots.
+    DoubtfulMasterKeepsSlots,
     /// An export finds that a key is gone.
     ExportSendsDeletion,
     /// Writes to a key wait while an export encodes it in slices.
     ExportHoldsKey,
+    /// An export holds writes, so that the copy which its target saves is of one moment.
+    ExportCompletesCopy,
     /// An export queues a command for a large key that it has sent.
     ExportSendsChange,
     /// Those commands outgrow their keys, which are sent again instead.
@@ -251,6 +269,8 @@ marks! {
     SuccessorDoubtsGrant,
     /// A promoted replica takes a slot whose claim it had not heard from its master.
     SuccessorTakesOffer,
+    /// A promoted replica deletes the keys of an import that its master did not finish.
+    SuccessorDeletesImportedKeys,
     /// `slot-balance` moves slots.
     BalanceMovesSlots,
     /// During a resharding, the cluster state is saved in `nodes.conf.quick`.
@@ -261,6 +281,8 @@ marks! {
     // Shutdown
     /// A shutdown is called off, and the core serves again.
     ShutdownIsCancelled,
+    /// The client of a shutdown that does not happen is told so.
+    ShutdownGetsError,
     /// A shutdown cancels an import.
     ShutdownCancelsImport,
     /// A replica has taken over from a master that shuts down.
