@@ -7,6 +7,7 @@
 //! script, a cross-core transaction, and a blocked command that runs again. They differ only in their [`Demand`]. A new
 //! reason to refuse commands is a line in `state_forbids`.
 
+use base::probe::{self, Mark};
 use cluster::Cluster;
 use commands::table::{CommandRef, Flags, Run, ServerCommand};
 use commands::{Args, CommandResult, Error, table};
@@ -132,6 +133,7 @@ impl Admission<'_> {
             && flags & (table::WRITE | table::READONLY) != 0
             && self.cluster.may_be_replaced()
         {
+            probe::mark(Mark::DoubtfulMasterRefusesCommand);
             return Some(DOWN);
         }
         let follows_source = self.data.is_imported() && !self.data.is_replaying();

@@ -5,6 +5,7 @@
 //! its keys are not deleted, but served elsewhere.
 
 use base::Slot;
+use base::probe::{self, Mark};
 use bytes::Bytes;
 use cluster::SlotSet;
 use commands::{Class, free_entry};
@@ -122,6 +123,7 @@ pub fn delete_unowned_keys(host: &mut impl ChangeKeys, since: u64, importing: &S
     slots.for_each(|slot| with_keys.extend(slot, slot));
     let unowned = cluster.unowned_slots(&with_keys, since);
     if !unowned.confirmed.is_empty() {
+        probe::mark(Mark::SuccessorDeletesImportedKeys);
         let count = unowned.confirmed.len();
         notice!("Deleting the keys of {count} slots that the old primary was importing when it failed.");
     }

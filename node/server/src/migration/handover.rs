@@ -324,6 +324,7 @@ pub fn collect_moving_slots(host: &mut (impl HandoverHost + Coordinate), cores: 
         if !is_unsettled.contains(&true) {
             return;
         }
+        probe::mark(Mark::SlotsAreCollectedAgain);
     }
 }
 

@@ -30,6 +30,7 @@ pub mod journal;
 
 use std::mem;
 
+use base::probe::{self, Mark};
 use base::{Slot, key_slot};
 use commands::Args;
 use commands::table::CommandRef;
@@ -101,6 +102,7 @@ impl Propagation {
         targets: PropagateTo,
     ) {
         if self.journal.is_on() && targets.replicas {
+            probe::mark(Mark::FlushOfCoreBreaksHistory);
             self.journal.add(env, kind, words.clone().map(|word| word.bytes()));
         }
         if let (true, Kind::Write(db) | Kind::Unrelated(db)) = (self.has_own_targets, kind) {

@@ -256,7 +256,10 @@ async fn read_with_keepalives(stream: &mut Channel, buffer: &mut [u8]) -> io::Re
     loop {
         match executor::with_timeout(KEEPALIVE, stream.read(buffer)).await {
             Some(read) => return read,
-            None => stream.write_all(b"\n").await?,
+            None => {
+                probe::mark(Mark::ReplicaProbesSilentMaster);
+                stream.write_all(b"\n").await?
+            }
         }
     }
 }

@@ -110,6 +110,7 @@ fn take_step(host: &mut (impl PauseHost + StoreHost + AbortHost + HasMesh)) {
     }
     // A shutdown can be cancelled before this core has taken any step.
     for session in host.shutdown_mut().take_cancelled_waiters(requested.map(|(attempt, _)| attempt)) {
+        probe::mark(Mark::ShutdownGetsError);
         host.clients_mut().resume_waiter(session, |reply| reply.error(FAILED.as_str()));
     }
 }

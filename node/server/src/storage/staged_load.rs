@@ -7,6 +7,7 @@
 
 use std::time::{Duration, Instant};
 
+use base::probe::{self, Mark};
 use base::{SLOT_COUNT, Slot, key_slot};
 use cluster::SlotSet;
 use commands::AccessInfo;
@@ -243,11 +244,13 @@ impl StagedLoad {
             }
             return Ok(());
         };
-        // Replicas that resume from the snapshot's position have the key too, and need its deletion in the stream.
-        let may_drop = self.expired == ExpiredPolicy::Drop && self.replication_position().is_none();
-        if may_drop && expire_ms.is_some_and(|at_ms| at_ms < env.now_ms()) {
-            self.counts.expired += 1;
-            return Ok(());
+        if self.expired == ExpiredPolicy::Drop && expire_ms.is_some_and(|at_ms| at_ms < env.now_ms()) {
+            // Replicas that resume from the snapshot's position have the key too, and need its deletion in the stream.
+            if self.replication_position().is_none() {
+                self.counts.expired += 1;
+                return Ok(());
+            }
+            probe::mark(Mark::StartKeepsExpiredKey);
         }
         let slot = key_slot(&key);
         if self.slots.as_ref().is_some_and(|slots| !slots.contains(slot)) {

@@ -39,6 +39,7 @@ mod request;
 mod sender;
 mod to_redis;
 
+use base::probe::{self, Mark};
 use cluster::Cluster;
 use commands::Error;
 
@@ -65,6 +66,7 @@ const MAY_BE_REPLACED: &str = "A replica may have replaced this node, which has 
 /// Fails if [`Cluster::may_be_replaced`] keeps this master from giving slots away.
 pub fn check_not_replaced(cluster: &Cluster) -> Result<(), Error> {
     if cluster.may_be_replaced() {
+        probe::mark(Mark::DoubtfulMasterKeepsSlots);
         Err(Error::text(format!("CLUSTERDOWN {MAY_BE_REPLACED}")))
     } else {
         Ok(())

@@ -14,6 +14,7 @@ mod rounds;
 use std::collections::BTreeSet;
 
 use base::NodeId;
+use base::probe::{self, Mark};
 use cluster::Cluster;
 use runtime::log::warning;
 
@@ -295,6 +296,8 @@ impl Confirmer<'_> {
     pub fn report_pause(&mut self) {
         if self.is_paused() && !self.replication.awaits_confirmation() {
             self.cluster.clients_paused(self.replication.facts(), self.env.bus_now());
+        } else if self.is_paused() {
+            probe::mark(Mark::FailoverAwaitsConfirmation);
         }
     }
 

@@ -128,6 +128,9 @@ pub(super) fn size_without_zeros(path: &Path, size: u64) -> io::Result<u64> {
         let start = end.saturating_sub(block.len() as u64);
         let block = &mut block[..(end - start) as usize];
         file.read_exact_at(block, start)?;
+        if block.ends_with(&[0]) {
+            probe::mark(Mark::AofEndsWithZeros);
+        }
         if let Some(last) = block.iter().rposition(|byte| *byte != 0) {
             return Ok(start + last as u64 + 1);
         }
