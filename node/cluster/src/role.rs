@@ -63,6 +63,9 @@ impl Cluster {
             self.nodes[master].label(),
             self.nodes[master].shard_id
         ));
+        if !self.same_shard(replica, master) {
+            self.close_votes_against(replica);
+        }
         self.set_master_of(replica, Some(master));
         self.follow_head_of_chain();
         let shard = self.nodes[master].shard_id;

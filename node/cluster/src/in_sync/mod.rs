@@ -64,6 +64,8 @@ pub(crate) struct InSync {
     sets: BTreeMap<NodeId, InSyncSet>,
     /// The epochs of the votes that may have replaced a master.
     open_votes: BTreeMap<OpenVote, u64>,
+    /// The masters of closed votes, while they are replicas. Another master may still count them as voters.
+    replaced: BTreeSet<NodeId>,
     /// The set that this master has made since its start or its promotion.
     proposal: Option<Proposal>,
     /// Former members whose removal no majority has accepted yet.

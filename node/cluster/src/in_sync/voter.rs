@@ -2,7 +2,8 @@
 //!
 //! Storing a newer set is always safe, because a master lists only replicas that have everything. Accepting one lets its
 //! master go on, so it must not cross an election. A voter that has voted for a replica therefore accepts nothing from
-//! that replica's master while the vote is *open*: until the candidate says that it has given up.
+//! that replica's master while the vote is *open*: until the candidate says that it has given up, or until the failover is
+//! over and the set of the winner rules out those of the old master.
 //!
 //! The voters themselves can be replaced. So each vote comes with all that the voter knows, and a new voter begins with
 //! the knowledge of a majority. A replaced voter may still accept sets, but those who replaced it report their votes, and
@@ -16,7 +17,7 @@ use base::probe::{self, Mark};
 use super::set::{self, InSyncSet, OpenVote};
 use super::{InSync, kind};
 use crate::effects::Save;
-use crate::node::NodeIndex;
+use crate::node::{Node, NodeIndex};
 use crate::state::Cluster;
 use crate::wire::{Header, own_flag};
 
@@ -39,10 +40,16 @@ impl Cluster {
         }
     }
 
+    /// The shard that a vote is about. The old master may have left it since the candidate has won.
+    pub(super) fn shard_of_vote(&self, vote: &OpenVote, epoch: u64) -> Option<NodeId> {
+        let winner = self.find_node(vote.candidate).filter(|candidate| candidate.config_epoch >= epoch);
+        winner.or_else(|| self.find_node(vote.master)).map(|node| node.shard_id)
+    }
+
     /// Whether this node has voted for a replica that may have won a later election than the master of `set`.
     pub(super) fn has_vote_against(&self, set: &InSyncSet) -> bool {
         self.in_sync.open_votes.iter().any(|(vote, epoch)| {
-            let is_of_shard = self.find_node(vote.master).is_some_and(|master| master.shard_id == set.shard);
+            let is_of_shard = self.shard_of_vote(vote, *epoch) == Some(set.shard);
             is_of_shard && vote.candidate != set.master && *epoch > set.version.epoch
         })
     }
@@ -53,7 +60,9 @@ impl Cluster {
         let is_open = |(vote, epoch): &(&OpenVote, &u64)| {
             self.find_node(vote.master).is_some_and(|master| master.config_epoch <= **epoch)
         };
-        self.in_sync.open_votes.iter().filter(is_open).map(|(vote, _)| vote.master).collect()
+        let replaced = self.in_sync.replaced.iter().copied();
+        let replaced = replaced.filter(|id| self.find_node(*id).is_some_and(Node::is_replica));
+        self.in_sync.open_votes.iter().filter(is_open).map(|(vote, _)| vote.master).chain(replaced).collect()
     }
 
     pub(super) fn proposal_received(&mut self, sender: NodeIndex, header: &Header, text: &str) -> Option<()> {
@@ -151,17 +160,39 @@ impl Cluster {
         }
     }
 
+    /// Called when a node joins another shard as a replica. The votes to replace it must not follow it there.
+    pub(crate) fn close_votes_against(&mut self, node: NodeIndex) {
+        self.close_votes_if(|cluster, vote, _| vote.master == cluster.nodes[node].id);
+    }
+
+    fn close_votes_if(&mut self, is_over: impl Fn(&Cluster, &OpenVote, u64) -> bool) {
+        let over = self.in_sync.open_votes.iter().filter(|(vote, epoch)| is_over(self, vote, **epoch));
+        for vote in Vec::from_iter(over.map(|(vote, _)| *vote)) {
+            self.in_sync.open_votes.remove(&vote);
+            self.in_sync.replaced.insert(vote.master);
+            if !self.in_sync.sets.is_empty() {
+                self.todo.request_save(Save::Soon);
+            }
+        }
+    }
+
+    /// Whether the master of `vote` is no longer the one that was to be replaced, and its sets are outdated.
+    fn is_failover_over(&self, vote: &OpenVote, epoch: u64) -> bool {
+        let (Some(master), Some(_), Some(shard)) =
+            (self.find_node(vote.master), self.find_node(vote.candidate), self.shard_of_vote(vote, epoch))
+        else {
+            return true;
+        };
+        (master.is_replica() || master.shard_id != shard || master.config_epoch > epoch)
+            && self.in_sync.sets.get(&shard).is_none_or(|set| set.version.epoch >= epoch)
+    }
+
     /// Once a second: removes the votes and the sets that can no longer matter.
     pub(crate) fn forget_old_sets(&mut self) {
+        self.close_votes_if(Cluster::is_failover_over);
         let nodes = &self.nodes;
         let find = |id| nodes.find(id).map(|node| &nodes[node]);
-        let sets = &self.in_sync.sets;
-        self.in_sync.open_votes.retain(|vote, epoch| {
-            find(vote.master).filter(|_| find(vote.candidate).is_some()).is_some_and(|master| {
-                master.config_epoch <= *epoch
-                    || sets.get(&master.shard_id).is_some_and(|set| set.version.epoch < *epoch)
-            })
-        });
+        self.in_sync.replaced.retain(|id| find(*id).is_some_and(Node::is_replica));
         if !self.in_sync.sets.is_empty() {
             let shards: BTreeSet<NodeId> = nodes.iter().map(|(_, node)| node.shard_id).collect();
             self.in_sync.sets.retain(|shard, set| shards.contains(shard) || find(set.master).is_some());

@@ -29,8 +29,7 @@ impl Cluster {
         let is_later =
             |epoch: u64| epoch > voter.config_epoch || set.is_some_and(|set| epoch > set.version.epoch);
         let votes = self.in_sync.open_votes.iter().filter(|(vote, epoch)| {
-            is_later(**epoch)
-                && self.find_node(vote.master).is_some_and(|node| node.shard_id == voter.shard_id)
+            is_later(**epoch) && self.shard_of_vote(vote, **epoch) == Some(voter.shard_id)
         });
         let successors =
             votes.map(|(vote, _)| vote.candidate).chain(set.filter(|set| set.is_on()).map(|set| set.master));

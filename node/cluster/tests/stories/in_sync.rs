@@ -319,3 +319,56 @@ fn the_vote_of_a_master_that_may_be_replaced_counts_only_once_its_successor_know
     net.advance(3000);
     assert!(is_master(&net, 3));
 }
+
+/// A cluster in which node 4 has just replaced node 1, which has a set.
+fn after_a_failover() -> Net {
+    let mut net = cluster(3, &[3]);
+    let member = net.id(4);
+    net.with(1, |node, now| node.keep_in_sync([member].into(), now));
+    net.ok(4, "failover force");
+    assert!(is_master(&net, 4) && !is_master(&net, 1));
+    net
+}
+
+fn has_open_votes(net: &Net) -> bool {
+    net.nodes.iter().any(|node| node.nodes_conf().contains("openVotes"))
+}
+
+#[test]
+fn a_finished_failover_leaves_no_votes() {
+    let mut net = after_a_failover();
+    net.advance(2000);
+    assert!(!has_open_votes(&net));
+}
+
+#[test]
+fn a_former_master_brings_no_votes_to_its_next_shard() {
+    let mut net = after_a_failover();
+    net.ok(1, &format!("replicate {}", net.id(0)));
+    keep(&mut net, &[]);
+    assert_eq!(awaited(&net), 0);
+}
+
+#[test]
+fn a_former_master_can_begin_a_shard_of_its_own() {
+    let mut net = after_a_failover();
+    net.ok(1, "replicate no one");
+    net.with(1, |node, now| node.keep_in_sync([].into(), now));
+    assert_eq!(net.nodes[1].protection(), Protection::NoReplica);
+}
+
+#[test]
+fn the_votes_that_an_earlier_release_has_kept_are_closed() {
+    let mut net = after_a_failover();
+    net.ok(1, &format!("replicate {}", net.id(0)));
+    net.advance(2000);
+    let vote = format!("{}:{}:{}", net.id(1), net.id(4), net.nodes[4].myself().config_epoch);
+    let text = format!("{} openVotes {vote}\n", net.nodes[2].nodes_conf().trim_end());
+    net.kill(2);
+    net.nodes[2] =
+        Cluster::load(&text, net.nodes[2].config().clone(), Random::from_number(7), net.now).unwrap();
+    net.dead.clear();
+    assert!(has_open_votes(&net));
+    net.advance(2000);
+    assert!(!has_open_votes(&net));
+}
