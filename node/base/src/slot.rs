@@ -104,7 +104,7 @@ fn crc(bytes: &[u8]) -> u16 {
 }
 
 /// The text between the first `{` and the next `}`, or the whole key if there is no such text or it is empty.
-fn hash_tag(key: &[u8]) -> &[u8] {
+pub fn hash_tag(key: &[u8]) -> &[u8] {
     let Some(open) = memchr::memchr(b'{', key) else { return key };
     let rest = &key[open + 1..];
     match rest.iter().position(|&b| b == b'}') {

@@ -99,6 +99,8 @@ pub struct Config {
     pub syncs_set_slot: bool,
     /// `synchronous-replication`.
     pub synchronous: bool,
+    /// Whether one request may write on several cores all the same.
+    pub writes_across_cores: bool,
     /// Whether this node restarts from an append-only file, instead of letting a replica with newer data take over.
     pub has_aof: bool,
     /// Elect and vote by the rules of the specification alone. No directive sets it: such nodes stand for Redis in the
@@ -142,6 +144,7 @@ impl Default for Config {
             manual_failover_timeout: 5_000,
             syncs_set_slot: false,
             synchronous: false,
+            writes_across_cores: false,
             has_aof: false,
             standard_elections: false,
         }

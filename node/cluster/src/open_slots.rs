@@ -19,6 +19,11 @@ struct Open {
 }
 
 impl Cluster {
+    /// The migrating and importing slots.
+    pub fn open_slots(&self) -> impl Iterator<Item = Slot> {
+        self.slots.importing.keys().chain(self.slots.migrating.keys()).copied()
+    }
+
     /// The migrating and importing slots, in the format of the snapshot for a replica.
     pub fn open_slots_text(&self) -> String {
         let write =

@@ -48,6 +48,12 @@ impl Cluster {
         cores.filter_map(|core| self.nodes[core].master).any(|master| !self.is_in_process(master))
     }
 
+    /// Whether a replica could replace one core of this process and not the others.
+    pub fn fails_over_by_core(&self) -> bool {
+        let mut cores = [self.me].into_iter().chain(self.each_sibling());
+        self.each_sibling().next().is_some() && cores.any(|core| !self.nodes[core].replicas.is_empty())
+    }
+
     /// Whether `node` is this node or a sibling.
     pub(crate) fn is_in_process(&self, node: NodeIndex) -> bool {
         node == self.me || self.nodes[node].sibling

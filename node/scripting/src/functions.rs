@@ -3,6 +3,7 @@
 //! The code of a library runs once, when it is loaded, and registers functions with `redis.register_function`. FCALL
 //! calls them by name. Function names are unique across all libraries, ignoring case.
 
+use std::cell::Cell;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::ffi::c_int;
@@ -33,6 +34,8 @@ pub struct Function {
     pub description: Option<Vec<u8>>,
     /// Its flags.
     pub flags: Flags,
+    /// It has written to a slot that its caller did not expect.
+    pub has_strayed: Cell<bool>,
     pub(crate) callback: RegistryRef,
 }
 
@@ -114,7 +117,13 @@ impl Library {
     /// Creates a library from its code and the functions that it registered.
     pub(crate) fn new(name: String, code: Bytes, registered: Vec<Registered>) -> Library {
         let functions = registered.into_iter().map(|Registered { name, description, flags, callback }| {
-            Rc::new(Function { name: name.into(), description, flags, callback })
+            Rc::new(Function {
+                name: name.into(),
+                description,
+                flags,
+                has_strayed: Cell::new(false),
+                callback,
+            })
         });
         let mut functions: Vec<Rc<Function>> = functions.collect();
         functions.sort_by(|a, b| a.name.cmp(&b.name));

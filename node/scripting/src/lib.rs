@@ -29,7 +29,7 @@ mod step;
 pub use engine::{Engine, Settings, Usage};
 pub use flags::Flags;
 pub use functions::{Function, Library};
-pub use outline::Argument;
+pub use outline::{Argument, Outline};
 pub use sandbox::Version;
 pub use scripts::Script;
 pub use step::{Answer, Call, Finished, LogLevel, PropagateTo, Step};

@@ -4,6 +4,7 @@
 //! their scripts would otherwise fill the memory. The least recently run one is evicted. Scripts from SCRIPT LOAD are
 //! never evicted.
 
+use std::any::Any;
 use std::cell::{Cell, OnceCell};
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -14,7 +15,7 @@ use store::hash::Seeded;
 
 use crate::flags::{Flags, read_shebang};
 use crate::lua::{RegistryRef, Stack};
-use crate::outline::{self, Argument};
+use crate::outline::{self, Outline};
 
 /// Maximum number of cached scripts that were not loaded by SCRIPT LOAD.
 const EVALUATED_MAX: usize = 500;
@@ -35,17 +36,20 @@ pub struct Script {
     last_run: Cell<u64>,
     /// Where its code begins in `body`.
     code_at: usize,
-    is_confined: OnceCell<bool>,
+    summary: OnceCell<Box<dyn Any>>,
+    /// It has written to a slot that its caller did not expect.
+    pub has_strayed: Cell<bool>,
 }
 
 impl Script {
-    /// Whether its text shows that it ends soon, and that each of its calls of a command `is_allowed`. The first answer
-    /// is kept.
-    pub fn is_confined(&self, is_allowed: fn(&[Argument<'_>]) -> bool) -> bool {
-        let calls = || outline::calls(&self.body[self.code_at..]);
-        *self
-            .is_confined
-            .get_or_init(|| calls().is_some_and(|calls| calls.iter().all(|call| is_allowed(call))))
+    /// What `summarize` makes of its outline. The first answer is kept.
+    ///
+    /// # Panics
+    /// If that was of another type.
+    pub fn summary<T: Any>(&self, summarize: fn(Option<Outline<'_>>) -> T) -> &T {
+        let summary =
+            self.summary.get_or_init(|| Box::new(summarize(outline::read(&self.body[self.code_at..]))));
+        summary.downcast_ref().expect("there is one kind of summary")
     }
 }
 
@@ -103,7 +107,8 @@ impl Scripts {
             function: stack.push_to_registry(),
             last_run: Cell::new(0),
             code_at: body.len() - code.len(),
-            is_confined: OnceCell::new(),
+            summary: OnceCell::new(),
+            has_strayed: Cell::new(false),
         });
         if !keep {
             self.evict_oldest(stack);

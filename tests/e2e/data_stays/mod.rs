@@ -11,3 +11,4 @@ mod saves;
 mod scripts;
 mod sends;
 mod startup;
+mod whole_requests;

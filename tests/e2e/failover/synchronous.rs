@@ -228,35 +228,6 @@ fn a_transaction_does_not_write_to_one_slot_on_two_cores() {
 }
 
 #[test]
-fn the_ingress_moves_no_value_between_slots() {
-    let ingress = kit::free_ports(1);
-    let args = ["--bootstrap", "yes", "--synchronous-replication", "yes"];
-    let _master = ringmaster(2, &[&args[..], &["--ingress-port", &ingress.to_string()]].concat());
-    let mut client = Client::connect_when_ok(ingress);
-    assert_eq!(client.line("RPUSH a x y"), Value::Integer(2));
-    assert_eq!(client.line("SADD s x"), Value::Integer(1));
-    for request in [
-        "RENAME a b",
-        "RENAME a d",
-        "RENAMENX a b",
-        "LMOVE a b LEFT LEFT",
-        "BLMOVE a b LEFT LEFT 0",
-        "RPOPLPUSH a b",
-        "BRPOPLPUSH a b 0",
-        "SMOVE s b x",
-    ] {
-        let reply = client.line(request).text();
-        assert!(reply.contains("CROSSSLOT With synchronous-replication"), "{request}: {reply}");
-    }
-    let reply = client.call(&["EVAL", "return redis.call('RENAME', 'a', 'b')", "0"]).text();
-    assert!(reply.contains("CROSSSLOT With synchronous-replication"), "{reply}");
-    assert_eq!(client.line("RENAME a {a}2").text(), "OK");
-    assert_eq!(client.line("CONFIG SET synchronous-replication no").text(), "OK");
-    assert_eq!(client.line("RENAME {a}2 b").text(), "OK");
-    assert_eq!(client.line("LLEN b"), Value::Integer(2));
-}
-
-#[test]
 fn other_servers_are_never_in_sync_and_as_a_majority_end_the_guarantee() {
     let (masters, replica) = shard([Redis, Valkey]);
     wait_for_state(&masters[0], "mixed-voters");

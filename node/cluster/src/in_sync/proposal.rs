@@ -40,6 +40,8 @@ pub enum Protection {
     MixedVoters,
     /// This node is a replica that is not in the set.
     OutOfSync,
+    /// A failover can keep part of a request that has written on several cores.
+    CrossSlot,
 }
 
 impl Cluster {
@@ -252,6 +254,9 @@ impl Cluster {
             () if is_master && (self.awaits_acceptance() || self.in_sync.is_cut_off) => Protection::Pending,
             () if is_master && !self.has_outside_member(&self.in_sync_replicas()) => Protection::NoReplica,
             () if is_master && self.awaited_replicas().is_none() => Protection::Pending,
+            () if self.config.writes_across_cores && self.each_sibling().next().is_some() => {
+                Protection::CrossSlot
+            }
             () => Protection::Ok,
         }
     }
@@ -264,6 +269,7 @@ impl Cluster {
             Protection::Pending => "pending",
             Protection::NoReplica => "no-replica",
             Protection::MixedVoters => "mixed-voters",
+            Protection::CrossSlot => "cross-slot",
             Protection::OutOfSync => "out-of-sync",
         };
         let replicas = self.in_sync_replicas().len();

@@ -269,11 +269,16 @@ impl Command {
     /// Like [`Command::each_key`], but only for keys that the command may create, change or delete.
     pub fn each_written_key(&self, args: &Args<'_>, each: &mut dyn FnMut(usize)) -> Result<(), KeyError> {
         self.each_key_use(args, &mut |index, flags| {
-            // XREADGROUP changes its groups, although it needs only the permission to read.
-            if flags & (RW | OW | RM) != 0 || self.cross_core == CrossCore::Lend(Lend::EachStream) {
+            if self.changes_key(flags) {
                 each(index);
             }
         })
+    }
+
+    /// Whether it may change a key that it uses with these flags.
+    pub fn changes_key(&self, flags: KeyFlags) -> bool {
+        // XREADGROUP changes its groups, although it needs only the permission to read.
+        flags & (RW | OW | RM) != 0 || self.cross_core == CrossCore::Lend(Lend::EachStream)
     }
 
     /// The flags of a command whose key usage depends on its other arguments.

@@ -63,6 +63,9 @@ group! {
     cluster_role_balance: SlotBalance = one_of("cluster-role-balance", SlotBalance::WORDS, "advise");
     /// Reply only when all in-sync replicas have the write, and elect only those replicas.
     synchronous_replication: bool = yes_no("synchronous-replication", "no");
+    /// With `synchronous-replication`, let a request on the ingress write several slots, although a failover can apply it in
+    /// part.
+    synchronous_replication_cross_slot: bool = yes_no("synchronous-replication-cross-slot", "no");
     /// Milliseconds that a master waits for an in-sync replica before it has that replica removed from the set.
     synchronous_replication_timeout: u64 = number("synchronous-replication-timeout", 100, 3_600_000, "1000");
     /// Fail over to replicas in other processes before a graceful shutdown.

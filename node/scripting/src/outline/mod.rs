@@ -4,8 +4,8 @@
 //! that it cannot follow: `KEYS`, `ARGV` and `redis.call` must not be changed or passed on, and a variable that holds a key
 //! must always hold one.
 //!
-//! It also gives up at whatever could make a script run without end: `while`, `repeat`, functions, and all loops but a
-//! single level of them over KEYS or ARGV. What remains runs no longer than a transaction of as many commands.
+//! It also notes whatever could make a script run without end: `while`, `repeat`, functions, and all loops but a single
+//! level of them over KEYS or ARGV.
 
 #[cfg(test)]
 mod tests;
@@ -22,18 +22,28 @@ pub enum Argument<'a> {
     Key,
     /// Any number of elements of KEYS. Only the last argument can be that.
     Keys,
+    /// The element of ARGV with this number, from 1.
+    Element(u32),
     /// Any one value.
     Unknown,
     /// Any number of any values. Only the last argument can be that.
     Unknowns,
 }
 
-/// The arguments of each call of `redis.call` and `redis.pcall` in `code`; `None` if they cannot be told for certain.
-pub(crate) fn calls(code: &[u8]) -> Option<Vec<Vec<Argument<'_>>>> {
-    let tokens = tokens::tokens(code)?;
-    let mut reader = Reader { rest: &tokens, locals: Vec::new(), is_in_loop: false, calls: Vec::new() };
+/// What the text of a script shows.
+pub struct Outline<'a> {
+    /// The arguments of each call of `redis.call` and `redis.pcall`.
+    pub calls: Vec<Vec<Argument<'a>>>,
+    /// It runs no longer than a transaction of as many commands.
+    pub ends_soon: bool,
+}
+
+/// The outline of `code`; `None` if it cannot be told for certain.
+pub(crate) fn read(code: &[u8]) -> Option<Outline<'_>> {
+    let (tokens, outline) = (tokens::tokens(code)?, Outline { calls: Vec::new(), ends_soon: true });
+    let mut reader = Reader { rest: &tokens, locals: Vec::new(), is_in_loop: false, outline };
     reader.block()?;
-    reader.rest.is_empty().then_some(reader.calls)
+    reader.rest.is_empty().then_some(reader.outline)
 }
 
 /// What is known of the value of an expression.
@@ -41,7 +51,7 @@ pub(crate) fn calls(code: &[u8]) -> Option<Vec<Vec<Argument<'_>>>> {
 enum Value<'a> {
     Plain(Argument<'a>),
     /// A whole number from 1 on.
-    Positive,
+    Positive(u32),
     /// The length of KEYS or of ARGV.
     Length,
     /// KEYS or ARGV, with what its elements are.
@@ -57,22 +67,9 @@ enum Value<'a> {
 const UNKNOWN: Value<'_> = Value::Plain(Argument::Unknown);
 const UNKNOWNS: Value<'_> = Value::Plain(Argument::Unknowns);
 
-/// The keywords that end a block or that the reader does not follow, and the globals that lead to other globals.
-const NO_VALUES: [&str; 13] = [
-    "end",
-    "else",
-    "elseif",
-    "until",
-    "while",
-    "repeat",
-    "function",
-    "_G",
-    "getfenv",
-    "setfenv",
-    "load",
-    "loadstring",
-    "coroutine",
-];
+/// The keywords that end a block, and the globals that lead to other globals.
+const NO_VALUES: [&str; 10] =
+    ["end", "else", "elseif", "until", "_G", "getfenv", "setfenv", "load", "loadstring", "coroutine"];
 
 const OPERATORS: [&str; 13] = ["+", "-", "*", "/", "%", "^", "..", "==", "~=", "<", "<=", ">", ">="];
 
@@ -81,7 +78,7 @@ impl<'a> Value<'a> {
     fn escape(self) -> Option<Argument<'a>> {
         match self {
             Value::Plain(argument) => Some(argument),
-            Value::Positive | Value::Length | Value::Pairs | Value::Unpack => Some(Argument::Unknown),
+            Value::Positive(_) | Value::Length | Value::Pairs | Value::Unpack => Some(Argument::Unknown),
             Value::Table(_) | Value::Loop(_) | Value::Redis | Value::RedisCall => None,
         }
     }
@@ -98,7 +95,7 @@ impl<'a> Value<'a> {
     /// What a variable with this value is known to hold from then on.
     fn in_variable(self) -> Value<'a> {
         match self {
-            Value::Plain(Argument::Literal(_)) | Value::Positive => UNKNOWN,
+            Value::Plain(Argument::Literal(_) | Argument::Element(_)) | Value::Positive(_) => UNKNOWN,
             value => value.first(),
         }
     }
@@ -110,7 +107,7 @@ struct Reader<'t, 'a> {
     /// The variables in scope, innermost last. Lua allows 200.
     locals: Vec<(&'a str, Value<'a>)>,
     is_in_loop: bool,
-    calls: Vec<Vec<Argument<'a>>>,
+    outline: Outline<'a>,
 }
 
 impl<'a> Reader<'_, 'a> {
@@ -131,7 +128,7 @@ impl<'a> Reader<'_, 'a> {
     }
 
     fn name(&mut self) -> Option<&'a str> {
-        if let Word(name) = self.next() { Some(name).filter(|name| *name != "function") } else { None }
+        if let Word(name) = self.next() { Some(name) } else { None }
     }
 
     fn list<T>(&mut self, item: fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
@@ -143,13 +140,17 @@ impl<'a> Reader<'_, 'a> {
     }
 
     fn is_at_end_of_block(&self) -> bool {
-        matches!(self.peek(), End | Word("end" | "else" | "elseif"))
+        matches!(self.peek(), End | Word("end" | "else" | "elseif" | "until"))
     }
 
     fn block(&mut self) -> Option<()> {
         let outer = self.locals.len();
         while !self.is_at_end_of_block() {
             self.statement()?;
+        }
+        // The condition of `repeat` sees the variables of its block.
+        if self.skip(Word("until")) {
+            self.expression()?;
         }
         self.locals.truncate(outer);
         Some(())
@@ -159,13 +160,28 @@ impl<'a> Reader<'_, 'a> {
         if self.skip(Symbol(";")) || self.skip(Word("break")) {
             Some(())
         } else if self.skip(Word("local")) {
+            if self.skip(Word("function")) {
+                let name = self.name()?;
+                self.locals.push((name, UNKNOWN));
+                return self.function();
+            }
             let names = self.list(Self::name)?;
             let values = if self.skip(Symbol("=")) { self.values(names.len())? } else { Vec::new() };
             self.locals.extend(names.into_iter().zip(values.into_iter().chain(std::iter::repeat(UNKNOWN))));
             Some(())
         } else if self.skip(Word("return")) {
             let is_bare = self.is_at_end_of_block() || self.peek() == Symbol(";");
-            if is_bare { Some(()) } else { self.list(Self::expression).map(drop) }
+            let values = if is_bare { Vec::new() } else { self.list(Self::expression)? };
+            // What a function returns may go anywhere.
+            (self.outline.ends_soon || values.iter().all(|value| value.escape().is_some())).then_some(())
+        } else if self.skip(Word("while")) {
+            self.outline.ends_soon = false;
+            self.expression().map(drop)
+        } else if self.skip(Word("repeat")) {
+            self.outline.ends_soon = false;
+            self.block()
+        } else if self.peek() == Word("function") {
+            None
         } else if self.skip(Word("if")) {
             self.branches()
         } else if self.skip(Word("for")) {
@@ -176,6 +192,22 @@ impl<'a> Reader<'_, 'a> {
         } else {
             self.call_or_assignment()
         }
+    }
+
+    /// The parameters and the body of a function.
+    fn function(&mut self) -> Option<()> {
+        let outer = self.locals.len();
+        self.outline.ends_soon = false;
+        self.expect(Symbol("("))?;
+        while !self.skip(Symbol(")")) {
+            // Lua 5.1 also has the further arguments in a variable.
+            let name = if self.skip(Symbol("...")) { "arg" } else { self.name()? };
+            self.locals.push((name, UNKNOWN));
+            self.skip(Symbol(","));
+        }
+        self.block()?;
+        self.locals.truncate(outer);
+        self.expect(Word("end"))
     }
 
     /// The values that `count` variables get from a list of expressions.
@@ -221,16 +253,17 @@ impl<'a> Reader<'_, 'a> {
         let element = match (self.next(), &self.list(Self::expression)?[..]) {
             (
                 Symbol("="),
-                [Value::Positive, Value::Length] | [Value::Positive, Value::Length, Value::Positive],
+                [Value::Positive(_), Value::Length] | [Value::Positive(_), Value::Length, Value::Positive(_)],
             ) => Argument::Unknown,
             (Word("in"), [Value::Loop(element)]) => *element,
-            _ => return None,
+            (_, values) => {
+                self.outline.ends_soon = false;
+                values.iter().all(|value| value.escape().is_some()).then_some(Argument::Unknown)?
+            }
         };
         let value_at = |place| if place == 1 { Value::Plain(element) } else { UNKNOWN };
         self.locals.extend(names.into_iter().enumerate().map(|(place, name)| (name, value_at(place))));
-        if std::mem::replace(&mut self.is_in_loop, true) {
-            return None;
-        }
+        self.outline.ends_soon &= !std::mem::replace(&mut self.is_in_loop, true);
         self.expect(Word("do"))?;
         self.block()?;
         self.is_in_loop = false;
@@ -259,9 +292,15 @@ impl<'a> Reader<'_, 'a> {
                 };
             }
             Symbol("{") => return self.table(),
-            Number(digits) if digits.parse::<u32>().is_ok_and(|number| number > 0) => Value::Positive,
+            Word("function") => {
+                self.next();
+                return self.function().map(|()| UNKNOWN);
+            }
+            Number(digits) => {
+                digits.parse().ok().filter(|number| *number > 0).map_or(UNKNOWN, Value::Positive)
+            }
             Text(Some(text)) => Value::Plain(Argument::Literal(text)),
-            Number(_) | Text(None) | Word("nil" | "true" | "false") => UNKNOWN,
+            Text(None) | Word("nil" | "true" | "false") => UNKNOWN,
             Symbol("...") => UNKNOWNS,
             _ => return self.suffixed().map(|(value, _)| value),
         };
@@ -285,9 +324,9 @@ impl<'a> Reader<'_, 'a> {
     }
 
     /// What follows `[`.
-    fn index(&mut self) -> Option<()> {
-        self.expression()?.escape()?;
-        self.expect(Symbol("]"))
+    fn index(&mut self) -> Option<Value<'a>> {
+        let index = self.expression()?;
+        index.escape().and(self.expect(Symbol("]"))).map(|()| index)
     }
 
     /// A variable or parentheses, with indexes and calls. Also returns whether that is a part of KEYS, ARGV or `redis`.
@@ -311,11 +350,12 @@ impl<'a> Reader<'_, 'a> {
                     _ => value.escape().map(|_| UNKNOWN)?,
                 }
             } else if self.skip(Symbol("[")) {
-                self.index()?;
-                if let Value::Table(element) = value {
-                    Value::Plain(element)
-                } else {
-                    value.escape().map(|_| UNKNOWN)?
+                match (value, self.index()?) {
+                    (Value::Table(Argument::Unknown), Value::Positive(at)) => {
+                        Value::Plain(Argument::Element(at))
+                    }
+                    (Value::Table(element), _) => Value::Plain(element),
+                    _ => value.escape().map(|_| UNKNOWN)?,
                 }
             } else if self.skip(Symbol(":")) {
                 value.escape().and(self.name())?;
@@ -376,7 +416,7 @@ impl<'a> Reader<'_, 'a> {
         for argument in arguments.iter_mut().rev().skip(1) {
             *argument = Value::Plain(*argument).first().escape()?;
         }
-        self.calls.push(arguments);
+        self.outline.calls.push(arguments);
         Some(UNKNOWN)
     }
 }

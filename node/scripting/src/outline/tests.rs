@@ -1,23 +1,26 @@
 //! Tests of what is read from scripts. `K` is a key, `?` any value, and `*` after one of them any number of those.
 
-use super::{Argument, calls};
+use super::{Argument, read};
 
 fn outline(code: &str) -> Option<String> {
     let word = |argument: &Argument<'_>| match argument {
         Argument::Literal(text) => String::from_utf8_lossy(text).into_owned(),
         Argument::Key => "K".into(),
         Argument::Keys => "K*".into(),
+        Argument::Element(at) => format!("ARGV{at}"),
         Argument::Unknown => "?".into(),
         Argument::Unknowns => "?*".into(),
     };
     let line = |call: &Vec<Argument<'_>>| Vec::from_iter(call.iter().map(word)).join(" ");
-    Some(Vec::from_iter(calls(code.as_bytes())?.iter().map(line)).join("; "))
+    Some(Vec::from_iter(read(code.as_bytes())?.calls.iter().map(line)).join("; "))
 }
 
 #[test]
 fn the_keys_of_calls_are_followed_through_variables_and_loops() {
     for (code, expected) in [
         ("return 1", ""),
+        ("redis.call('set', ARGV[2], ARGV[1 + 1])", "set ARGV2 ?"),
+        ("local k = KEYS[1] local function f(n) while n do redis.call('set', k, n) end end f(1)", "set K ?"),
         (
             "if redis.call('get', KEYS[1]) == ARGV[1] then return server.pcall(\"del\", KEYS[1]) end",
             "get K; del K",
@@ -46,7 +49,9 @@ fn what_only_looks_like_a_key_is_none() {
         "redis.call('get', KEYS[1] .. ':x')",
         "redis.call('get', KEYS[2] or 'x')",
         "redis.call('get', (KEYS[1]:sub(2)))",
-        "redis.call('get', ARGV[1])",
+        "local key = KEYS[1] local function f(key) redis.call('get', key) end",
+        "local arg = KEYS local f = function(...) redis.call('get', arg[1]) end",
+        "local key = KEYS[1] repeat local key = 'x' until redis.call('get', key)",
         "local KEYS = {'x'} redis.call('get', KEYS[1])",
         "local key = KEYS[1] do local key = 'x' redis.call('get', key) end",
         "do local key = KEYS[1] end redis.call('get', key)",
@@ -60,7 +65,7 @@ fn what_only_looks_like_a_key_is_none() {
 }
 
 #[test]
-fn the_reader_gives_up_where_it_could_be_wrong_or_the_script_may_not_end() {
+fn the_reader_gives_up_where_it_could_be_wrong() {
     for code in [
         "KEYS[1] = 'x'",
         "local k = KEYS k[1] = 'x'",
@@ -82,16 +87,29 @@ fn the_reader_gives_up_where_it_could_be_wrong_or_the_script_may_not_end() {
         "_G.redis.call('get', 'x')",
         "getfenv().redis.call('get', 'x')",
         "loadstring(ARGV[1])()",
+        "local function f() return KEYS end",
+        "local key = KEYS[1] local function f() key = 'x' end",
+        "local call = redis.call function call() end",
+        "for _ in rawset, KEYS, 1 do end",
+        "for _ in ipairs(ARGV) do ARGV[#ARGV + 1] = 1 end",
+    ] {
+        assert_eq!(outline(code), None, "{code}");
+    }
+}
+
+#[test]
+fn only_one_level_of_loops_over_the_arguments_ends_soon() {
+    assert!(read(b"for i = 1, #ARGV do end for _ in ipairs(KEYS) do end").unwrap().ends_soon);
+    for code in [
         "while true do end",
         "repeat until false",
         "local function f() return f() end",
         "local f = function() end",
         "for i = 1, 1e15 do end",
         "for i = 1, #ARGV, 0 do end",
-        "for _ in ipairs(ARGV) do ARGV[#ARGV + 1] = 1 end",
         "for i = 1, #ARGV do for j = 1, #ARGV do end end",
         "for _ in pairs({}) do end",
     ] {
-        assert_eq!(outline(code), None, "{code}");
+        assert!(!read(code.as_bytes()).unwrap().ends_soon, "{code}");
     }
 }

@@ -342,12 +342,12 @@ pub fn permit_in_exec(
 pub fn permit_in_script(
     host: &mut impl Authorize,
     session: SessionId,
-    user: UserId,
+    user: Option<Arc<User>>,
     db: DbIndex,
     command: CommandRef,
     args: &Args<'_>,
 ) -> CommandResult {
-    let Some(user) = host.authorizer().access.users.by_id(user).cloned() else { return Err(NO_AUTH) };
+    let user = user.ok_or(NO_AUTH)?;
     let Err(denial) = user.check_in(db.into(), &command, args) else { return Ok(()) };
     let line = session_line(host, session);
     host.authorizer().note_denial(denial, &user, command, args, Context::Script, line);

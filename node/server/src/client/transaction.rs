@@ -78,6 +78,11 @@ impl Queued {
 }
 
 impl Transaction {
+    /// Whether it is admitted as a write, unlike one whose scripts only may write.
+    pub fn has_write_command(&self) -> bool {
+        self.queue.iter().any(|queued| queued.flags & commands::table::WRITE != 0)
+    }
+
     /// Whether MULTI was sent, so that commands are queued.
     pub fn is_queueing(&self) -> bool {
         self.queueing

@@ -31,10 +31,6 @@ pub const INTERRUPTED: Error = Error::new(
     "TRYAGAIN The migration of this slot was interrupted, and must be resumed before the key can change",
 );
 
-/// A script writes a key that MIGRATE or a slot migration is sending away.
-pub const SCRIPT_KEY_MIGRATING: Error =
-    Error::new("TRYAGAIN Script attempted to write a key that is being migrated");
-
 /// The slot of a command's keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeySlots {

@@ -24,6 +24,7 @@ use base::Slot;
 pub use protocol::Coordinate;
 use runtime::clock::TscInstant;
 use smallvec::SmallVec;
+use store::DbIndex;
 pub use turns::Turns;
 
 use crate::mesh::Mesh;
@@ -69,6 +70,10 @@ pub struct Coordinator {
     owners: BTreeMap<Slot, u16>,
     /// The cores that have confirmed this for all slots that this core takes for theirs.
     trusted: Cores,
+    /// The keys that the transaction has found on the source of their slot's migration. They stay there if it deletes them.
+    unmoved_keys: BTreeSet<(DbIndex, Vec<u8>)>,
+    /// The slot that it writes, where it may write only one.
+    written_slot: Option<Slot>,
     /// The entry of a reply queue that waits for the files of the siblings, while the script is suspended.
     commit: Option<(SessionId, u32)>,
     /// This core runs the jobs of a sibling now.
@@ -134,6 +139,20 @@ impl Coordinator {
     /// Notes owners of slots until the transaction ends or is suspended.
     pub fn confirm_owners(&mut self, owners: impl IntoIterator<Item = (Slot, u16)>) {
         self.owners.extend(owners);
+    }
+
+    /// Notes that MIGRATE had not moved `key` when the open transaction first used it.
+    pub fn note_unmoved(&mut self, db: DbIndex, key: &[u8]) {
+        self.unmoved_keys.insert((db, key.to_vec()));
+    }
+
+    pub fn is_unmoved(&self, db: DbIndex, key: &[u8]) -> bool {
+        !self.unmoved_keys.is_empty() && self.unmoved_keys.contains(&(db, key.to_vec()))
+    }
+
+    /// Whether `slot` is the first for which this was asked in the open transaction.
+    pub fn writes_only(&mut self, slot: Slot) -> bool {
+        *self.written_slot.get_or_insert(slot) == slot
     }
 
     /// Notes that the transaction of the core `coordinator` has to wait for this one.

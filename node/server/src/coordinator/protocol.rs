@@ -114,6 +114,27 @@ pub trait Coordinate:
         result
     }
 
+    /// Must precede whatever could refuse a later command of a script: a migration, a pause, giving up slots. A script that
+    /// has begun on another core may still come to this one, so this waits for its end. Later scripts ask this core first.
+    ///
+    /// # Errors
+    /// A script keeps the process busy, or the process is stopping.
+    fn announce_obstacle(&mut self) -> Result<(), Error> {
+        let process = self.env().process().clone();
+        let announce = |host: &mut Self| {
+            let state = host.coordinator_mut();
+            state.publish_obstacles(&process, true, state.refuses);
+        };
+        if !process.has_ingress() {
+            Ok(())
+        } else if self.coordinator().in_transaction() || self.in_batch() || !has_siblings(self) {
+            announce(self);
+            Ok(())
+        } else {
+            self.between_transactions(announce).ok_or_else(|| self.busy_script_error().unwrap_or(STOPPING))
+        }
+    }
+
     /// Makes the gate of this core show what it can promise now. Returns whether that is a change.
     #[inline]
     fn update_gate(&mut self) -> bool {
@@ -312,6 +333,8 @@ fn release(host: &mut impl Coordinate, may_stay: bool) {
 /// Releases the siblings and the lock.
 fn close(host: &mut impl Coordinate) {
     release(host, host.coordinator().has_turn);
+    host.coordinator_mut().unmoved_keys.clear();
+    host.coordinator_mut().written_slot = None;
     if let Some(locked_at) = host.coordinator_mut().locked_at.take() {
         host.telemetry_mut().count_lock(locked_at.elapsed_ns());
         host.env().process().coordinator_lock().unlock(host.env().index());

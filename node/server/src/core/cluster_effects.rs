@@ -99,7 +99,17 @@ impl Core {
                 keyspace::flush_all(self);
                 self.replication.break_process_history();
             }
-            Effect::PauseClients { until } => self.pause_for_failover(until),
+            Effect::PauseClients { until } if self.pause.is_for_failover(self.env.now_ms()) => {
+                self.pause_for_failover(until)
+            }
+            // The offset has to include the scripts that have begun, so `resume_script` begins the pause.
+            Effect::PauseClients { until } => {
+                if self.scripting.is_busy() {
+                    probe::mark(Mark::ScriptDelaysFailover);
+                }
+                self.scripting.postpone_pause(Some(until));
+                self.scheduler.keep_awake();
+            }
             Effect::ResumeClients => {
                 self.scripting.postpone_pause(None);
                 self.maintenance_notifier().notify_of_failover(false);
@@ -145,14 +155,8 @@ impl Core {
         }
     }
 
-    /// Pauses writes for a manual failover, and reports the offset at which the replica may take over. That offset has
-    /// to include a suspended script, so the pause begins when the script has ended.
+    /// Pauses writes for a manual failover, and reports the offset at which the replica may take over.
     pub fn pause_for_failover(&mut self, until: u64) {
-        if self.scripting.is_busy() && !self.pause.is_for_failover(self.env.now_ms()) {
-            probe::mark(Mark::ScriptDelaysFailover);
-            self.scripting.postpone_pause(Some(until));
-            return;
-        }
         self.close_gate();
         self.maintenance_notifier().notify_of_failover(true);
         // Pauses count by the wall clock, which may have stepped away from the clock of the bus.

@@ -11,6 +11,7 @@ use crate::client::pause::{Resume, Throttle};
 use crate::client::transaction::Transaction;
 use crate::cluster_node::ClusterEvents;
 use crate::command::Execute;
+use crate::coordinator::Coordinate;
 use crate::core::Core;
 use crate::exec::admission::HasAdmission;
 use crate::ingress::HasForwarder;
@@ -89,7 +90,10 @@ impl Core {
         if !self.env.process().has_ingress() {
             return;
         }
-        let holds = self.pause.until_ms(self.env.now_ms()).is_some() || self.migration.may_hold_writes();
+        let holds = self.pause.until_ms(self.env.now_ms()).is_some()
+            || self.migration.may_hold_writes()
+            || self.migration.importing_slots().next().is_some()
+            || self.cluster.has_open_slots() && self.cluster.myself().is_master();
         let refuses = self.admission().owner_refuses_commands();
         self.coordinator.publish_obstacles(self.env.process(), holds, refuses);
     }
@@ -124,11 +128,15 @@ impl Core {
         if self.scripting.take_end() {
             replication::apply_kept_stream(self);
             self.serve_blocked();
-            if let Some(until) = self.scripting.take_postponed_pause() {
-                self.pause_for_failover(until);
-                self.cluster_changed();
-            }
             self.resume_paused();
+        }
+        if self.scripting.has_postponed_pause()
+            && !self.scripting.is_busy()
+            && self.announce_obstacle().is_ok()
+            && let Some(until) = self.scripting.take_postponed_pause()
+        {
+            self.pause_for_failover(until);
+            self.cluster_changed();
         }
     }
 }

@@ -47,6 +47,7 @@ use crate::exec::place::{HasRouter, Place};
 use crate::exec::request::ResolvedRequest;
 use crate::ingress::Next;
 use crate::pubsub::{HasPubSub, monitor};
+use crate::scripts::Reach;
 use crate::telemetry::{Telemetry, Way};
 use crate::{eviction, ingress, migration};
 
@@ -276,6 +277,13 @@ impl Core {
                 Ok(())
             }
             Ok(None) => {
+                if let Some(transaction) = client.transaction().filter(|_| self.cluster.has_open_slots())
+                    && !transaction.has_errors()
+                    && let Err(error) =
+                        Reach::of_queue(self, transaction.queue()).check_open_slots(&self.cluster)
+                {
+                    return self.turn_away(client, command, Obstacle::Route(error));
+                }
                 if client.is_ingress() {
                     count_way(&mut self.telemetry, client, self.env.index());
                 }

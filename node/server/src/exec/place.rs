@@ -174,7 +174,8 @@ impl Router<'_> {
                 || self.migration.holds_reads_in(slot);
         }
         let check = |queued: &Queued| {
-            let is_migrating = is_migrating || self.migration.holds_flush(queued.command);
+            let is_migrating =
+                is_migrating || self.migration.holds_unnamed_writes(queued.command, queued.command.flags);
             admission.check_owner(Demand::request(queued.command, queued.flags), is_migrating)
         };
         transaction.queue().iter().try_for_each(check).map(|()| None)

@@ -10,6 +10,7 @@ use crate::admin::{command, config, debug, help, memory, modules, report, server
 use crate::client::call::Call;
 use crate::client::handlers::{acl, client, connection};
 use crate::cluster_node::maintenance;
+use crate::coordinator::Coordinate;
 use crate::core::Core;
 use crate::exec::multi;
 use crate::mesh::gates::RunPieces;
@@ -19,6 +20,9 @@ use crate::{cluster_node, keyspace, migration, pubsub, replication, scripts, sea
 
 pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if may_break_promise(call, core.coordinator.has_lock()) {
+        if may_obstruct_scripts(call.kind) && core.cluster.myself().is_master() && !core.data.is_replaying() {
+            core.announce_obstacle()?;
+        }
         core.close_gate();
     }
     match call.kind {
@@ -218,6 +222,12 @@ fn reset(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     call.client.reset(&core.access);
     call.client.reply_mut().simple("RESET");
     Ok(())
+}
+
+/// Whether a command begins to take keys away from this core.
+fn may_obstruct_scripts(kind: ServerCommand) -> bool {
+    use ServerCommand::{ClusterDelslots, ClusterDelslotsrange, ClusterSetslot, Migrate};
+    matches!(kind, ClusterDelslots | ClusterDelslotsrange | ClusterSetslot | Migrate)
 }
 
 /// Whether a call may change what the gate of the core can promise. A transaction must close the gate before it

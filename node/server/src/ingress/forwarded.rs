@@ -32,7 +32,7 @@ use crate::migration::HasMigration;
 use crate::prefetch::{HasPrefetcher, PrefetchBatch, PrefetchKey, REQUESTS};
 use crate::process::session::SessionId;
 use crate::propagation::Propagate;
-use crate::scripts::{Caller, HasInternalClient, with_internal_client};
+use crate::scripts::{Caller, HasInternalClient, Reach, with_internal_client};
 use crate::telemetry::HasTelemetry;
 use crate::tracking::HasInvalidator;
 
@@ -214,6 +214,13 @@ fn admit_forwarded(host: &mut impl RunForwarded, request: Forwarded<'_>) -> Resu
                     Some((core, _)) => return Ok(Some((core, Kind::Exec))),
                 }
             }
+            if host.cluster().has_open_slots() {
+                let mut reach = Reach::default();
+                for (queued, words) in each_frame(queue).filter(|(queued, _)| queued.kind != Kind::Refused) {
+                    reach.add_command(queued.command(), &Args::new(&words));
+                }
+                reach.check_open_slots(host.cluster()).map_err(Obstacle::Route)?;
+            }
             Ok(None)
         }
         Kind::Part if header.command().has_rule(table::DECIDED_BY_FIRST) => Ok(None),
@@ -244,7 +251,9 @@ fn admit_frame(host: &impl RunForwarded, header: &Header, args: &Args<'_>) -> Re
     }
     let demand = Demand { may_refuse: !header.is_admitted, ..Demand::request(command, flags) };
     // Reads wait too: the new owner may already take writes.
-    host.check_owner(demand, host.migration().holds_writes_in(header.slot)).map(|()| None)
+    let is_migrating = host.migration().holds_writes_in(header.slot)
+        || host.migration().holds_unnamed_writes(command, flags) && !header.is_confined;
+    host.check_owner(demand, is_migrating).map(|()| None)
 }
 
 /// How a command is routed, and the commands that it calls if it is a script.

@@ -30,6 +30,7 @@ use cluster::{Cluster, SlotSet};
 pub use data::Data;
 pub use databases::{change_databases, flush_all, in_database, prepare_other_database, with_expired_keys};
 pub use deletion::{delete_migrated, delete_slots, delete_unowned_keys, evict_key, key_exists, remove_slots};
+pub use route::presence_of;
 use watch::Watch;
 pub use watch::{end_watches, watch_key};
 

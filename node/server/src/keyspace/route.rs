@@ -9,6 +9,18 @@ use crate::cluster_node::route;
 use crate::cluster_node::route::{KeysPresent, Route, RouteFlags};
 use crate::keyspace::KeyReader;
 
+/// Counts the keys of a command.
+pub fn presence_of<'a>(
+    command: CommandRef,
+    args: &'a Args<'_>,
+    is_here: impl Fn(&[u8]) -> bool,
+) -> KeysPresent<'a> {
+    let mut presence = KeysPresent::default();
+    // A command with a malformed number of keys names none here. Its handler refuses it.
+    let _ = command.each_key(args, &mut |i| presence.add(args[i], is_here(args[i])));
+    presence
+}
+
 impl KeyReader<'_> {
     /// Decides where a command on keys of `slot` runs.
     #[inline(always)]
@@ -21,12 +33,7 @@ impl KeyReader<'_> {
         route_flags: RouteFlags,
     ) -> Route {
         route::route(self.cluster, &command, slot, route_flags, || {
-            let mut presence = KeysPresent::default();
-            // A command with a malformed number of keys names none here. Its handler refuses it.
-            let _ = command.each_key(args, &mut |i| {
-                presence.add(args[i], self.has_key(db, slot, args[i]));
-            });
-            presence
+            presence_of(command, args, |key| self.has_key(db, slot, key))
         })
     }
 

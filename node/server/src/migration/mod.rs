@@ -30,7 +30,7 @@ mod wire;
 use base::{NodeId, Slot, key_slot};
 use bytes::Bytes;
 use commands::Args;
-use commands::table::{Command, CommandRef, Flags, WRITE};
+use commands::table::{Command, CommandRef, Flags};
 use store::DbIndex;
 
 pub use self::atomic::{
@@ -47,6 +47,7 @@ pub use self::handover::{
 pub use self::migrate::{
     HasStepDetector, MigrateHost, TransferHost, close_replaced_senders, note_listed_keys,
 };
+use crate::client::pause::MAY_WRITE;
 use crate::keyspace::Data;
 use crate::migration::atomic::{Exports, Imports};
 use crate::migration::balance::Balance;
@@ -104,8 +105,8 @@ impl Migration {
         self.migrate.migrating_keys.holds_key(key)
     }
 
-    /// Whether a command must wait. `slot` is that of its keys, if it names any. `flags` is only called while writes to
-    /// the slot are held back.
+    /// Whether a command must wait. `slot` is that of its keys, if it names any. `flags` is only called while writes
+    /// are held back.
     #[inline(always)]
     pub fn holds_command(
         &self,
@@ -114,21 +115,18 @@ impl Migration {
         args: &Args<'_>,
         flags: impl FnOnce() -> Flags,
     ) -> bool {
-        self.holds_writes()
-            && match slot {
-                Some(slot) => {
-                    self.holds_writes_in(slot)
-                        && self.migrate.migrating_keys.holds(slot, command, flags(), args)
-                }
-                None => self.holds_flush(command),
-            }
+        self.holds_writes() && {
+            let (flags, keys) = (flags(), &self.migrate.migrating_keys);
+            self.holds_unnamed_writes(command, flags)
+                || slot.is_some_and(|slot| keys.holds_slot(slot) && keys.holds(slot, command, flags, args))
+        }
     }
 
-    /// Whether a command must wait because it changes whole databases. It would miss the keys that are on their way:
-    /// their slots still count as this node's, and it is too late to keep the target from serving them.
+    /// Whether a command must wait because it can write any key. A script could not stop at one that is on its way. A flush
+    /// would miss it: its slot still counts as this node's, and it is too late to keep the target from serving it.
     #[inline]
-    pub fn holds_flush(&self, command: CommandRef) -> bool {
-        self.holds_writes() && command.is_on_all_keys() && command.has(WRITE)
+    pub fn holds_unnamed_writes(&self, command: CommandRef, flags: Flags) -> bool {
+        self.holds_writes() && (command.is_on_all_keys() || command.is_script()) && flags & MAY_WRITE != 0
     }
 
     /// Whether the commands of ingress clients for `slot` must wait, because it has just moved between two cores.

@@ -205,12 +205,13 @@ fn a_flush_waits_while_an_export_has_paused_writes() {
         ["MULTI", "FLUSHDB", "EXEC"].map(|line| source.request(transaction, line)),
         ["+OK", "+QUEUED", ""]
     );
-    assert!(source.request(0, "EVAL redis.call('FLUSHALL') 0").starts_with("-TRYAGAIN"));
+    let script = source.connect();
+    assert_eq!(source.request(script, "EVAL return(redis.call('FLUSHALL')) 0"), "");
     assert_eq!(source.request(0, "DBSIZE"), ":1");
     source.migration.migrate.migrating_keys.allow_writes(SLOT);
     source.clients.resume_postponed();
     source.resume_clients();
-    assert_eq!([source.output(single), source.output(transaction)], ["+OK", "*1 +OK"]);
+    assert_eq!([single, transaction, script].map(|client| source.output(client)), ["+OK", "*1 +OK", "+OK"]);
 }
 
 #[test]

@@ -131,6 +131,7 @@ pub fn cluster_config(config: &Config, core: usize, location: &CoreLocation) -> 
         syncs_set_slot: config.persistence.appendonly
             && config.persistence.appendfsync == AppendFsync::Always,
         synchronous: config.ringmaster.synchronous_replication,
+        writes_across_cores: config.ringmaster.synchronous_replication_cross_slot,
         has_aof: config.persistence.appendonly,
         standard_elections: false,
     }

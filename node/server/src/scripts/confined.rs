@@ -7,10 +7,11 @@
 use std::rc::Rc;
 
 use commands::Args;
-use commands::table::{self, Begin, CommandRef, CrossCore, Find, KeySpec, Lend, Run, ServerCommand};
-use scripting::{Argument, Script};
+use commands::table::{CommandRef, Run, ServerCommand};
+use scripting::Script;
 
 use crate::scripts::Scripting;
+use crate::scripts::summary::Summary;
 
 impl Scripting {
     /// The script that this call runs, if this core knows it, it is confined, and the call has one key. With more, MIGRATE
@@ -24,7 +25,7 @@ impl Scripting {
             }
             _ => None,
         };
-        script.filter(|script| script.is_confined(uses_only_declared_keys))
+        script.filter(|script| Summary::of(script).is_confined)
     }
 
     /// Loads a script that a sibling has sent along with its SHA-1, unless this core has it.
@@ -34,32 +35,6 @@ impl Scripting {
             let _ = self.engine.load_script(body, false);
         }
     }
-}
-
-/// Whether a call of a script runs on one core, and on no keys but elements of KEYS.
-fn uses_only_declared_keys(call: &[Argument<'_>]) -> bool {
-    let Some(Argument::Literal(name)) = call.first() else { return false };
-    let Some(command) = table::find_called(name) else { return false };
-    match (command.run, command.cross_core) {
-        (Run::Server(ServerCommand::Time), _) => true,
-        (_, CrossCore::Lend(Lend::Patterns)) => false,
-        (Run::Data(_), _) => {
-            !command.keys.is_empty() && command.keys.iter().all(|spec| finds_only_keys(spec, call))
-        }
-        _ => false,
-    }
-}
-
-/// Whether all arguments that `spec` may take for keys are elements of KEYS.
-fn finds_only_keys(spec: &KeySpec, call: &[Argument<'_>]) -> bool {
-    let (Begin::Index(first), Find::Range { last, step, .. }) = (spec.begin, spec.find) else { return false };
-    let end = usize::try_from(last).map_or(usize::MAX, |last| first + last);
-    let is_key_position = |at: usize| (first..=end).contains(&at) && (at - first).is_multiple_of(step);
-    call.iter().enumerate().all(|(at, argument)| match argument {
-        Argument::Key | Argument::Keys => true,
-        Argument::Unknowns => at > end,
-        Argument::Literal(_) | Argument::Unknown => !is_key_position(at),
-    })
 }
 
 #[cfg(test)]

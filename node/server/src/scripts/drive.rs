@@ -8,7 +8,9 @@ use runtime::log;
 use runtime::log::warning;
 use scripting::{Answer, Call, Finished, LogLevel, Step};
 
+use crate::command::Obstacle;
 use crate::scripts::nested::{run_nested, script_may_run};
+use crate::scripts::running::Continuation;
 use crate::scripts::{RunScripts, RunningScript, ScriptCalls, ScriptKind, Scripting, SuspendedScript};
 
 /// The error raised in a script that is killed.
@@ -52,10 +54,10 @@ pub fn drive_script(
     };
     match run_steps(host, step, TimeLimit::new(limit_ns)) {
         Ok(finished) => end_script(host, finished, reply),
-        Err(answer) => {
+        Err(next) => {
             log_slow_script(host.scripting());
             host.scripting_mut().suspend(SuspendedScript {
-                answer,
+                next,
                 command,
                 args: (0..args.len()).map(|i| args.to_bytes(i)).collect(),
                 proto: reply.proto,
@@ -65,13 +67,16 @@ pub fn drive_script(
     }
 }
 
-/// Answers steps until the script completes. If the limit expires first, returns the answer with which to resume
-/// it.
-pub fn run_steps(host: &mut impl RunScripts, mut step: Step, limit: TimeLimit) -> Result<Finished, Answer> {
+/// Answers steps until the script completes. If the limit expires first, returns how to resume it.
+pub fn run_steps(
+    host: &mut impl RunScripts,
+    mut step: Step,
+    limit: TimeLimit,
+) -> Result<Finished, Continuation> {
     loop {
         let answer = match step {
             Step::Done(finished) => return Ok(finished),
-            Step::Call(call) => answer_call(host, call),
+            Step::Call(call) => answer_call(host, call)?,
             Step::Permission(call) => Answer::Permission(answer_permission(host, &call)),
             Step::Log(level, text) => {
                 log_line(level, &text);
@@ -84,18 +89,19 @@ pub fn run_steps(host: &mut impl RunScripts, mut step: Step, limit: TimeLimit) -
             Step::Slice => Answer::Continue,
         };
         if limit.is_over() {
-            return Err(answer);
+            return Err(Continuation::Answer(answer));
         }
         step = host.scripting_mut().engine.resume(answer);
     }
 }
 
-fn answer_call(host: &mut impl RunScripts, mut call: Box<Call>) -> Answer {
+fn answer_call(host: &mut impl RunScripts, mut call: Box<Call>) -> Result<Answer, Continuation> {
     match run_nested(host, &mut call) {
-        Ok(()) => Answer::Replied(call),
-        Err(error) => {
+        Ok(()) => Ok(Answer::Replied(call)),
+        Err(Obstacle::Later) => Err(Continuation::Retry(call)),
+        Err(Obstacle::State(error) | Obstacle::Route(error)) => {
             host.script_calls().telemetry.count_error(&error);
-            Answer::Refused(call, error.as_str().to_owned())
+            Ok(Answer::Refused(call, error.as_str().to_owned()))
         }
     }
 }

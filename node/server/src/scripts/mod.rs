@@ -1,12 +1,13 @@
 //! Scripts and functions: EVAL, FCALL, SCRIPT and FUNCTION.
 //!
-//! To other clients a script is one command: no other command runs while it does, its clock is frozen, and its
+//! To other clients a script is one command: no other command runs while it does, no key expires, and its
 //! writes are propagated as one batch.
 //!
 //! - This file: [`Scripting`], the Lua engine with the script that runs, and [`RunScripts`], what a script needs.
 //! - `prepare` finds and starts a script, `drive` answers its steps, and `nested` checks and runs its commands.
 //! - `running`: the state of one script. `resume`: a script that was suspended.
-//! - `confined`: which scripts of the ingress need only the core of their key.
+//! - `summary`: which keys the text of a script shows. `reach`: which slots a request can use, and `confined`: which
+//!   scripts of the ingress need only the core of their key.
 //! - `libraries`: loading functions. `internal_client`: the client of server commands that have no connection.
 //!
 //! A script that exceeds `busy-reply-threshold` is suspended, so that the event loop goes on. Each iteration resumes it
@@ -31,8 +32,10 @@ mod internal_client;
 mod libraries;
 mod nested;
 mod prepare;
+mod reach;
 mod resume;
 mod running;
+mod summary;
 #[cfg(test)]
 mod tests;
 
@@ -67,6 +70,7 @@ use crate::pubsub::monitor::FeedMonitors;
 use crate::scheduler::tasks::Spawn;
 pub use crate::scripts::internal_client::{HasInternalClient, with_internal_client};
 pub use crate::scripts::prepare::run_script;
+pub use crate::scripts::reach::{Reach, note_stray};
 pub use crate::scripts::resume::{DEMOTED, ResumeScripts, end_killed_script, run_slice, set_siblings_busy};
 pub use crate::scripts::running::{Caller, RemainingExec, ScriptKind};
 use crate::scripts::running::{RunningScript, SuspendedScript};
@@ -120,7 +124,9 @@ pub struct Scripting {
     internal_client: Option<Box<Client>>,
     /// Set by DEBUG SET-DISABLE-DENY-SCRIPTS: scripts may call commands that are otherwise denied.
     allows_denied_commands: bool,
-    /// The frozen clock of the script while it runs, in unix microseconds.
+    /// The current request has written, or is a transaction that was admitted to write.
+    request_writes: bool,
+    /// What TIME returns until the script is suspended, in unix microseconds.
     frozen_us: Option<u64>,
 }
 
@@ -175,9 +181,6 @@ pub trait RunScripts:
     fn check_owners(&mut self, demand: Demand, args: &Args<'_>, context: ExecContext)
     -> Result<(), Obstacle>;
 
-    /// Whether a command would write keys that are being migrated. `slot` is that of its keys, if it names any.
-    fn writes_migrating_keys(&self, slot: Option<Slot>, command: CommandRef, args: &Args<'_>) -> bool;
-
     /// Whether memory is over the limit and nothing can be evicted.
     fn is_out_of_memory(&self) -> bool;
 
@@ -210,6 +213,7 @@ impl Scripting {
             demotion: Demotion::None,
             internal_client: None,
             allows_denied_commands: false,
+            request_writes: false,
             frozen_us: None,
         }
     }
@@ -287,13 +291,33 @@ impl Scripting {
         self.running.as_mut()
     }
 
+    /// Notes the beginning of a script or a transaction, unless it is one of those that may run beside a suspended script.
+    #[inline]
+    pub fn begin_request(&mut self, writes: bool) {
+        if self.running.is_none() {
+            self.request_writes = writes;
+        }
+    }
+
+    /// Notes that the current script calls a write command.
+    fn note_write(&mut self) {
+        self.request_writes = true;
+        self.running.iter_mut().for_each(|running| running.is_dirty = true);
+    }
+
+    /// Whether refusing a command of the script would leave its request half done.
+    #[inline]
+    fn must_finish(&self) -> bool {
+        self.request_writes && self.demotion != Demotion::BeforeWrites
+    }
+
     /// Makes `running` the current script and freezes its clock.
     fn start(&mut self, running: RunningScript) {
         self.frozen_us = Some(running.started_us);
         self.running = Some(running);
     }
 
-    /// Suspends the current script. Its clock does not apply to other commands.
+    /// Suspends the current script. TIME advances from now on, so that a script that waits for it ends.
     fn suspend(&mut self, suspended: SuspendedScript) {
         self.suspended = Some(Box::new(suspended));
         self.frozen_us = None;
@@ -330,6 +354,12 @@ impl Scripting {
         self.postponed_pause = until;
     }
 
+    /// Whether such a pause waits.
+    #[inline]
+    pub fn has_postponed_pause(&self) -> bool {
+        self.postponed_pause.is_some()
+    }
+
     /// The end of the pause that has waited for the script, by the clock of the bus.
     pub fn take_postponed_pause(&mut self) -> Option<u64> {
         self.postponed_pause.take()
@@ -350,12 +380,10 @@ impl Scripting {
         self.demotion == Demotion::AfterWrites
     }
 
-    /// Takes the suspended script, if there is one, to resume it. Freezes its clock again.
+    /// Takes the suspended script, if there is one, to resume it.
     #[inline]
     fn take_suspended(&mut self) -> Option<Box<SuspendedScript>> {
-        let suspended = self.suspended.take()?;
-        self.frozen_us = self.running.as_ref().map(|running| running.started_us);
-        Some(suspended)
+        self.suspended.take()
     }
 
     /// Ends the current script.

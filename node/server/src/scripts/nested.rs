@@ -13,7 +13,7 @@ use crate::client::permissions;
 use crate::cluster_node::route;
 use crate::cluster_node::route::{KeySlots, OnReplicas, Route, RouteFlags};
 use crate::command::{Demand, Obstacle};
-use crate::keyspace::KeyReader;
+use crate::keyspace::{KeyReader, presence_of};
 use crate::pubsub::monitor;
 use crate::scripts::{RunScripts, ScriptCalls, with_internal_client};
 
@@ -37,8 +37,8 @@ const DOWN_READ_ONLY: Error =
     Error::new("ERR Script attempted to execute a write command while the cluster is down and readonly");
 
 /// Runs a command for the script. Its reply, including an error reply, is put in `call`. `Err` means that the
-/// command was rejected before it ran.
-pub fn run_nested(host: &mut impl RunScripts, call: &mut Call) -> CommandResult {
+/// command was rejected before it ran, or has to wait.
+pub fn run_nested(host: &mut impl RunScripts, call: &mut Call) -> Result<(), Obstacle> {
     let mut reply = std::mem::take(&mut call.reply);
     let outcome = run_words(host, &call.words(), call.propagate_to, &mut reply);
     call.reply = reply;
@@ -50,7 +50,7 @@ fn run_words(
     words: &[&[u8]],
     targets: PropagateTo,
     reply: &mut resp::Reply,
-) -> CommandResult {
+) -> Result<(), Obstacle> {
     let args = Args::new(words);
     let command = match CommandRef::resolve(&args) {
         Ok(command) => command,
@@ -61,9 +61,13 @@ fn run_words(
     };
     let slot = match check_nested(host, command, &args) {
         Ok(slot) => slot,
+        // A slow script on the own port of that core has begun after this one, and goes first.
+        Err(error) if error.code() == "BUSY" && host.scripting().must_finish() => {
+            return Err(Obstacle::Later);
+        }
         Err(error) => return host.script_calls().refuse(Some(command), error),
     };
-    let Some(running) = host.scripting().running() else { return Err(DENIED) };
+    let Some(running) = host.scripting().running() else { return Err(Obstacle::State(DENIED)) };
     let caller = running.caller;
     let context = ExecContext { may_block: false, db: running.db, ..caller.context };
     let mark = reply.mark();
@@ -71,7 +75,7 @@ fn run_words(
     let outcome = match command.run {
         Run::Data(_) => host.run_data_for_script(reply, command, &args, slot, context),
         Run::Server(kind) => run_with_internal_client(host, reply, kind, command, &args, context),
-        Run::Container => return Err(UNKNOWN),
+        Run::Container => return Err(Obstacle::State(UNKNOWN)),
     };
     host.set_propagation_targets(outer);
     monitor::notify_monitors_of_call(host, context.db, command, &args);
@@ -95,10 +99,10 @@ fn check_nested(
     {
         return Err(DENIED);
     }
-    if let Some((caller, db)) = host.scripting().running().map(|running| (running.caller, running.db))
-        && let Some(user) = caller.context.user
+    if let Some(running) = host.scripting().running().filter(|running| running.caller.context.user.is_some())
     {
-        permissions::permit_in_script(host, caller.context.session, user, db, command, args)?;
+        let (session, user, db) = (running.caller.context.session, running.user.clone(), running.db);
+        permissions::permit_in_script(host, session, user, db, command, args)?;
     }
     let Some(running) = host.scripting().running() else { return Err(DENIED) };
     if running.is_read_only && command.flags & (table::WRITE | table::MAY_REPLICATE) != 0 {
@@ -106,7 +110,7 @@ fn check_nested(
     }
     // A script that has written is not interrupted halfway, even if the server's state has changed since.
     let flags = command.flags & !if running.allows_oom { table::DENYOOM } else { 0 };
-    let demand = Demand { flags, may_refuse: !running.is_dirty(), ..Demand::step(command) };
+    let demand = Demand { flags, may_refuse: !host.scripting().must_finish(), ..Demand::step(command) };
     let (context, is_cross_core) =
         (ExecContext { db: running.db, ..running.caller.context }, running.is_cross_core);
     let admitted = if is_cross_core {
@@ -118,21 +122,11 @@ fn check_nested(
         Obstacle::Route(error) => route_error(command, &error),
         other => other.into_error(),
     })?;
-    if let Some(running) = host.scripting_mut().running_mut().filter(|_| command.has(table::WRITE)) {
-        running.mark_dirty();
+    let slot = if is_cross_core { None } else { host.script_calls().check_slot(demand, args)? };
+    if command.has(table::WRITE) {
+        host.scripting_mut().note_write();
     }
-    if is_cross_core { Ok(None) } else { check_keys(host, demand, args) }
-}
-
-/// Like `check_slot`, and also refuses writes to keys that are being migrated. A script that declares its
-/// keys is postponed as a whole before it starts; one that does not can only fail here.
-fn check_keys(host: &mut impl RunScripts, demand: Demand, args: &Args<'_>) -> Result<Option<Slot>, Error> {
-    let slot = host.script_calls().check_slot(demand, args)?;
-    if host.writes_migrating_keys(slot, demand.command, args) {
-        Err(route::SCRIPT_KEY_MIGRATING)
-    } else {
-        Ok(slot)
-    }
+    Ok(slot)
 }
 
 /// Whether the script's user may run the command.
@@ -167,7 +161,7 @@ fn run_with_internal_client(
 fn route_error(command: CommandRef, error: &Error) -> Error {
     match error.code() {
         "MOVED" | "ASK" => NOT_LOCAL,
-        "READONLY" => error.clone(),
+        "READONLY" | "CROSSSLOT" => error.clone(),
         _ if *error == route::INTERRUPTED => error.clone(),
         "TRYAGAIN" => Error::text(format!(
             "ERR Unable to execute command '{}' in script because undeclared keys were accessed during rehashing of \
@@ -181,11 +175,11 @@ fn route_error(command: CommandRef, error: &Error) -> Error {
 }
 
 impl ScriptCalls<'_> {
-    fn refuse(&mut self, command: Option<CommandRef>, error: Error) -> CommandResult {
+    fn refuse(&mut self, command: Option<CommandRef>, error: Error) -> Result<(), Obstacle> {
         if let Some(command) = command {
             self.telemetry.count_rejected(command);
         }
-        Err(error)
+        Err(Obstacle::State(error))
     }
 
     /// The slot of the command's keys, if this node serves it and the script may access it.
@@ -204,16 +198,16 @@ impl ScriptCalls<'_> {
         let Some(running) = self.scripting.running() else { return Err(DENIED) };
         let is_ingress = running.caller.context.origin == Origin::Ingress;
         let on_replicas = OnReplicas::of(self.env, self.cluster, is_ingress, || demand.flags);
-        match KeyReader::new(self.env, self.cluster, self.data).route(
-            command,
-            args,
-            running.db,
-            slot,
-            RouteFlags { must_finish: !demand.may_refuse, on_replicas, ..running.caller.route_flags },
-        ) {
+        let route_flags =
+            RouteFlags { must_finish: !demand.may_refuse, on_replicas, ..running.caller.route_flags };
+        let reader = KeyReader::new(self.env, self.cluster, self.data);
+        let is_here = |key: &[u8]| {
+            running.db == running.caller.context.db && running.routed_keys.contains(key)
+                || reader.has_key(running.db, slot, key)
+        };
+        match route::route(self.cluster, &command, slot, route_flags, || presence_of(command, args, is_here))
+        {
             Route::Here => {}
-            // The script has deleted its key, which MIGRATE had not moved yet. So no other core has it.
-            Route::Ask(_) if running.caller.is_confined => {}
             Route::Node(_)
                 if self.scripting.outlives_master() && self.cluster.is_mine_or_my_masters(slot) => {}
             Route::Node(_) | Route::Ask(_) => return Err(NOT_LOCAL),

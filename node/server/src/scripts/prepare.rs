@@ -2,18 +2,21 @@
 //!
 //! The order of checks and the error texts follow Redis and its scripting manual, "Script flags".
 
+use std::cell::Cell;
 use std::rc::Rc;
 
 use base::key_slot;
+use bytes::Bytes;
 use commands::table::{CommandRef, Flags as CommandFlags, Run, ServerCommand};
 use commands::{Args, CommandResult, Error, table};
 use resp::Reply;
 use scripting::{Flags, Function, Script, Step};
 
+use crate::coordinator::Coordinate;
 use crate::mesh::sized_message::Parcel;
 use crate::scripts::drive::drive_script;
 use crate::scripts::nested::DENIED;
-use crate::scripts::{Caller, RunScripts, RunningScript, ScriptKind, Scripting};
+use crate::scripts::{Caller, HasScripts, Reach, RunScripts, RunningScript, ScriptKind, Scripting};
 
 const NO_SCRIPT: Error = Error::new("NOSCRIPT No matching script. Please use EVAL.");
 
@@ -36,7 +39,7 @@ const NO_MEMORY: Error =
     Error::new("OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'");
 
 /// A script or a function that is about to run.
-enum Code {
+pub(super) enum Code {
     Script(Rc<Script>),
     Function(Rc<Function>),
 }
@@ -46,6 +49,17 @@ impl Code {
         match self {
             Code::Script(script) => script.flags,
             Code::Function(function) => Some(function.flags),
+        }
+    }
+
+    pub(super) fn has(&self, flag: Flags) -> bool {
+        self.flags().is_some_and(|flags| flags.has(flag))
+    }
+
+    pub(super) fn has_strayed(&self) -> &Cell<bool> {
+        match self {
+            Code::Script(script) => &script.has_strayed,
+            Code::Function(function) => &function.has_strayed,
         }
     }
 
@@ -75,19 +89,19 @@ pub fn run_script(
     if host.scripting().engine.is_running() {
         return Err(DENIED);
     }
-    let (code, keys) = match origin {
-        ScriptKind::Script => {
-            // For scripts a malformed number of keys is reported before an unknown script, for functions after it.
-            let keys = count_keys(args, commands::error::NOT_INTEGER)?;
-            (Code::Script(find_script(host, command, args)?), keys)
-        }
-        ScriptKind::Function => {
-            let missing = || if host.may_lack_functions() { NO_FUNCTION_YET } else { NO_FUNCTION };
-            let function = host.scripting().engine.find_function(args[1]).ok_or_else(missing)?;
-            (Code::Function(function), count_keys(args, BAD_KEYS)?)
-        }
-    };
+    let (code, keys) = find_code(host, command, args).map_err(|error| {
+        if error == NO_FUNCTION && host.may_lack_functions() { NO_FUNCTION_YET } else { error }
+    })?;
+    let is_alone = !host.in_batch();
+    if is_alone {
+        host.scripting_mut().begin_request(false);
+    }
     check_flags(host, code.flags(), is_read_only, caller.is_confined)?;
+    // A cross-core transaction follows its keys, and EXEC has been checked as a whole.
+    let meets_open_slots = host.script_calls().cluster.has_open_slots() && !host.coordinator().is_open();
+    if meets_open_slots && is_alone {
+        Reach::of_command(host, command, args).check_open_slots(host.script_calls().cluster)?;
+    }
     if !caller.is_confined && !host.coordinator().has_lock() {
         // It may be suspended.
         host.close_gate();
@@ -96,6 +110,10 @@ pub fn run_script(
     let mut running = RunningScript::new(origin, name, code.flags(), is_read_only, caller, slot);
     running.is_cross_core = host.coordinator().is_open();
     let (keys, rest) = args[3..].split_at(keys);
+    if meets_open_slots {
+        running.routed_keys = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
+    }
+    running.user = caller.context.user.and_then(|user| host.access().users().by_id(user).cloned());
     host.begin_batch();
     // The clock is frozen at the script's start time, which is later than the start of this event loop iteration.
     host.env().set_clock(running.started_us / 1000);
@@ -105,8 +123,23 @@ pub fn run_script(
     Ok(())
 }
 
+/// The script or function of a call, and the number of its keys.
+pub(super) fn find_code(
+    host: &mut (impl Coordinate + HasScripts),
+    command: CommandRef,
+    args: &Args<'_>,
+) -> Result<(Code, usize), Error> {
+    // For scripts a malformed number of keys is reported before an unknown script, for functions after it.
+    if matches!(command.run, Run::Server(ServerCommand::Fcall | ServerCommand::FcallRo)) {
+        let function = host.scripting().code_named(ScriptKind::Function, args[1]).ok_or(NO_FUNCTION)?;
+        return Ok((function, count_keys(args, BAD_KEYS)?));
+    }
+    let keys = count_keys(args, commands::error::NOT_INTEGER)?;
+    Ok((Code::Script(find_script(host, command, args)?), keys))
+}
+
 fn find_script(
-    host: &mut impl RunScripts,
+    host: &mut (impl Coordinate + HasScripts),
     command: CommandRef,
     args: &Args<'_>,
 ) -> Result<Rc<Script>, Error> {
@@ -118,7 +151,7 @@ fn find_script(
 }
 
 /// Within a cross-core transaction: loads a script that EVAL has brought to another core.
-fn fetch_script(host: &mut impl RunScripts, sha: &[u8]) -> Option<Rc<Script>> {
+fn fetch_script(host: &mut (impl Coordinate + HasScripts), sha: &[u8]) -> Option<Rc<Script>> {
     let cores = host.coordinator().has_lock().then(|| host.all_cores())?;
     let bodies = host.on_cores(&cores, |core| {
         let script = core.scripting().engine.script_of_sha(sha);
@@ -143,7 +176,7 @@ fn check_flags(
         return Err(WRITES_IN_READ);
     }
     let allows_oom = flags.has(Flags::ALLOW_OOM) || flags.has(Flags::NO_WRITES);
-    if host.is_out_of_memory() && !allows_oom {
+    if host.is_out_of_memory() && !allows_oom && !host.scripting().must_finish() {
         return Err(NO_MEMORY);
     }
     Ok(())
@@ -159,6 +192,13 @@ fn count_keys(args: &Args<'_>, malformed: Error) -> Result<usize, Error> {
 }
 
 impl Scripting {
+    pub(super) fn code_named(&self, kind: ScriptKind, name: &[u8]) -> Option<Code> {
+        match kind {
+            ScriptKind::Script => self.engine.script_of_sha(name).map(Code::Script),
+            ScriptKind::Function => self.engine.find_function(name).map(Code::Function),
+        }
+    }
+
     /// The flags of a command that runs now: those of its table row, or those that a script declares.
     #[inline]
     pub fn flags_of(&self, command: CommandRef, args: &Args<'_>) -> CommandFlags {

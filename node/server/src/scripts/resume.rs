@@ -5,11 +5,13 @@ use std::time::Duration;
 use base::probe::{self, Mark};
 use commands::{Args, Error};
 use resp::Reply;
+use scripting::Step;
 use smallvec::SmallVec;
 
 use crate::client::log_clients::HasLogClients;
 use crate::coordinator::Coordinate;
 use crate::scripts::drive::{TimeLimit, end_script, run_steps};
+use crate::scripts::running::Continuation;
 use crate::scripts::{
     Caller, Demotion, HasScripts, RemainingExec, RunScripts, RunningScript, ScriptKind, SuspendedScript,
 };
@@ -44,7 +46,7 @@ pub fn end_killed_script(host: &mut impl ResumeScripts) {
 /// Runs the suspended script, if there is one, for one time slice.
 pub fn run_slice(host: &mut impl ResumeScripts) {
     let Some(suspended) = host.scripting_mut().take_suspended() else { return };
-    let SuspendedScript { answer, command, args, proto, rest } = *suspended;
+    let SuspendedScript { next, command, args, proto, rest } = *suspended;
     let Some(&RunningScript { caller, started, started_us, is_cross_core, .. }) = host.scripting().running()
     else {
         return;
@@ -53,11 +55,14 @@ pub fn run_slice(host: &mut impl ResumeScripts) {
     if is_cross_core {
         host.resume_cross_core();
     }
-    // The script's clock is frozen at its start time.
+    // No key expires during a script.
     let now_ms = host.env().set_clock(started_us / 1000);
-    let step = host.scripting_mut().engine.resume(answer);
+    let step = match next {
+        Continuation::Answer(answer) => host.scripting_mut().engine.resume(answer),
+        Continuation::Retry(call) => Step::Call(call),
+    };
     match run_steps(host, step, TimeLimit::new(SLICE.as_nanos() as u64)) {
-        Err(answer) => host.scripting_mut().suspend(SuspendedScript { answer, command, args, proto, rest }),
+        Err(next) => host.scripting_mut().suspend(SuspendedScript { next, command, args, proto, rest }),
         Ok(finished) => {
             let mut reply = Reply::new(proto);
             end_script(host, finished, &mut reply);

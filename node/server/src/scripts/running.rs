@@ -1,15 +1,17 @@
 //! The state of the script that runs or is suspended.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
+use std::sync::Arc;
 
+use acl::User;
 use base::Slot;
 use bytes::Bytes;
 use commands::table::CommandRef;
 use resp::{Proto, Reply};
 use runtime::clock;
 use runtime::clock::TscInstant;
-use scripting::{Answer, Flags};
+use scripting::{Answer, Call, Flags};
 use store::DbIndex;
 
 use crate::client::exec_context::ExecContext;
@@ -22,6 +24,10 @@ pub struct RunningScript {
     /// SHA-1 of the script, or name of the function.
     pub(super) name: Rc<str>,
     pub(super) caller: Caller,
+    /// The caller's user, with the rules that it had at the start.
+    pub(super) user: Option<Arc<User>>,
+    /// Its declared keys, if MIGRATE may be moving their slot. They belong to this node even after it has deleted them.
+    pub(super) routed_keys: BTreeSet<Bytes>,
     /// The database that it has selected. The caller's stays as it is.
     pub(super) db: DbIndex,
     /// It is part of a cross-core transaction, so it may use the keys of all cores.
@@ -58,6 +64,8 @@ impl RunningScript {
             origin,
             name,
             caller,
+            user: None,
+            routed_keys: BTreeSet::new(),
             db: caller.context.db,
             is_cross_core: false,
             is_read_only: is_read_only || has(Flags::NO_WRITES),
@@ -69,16 +77,6 @@ impl RunningScript {
             started: TscInstant::now(),
             started_us: clock::unix_us(),
         }
-    }
-
-    /// Whether it has called a write command.
-    pub fn is_dirty(&self) -> bool {
-        self.is_dirty
-    }
-
-    /// Notes that it calls a write command.
-    pub fn mark_dirty(&mut self) {
-        self.is_dirty = true;
     }
 
     /// Whether it was killed.
@@ -122,10 +120,16 @@ pub struct RemainingExec {
     pub failure: Option<Reply>,
 }
 
-/// A script that was suspended because it exceeded its time limit.
+/// How a suspended script goes on.
+pub enum Continuation {
+    Answer(Answer),
+    /// This command has to wait for a script on another core.
+    Retry(Box<Call>),
+}
+
+/// A script that was suspended because it exceeded its time limit, or waits for one that has.
 pub(super) struct SuspendedScript {
-    /// The answer with which the engine resumes it.
-    pub(super) answer: Answer,
+    pub(super) next: Continuation,
     /// The command that started it.
     pub(super) command: CommandRef,
     /// The arguments of that command.

@@ -11,7 +11,7 @@ use crate::client::exec_context::ExecContext;
 use crate::command::{Demand, Execute, Obstacle};
 use crate::core::Core;
 use crate::exec::multi::resume_transaction;
-use crate::ingress::{admit_across_cores, run_data_across_cores, run_server_command};
+use crate::ingress::{admit_across_cores, check_script_write, run_data_across_cores, run_server_command};
 use crate::scripts::{Caller, Demotion, RemainingExec, ResumeScripts, RunScripts};
 
 impl RunScripts for Core {
@@ -47,11 +47,8 @@ impl RunScripts for Core {
         args: &Args<'_>,
         context: ExecContext,
     ) -> Result<(), Obstacle> {
-        admit_across_cores(self, demand, args, context)
-    }
-
-    fn writes_migrating_keys(&self, slot: Option<Slot>, command: CommandRef, args: &Args<'_>) -> bool {
-        self.migration.holds_command(slot, command, args, || self.scripting.flags_of(command, args))
+        admit_across_cores(self, demand, args, context)?;
+        check_script_write(self, demand, args).map_err(Obstacle::Route)
     }
 
     fn is_out_of_memory(&self) -> bool {

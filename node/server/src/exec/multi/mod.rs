@@ -36,6 +36,7 @@ impl<H: Execute + Authorize + Propagate + HasScripts + HasTelemetry> RunQueue fo
 fn run_transaction<H: RunQueue>(host: &mut H, client: &mut Client, transaction: Transaction) {
     // MULTI names no key, so its bytes are counted for the slot of EXEC.
     host.telemetry_mut().add_request_bytes(b"*1\r\n$5\r\nmulti\r\n".len());
+    host.scripting_mut().begin_request(transaction.has_write_command());
     host.begin_batch();
     client.reply_mut().array(transaction.queue().len());
     let (slot, mut queue) = (transaction.slot(), transaction.into_queue().into());

@@ -43,7 +43,12 @@ pub(super) fn run_on_each_core(
     let parts = host.on_cores(&cores, |core| {
         let is_first = core.env().index() == coordinator;
         let request = if is_first { request } else { request.step(request.command, request.words) };
-        let is_shown = request.command.has(table::WRITE) || core.locator().has_keys_of_process();
+        let writes = request.command.has(table::WRITE);
+        // A script that has written is not refused, but the keys of a replica are not its to change.
+        if writes && core.locator().is_read_only_replica() {
+            return (false, None);
+        }
+        let is_shown = writes || core.locator().has_keys_of_process();
         // The coordinator's part counts the call.
         (is_shown, (is_shown || is_first).then(|| run_as_job(core, request, &mut |_| ())))
     });

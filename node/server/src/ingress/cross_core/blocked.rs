@@ -17,7 +17,7 @@ use crate::coordinator::distinct;
 use crate::ingress::cross_core::RunAcrossCores;
 use crate::ingress::cross_core::keys::{Request, copies, run_data_across_cores};
 use crate::ingress::cross_core::locate::{admit_across_cores, locate};
-use crate::ingress::cross_core::replies_wait_for_siblings;
+use crate::ingress::cross_core::{replies_wait_for_siblings, whole};
 use crate::mesh::frame::Words;
 use crate::mesh::sized_message::Parcel;
 use crate::process::session::SessionId;
@@ -72,7 +72,9 @@ pub fn rerun_cross_core_wait(host: &mut (impl RunAcrossCores + Authorize + Unblo
     let (args, mut reply) = (&Args::new(&words), Reply::new(wait.proto()));
     // As with a wait in one slot, a lack of memory does not end it.
     let flags = command.flags & !commands::table::DENYOOM;
-    let admitted = match admit_across_cores(host, Demand::request(command, flags), args, context) {
+    let admitted = admit_across_cores(host, Demand::request(command, flags), args, context)
+        .and_then(|()| whole::check_command(host, command, args).map_err(Obstacle::Route));
+    let admitted = match admitted {
         Err(Obstacle::Later | Obstacle::State(_)) => return host.blocked_mut().postpone(session),
         // The owners of its keys are held now, unless one has refused.
         Ok(()) if wait.has_ended() => return,

@@ -5,8 +5,8 @@
 //! - Any other runs where it writes, and the other cores lend it their keys (`lend`).
 
 use bytes::Bytes;
-use commands::table::{CommandRef, Condition, CrossCore, Lend, Split};
-use commands::{Args, Block, CommandResult, Error, table};
+use commands::table::{CommandRef, Condition, CrossCore, Split};
+use commands::{Args, Block, CommandResult, table};
 use resp::{IntegerText, ParsedReply, Proto, Reply};
 
 use crate::client::assembly::merge_split;
@@ -24,9 +24,6 @@ use crate::ingress::cross_core::scan::scan_cores;
 use crate::keyspace::{in_database, key_exists};
 use crate::mesh::frame::Words;
 use crate::mesh::sized_message::Parcel;
-
-const MOVE_IS_UNSAFE: Error =
-    Error::new("CROSSSLOT With synchronous-replication, data can only move between keys of the same slot");
 
 /// From this number of keys on, the cores work in parallel, although their threads must be woken for that.
 const PARALLEL_KEYS_MIN: usize = 256;
@@ -96,9 +93,6 @@ pub fn run_data_across_cores(
         }
         _ => {}
     }
-    if may_lose_value(host, command, args) {
-        return Err(MOVE_IS_UNSAFE);
-    }
     let keys = keys_of(command, args);
     let owners = locate(host, Demand::step(command), &keys, context).map_err(Obstacle::into_error)?;
     let first = owners.first().copied().unwrap_or(host.env().index());
@@ -119,16 +113,6 @@ pub fn run_data_across_cores(
     let Outcome { resp, block } = outcome?;
     reply.raw(&resp);
     block.map_or(Ok(()), |block| block_across_cores(host, request, &block))
-}
-
-/// Whether a failover could leave a value at neither of two keys, although no acknowledged write may be lost: each core is
-/// replicated by itself. It goes by slots, so that a command does not begin to fail when slots move.
-fn may_lose_value(host: &impl RunAcrossCores, command: CommandRef, args: &Args<'_>) -> bool {
-    command.cross_core == CrossCore::Lend(Lend::Move)
-        && host.env().config().ringmaster.synchronous_replication
-        && host.env().process().core_count() > 1
-        && !host.data().is_replaying()
-        && slot_of(command, args).is_none()
 }
 
 /// Runs a command whose keys are all on `core`.

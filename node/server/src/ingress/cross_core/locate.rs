@@ -22,7 +22,7 @@ use crate::keyspace::{Data, KeyReader};
 use crate::mesh::sized_message::Parcel;
 use crate::migration::Migration;
 use crate::process::env::Env;
-use crate::scripts::Scripting;
+use crate::scripts::{HasScripts, Scripting};
 
 /// How many cores are asked for one key. The limit breaks a loop of cores that each take the other for the owner.
 const HOPS_MAX: usize = 64;
@@ -36,6 +36,8 @@ struct Question {
     coordinator: u16,
     demand: Demand,
     context: ExecContext,
+    /// See [`Coordinator::note_unmoved`](crate::coordinator::Coordinator::note_unmoved).
+    is_unmoved: bool,
 }
 
 view! {
@@ -52,7 +54,7 @@ view! {
 }
 
 /// Finds the owners of keys, and asks them whether a command may run.
-pub trait LocateKeys: HasLocator + Coordinate + Admit {
+pub trait LocateKeys: HasLocator + HasScripts + Coordinate + Admit {
     /// Takes the slots that siblings have handed over to this core, ahead of its other messages.
     fn adopt_arrived_slots(&mut self);
 
@@ -60,7 +62,11 @@ pub trait LocateKeys: HasLocator + Coordinate + Admit {
     fn settle_moving_slots(&mut self, cores: &[u16]);
 }
 
-impl Locator<'_> {
+impl<'a> Locator<'a> {
+    pub(super) fn cluster(&self) -> &'a Cluster {
+        self.cluster
+    }
+
     /// The sibling that this core takes for the owner of `slot`.
     pub fn serving_sibling(&self, slot: Slot) -> Option<u16> {
         self.cluster.serving_sibling(slot)
@@ -80,6 +86,13 @@ impl Locator<'_> {
     /// See [`Cluster::has_keys_of_process`].
     pub fn has_keys_of_process(&self) -> bool {
         self.cluster.has_keys_of_process()
+    }
+
+    /// Whether only its master may change the keys of this core.
+    pub fn is_read_only_replica(&self) -> bool {
+        self.cluster.myself().is_replica()
+            && (self.env.config().replication.replica_read_only || self.cluster.config().synchronous)
+            && !self.scripting.outlives_master()
     }
 
     /// Whether keys of `slot` are being sent away.
@@ -124,7 +137,12 @@ impl Locator<'_> {
             let mut presence = KeysPresent::default();
             presence.add(
                 key,
-                KeyReader::new(self.env, self.cluster, self.data).has_key(question.context.db, slot, key),
+                question.is_unmoved
+                    || KeyReader::new(self.env, self.cluster, self.data).has_key(
+                        question.context.db,
+                        slot,
+                        key,
+                    ),
             );
             presence
         });
@@ -166,7 +184,8 @@ pub fn admit_across_cores(
     args: &Args<'_>,
     context: ExecContext,
 ) -> Result<(), Obstacle> {
-    let (command, question) = (demand.command, Question { coordinator: host.env().index(), demand, context });
+    let (command, question) =
+        (demand.command, Question { coordinator: host.env().index(), demand, context, is_unmoved: false });
     if confirmed_slot(host, command, args).is_some() {
         return Ok(());
     }
@@ -188,7 +207,8 @@ pub fn admit_across_cores(
 
 fn ask_all_cores(host: &mut impl LocateKeys, question: Question) -> Result<(), Obstacle> {
     let answers = host.visit_cores(&host.all_cores(), |core| {
-        let writes = question.demand.command.flags & MAY_WRITE != 0;
+        // A script cannot wait later, not even to read.
+        let writes = question.demand.command.flags & MAY_WRITE != 0 || question.demand.command.is_script();
         let is_migrating = core.locator().has_keys_in_transit(writes);
         // A write that is on its way after its key would arrive in the other database, beside a key of the same name.
         if question.demand.command.name == "swapdb" && core.locator().cluster.has_open_slots() {
@@ -213,7 +233,7 @@ pub(super) fn locate(
     context: ExecContext,
 ) -> Result<Cores, Obstacle> {
     let slots: SmallVec<[Slot; 12]> = keys.iter().map(|key| key_slot(key)).collect();
-    let question = Question { coordinator: host.env().index(), demand, context };
+    let question = Question { coordinator: host.env().index(), demand, context, is_unmoved: false };
     if let Some(cores) = ask_replicas(host, question, keys, &slots) {
         return Ok(cores);
     }
@@ -316,12 +336,19 @@ pub fn confirm_owners(host: &mut impl LocateKeys, slots: &[Slot]) {
 /// Asks one core after another for `key`, as a cluster client follows MOVED and ASK.
 fn follow_key(host: &mut impl LocateKeys, question: Question, key: &[u8]) -> Result<u16, Obstacle> {
     let (mut at, mut asking) = (host.env().index(), false);
+    let question =
+        Question { is_unmoved: host.coordinator().is_unmoved(question.context.db, key), ..question };
     for _ in 0..HOPS_MAX {
-        let answer = host.on_core(at, |core| {
+        let (answer, is_source) = host.on_core(at, |core| {
             let answer = next_hop(core, question, key, asking);
-            Parcel::new(|| answer.clone())
+            (Parcel::new(|| answer.clone()), core.locator().cluster.migrating_to(key_slot(key)).is_some())
         });
-        let Some(next) = answer.open()? else { return Ok(at) };
+        let Some(next) = answer.open()? else {
+            if is_source {
+                host.coordinator_mut().note_unmoved(question.context.db, key);
+            }
+            return Ok(at);
+        };
         probe::mark(Mark::TransactionFollowsKey);
         (at, asking) = next;
     }

@@ -3,6 +3,7 @@
 //!
 //! - This file: the beginning and the end of such a request. In between, `exec` runs it like any other.
 //! - `locate`: finds the owners of keys, and asks them whether a command may run.
+//! - `whole`: refuses a request that could be applied in part.
 //! - `keys`, `lend`: data commands on named keys.
 //! - `all_cores`, `scan`: commands on whole databases, and commands about the server.
 //! - `blocked`: commands that wait for keys of several slots.
@@ -13,23 +14,26 @@ mod keys;
 mod lend;
 mod locate;
 mod scan;
+mod whole;
 
 pub use all_cores::run_server_command;
 use base::probe::{self, Mark};
 use base::{Random, key_slot};
 pub use blocked::rerun_cross_core_wait;
 use commands::Args;
-use commands::table::{CommandRef, CrossCore, Run};
+use commands::table::{CommandRef, CrossCore, Run, WRITE};
 pub use keys::run_data_across_cores;
 pub(super) use keys::{copies, keys_of, slot_of};
 pub use locate::{LocateKeys, admit_across_cores};
 pub(super) use locate::{Locator, confirm_owners, counts_moving_keys};
+pub use whole::check_script_write;
 
 use crate::blocking::HasBlocked;
 use crate::client::HasClients;
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
 use crate::client::log_clients::HasLogClients;
+use crate::client::pause::MAY_WRITE;
 use crate::client::reply_queue::ReplyEntry;
 use crate::client::transaction::Transaction;
 use crate::command::{Demand, Execute, Obstacle};
@@ -173,26 +177,26 @@ fn admit_request(
 ) -> Result<(), Obstacle> {
     let context = host.exec_context(client);
     let Some(transaction) = client.transaction_mut().filter(|transaction| transaction.is_queueing()) else {
-        return admit_across_cores(
-            host,
-            Demand::request(command, host.flags_of(command, args)),
-            args,
-            context,
-        );
+        admit_across_cores(host, Demand::request(command, host.flags_of(command, args)), args, context)?;
+        return whole::check_command(host, command, args).map_err(Obstacle::Route);
     };
     let mut slots = Vec::new();
     for queued in transaction.queue() {
         slots.extend(keys_of(queued.command, &Args::new(&queued.words())).iter().map(|key| key_slot(key)));
     }
     confirm_owners(host, &slots);
+    let writes = transaction.has_write_command();
     for queued in transaction.queue() {
+        // Beside a write, a script is not refused once it has begun.
+        let script_writes = writes && queued.command.is_script() && queued.flags & MAY_WRITE != 0;
         admit_across_cores(
             host,
-            Demand::request(queued.command, queued.flags),
+            Demand::request(queued.command, queued.flags | if script_writes { WRITE } else { 0 }),
             &Args::new(&queued.words()),
             ExecContext { db: queued.db, ..context },
         )?;
     }
+    whole::check_queue(host, transaction.queue()).map_err(Obstacle::Route)?;
     let watched = transaction.unwatch_siblings();
     transaction.set_changed_at_sibling(
         host.on_cores(&watched, |core| end_watches(core, context.session)).contains(&true),

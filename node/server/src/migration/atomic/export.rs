@@ -15,6 +15,7 @@ use store::Databases;
 use crate::client::pause::Resume;
 use crate::cluster_node::{ClusterEvents, HasCluster, HasClusterNode};
 use crate::command::Execute;
+use crate::coordinator::Coordinate;
 use crate::eviction::EvictionHost;
 use crate::keyspace::Data;
 use crate::mesh::HasMesh;
@@ -28,7 +29,6 @@ use crate::migration::atomic::to_redis::RedisRequest;
 use crate::migration::log::{Direction, MigrationJob, random_name};
 use crate::migration::{HasMigration, Migration};
 use crate::process::env::Env;
-use crate::propagation::Propagate;
 use crate::replication::{HasReplication, Replication};
 use crate::scheduler::HasScheduler;
 use crate::scheduler::tasks::Spawn;
@@ -64,7 +64,7 @@ pub trait ExportHost:
     + HasTls
     + HasScheduler
     + HasScripts
-    + Propagate
+    + Coordinate
     + Spawn
     + EvictionHost
     + ClusterEvents
@@ -190,6 +190,9 @@ impl<H: ExportHost> Task<H> {
         asked: Option<RedisRequest>,
         duplicated_bytes: &mut u64,
     ) -> Result<(), MigrationError> {
+        while self.host.borrow_mut().announce_obstacle().is_err() {
+            executor::yield_now().await;
+        }
         self.grant().await_replicas().await?;
         let link = match asked {
             Some(request) => request.accept(&self.host).await?,

@@ -12,8 +12,8 @@ use std::collections::{HashMap, HashSet};
 
 use base::Slot;
 use bytes::Bytes;
+use commands::Args;
 use commands::table::{CommandRef, Flags};
-use commands::{Args, table};
 
 use crate::client::pause::MAY_WRITE;
 
@@ -98,8 +98,7 @@ impl MigratingKeys {
         if flags & MAY_WRITE == 0 {
             return self.holds_reads(slot);
         }
-        // A script may write keys that it does not declare.
-        let mut holds = command.has(table::NO_MANDATORY_KEYS) || self.blocked_slots.contains_key(&slot);
+        let mut holds = self.blocked_slots.contains_key(&slot);
         let _ = command.each_written_key(args, &mut |i| holds |= self.holds_key(args[i]));
         holds
     }
@@ -122,14 +121,9 @@ mod tests {
         let keys = [Bytes::from_static(b"a"), Bytes::from_static(b"a"), Bytes::from_static(b"b")];
         migrating.add(Slot::ZERO, &keys);
         assert!(migrating.holds_slot(Slot::ZERO));
-        for line in [
-            "set a 1",
-            "del x b",
-            "copy x a",
-            "migrate h 1 a 0 0",
-            "eval return 0",
-            "xreadgroup group g c streams a >",
-        ] {
+        for line in
+            ["set a 1", "del x b", "copy x a", "migrate h 1 a 0 0", "xreadgroup group g c streams a >"]
+        {
             assert!(holds(&migrating, line), "{line}");
         }
         for line in ["get a", "set x 1", "copy a x", "sort a", "xread streams a 0"] {

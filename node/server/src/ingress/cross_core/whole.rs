@@ -1,0 +1,102 @@
+//! Refuses a request that could be applied in part, although each of its commands is admitted.
+
+use commands::table::{self, CommandRef, CrossCore, Lend};
+use commands::{Args, CommandResult, Error};
+
+use crate::client::transaction::Queued;
+use crate::cluster_node::route;
+use crate::command::Demand;
+use crate::ingress::cross_core::LocateKeys;
+use crate::ingress::split::split_of;
+use crate::mesh::sized_message::Parcel;
+use crate::scripts::{Reach, note_stray};
+
+const SEVERAL_SLOTS: Error = Error::new(
+    "CROSSSLOT With synchronous-replication, a request can only write keys of the same slot. Declare its keys and \
+     give them a hash tag, or set synchronous-replication-cross-slot",
+);
+
+const KEYS_ELSEWHERE: Error =
+    Error::new("TRYAGAIN Script may access undeclared keys, and this process does not serve all slots");
+
+/// Checks a request of one command or script.
+pub(super) fn check_command(
+    host: &mut impl LocateKeys,
+    command: CommandRef,
+    args: &Args<'_>,
+) -> CommandResult {
+    if command.is_script() {
+        return check(host, |host| Reach::of_command(host, command, args));
+    }
+    // These write one key, or keys that do not depend on each other.
+    let is_harmless = matches!(command.cross_core, CrossCore::Lend(Lend::FirstExisting | Lend::EachStream))
+        || split_of(host.env().config(), command).is_some();
+    if is_harmless || !command.has(table::WRITE) || !allows_one_slot(host) {
+        return Ok(());
+    }
+    let reach = Reach::of_command(host, command, args);
+    let first = reach.written_slots().next().flatten();
+    if reach.written_slots().all(|slot| slot.is_some() && slot == first) {
+        Ok(())
+    } else {
+        Err(SEVERAL_SLOTS)
+    }
+}
+
+/// Checks the commands of EXEC.
+pub(super) fn check_queue(host: &mut impl LocateKeys, queue: &[Queued]) -> CommandResult {
+    check(host, |host| Reach::of_queue(host, queue))
+}
+
+fn check<H: LocateKeys>(host: &mut H, reach: impl FnOnce(&mut H) -> Reach) -> CommandResult {
+    let cluster = host.locator().cluster();
+    // So it is for a moment while the cores of a process fail over one by one.
+    let lacks_slots = host.env().is_standalone_for(true)
+        && cluster.process_votes() < cluster.size()
+        && !cluster.is_process_of_replicas();
+    let (allows_one_slot, may_move) = (allows_one_slot(host), host.env().process().any_core_holds_writes());
+    if !(lacks_slots || allows_one_slot || may_move) {
+        return Ok(());
+    }
+    let reach = reach(host);
+    if allows_one_slot && !keeps_to_one_slot(host, &reach) {
+        return Err(SEVERAL_SLOTS);
+    }
+    let core_of = |slot| route::serving_core(host.locator().cluster(), host.env().index(), slot);
+    if lacks_slots && reach.undeclared_slots().any(|slot| slot.and_then(core_of).is_none()) {
+        return Err(KEYS_ELSEWHERE);
+    }
+    let answers = host.visit_cores(&host.cores_of_transaction(), |core| {
+        Parcel::new(|| reach.check_open_slots(core.locator().cluster()))
+    });
+    answers.into_iter().map(Parcel::open).fold(Ok(()), Result::and)
+}
+
+/// Checks a command of a script against what was assumed of the script. If that was wrong after a write, the script goes
+/// on: to stop it would do for certain what a failover might.
+#[inline]
+pub fn check_script_write(host: &mut impl LocateKeys, demand: Demand, args: &Args<'_>) -> CommandResult {
+    if demand.command.has(table::WRITE) && allows_one_slot(host) {
+        let reach = Reach::of_command(host, demand.command, args);
+        match keeps_to_one_slot(host, &reach) {
+            true => {}
+            false if demand.may_refuse => return Err(SEVERAL_SLOTS),
+            false => note_stray(host),
+        }
+    }
+    Ok(())
+}
+
+/// Whether a failover must lose nothing, but could keep what a request has written on one core and not on another. The rule
+/// goes by slots and not by cores, so that a request does not begin to fail when slots move.
+#[inline]
+fn allows_one_slot(host: &impl LocateKeys) -> bool {
+    let config = &host.env().config().ringmaster;
+    config.synchronous_replication
+        && !config.synchronous_replication_cross_slot
+        && host.locator().cluster().fails_over_by_core()
+}
+
+fn keeps_to_one_slot(host: &mut impl LocateKeys, reach: &Reach) -> bool {
+    reach.written_slots().all(|slot| slot.is_some_and(|slot| host.coordinator_mut().writes_only(slot)))
+}

@@ -1,0 +1,182 @@
+//! The slots that a script or a transaction can reach. A write cannot be undone, so whatever would refuse one of its
+//! commands must refuse the request before it begins.
+//!
+//! Where the text of a script does not show a key, the convention of Redis Cluster is assumed: a script whose declared
+//! keys have a hash tag stays with that tag, and so does any script on a core's own port. A function is assumed to stay
+//! in the slots of its keys, unless it has the flag `allow-cross-slot-keys`. Other scripts can reach any slot.
+
+use base::{Slot, hash_tag, key_slot};
+use cluster::Cluster;
+use commands::table::{self, CommandRef, CrossCore};
+use commands::{Args, CommandResult, Error};
+use scripting::Flags;
+
+use crate::client::transaction::Queued;
+use crate::cluster_node::route::{self, TRY_AGAIN};
+use crate::coordinator::Coordinate;
+use crate::scripts::HasScripts;
+use crate::scripts::prepare::{Code, find_code};
+use crate::scripts::summary::{Source, Summary, Usage};
+
+const UNDECLARED_KEY_MIGRATING: Error =
+    Error::new("TRYAGAIN Script may access undeclared keys during rehashing of their slot");
+
+/// A use of a key.
+struct Access {
+    /// `None` for any slot.
+    slot: Option<Slot>,
+    /// Routing has not seen the key.
+    is_undeclared: bool,
+    usage: Usage,
+}
+
+/// The keys that a request can use.
+#[derive(Default)]
+pub struct Reach {
+    accesses: Vec<Access>,
+    is_cross_core: bool,
+}
+
+fn has_tag(key: &[u8]) -> bool {
+    hash_tag(key).len() < key.len()
+}
+
+impl Reach {
+    pub fn of_command(
+        host: &mut (impl Coordinate + HasScripts),
+        command: CommandRef,
+        args: &Args<'_>,
+    ) -> Reach {
+        let mut reach = Reach::of_queue(host, &[]);
+        reach.add(host, command, args);
+        reach
+    }
+
+    pub fn of_queue(host: &mut (impl Coordinate + HasScripts), queue: &[Queued]) -> Reach {
+        let mut reach = Reach { accesses: Vec::new(), is_cross_core: host.coordinator().is_open() };
+        queue.iter().for_each(|queued| reach.add(host, queued.command, &Args::new(&queued.words())));
+        reach
+    }
+
+    fn add(&mut self, host: &mut (impl Coordinate + HasScripts), command: CommandRef, args: &Args<'_>) {
+        if !command.is_script() {
+            self.add_command(command, args);
+        // A script that is not found fails before it uses a key.
+        } else if let Ok((code, keys)) = find_code(host, command, args) {
+            let is_read_only = command.has(table::READONLY) || code.has(Flags::NO_WRITES);
+            let (first, (keys, rest)) = (self.accesses.len(), args[3..].split_at(keys));
+            self.add_script(&code, keys, rest);
+            self.accesses[first..].iter_mut().for_each(|access| access.usage.writes &= !is_read_only);
+        }
+    }
+
+    /// Adds a command that is no script.
+    pub fn add_command(&mut self, command: CommandRef, args: &Args<'_>) {
+        if command.name == "swapdb" {
+            self.add_any_slot(Usage::SWAP);
+        }
+        let joins = matches!(command.cross_core, CrossCore::Lend(_));
+        let crosses_databases = commands::other_database(&command, args).is_some();
+        // A command with a malformed number of keys names none. Its handler refuses it.
+        let _ = command.each_key_use(args, &mut |at, flags| {
+            let writes = command.has(table::WRITE) && command.changes_key(flags);
+            self.add_key(args[at], false, Usage { writes, joins, crosses_databases });
+        });
+    }
+
+    fn add_script(&mut self, code: &Code, keys: &[&[u8]], rest: &[&[u8]]) {
+        let is_free = keys.is_empty() || code.has(Flags::ALLOW_CROSS_SLOT) || code.has_strayed().get();
+        let script = match code {
+            Code::Script(script) => script,
+            Code::Function(_) if is_free => return self.add_any_slot(Usage::UNKNOWN),
+            Code::Function(_) => {
+                return keys.iter().for_each(|key| self.add_key(key, has_tag(key), Usage::UNKNOWN));
+            }
+        };
+        let stays = !is_free && (!self.is_cross_core || keys.iter().all(|key| has_tag(key)));
+        for &(ref source, usage) in &Summary::of(script).keys {
+            match source {
+                Source::Declared => keys.iter().for_each(|key| self.add_key(key, false, usage)),
+                Source::Literal(key) => self.add_key(key, !keys.contains(&&key[..]), usage),
+                Source::Element(number) => {
+                    if let Some(key) = rest.get(*number as usize - 1) {
+                        self.add_key(key, !keys.contains(key), usage);
+                    }
+                }
+                Source::Unknown if stays => keys.iter().for_each(|key| self.add_key(key, true, usage)),
+                Source::Unknown | Source::All => {
+                    keys.iter().for_each(|key| self.add_key(key, false, usage));
+                    self.add_any_slot(usage);
+                }
+            }
+        }
+    }
+
+    fn add_key(&mut self, key: &[u8], is_undeclared: bool, usage: Usage) {
+        // Only keys of the same slot are hard to join, and only if they can be on two cores.
+        let usage = Usage { joins: usage.joins && self.is_cross_core && has_tag(key), ..usage };
+        self.accesses.push(Access { slot: Some(key_slot(key)), is_undeclared, usage });
+    }
+
+    fn add_any_slot(&mut self, usage: Usage) {
+        self.accesses.push(Access {
+            slot: None,
+            is_undeclared: true,
+            usage: Usage { joins: false, ..usage },
+        });
+    }
+
+    /// The slots that it can write, with `None` for any slot.
+    pub fn written_slots(&self) -> impl Iterator<Item = Option<Slot>> {
+        self.accesses.iter().filter(|access| access.usage.writes).map(|access| access.slot)
+    }
+
+    /// The uses that must not fail, which are none if the request only reads.
+    fn vital(&self) -> impl Iterator<Item = &Access> {
+        let writes = self.written_slots().next().is_some();
+        self.accesses.iter().filter(move |_| writes)
+    }
+
+    /// The slots of the undeclared keys of a request that writes, with `None` for any slot.
+    pub fn undeclared_slots(&self) -> impl Iterator<Item = Option<Slot>> {
+        self.vital().filter(|access| access.is_undeclared).map(|access| access.slot)
+    }
+
+    /// Refuses the request if one of its commands could fail because MIGRATE has moved a slot of this node in part.
+    pub fn check_open_slots(&self, cluster: &Cluster) -> CommandResult {
+        // For a cross-core transaction, the source of a slot speaks for its target.
+        let slots = cluster.open_slots().filter(|slot| !self.is_cross_core || cluster.serves(*slot));
+        for slot in slots.filter(|_| cluster.myself().is_master()) {
+            let follows_keys = self.is_cross_core
+                && route::migrates_to_sibling(cluster, slot)
+                && !cluster.config().synchronous
+                && !cluster.is_move_interrupted(slot);
+            for access in self.vital().filter(|access| access.slot.is_none_or(|own| own == slot)) {
+                if access.usage.joins || access.usage.crosses_databases {
+                    return Err(TRY_AGAIN);
+                }
+                if access.is_undeclared && !follows_keys {
+                    return Err(UNDECLARED_KEY_MIGRATING);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Tells all cores that the running script has left the slots that were assumed for it, so that this is not assumed again.
+pub fn note_stray(host: &mut (impl Coordinate + HasScripts)) {
+    let Some(running) = host.scripting().running() else { return };
+    let (kind, name) = (running.origin, running.name.to_string());
+    let is_news = host.on_cores(&host.all_cores(), |core| {
+        core.scripting()
+            .code_named(kind, name.as_bytes())
+            .is_some_and(|code| !code.has_strayed().replace(true))
+    });
+    if is_news.contains(&true) {
+        runtime::log::warning!(
+            "Script {name} has written outside the slot of its keys, which synchronous-replication cannot protect. \
+             Its further calls are refused."
+        );
+    }
+}

@@ -1,0 +1,259 @@
+//! A script or a transaction is refused before its first write, or not at all.
+
+use std::net::TcpListener;
+
+use kit::{Client, Process, ringmaster, wait_until};
+
+use crate::nodes::{ask, attach, is_master};
+use crate::one_server::{Server, expect, next, send};
+
+/// The slot of `b`, which is on the first core.
+const SLOT: u16 = 3300;
+
+/// Begins a script on the second core that debits `a`, computes for a while, and only then turns to `b`.
+fn begin_transfer(server: &Server) -> Client {
+    let mut caller = server.client_on(1);
+    expect(&mut caller, "SET a 1;SET b 0", "+OK");
+    let script = "redis.call('decr', KEYS[1]) redis.log(redis.LOG_WARNING, 'debited') \
+        for i = 1, 6e7 do end return redis.call('incr', 'b')";
+    send(&mut caller, &format!("EVAL \"{script}\" 1 a"));
+    wait_until("the script has written", || server.process.log().contains("debited"));
+    caller
+}
+
+fn patient_server(more: &[&str]) -> Server {
+    Server::start(2, &[&["--busy-reply-threshold", "60000"], more].concat())
+}
+
+/// An empty master that knows all cores, and its ID.
+fn join(server: &Server) -> (Process, String) {
+    let other = ringmaster(1, &[]);
+    ask(&other, &format!("CLUSTER MEET 127.0.0.1 {}", server.process.port));
+    let id = other.connect_when_ok().line("CLUSTER MYID").text();
+    wait_until("all know it", || {
+        (0..2).all(|core| server.core(core).line("CLUSTER NODES").text().contains(&id))
+    });
+    (other, id)
+}
+
+/// A replica of the first core.
+fn add_replica(server: &Server, args: &[&str]) -> Process {
+    let replica = ringmaster(1, args);
+    attach(&replica, &server.process);
+    replica.connect_when_ok();
+    wait_until("all know it", || {
+        (0..2).all(|core| server.core(core).line("CLUSTER NODES").text().contains("slave"))
+    });
+    replica
+}
+
+fn open_slot(source: &mut Client, target: &mut Client) {
+    let [from, to] = [&mut *source, &mut *target].map(|node| node.line("CLUSTER MYID").text());
+    expect(target, &format!("CLUSTER SETSLOT {SLOT} IMPORTING {from}"), "+OK");
+    expect(source, &format!("CLUSTER SETSLOT {SLOT} MIGRATING {to}"), "+OK");
+}
+
+/// Sends `b` to a target that does not answer until it is dropped.
+fn begin_migrate(source: &mut Client) -> impl Sized + use<> {
+    let target = TcpListener::bind("127.0.0.1:0").unwrap();
+    send(source, &format!("MIGRATE 127.0.0.1 {} b 0 60000", target.local_addr().unwrap().port()));
+    target.accept().unwrap()
+}
+
+#[test]
+fn migrate_waits_for_a_script_on_another_core() {
+    let server = patient_server(&[]);
+    let (mut source, mut caller) = (server.core(0), begin_transfer(&server));
+    let _target = begin_migrate(&mut source);
+    assert_eq!(next(&mut caller), ":1");
+}
+
+#[test]
+fn a_slot_migration_waits_for_a_script_on_another_core() {
+    let server = patient_server(&[]);
+    let (other, id) = join(&server);
+    let mut caller = begin_transfer(&server);
+    expect(&mut server.core(0), &format!("CLUSTER MIGRATESLOTS SLOTSRANGE {SLOT} {SLOT} NODE {id}"), "+OK");
+    assert_eq!(next(&mut caller), ":1");
+    wait_until("the credit has moved", || ask(&other, "GET b") == "1");
+}
+
+#[test]
+fn a_manual_failover_waits_for_a_script_on_another_core() {
+    let patience = ["--cluster-manual-failover-timeout", "60000"];
+    let server = patient_server(&[&patience[..], &["--ingress-standalone", "yes"]].concat());
+    let replica = add_replica(&server, &patience);
+    let mut caller = begin_transfer(&server);
+    assert_eq!(ask(&replica, "CLUSTER FAILOVER"), "OK");
+    assert_eq!(next(&mut caller), ":1");
+    wait_until("the replica serves the credit", || is_master(&replica) && ask(&replica, "GET b") == "1");
+    wait_until("the other core knows", || {
+        server.core(1).line("GET b").text().ends_with(&format!(":{}", replica.port))
+    });
+    expect(&mut caller, r#"EVAL "redis.call('decr', KEYS[1]) redis.call('incr', 'b')" 1 a"#, "-TRYAGAIN");
+    expect(&mut caller, "GET a", "0");
+}
+
+#[test]
+fn a_script_waits_for_a_slow_one_on_the_port_of_another_core() {
+    let server = Server::start(2, &["--busy-reply-threshold", "10"]);
+    let (mut slow, mut caller) = (server.core(0), server.client_on(1));
+    send(&mut slow, r#"EVAL "while true do end" 0"#);
+    wait_until("it is suspended", || ask(&server.process, "PING").starts_with("BUSY"));
+    send(&mut caller, r#"EVAL "redis.call('decr', KEYS[1]) return redis.call('incr', 'b')" 1 a"#);
+    wait_until("the script has begun", || server.core(1).line("EXISTS a") != kit::Value::Integer(0));
+    expect(&mut server.core(0), "SCRIPT KILL", "+OK");
+    assert_eq!(next(&mut caller), ":1");
+}
+
+#[test]
+fn a_script_on_the_own_port_waits_for_keys_of_other_slots() {
+    let server = Server::start(1, &[]);
+    let (mut source, mut caller) = (server.core(0), server.core(0));
+    expect(&mut caller, "SET b 0", "+OK");
+    let target = begin_migrate(&mut source);
+    send(&mut caller, r#"EVAL "redis.call('decr', KEYS[1]) return redis.call('incr', 'b')" 1 a"#);
+    wait_until("it has arrived", || ask(&server.process, "CLIENT LIST").contains("cmd=eval"));
+    drop(target);
+    assert_eq!(next(&mut caller), ":1");
+}
+
+#[test]
+fn a_slot_that_is_half_in_another_process_tears_nothing() {
+    let server = Server::start(2, &[]);
+    let (other, _) = join(&server);
+    expect(&mut server.client(), "SET b 0", "+OK");
+    open_slot(&mut server.core(0), &mut Client::connect(other.port));
+    for mut client in [server.core(0), server.client_on(0), server.client_on(1)] {
+        let undeclared = r#"EVAL "redis.call('incr', KEYS[1]) redis.call('incr', '{b}' .. 1)" 1 b"#;
+        expect(&mut client, undeclared, "-TRYAGAIN");
+        expect(&mut client, &format!("MULTI;INCR b;{undeclared};EXEC"), "-TRYAGAIN");
+        expect(&mut client, "GET b", "0");
+        let again =
+            r#"EVAL "repeat redis.call('del', KEYS[1]) until 1 return redis.call('set', KEYS[1], 0)" 1 b"#;
+        expect(&mut client, again, "+OK");
+        expect(&mut client, &format!("MULTI;DEL b;{again};DEL b;SET b 0;EXEC"), "*[:1, +OK, :1, +OK]");
+    }
+}
+
+#[test]
+fn a_slot_that_is_on_two_cores_tears_nothing() {
+    let server = Server::start(2, &[]);
+    expect(&mut server.client(), "SET a 0;RPUSH {b}1 job", ":1");
+    open_slot(&mut server.core(0), &mut server.core(1));
+    for mut client in [server.client_on(0), server.client_on(1)] {
+        for request in [
+            "MULTI;INCR a;RPOPLPUSH {b}1 {b}2;EXEC",
+            "MULTI;RPUSH {b}1 more;MOVE {b}1 1;EXEC",
+            r#"EVAL "redis.call('incr', 'a') redis.call('rpoplpush', KEYS[1], KEYS[2])" 2 {b}1 {b}2"#,
+            r#"EVAL "redis.call('incr', 'a') redis.call('swapdb', 0, 1)" 0"#,
+        ] {
+            expect(&mut client, request, "-");
+            expect(&mut client, "MULTI;GET a;LLEN {b}1;EXEC", "*[0, :1]");
+        }
+        expect(&mut client, r#"EVAL "redis.call('incr', 'c') return redis.call('incr', '{b}' .. 3)" 0"#, ":");
+    }
+}
+
+#[test]
+fn full_memory_does_not_stop_a_script_after_its_transaction_has_written() {
+    let server = Server::start(1, &[]);
+    let mut client = server.core(0);
+    expect(&mut client, r#"SET b 1;MULTI;DEL b;EVAL "return redis.call('incr', KEYS[1])" 1 {b}2"#, "+QUEUED");
+    expect(&mut server.core(0), "CONFIG SET maxmemory 1", "+OK");
+    expect(&mut client, "EXEC", "*[:1, :1]");
+    expect(&mut client, r#"EVAL "return redis.call('incr', KEYS[1])" 1 {b}2"#, "-OOM");
+}
+
+#[test]
+fn a_slow_script_keeps_its_permissions() {
+    let server = Server::start(2, &["--busy-reply-threshold", "10"]);
+    let mut caller = server.core(0);
+    let script = "redis.call('decr', 'b') while not redis.call('info', 'errorstats'):find('WRONGPASS') do end \
+        return redis.call('incr', 'b')";
+    send(&mut caller, &format!("EVAL \"{script}\" 0"));
+    wait_until("it is suspended", || ask(&server.process, "PING").starts_with("BUSY"));
+    expect(&mut server.core(1), "ACL SETUSER default -incr", "+OK");
+    expect(&mut server.core(0), "AUTH nobody wrong", "-WRONGPASS");
+    assert_eq!(next(&mut caller), ":0");
+}
+
+#[test]
+fn time_advances_in_a_slow_script_but_no_key_expires() {
+    let server = Server::start(2, &["--busy-reply-threshold", "10"]);
+    let script = "local function now() local t = redis.call('time') return t[1] * 1e6 + t[2] end \
+        local start = now() redis.call('set', 'b', 'kept', 'px', 1) \
+        while now() < start + 5e4 do end return redis.call('get', 'b')";
+    for mut client in [server.core(0), server.client_on(1)] {
+        expect(&mut client, &format!("EVAL \"{script}\" 0"), "kept");
+    }
+}
+
+#[test]
+fn a_script_that_has_written_does_not_flush_a_replica() {
+    let master = Server::start(1, &[]);
+    expect(&mut master.core(0), &format!("SET a kept;CLUSTER DELSLOTS {SLOT}"), "+OK");
+    let ingress = kit::free_ports(1);
+    let mixed = ringmaster(2, &["--ingress-port", &ingress.to_string()]);
+    expect(
+        &mut Client::connect(mixed.port + 1),
+        &format!("CLUSTER ADDSLOTS {SLOT};CLUSTER MEET 127.0.0.1 {}", master.process.port),
+        "+OK",
+    );
+    attach(&mixed, &master.process);
+    let [mut replica, _] = [mixed.port, mixed.port + 1].map(Client::connect_when_ok);
+    expect(
+        &mut Client::connect(ingress),
+        r#"EVAL "redis.call('incr', 'b') return redis.call('flushall')" 0"#,
+        "+OK",
+    );
+    expect(&mut replica, "READONLY;GET a", "kept");
+}
+
+const SYNCHRONOUS: [&str; 2] = ["--synchronous-replication", "yes"];
+
+#[test]
+fn with_synchronous_replicas_a_request_writes_one_slot() {
+    let server = Server::start(2, &SYNCHRONOUS);
+    let mut client = server.client();
+    expect(&mut client, "MULTI;RPUSH b job;RENAME b {a};EXEC", "*[:1, +OK]");
+    let _replica = add_replica(&server, &SYNCHRONOUS);
+    let state = || ask(&server.process, "CLUSTER INFO");
+    wait_until("it is in sync", || state().contains("synchronous_replication:ok"));
+    let pop = "local job = redis.call('rpop', KEYS[1]) return redis.call('lpush'";
+    for request in [
+        "RENAME {a} b",
+        "RENAME {a} d",
+        "RENAMENX {a} b",
+        "LMOVE {a} b LEFT LEFT",
+        "BLMOVE {a} b LEFT LEFT 0",
+        "RPOPLPUSH {a} b",
+        "BRPOPLPUSH {a} b 0",
+        "SMOVE s b x",
+        "MSET {a} 1 b 2",
+        "SWAPDB 0 1",
+        "MULTI;RPOP {a};LPUSH b job;EXEC",
+        "MULTI;SET {a}state running;RPOPLPUSH {a} b;EXEC",
+        r#"MULTI;RPOP {a};EVAL "redis.call('lpush', KEYS[1], 'job')" 1 b;EXEC"#,
+        &format!("EVAL \"{pop}, KEYS[2], job)\" 2 {{a}} b"),
+        &format!("EVAL \"{pop}, ARGV[1], job)\" 1 {{a}} b"),
+        &format!("EVAL \"{pop}, 'b', job)\" 1 {{a}}"),
+        r#"EVAL "redis.call('incr', KEYS[1]) redis.call('incr', KEYS[1] .. ':x')" 1 c"#,
+        r#"EVAL "return redis.call('rename', KEYS[1], 'b' .. 1)" 1 {a}"#,
+    ] {
+        expect(&mut client, request, "-CROSSSLOT With synchronous-replication");
+        expect(&mut client, "MULTI;DBSIZE;LLEN {a};EXEC", "*[:1, :1]");
+    }
+    expect(&mut client, &format!("EVAL \"{pop}, KEYS[1] .. 2, job)\" 1 {{a}}"), ":1");
+    expect(&mut client, "MULTI;GET b;RENAME {a}2 {a};EXEC", "*[");
+    expect(&mut client, r#"EVAL "return redis.call('exists', KEYS[1], 'b' .. 1)" 2 {a} b"#, ":1");
+    expect(&mut client, r#"EVAL "while redis.call('incr', KEYS[1]) < 3 do end return 3" 1 c"#, ":3");
+
+    let stray = r#"EVAL "redis.call('incr', KEYS[1]) return redis.call('incr', 'x' .. 1)" 1 {a}n"#;
+    expect(&mut client, stray, ":1");
+    expect(&mut client, stray, "-CROSSSLOT");
+
+    expect(&mut client, "CONFIG SET synchronous-replication-cross-slot yes", "+OK");
+    expect(&mut client, "MULTI;SET {a}state running;RPOPLPUSH {a} b;EXEC", "*[+OK, job]");
+    wait_until("the status says so", || state().contains("synchronous_replication:cross-slot"));
+}
