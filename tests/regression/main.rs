@@ -2,6 +2,7 @@
 
 mod deletion;
 mod ingress;
+mod json_paths;
 mod long_replies;
 mod released;
 mod stored;

@@ -32,7 +32,7 @@ def value(depth: int) -> Any:
 def json_command(peer: Client) -> list[Any]:
     simple = [".a", ".b", ".c", "[0]", "[1]", "[-1]", '["a"]']
     many = [".*", "[*]", "[0:2]", "[1:]", "['a','b']"]
-    filters = ["[?(@>0)]", "[?(@.a==1||@.b)]", '[?(@.c!="a")]']
+    filters = ["[?(@>0)]", "[?(@.a==1||@.b)]", '[?(@&&@.c!="a")]']
     is_legacy, is_read, steps = random.random() < 0.4, random.random() < 0.4, ""
     for _ in range(random.randrange(3)):
         may_filter = is_read or set(peer("JSON.TYPE", "k", "$" + steps) or []) <= {"array"}

@@ -161,14 +161,23 @@ impl<'a> Value<'a> {
 
     /// Whether both have the same type and content. The order in an object does not count.
     pub fn equals(self, other: Value<'_>) -> bool {
+        self.equals_by(other, |one, other| one == other)
+    }
+
+    /// Likewise, with this rule for numbers.
+    pub(crate) fn equals_by(self, other: Value<'_>, same: fn(Number, Number) -> bool) -> bool {
         match self.kind() {
+            Kind::Integer | Kind::Float => {
+                self.as_number().zip(other.as_number()).is_some_and(|(one, other)| same(one, other))
+            }
             kind if kind != other.kind() => false,
             Kind::Array | Kind::Object if self.count() != other.count() => false,
-            Kind::Array => self.children().zip(other.children()).all(|(one, other)| one.1.equals(other.1)),
+            Kind::Array => {
+                self.children().zip(other.children()).all(|(one, other)| one.1.equals_by(other.1, same))
+            }
             Kind::Object => self
                 .children()
-                .all(|(name, one)| other.member(name).is_some_and(|(_, other)| one.equals(other))),
-            Kind::Float => self.as_number() == other.as_number(),
+                .all(|(name, one)| other.member(name).is_some_and(|(_, other)| one.equals_by(other, same))),
             _ => self.text() == other.text(),
         }
     }

@@ -20,7 +20,7 @@ use smallvec::SmallVec;
 use store::types::Json;
 
 use crate::args::Args;
-use crate::ctx::Ctx;
+use crate::ctx::{Ctx, Origin};
 use crate::effects::{Class, CommandResult};
 use crate::error::Error;
 
@@ -44,13 +44,14 @@ struct Target<'a> {
 type Outcomes<T> = SmallVec<[Option<T>; 1]>;
 
 impl<'a> Target<'a> {
-    fn new(key: &'a [u8], text: &'a [u8]) -> Result<Target<'a>, Error> {
-        Ok(Target { key, path: Path::parse(text)?, text })
+    fn new(origin: Origin, key: &'a [u8], text: &'a [u8]) -> Result<Target<'a>, Error> {
+        let parse = if origin == Origin::Replay { Path::parse_stored } else { Path::parse };
+        Ok(Target { key, path: parse(text)?, text })
     }
 
     /// The first two arguments. The path may be left out.
-    fn of(args: &Args<'a>) -> Result<Target<'a>, Error> {
-        Target::new(args[1], args.get(2).copied().unwrap_or(b"."))
+    fn of(origin: Origin, args: &Args<'a>) -> Result<Target<'a>, Error> {
+        Target::new(origin, args[1], args.get(2).copied().unwrap_or(b"."))
     }
 
     /// The error for a path that finds nothing, or with `other_cause` nothing of the right type.

@@ -8,7 +8,7 @@ use store::{Keyspace, Type};
 
 use super::{Room, Target, write_count};
 use crate::args::Args;
-use crate::ctx::Ctx;
+use crate::ctx::{Ctx, Origin};
 use crate::db::Expire;
 use crate::effects::{Class, CommandResult};
 use crate::error::{Error, SYNTAX, WRONG_TYPE, wrong_arity};
@@ -38,8 +38,8 @@ enum Plan<'a> {
 
 impl<'a> Assignment<'a> {
     /// From a key, a path and a value.
-    fn parse(words: &[&'a [u8]]) -> Result<Assignment<'a>, Error> {
-        let (target, value) = (Target::new(words[0], words[1])?, Node::parse(words[2])?);
+    fn parse(origin: Origin, words: &[&'a [u8]]) -> Result<Assignment<'a>, Error> {
+        let (target, value) = (Target::new(origin, words[0], words[1])?, Node::parse(words[2])?);
         Ok(Assignment { target, value, must_exist: None, merges: false })
     }
 
@@ -103,7 +103,7 @@ fn assign(ctx: &mut Ctx<'_>, args: &Args<'_>, merges: bool, event: &'static str)
         }
         at += 1;
     }
-    match (Assignment { must_exist, merges, ..Assignment::parse(&args[1..])? }).run(ctx, event)? {
+    match (Assignment { must_exist, merges, ..Assignment::parse(ctx.origin, &args[1..])? }).run(ctx, event)? {
         true => ctx.reply.ok(),
         false => ctx.reply.null(),
     }
@@ -125,7 +125,7 @@ pub fn fails_to_assign(keys: &Keyspace, words: &[&[u8]]) -> bool {
     let entry = keys.get(key_slot(words[0]), words[0]);
     let fails = |assignment: Assignment<'_>| assignment.plan(entry.and_then(|entry| entry.get())).is_err();
     entry.is_some_and(|entry| entry.value_type() != Type::Json)
-        || Assignment::parse(words).ok().is_none_or(fails)
+        || Assignment::parse(Origin::Ingress, words).ok().is_none_or(fails)
 }
 
 /// JSON.MSET key path value [key path value ...]
@@ -133,7 +133,10 @@ pub(crate) fn mset(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     if args.len() % 3 != 1 {
         return Err(wrong_arity("json.mset"));
     }
-    let assignments = args[1..].chunks(3).map(Assignment::parse).collect::<Result<Vec<_>, _>>()?;
+    let assignments = args[1..]
+        .chunks(3)
+        .map(|words| Assignment::parse(ctx.origin, words))
+        .collect::<Result<Vec<_>, _>>()?;
     for assignment in &assignments {
         let entry = ctx.db.peek(assignment.target.key);
         assignment.plan(entry.map(|entry| entry.get().ok_or(WRONG_TYPE)).transpose()?)?;
@@ -149,7 +152,7 @@ pub(crate) fn del(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     if args.len() > 3 {
         return Err(wrong_arity("json.del"));
     }
-    let (target, mut places) = (Target::of(args)?, Vec::new());
+    let (target, mut places) = (Target::of(ctx.origin, args)?, Vec::new());
     if let Some(document) = ctx.db.write::<Json>(target.key)? {
         places.extend(target.path.select(document.value())?.into_iter().map(|found| found.place));
         places.sort_unstable();
@@ -184,7 +187,7 @@ pub(crate) fn clear(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     if args.len() > 3 {
         return Err(wrong_arity("json.clear"));
     }
-    let cleared = Target::of(args)?.change(
+    let cleared = Target::of(ctx.origin, args)?.change(
         ctx,
         "json.clear",
         |found, _| {

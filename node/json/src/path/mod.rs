@@ -22,6 +22,8 @@ pub const PATH_MAX: usize = 1 << 20;
 pub struct Path {
     steps: Vec<Step>,
     is_legacy: bool,
+    /// See [`Path::parse_stored`].
+    is_stored: bool,
 }
 
 #[derive(Clone)]
@@ -42,7 +44,11 @@ enum Selector {
         step: usize,
     },
     All,
-    Filter(Box<Filter>),
+    Filter {
+        filter: Box<Filter>,
+        /// As in Redis, `$.price[?@ > 5]` tests the price itself. That needs a bare `@`: any scalar passes `@.a != 1`.
+        tests_scalar: bool,
+    },
 }
 
 #[derive(Clone)]
@@ -102,14 +108,28 @@ impl Path {
     /// # Errors
     /// It is malformed, too long or too deeply nested.
     pub fn parse(text: &[u8]) -> Result<Path, Error> {
-        let is_legacy = !matches!(text, [b'$'] | [b'$', b'.' | b'[', ..]);
+        Path::read(text, false)
+    }
+
+    /// Parses a path from a file or a master. Version 0.2.0 accepted some that have no clear meaning, such as one with an
+    /// unknown escape. To refuse them now would drop a write or an index.
+    ///
+    /// # Errors
+    /// As for [`Path::parse`].
+    pub fn parse_stored(text: &[u8]) -> Result<Path, Error> {
+        Path::read(text, true)
+    }
+
+    fn read(text: &[u8], is_stored: bool) -> Result<Path, Error> {
+        let after_root = text.strip_prefix(b"$").map(<[u8]>::trim_ascii_start);
+        let is_legacy = text != b"$" && !matches!(after_root, Some([b'.' | b'[', ..]));
         let steps = match str::from_utf8(text) {
             Ok("$" | ".") => Vec::new(),
-            Ok(text) if text.len() <= PATH_MAX => parse::steps(text, is_legacy)?,
+            Ok(text) if text.len() <= PATH_MAX => parse::steps(text, is_legacy, is_stored)?,
             Ok(_) => return Err(Error("ERR the path is longer than 1MB".into())),
             Err(e) => return Err(Error(format!("ERR the path is not UTF-8: {e}"))),
         };
-        Ok(Path { steps, is_legacy })
+        Ok(Path { steps, is_legacy, is_stored })
     }
 
     /// Whether it has the older form, for which commands reply with one value and not with an array.
@@ -130,9 +150,9 @@ impl Path {
     /// The values that it finds in a document.
     ///
     /// # Errors
-    /// It visits far more values than the document has.
+    /// It visits far more values than the document has, or compares something that is several values.
     pub fn select<'a>(&self, root: Value<'a>) -> Result<Matches<'a>, Error> {
-        select::all(&self.steps, root)
+        select::all(self, root)
     }
 
     /// What would have to be added to a document in which it finds nothing.
@@ -144,7 +164,7 @@ impl Path {
         };
         match self.steps.split_last().filter(|_| self.steps.iter().all(is_definite)) {
             Some((Step { selector: Selector::Names(names), .. }, parent)) => {
-                Missing::Member(Path { steps: parent.to_vec(), is_legacy: self.is_legacy }, &names[0])
+                Missing::Member(Path { steps: parent.to_vec(), ..*self }, &names[0])
             }
             Some(_) => Missing::Element,
             None => Missing::Unknown,

@@ -7,6 +7,8 @@
 //! test     = "!" test | "(" filter ")" | operand [("==" | "!=" | "<" | "<=" | ">" | ">=" | "=~") operand]
 //! operand  = ("@" | "$") {step} | string | number | "true" | "false" | "null"
 //! ```
+//!
+//! Strings and blanks are those of RFC 9535.
 
 use regex_lite::Regex;
 
@@ -19,8 +21,10 @@ const NESTING_MAX: usize = 32;
 /// The most steps in a row.
 const STEPS_MAX: usize = 256;
 
+const BLANKS: [char; 4] = [' ', '\t', '\n', '\r'];
+
 /// The characters that end a name.
-const NOT_IN_NAME: &str = " .,[]()<>=!&|*?@'\"";
+const NOT_IN_NAME: &str = " \t\n\r.,[]()<>=!&|*?@'\"";
 
 const COMPARISONS: [(&str, Comparison); 6] = [
     ("==", Comparison::Equal),
@@ -31,8 +35,12 @@ const COMPARISONS: [(&str, Comparison); 6] = [
     (">", Comparison::Greater),
 ];
 
-pub(super) fn steps(text: &str, is_legacy: bool) -> Result<Vec<Step>, Error> {
-    let mut parser = Parser { text, rest: if is_legacy { text } else { &text[1..] }, nesting: 0 };
+pub(super) fn steps(text: &str, is_legacy: bool, is_stored: bool) -> Result<Vec<Step>, Error> {
+    let rest = if is_legacy { text } else { &text[1..] };
+    let mut parser = Parser { text, rest, nesting: 0, is_stored, filters: Vec::new() };
+    if is_legacy && text.trim_start_matches(BLANKS).split(|c| NOT_IN_NAME.contains(c)).next() == Some("$") {
+        parser.object("'$' at the start, and then '.' or '['")?;
+    }
     let first = match is_legacy && !text.starts_with(['.', '[']) {
         true => Some(Step { is_recursive: false, selector: parser.name()? }),
         false => None,
@@ -45,6 +53,9 @@ struct Parser<'a> {
     text: &'a str,
     rest: &'a str,
     nesting: usize,
+    is_stored: bool,
+    /// For each filter that has not ended, whether it has a bare `@`.
+    filters: Vec<bool>,
 }
 
 impl Parser<'_> {
@@ -56,8 +67,13 @@ impl Parser<'_> {
         ))
     }
 
+    /// Refuses what could be misread, unless it was accepted once.
+    fn object(&self, expected: &str) -> Result<(), Error> {
+        if self.is_stored { Ok(()) } else { Err(self.expected(expected)) }
+    }
+
     fn take(&mut self, token: &str) -> bool {
-        self.rest = self.rest.trim_start_matches(' ');
+        self.rest = self.rest.trim_start_matches(BLANKS);
         self.rest.strip_prefix(token).map(|rest| self.rest = rest).is_some()
     }
 
@@ -85,6 +101,9 @@ impl Parser<'_> {
         }
         let (name, rest) =
             self.rest.split_at(self.rest.find(|c| NOT_IN_NAME.contains(c)).unwrap_or(self.rest.len()));
+        if name.contains(|c: char| c == '\\' || c.is_ascii_control()) {
+            self.object("quotes and brackets around a name with a backslash or a control character")?;
+        }
         self.rest = rest;
         if name.is_empty() { Err(self.expected("a name")) } else { Ok(Selector::Names(vec![quote(name)])) }
     }
@@ -94,10 +113,15 @@ impl Parser<'_> {
             return Ok(Selector::All);
         }
         if self.take("?") {
-            return Ok(Selector::Filter(Box::new(self.nested(Parser::filter)?)));
+            self.filters.push(false);
+            let filter = Box::new(self.nested(Parser::filter)?);
+            let tests_scalar = self.filters.pop() == Some(true) && self.filters.is_empty();
+            return Ok(Selector::Filter { filter, tests_scalar });
         }
         if self.rest.starts_with(['"', '\'']) {
-            return self.list(",", |parser| parser.string().map(|name| quote(&name))).map(Selector::Names);
+            return self
+                .list(",", |parser| parser.string(false).map(|name| quote(&name)))
+                .map(Selector::Names);
         }
         let (before, start) = (self.rest, self.index());
         if !self.take(":") {
@@ -130,21 +154,24 @@ impl Parser<'_> {
         text.parse().ok().inspect(|_| self.rest = rest)
     }
 
-    /// A backslash protects the quote and itself. Before anything else it stays, for regular expressions.
-    fn string(&mut self) -> Result<String, Error> {
-        self.take("");
-        let (mut chars, mut string) = (self.rest.chars(), String::new());
-        let quote =
-            chars.next().filter(|c| matches!(c, '"' | '\'')).ok_or_else(|| self.expected("a string"))?;
-        while let Some(next) = chars.next() {
-            if next == quote {
-                self.rest = chars.as_str();
-                return Ok(string);
-            }
-            let is_escape = next == '\\' && chars.as_str().starts_with([quote, '\\']);
-            string.extend(if is_escape { chars.next() } else { Some(next) });
+    /// In a pattern, a backslash protects only the quote and itself. Other escapes are those of the regular expression.
+    fn string(&mut self, is_pattern: bool) -> Result<String, Error> {
+        let quote = ["\"", "'"].into_iter().find(|quote| self.take(quote));
+        let (quote, mut string) = (quote.ok_or_else(|| self.expected("a string"))?, String::new());
+        while !self.rest.starts_with(quote) {
+            let next = self.rest.chars().next().ok_or_else(|| self.expected("the end of the string"))?;
+            let (character, len) = match escape(self.rest) {
+                Some((character, len)) if !is_pattern || [quote, "\\"].contains(&&self.rest[1..len]) => {
+                    (character, len)
+                }
+                None if next == '\\' && !is_pattern => self.object("a valid escape").map(|()| (next, 1))?,
+                _ => (next, next.len_utf8()),
+            };
+            string.push(character);
+            self.rest = &self.rest[len..];
         }
-        Err(self.expected("the end of the string"))
+        self.rest = &self.rest[1..];
+        Ok(string)
     }
 
     fn nested(&mut self, parse: fn(&mut Self) -> Result<Filter, Error>) -> Result<Filter, Error> {
@@ -168,9 +195,9 @@ impl Parser<'_> {
         if self.take("(") {
             return self.nested(Parser::filter).and_then(|filter| self.need(")").map(|()| filter));
         }
-        let left = self.operand()?;
+        let left = self.operand(false)?;
         if self.take("=~") {
-            let right = self.operand()?;
+            let right = self.operand(true)?;
             let pattern = if let Operand::Constant(node) = &right { node.value().as_str() } else { None };
             let compiled = pattern.map(|pattern| Regex::new(&pattern)).transpose();
             let compiled =
@@ -178,20 +205,25 @@ impl Parser<'_> {
             return Ok(Filter::Matches(left, right, compiled));
         }
         match COMPARISONS.iter().find(|(token, _)| self.take(token)) {
-            Some((_, comparison)) => Ok(Filter::Compare(left, *comparison, self.operand()?)),
+            Some((_, comparison)) => Ok(Filter::Compare(left, *comparison, self.operand(false)?)),
+            None if matches!(left, Operand::Constant(_)) => {
+                self.object("a comparison").map(|()| Filter::Exists(left))
+            }
             None => Ok(Filter::Exists(left)),
         }
     }
 
-    fn operand(&mut self) -> Result<Operand, Error> {
+    fn operand(&mut self, is_pattern: bool) -> Result<Operand, Error> {
         if self.take("@") {
-            return self.steps(Vec::new()).map(Operand::Current);
+            let steps = self.steps(Vec::new())?;
+            *self.filters.last_mut().expect("an operand is in a filter") |= steps.is_empty();
+            return Ok(Operand::Current(steps));
         }
         if self.take("$") {
             return self.steps(Vec::new()).map(Operand::Root);
         }
         if self.rest.starts_with(['"', '\'']) {
-            return Ok(Operand::Constant(Node::of_compact(&quote(&self.string()?))));
+            return Ok(Operand::Constant(Node::of_compact(&quote(&self.string(is_pattern)?))));
         }
         let word = ["true", "false", "null"].into_iter().find(|word| self.rest.starts_with(word));
         let (text, rest) =
@@ -200,4 +232,14 @@ impl Parser<'_> {
         self.rest = rest;
         Ok(Operand::Constant(constant))
     }
+}
+
+/// The character for the escape with which `text` begins, and the length of that escape.
+fn escape(text: &str) -> Option<(char, usize)> {
+    if text.strip_prefix('\\')?.starts_with('\'') {
+        return Some(('\'', 2));
+    }
+    // The others are those of JSON: a letter, a code, or the codes of two surrogates.
+    let decode = |len| serde_json::from_str::<char>(&format!("\"{}\"", text.get(..len)?)).ok();
+    [2, 6, 12].into_iter().find_map(|len| Some((decode(len)?, len)))
 }

@@ -4,18 +4,21 @@ use std::cmp::Ordering;
 
 use regex_lite::Regex;
 
-use super::{Comparison, Filter, Match, Matches, Operand, Selector, Step};
-use crate::{Error, Kind, Place, Value};
+use super::{Comparison, Filter, Match, Matches, Operand, Path, Selector, Step};
+use crate::{Error, Kind, Number, Place, Value};
 
 /// A path may visit this many values, and further ones for each byte of the document. `$..*..*..*` would never end.
 const VISITS_BASE: usize = 1 << 16;
 const VISITS_PER_BYTE: usize = 8;
 
-pub(super) fn all<'a>(steps: &[Step], root: Value<'a>) -> Result<Matches<'a>, Error> {
-    let mut walk = Walk { root, visits_left: VISITS_BASE + VISITS_PER_BYTE * root.text_len() };
-    let found = walk.select(steps, root);
+pub(super) fn all<'a>(path: &Path, root: Value<'a>) -> Result<Matches<'a>, Error> {
+    let mut walk =
+        Walk { root, visits_left: VISITS_BASE + VISITS_PER_BYTE * root.text_len(), is_ambiguous: false };
+    let found = walk.select(&path.steps, root);
     if walk.visits_left == 0 {
         Err(Error("ERR the path is too complex for this document".into()))
+    } else if walk.is_ambiguous && !path.is_stored {
+        Err(Error("ERR an operand of a comparison in the path matches several values".into()))
     } else {
         Ok(found)
     }
@@ -24,6 +27,8 @@ pub(super) fn all<'a>(steps: &[Step], root: Value<'a>) -> Result<Matches<'a>, Er
 struct Walk<'a> {
     root: Value<'a>,
     visits_left: usize,
+    /// An operand of a comparison has found several values.
+    is_ambiguous: bool,
 }
 
 impl<'a> Walk<'a> {
@@ -47,8 +52,7 @@ impl<'a> Walk<'a> {
         if !self.may_visit() {
             return;
         }
-        // Redis tests a value without children itself.
-        if let Selector::Filter(filter) = &step.selector
+        if let Selector::Filter { filter, tests_scalar: true } = &step.selector
             && !value.is_container()
             && self.passes(filter, value)
         {
@@ -82,7 +86,7 @@ impl<'a> Walk<'a> {
             |index: i64| if index < 0 { index.saturating_add(value.count() as i64) } else { index };
         match selector {
             Selector::All => children().for_each(|(at, child)| emit(self, at, child)),
-            Selector::Filter(filter) => {
+            Selector::Filter { filter, .. } => {
                 for (at, child) in children() {
                     if self.may_visit() && self.passes(filter, child) {
                         emit(self, at, child);
@@ -127,10 +131,15 @@ impl<'a> Walk<'a> {
                 filters.iter().all(|filter| self.may_visit() && self.passes(filter, current))
             }
             Filter::Not(filter) => !self.passes(filter, current),
-            Filter::Exists(operand) => self.value_of(operand, current).is_some(),
+            Filter::Exists(Operand::Constant(_)) => true,
+            Filter::Exists(Operand::Current(steps)) => !self.select(steps, current).is_empty(),
+            Filter::Exists(Operand::Root(steps)) => !self.select(steps, self.root).is_empty(),
             Filter::Compare(left, comparison, right) => {
-                let both = self.value_of(left, current).zip(self.value_of(right, current));
-                let order = both.and_then(|(left, right)| compare(left, right));
+                let order = match (self.value_of(left, current), self.value_of(right, current)) {
+                    (Some(left), Some(right)) => compare(left, right),
+                    (None, None) => Some(Ordering::Equal),
+                    _ => None,
+                };
                 match comparison {
                     Comparison::Equal => order == Some(Ordering::Equal),
                     Comparison::NotEqual => order != Some(Ordering::Equal),
@@ -164,6 +173,7 @@ impl<'a> Walk<'a> {
             Operand::Current(steps) => self.select(steps, current),
             Operand::Root(steps) => self.select(steps, self.root),
         };
+        self.is_ambiguous |= found.len() > 1;
         if let [only] = &found[..] { Some(only.value) } else { None }
     }
 }
@@ -174,6 +184,6 @@ fn compare(one: Value<'_>, other: Value<'_>) -> Option<Ordering> {
         return one.compare(other);
     }
     let strings = one.as_str().zip(other.as_str()).map(|(one, other)| one.cmp(&other));
-    let booleans = || one.as_bool().zip(other.as_bool()).map(|(one, other)| one.cmp(&other));
-    strings.or_else(booleans).or_else(|| one.equals(other).then_some(Ordering::Equal))
+    let same = |one: Number, other| one.compare(other) == Some(Ordering::Equal);
+    strings.or_else(|| one.equals_by(other, same).then_some(Ordering::Equal))
 }
