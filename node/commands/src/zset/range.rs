@@ -54,9 +54,21 @@ pub(crate) fn zrevrangebylex(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResul
 /// `ZRANGESTORE destination source start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]`.
 pub(crate) fn zrangestore(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     let query = Query::parse(args, 2, true, Form { by: None, reverse: None })?;
-    let pairs: Option<Vec<_>> =
-        ctx.db.read::<Zset>(args[2])?.map(|source| source.range(query.ranks(source)).collect());
-    let result = Zset::of_sorted(&pairs.unwrap_or_default(), &ctx.settings.limits);
+    let pairs = ctx.db.read::<Zset>(args[2])?.map(|source| source.range(query.ranks(source)).collect());
+    let (mut pairs, limits): (Vec<_>, _) = (pairs.unwrap_or_default(), &ctx.settings.limits);
+    // Redis adds the members one by one to a listpack, which drops the sign of a zero, until that is full. Only for a
+    // range of ranks does it know beforehand that they are too many.
+    let (len, most) = (pairs.len(), limits.zset_max_listpack_entries);
+    if len <= most || !matches!(query.bounds, Bounds::Rank(..)) {
+        for at in 0..len.min(most) {
+            let (member, score) = &mut pairs[if query.reverse { len - 1 - at } else { at }];
+            if member.text_len() > limits.zset_max_listpack_value {
+                break;
+            }
+            *score += 0.0;
+        }
+    }
+    let result = Zset::of_sorted(&pairs, limits);
     super::store(ctx, args[1], result, "zrangestore");
     Ok(())
 }
