@@ -50,6 +50,7 @@ pub fn run(args: &[String]) {
     // A core that unwound would leave its siblings serving a part of the keys.
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
+        runtime::storage::survive_panic(panic);
         report(panic);
         std::process::abort()
     }));

@@ -5,3 +5,4 @@ mod disk;
 mod limits;
 mod scripts;
 mod secrets;
+mod system_calls;

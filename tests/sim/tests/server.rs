@@ -22,8 +22,8 @@ const NOT_SIMULATED: &[&str] = &[
     // Lua's own library refers to them, but scripts cannot call them.
     "fclose feof ferror fopen fputc fputs fread freopen getc ungetc stdin stdout stderr mkstemp remove system",
     "localtime mktime strftime setlocale rand srand sleep",
-    // Only glommio calls them, and the simulated server has `storage-io buffered`.
-    "ftruncate getrlimit64 log1p mlock pthread_join pthread_kill pthread_mutexattr_* statfs64 timerfd_*",
+    // Only direct I/O calls them, and the simulated server has `storage-io buffered`.
+    "fstatfs ftruncate getrlimit64 log1p mlock pthread_join pthread_kill pthread_mutexattr_* statfs64 timerfd_*",
     // The simulator starts its own processes with them.
     "fork waitpid waitid execvp posix_spawn* pidfd_* pipe2 socketpair recvmsg readv ioctl dup2 chroot",
     "setgid setgroups setpgid setsid setuid sched_getcpu sched_setscheduler",

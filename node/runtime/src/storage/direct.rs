@@ -1,14 +1,20 @@
 //! A storage thread: glommio's executor, with a task for each file and several direct reads or writes in progress.
 //!
-//! This is the only file that uses glommio's executor. It avoids three weaknesses of version 0.12:
+//! This is the only file that uses glommio's executor. It avoids these weaknesses of version 0.12:
 //!
 //! - The executor can go to sleep for good while tasks are ready. So a timer runs as long as a file is open, and an idle
 //!   thread waits outside of the executor.
 //! - It panics if a file is removed while it opens it. So it opens a descriptor that we hold, by its name in `/proc`.
-//! - It panics without io_uring, and if it may not read `/sys`. So both are tried first.
+//! - It panics without io_uring, if it may not read `/sys`, and if `statfs` fails. So these are tried first.
+//! - They may still fail a moment later. It also panics if it cannot start its helper thread or enter its rings. See
+//!   [`survive_panic`].
 
-use std::collections::VecDeque;
-use std::os::fd::AsRawFd;
+use std::cell::{OnceCell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::mem::MaybeUninit;
+use std::os::fd::{AsRawFd, RawFd};
+use std::panic::PanicHookInfo;
+use std::path::Path;
 use std::rc::Rc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
@@ -20,7 +26,7 @@ use glommio::{GlommioError, LocalExecutor, LocalExecutorBuilder, Placement, Task
 use super::pipe::{End, Pipe};
 use super::{CHUNK, Job, Work, buffered};
 use crate::cpus::{Mask, stand_aside};
-use crate::log::notice;
+use crate::log::{notice, warning};
 
 /// How often a thread with open files looks for new ones.
 const TICK: Duration = Duration::from_millis(5);
@@ -31,16 +37,46 @@ const DEPTH: usize = 4;
 /// A size that every file system accepts as a unit of direct I/O, unless it reports a larger one.
 const BLOCK: u64 = 4096;
 
+// Outside of the executor and its tasks, so that they can be reached after a panic.
+thread_local! {
+    static QUEUE: OnceCell<Rc<Receiver<Job>>> = const { OnceCell::new() };
+    /// The jobs in progress by their files, and whether each has used its pipe.
+    static OPEN: RefCell<BTreeMap<RawFd, (Job, bool)>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+/// For the panic hook. If glommio has panicked on a storage thread, this never returns: the thread fails the transfers
+/// that have begun, and passes all other jobs to `buffered`. It has no keys, so the process can go on. A panic cannot be
+/// caught instead, because a release build does not unwind.
+pub fn survive_panic(panic: &PanicHookInfo<'_>) {
+    let is_ours =
+        panic.location().is_some_and(|at| Path::new(at.file()).parent() == Path::new(file!()).parent());
+    let Some(jobs) = QUEUE.try_with(|queue| queue.get().cloned()).ok().flatten().filter(|_| !is_ours) else {
+        return;
+    };
+    warning!(
+        "Direct I/O has failed ({}). Files are buffered from now on.",
+        panic.payload_as_str().unwrap_or_default()
+    );
+    for (job, has_begun) in OPEN.take().into_values() {
+        if has_begun { job.finish(Err(io::Error::from_raw_os_error(libc::EIO))) } else { fall_back(job) }
+    }
+    jobs.iter().for_each(fall_back);
+    loop {
+        thread::park();
+    }
+}
+
 /// Starts a storage thread on `cpus`, and returns its queue.
 pub(super) fn start(cpus: Option<Mask>) -> io::Result<Sender<Job>> {
     let (sender, jobs) = channel();
     let run = move || {
         stand_aside(cpus);
+        let jobs = QUEUE.with(|queue| queue.get_or_init(|| Rc::new(jobs)).clone());
         let executor =
             executor(cpus).inspect_err(|e| notice!("Direct I/O is not available ({e}). Files are buffered."));
-        for job in &jobs {
+        for job in jobs.iter() {
             match &executor {
-                Ok(executor) => executor.run(serve(job, &jobs)),
+                Ok(executor) => executor.run(serve(admit(job), &jobs)),
                 Err(_) => fall_back(job),
             }
         }
@@ -68,36 +104,44 @@ fn fall_back(job: Job) {
     }
 }
 
-/// Runs the `first` job and those that come meanwhile.
-async fn serve(first: Job, jobs: &Receiver<Job>) {
-    // Each task has a clone.
-    let (open, mut first) = (Rc::new(()), Some(first));
-    loop {
-        for job in first.take().into_iter().chain(jobs.try_iter()) {
-            spawn_local(run(job, open.clone())).detach();
+/// Adds a job to [`OPEN`], and returns its task.
+fn admit(job: Job) -> impl Future<Output = ()> {
+    let (descriptor, work, pipe) = (job.file.as_raw_fd(), job.work, job.pipe.clone());
+    let is_suitable = job.file.metadata().is_ok_and(|file| file.is_file())
+        // SAFETY: the descriptor is open, and the buffer outlives the call.
+        && unsafe { libc::fstatfs(descriptor, MaybeUninit::uninit().as_mut_ptr()) } == 0;
+    OPEN.with_borrow_mut(|open| open.insert(descriptor, (job, false)));
+    async move {
+        let result = if is_suitable { transfer(descriptor, work, &pipe).await } else { None };
+        let (job, _) = OPEN.with_borrow_mut(|open| open.remove(&descriptor)).expect("it was added");
+        match result {
+            Some(result) => job.finish(result),
+            None => fall_back(job),
         }
-        if Rc::strong_count(&open) == 1 {
+    }
+}
+
+/// Runs the `first` task, and the jobs that come meanwhile.
+async fn serve(first: impl Future<Output = ()> + 'static, jobs: &Receiver<Job>) {
+    spawn_local(first).detach();
+    loop {
+        jobs.try_iter().for_each(|job| drop(spawn_local(admit(job)).detach()));
+        if OPEN.with_borrow(BTreeMap::is_empty) {
             return;
         }
         timer::sleep(TICK).await;
     }
 }
 
-async fn run(job: Job, _open: Rc<()>) {
-    let reads = matches!(job.work, Work::Read(_));
-    let path = format!("/proc/self/fd/{}", job.file.as_raw_fd());
-    if !job.file.metadata().is_ok_and(|file| file.is_file()) {
-        return fall_back(job);
-    }
-    let Ok(file) = OpenOptions::new().read(reads).write(!reads).dma_open(path).await else {
-        return fall_back(job);
-    };
-    let file = Rc::new(file);
-    let result = match job.work {
-        Work::Read(len) => read(&file, &job.pipe, len).await,
-        Work::Write { .. } => write(&file, &job.pipe).await,
-    };
-    job.finish(result);
+/// `None` if the file cannot be opened for direct I/O.
+async fn transfer(descriptor: RawFd, work: Work, pipe: &Pipe) -> Option<io::Result<()>> {
+    let (reads, path) = (matches!(work, Work::Read(_)), format!("/proc/self/fd/{descriptor}"));
+    let file = Rc::new(OpenOptions::new().read(reads).write(!reads).dma_open(path).await.ok()?);
+    OPEN.with_borrow_mut(|open| _ = open.entry(descriptor).and_modify(|(_, has_begun)| *has_begun = true));
+    Some(match work {
+        Work::Read(len) => read(&file, pipe, len).await,
+        Work::Write { .. } => write(&file, pipe).await,
+    })
 }
 
 /// Keeps the `errno`, which glommio's own conversion drops.

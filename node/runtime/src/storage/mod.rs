@@ -22,6 +22,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use base::probe;
+pub use direct::survive_panic;
 pub use pipe::block_on;
 use pipe::{End, Pipe};
 
