@@ -192,7 +192,7 @@ fn databases_of_two_cores() {
 /// A crash after the slot of `b` had gone to the second core and only the first had saved: the key is in a replaced file.
 #[test]
 fn a_slot_in_a_replaced_file() {
-    let server = open(ringmaster(2, &["--bootstrap", "yes"]), "unreleased/moved-slot", &[]);
+    let server = open(ringmaster(2, &["--bootstrap", "yes"]), "0.2.0/moved-slot", &[]);
     for (core, key) in [(0, "c"), (1, "a"), (1, "b")] {
         let mut client = Client::connect_when_ok(server.port + core);
         wait_until("the core has loaded", || client.line("PING").text() == "PONG");
@@ -203,7 +203,7 @@ fn a_slot_in_a_replaced_file() {
 /// `nodes.conf` with in-sync sets. The second core is the replica of the first.
 #[test]
 fn in_sync_sets() {
-    let server = open(ringmaster(2, &[]), "unreleased/in-sync", &["--synchronous-replication", "yes"]);
+    let server = open(ringmaster(2, &[]), "0.2.0/in-sync", &["--synchronous-replication", "yes"]);
     wait_until("the master serves", || Client::connect(server.port).line("GET a").text() == "saved");
     let sets =
         fs::read_to_string(server.folder.join(format!("{}/nodes.conf", server.port))).expect("it is there");
@@ -215,11 +215,8 @@ fn in_sync_sets() {
 #[test]
 fn files_that_refer_to_each_other() {
     for appendonly in ["yes", "no"] {
-        let server = open(
-            ringmaster(2, &["--bootstrap", "yes"]),
-            "unreleased/one-commit",
-            &["--appendonly", appendonly],
-        );
+        let server =
+            open(ringmaster(2, &["--bootstrap", "yes"]), "0.2.0/one-commit", &["--appendonly", appendonly]);
         for (core, line, reply) in [(1, "LLEN a", ":1"), (0, "LLEN b", ":0"), (1, "GET c", r#""saved""#)] {
             let mut client = Client::connect_when_ok(server.port + core);
             wait_until("the core has loaded", || client.line("PING").text() == "PONG");
@@ -231,7 +228,7 @@ fn files_that_refer_to_each_other() {
 /// A JSON document, and the definition of an index with its alias.
 #[test]
 fn documents_and_indexes() {
-    let server = open(ringmaster(1, &["--bootstrap", "yes"]), "unreleased/search", &[]);
+    let server = open(ringmaster(1, &["--bootstrap", "yes"]), "0.2.0/search", &[]);
     let mut client = Client::connect_when_ok(server.port);
     let found = client.line("FT.SEARCH all word RETURN 1 n").to_string();
     assert_eq!(found, r#"*[:1, "doc:1", *["n", "1.5"]]"#);

@@ -174,7 +174,7 @@ fn a_restore_outlives_a_kill_without_an_aof() {
 
 #[test]
 fn a_backup_of_format_1_is_restored() {
-    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("regression/released/unreleased/backup");
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("regression/released/0.2.0/backup");
     let (target, mut client) = whole_server(3, &[]);
     succeeds(target.port, &["restore", text(&sample)]);
     let lines = ["DBSIZE", "GET a", "HGET b field", "EXPIRETIME c", "FCALL one 0"];
