@@ -16,7 +16,7 @@ use crate::one_server::expect;
 use crate::reshard::{Writer, add, slots};
 
 /// A server with all slots, and a client of its ingress.
-fn whole_server(cores: u16, more: &[&str]) -> (Process, Client) {
+pub(super) fn whole_server(cores: u16, more: &[&str]) -> (Process, Client) {
     let ingress = free_ports(1);
     let server =
         ringmaster(cores, &[&["--bootstrap", "yes", "--ingress-port", &ingress.to_string()], more].concat());
@@ -148,8 +148,9 @@ fn a_restore_that_has_failed_goes_on() {
     fails_with(target.port, &["restore", text(&backup)], "The restore is incomplete");
     assert_ne!(client.line("DBSIZE"), Value::Integer(0));
     let partial = target.folder.join("partial");
-    succeeds(target.port, &["backup", text(&partial)]);
-    assert!(succeeds(0, &["check", text(&partial)]).contains("a restore that had not ended"));
+    for command in ["backup", "check"] {
+        fails_with(target.port, &[command, text(&partial)], "a restore that had not ended");
+    }
     client.line("ACL SETUSER default allkeys");
     succeeds(target.port, &["restore", text(&backup)]);
     check_has(&mut client, &before);

@@ -3,6 +3,7 @@
 mod backup;
 mod changes;
 mod files;
+mod shortfalls;
 
 use std::path::Path;
 use std::process::{Command, Stdio};

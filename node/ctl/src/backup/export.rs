@@ -29,5 +29,5 @@ pub fn export(backup: &Path, path: &Path, family: Family) -> Result<()> {
     };
     write().inspect_err(|_| drop(fs::remove_file(temporary)))?;
     say!("Done: {} has {}.", path.display(), counted(backup.summary.keys, "key"));
-    Ok(())
+    backup.check_complete()
 }

@@ -34,6 +34,8 @@ const INDEX: &str = "backup.json";
 const SUMS: &str = "SHA256SUMS";
 const INCOMPLETE: &str = "incomplete";
 
+const PARTIAL: &str = "The backup was taken during a restore that had not ended, so it may lack keys.";
+
 /// A backup whose files were all read, and are whole.
 pub struct Backup {
     parts: Vec<(PathBuf, SlotSet)>,
@@ -41,6 +43,7 @@ pub struct Backup {
     id: String,
     /// That of the keys that count.
     pub summary: Summary,
+    is_partial: bool,
 }
 
 fn sha256(path: &Path) -> Result<String> {
@@ -72,14 +75,10 @@ impl Backup {
             true => (verified_parts(path)?, sha256(&path.join(INDEX))?),
             false => (vec![(path.to_owned(), Slot::all().collect())], sha256(path)?),
         };
-        let mut backup = Backup { parts, id, summary: Summary::default() };
-        let (mut total, mut keys) = (Summary::default(), 0);
+        let backup = Backup { parts, id, summary: Summary::default(), is_partial: false };
+        let (mut total, mut keys, mut is_partial) = (Summary::default(), 0, false);
         let summaries = backup.read(|_, entry| {
-            if entry.key() == restore::MARK.as_bytes() {
-                say!(
-                    "WARNING: this backup was taken during a restore that had not ended, so it may lack keys."
-                );
-            }
+            is_partial |= entry.key() == restore::MARK.as_bytes();
             keys += 1;
             Ok(())
         });
@@ -102,8 +101,13 @@ impl Backup {
                 }
             }
         }
-        backup.summary = Summary { keys, ..total };
-        Ok(backup)
+        Ok(Backup { summary: Summary { keys, ..total }, is_partial, ..backup })
+    }
+
+    /// # Errors
+    /// Its source did not have all keys. It may still be the best copy, so a command does its work first.
+    pub fn check_complete(&self) -> Result<()> {
+        if self.is_partial { Err(PARTIAL.to_owned()) } else { Ok(()) }
     }
 
     /// Passes each key that counts to `visit`. Returns the summaries of the files.

@@ -2,6 +2,7 @@
 //!
 //! A key marks a cluster whose data comes from an unfinished restore. It is written first and deleted last.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use base::{SLOT_COUNT, key_slot};
@@ -9,7 +10,7 @@ use client::{Admin, Value, encode_command};
 use rdb::format::Family;
 use store::{DbIndex, Entry};
 
-use super::Backup;
+use super::{Backup, library_name};
 use crate::console::{Progress, counted};
 use crate::snapshot::STEP_BYTES;
 use crate::survey::{Address, Node, Session, Survey};
@@ -59,18 +60,27 @@ pub fn restore(session: &mut Session, path: &Path, merge: bool) -> Result<()> {
     }
     let mut run = || {
         targets[marked].call(&["SET", MARK, &backup.id])?;
+        let gaps = define(&backup, &mut targets, merge)?;
         load(&backup, &mut targets, &by_slot)?;
         check_nothing_lost(&survey, &session.survey()?)?;
-        targets[marked].call(&["DEL", MARK])
+        targets[marked].call(&["DEL", MARK]).map(|()| gaps)
     };
-    run().map_err(|why| format!("{why}\nThe restore is incomplete. Run the same command again to go on."))?;
+    let gaps = run()
+        .map_err(|why| format!("{why}\nThe restore is incomplete. Run the same command again to go on."))?;
     save::masters(session).map_err(|why| {
         format!("{why}\nAll keys are restored, but a restart would lose them. Remove the cause, and run BGSAVE on each master.")
     })?;
     let kept: u64 = targets.iter().map(|target| target.kept).sum();
     let rest = if kept > 0 { format!(", and {kept} were there already") } else { String::new() };
-    say!("Done: restored {}{rest}.", counted(backup.summary.keys - kept, "key"));
-    Ok(())
+    let restored = counted(backup.summary.keys - kept, "key");
+    if !gaps.is_empty() {
+        let gaps = Vec::from_iter(gaps).join("\n");
+        return Err(format!(
+            "Restored {restored}{rest}, but not these:\n{gaps}\nRemove the cause, and run it again with --merge."
+        ));
+    }
+    say!("Done: restored {restored}{rest}.");
+    backup.check_complete()
 }
 
 /// The targets, and the index of that of each slot.
@@ -105,27 +115,41 @@ fn connect(session: &Session, survey: &Survey) -> Result<(Vec<Target>, Vec<usize
     Ok((survey.owners().map(|node| target(node, &node.line.address)).collect::<Result<_>>()?, by_slot))
 }
 
-fn load(backup: &Backup, targets: &mut [Target], by_slot: &[usize]) -> Result<()> {
-    for (target, code) in
-        (0..targets.len()).flat_map(|at| backup.summary.functions.iter().map(move |code| (at, code)))
-    {
-        match targets[target].admin.ask(&[b"FUNCTION", b"LOAD", code]) {
-            Err(why) if !why.contains("already exists") => return Err(why),
-            _ => {}
+/// Creates the function libraries and the search indexes. Returns a line for each that the cluster does not get.
+fn define(backup: &Backup, targets: &mut [Target], merge: bool) -> Result<BTreeSet<String>> {
+    let mut gaps = BTreeSet::new();
+    for Target { admin, .. } in targets.iter_mut() {
+        for code in &backup.summary.functions {
+            let Err(why) = admin.ask(&[b"FUNCTION", b"LOAD", code]) else { continue };
+            if !why.contains("already exists") {
+                return Err(why);
+            }
+            let name = library_name(code);
+            let present = admin.ask(&[b"FUNCTION", b"LIST", b"LIBRARYNAME", name, b"WITHCODE"])?;
+            let mut fields = present.list().iter().flat_map(Value::list);
+            if !fields.any(|field| merge || matches!(field, Value::Text(text) if text == code)) {
+                gaps.insert(format!(
+                    "  the library {}: other code has its name or that of a function",
+                    name.escape_ascii()
+                ));
+            }
         }
     }
     // One node defines an index for its whole process.
     for command in &backup.summary.indexes {
+        let name = command[1].escape_ascii();
         match targets[0].admin.ask(&Vec::from_iter(command.iter().map(Vec::as_slice))) {
-            Err(why) if !why.contains("already exists") => {
-                say!(
-                    "WARNING: the search index or alias {} is not restored: {why}",
-                    command[1].escape_ascii()
-                )
+            Ok(_) => {}
+            Err(why) if why.contains("already exists") => {
+                say!("The search index or alias {name} exists, and stays as it is.")
             }
-            _ => {}
+            Err(why) => _ = gaps.insert(format!("  the search index or alias {name}: {why}")),
         }
     }
+    Ok(gaps)
+}
+
+fn load(backup: &Backup, targets: &mut [Target], by_slot: &[usize]) -> Result<()> {
     let (mut progress, mut sent) = (Progress::begin(), 0);
     backup.read(|database, entry| {
         sent += 1;
@@ -138,6 +162,9 @@ fn load(backup: &Backup, targets: &mut [Target], by_slot: &[usize]) -> Result<()
 /// # Errors
 /// A master may have dropped keys that it had accepted.
 fn check_nothing_lost(before: &Survey, after: &Survey) -> Result<()> {
+    if let Some(node) = after.replaced_owner() {
+        return Err(format!("{} claims slots that a newer master has.", node.name()));
+    }
     before.owners().try_for_each(|old| {
         let new = after.node(&old.line.id)?;
         if new.info.text("run_id") != old.info.text("run_id") || new.line.master.is_some() {

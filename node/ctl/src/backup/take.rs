@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io::{BufRead, Write};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use base::{SLOT_COUNT, Slot};
@@ -13,7 +14,8 @@ use rdb::file::WHOLE_SLOTS;
 use replication::{Framing, SnapshotReceiver};
 use serde_json::json;
 
-use super::{FORMAT, INCOMPLETE, INDEX, SUMS, sha256};
+use super::restore::MARK;
+use super::{FORMAT, INCOMPLETE, INDEX, PARTIAL, SUMS, sha256};
 use crate::Result;
 use crate::console::counted;
 use crate::snapshot::{self, Summary, failed};
@@ -32,6 +34,10 @@ struct Job<'a> {
     folder: &'a Path,
     parts: Vec<Part>,
     missing: SlotSet,
+    /// The ingress cannot be used, however long the backup waits.
+    avoids_ingress: bool,
+    /// A snapshot has the mark of a restore that has not ended.
+    is_partial: AtomicBool,
 }
 
 pub fn take(session: &mut Session, folder: &Path) -> Result<()> {
@@ -39,18 +45,13 @@ pub fn take(session: &mut Session, folder: &Path) -> Result<()> {
     survey.check_coverage()?;
     prepare(folder)?;
     let time = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
-    let mut job = Job { folder, parts: Vec::new(), missing: Slot::all().collect() };
-    // A snapshot from the ingress has all cores at one point in time.
-    if let Some(ingress) = survey.whole_ingress() {
-        // Several cores refuse unless they have all slots. A single one may have lost some since the survey, and says so.
-        let fetched = job.fetch(session, &ingress, 0).map(|summary| match summary.aux.get(WHOLE_SLOTS) {
-            Some(text) => parse_slots(text.split_whitespace()).unwrap_or_default(),
-            None => Slot::all().collect(),
-        });
-        if let Err(why) = job.keep(&ingress, 0, fetched) {
-            say!("The ingress gave no snapshot ({why}), so each core is asked for its own.");
-        }
-    }
+    let mut job = Job {
+        folder,
+        parts: Vec::new(),
+        missing: Slot::all().collect(),
+        avoids_ingress: false,
+        is_partial: false.into(),
+    };
     let again = |why| format!("{why}\nThe backup is incomplete. Run the same command again.");
     session.wait(|session, survey| job.advance(session, survey)).map_err(again)?;
     let describe = |part: &Part| {
@@ -72,6 +73,11 @@ pub fn take(session: &mut Session, folder: &Path) -> Result<()> {
     let sums: String = job.parts.iter().map(|part| format!("{}  {}\n", part.sum, part.file)).collect();
     write(SUMS, format!("{sums}{}  {INDEX}\n", sha256(&folder.join(INDEX))?))?;
     durable::remove(&folder.join(INCOMPLETE)).map_err(failed(folder))?;
+    if job.is_partial.into_inner() {
+        return Err(format!(
+            "{PARTIAL} Finish the restore or delete the key {MARK}, and take another backup."
+        ));
+    }
     say!(
         "Done: {} has all {SLOT_COUNT} slots in {}.",
         folder.display(),
@@ -104,6 +110,18 @@ fn prepare(folder: &Path) -> Result<()> {
 impl Job<'_> {
     /// Fetches a snapshot from each master that has missing slots. Returns what is still missing.
     fn advance(&mut self, session: &Session, survey: &Survey) -> Result<Option<String>> {
+        if let Some(node) = survey.replaced_owner() {
+            return Ok(Some(format!(
+                "{} claims slots that a newer master has, so its keys may be stale",
+                node.name()
+            )));
+        }
+        if let Some(ingress) =
+            survey.whole_ingress().filter(|_| self.parts.is_empty() && !self.avoids_ingress)
+            && let Err(why) = self.fetch_process(session, &ingress)
+        {
+            return Ok(Some(why));
+        }
         let is_needed = |node: &&Node| node.line.slots.iter().any(|slot| self.missing.contains(slot));
         let sources: Vec<(usize, &Node)> =
             survey.owners().filter(is_needed).filter(|it| it.answers()).enumerate().collect();
@@ -118,6 +136,28 @@ impl Job<'_> {
         let why = failure.unwrap_or_else(|| "they are being moved".to_owned());
         Ok((!self.missing.is_empty())
             .then(|| format!("{} to go: {}", counted(self.missing.len(), "slot"), why.trim_end_matches('.'))))
+    }
+
+    /// Fetches a snapshot from an ingress, which has all cores at one point in time.
+    ///
+    /// # Errors
+    /// It has none now. Those of the cores would be no better, and could split a transaction.
+    fn fetch_process(&mut self, session: &Session, ingress: &Address) -> Result<()> {
+        // Several cores refuse unless they have all slots. A single one may have lost some since the survey, and says so.
+        let fetched = self.fetch(session, ingress, 0).map(|summary| match summary.aux.get(WHOLE_SLOTS) {
+            Some(text) => parse_slots(text.split_whitespace()).unwrap_or_default(),
+            None => Slot::all().collect(),
+        });
+        let is_unreachable =
+            || session.connect(ingress, session.patience).and_then(|mut it| it.try_call(&["PING"])).is_err();
+        match self.keep(ingress, 0, fetched) {
+            Err(why) if why.contains(": ERR ") || is_unreachable() => {
+                say!("The ingress gave no snapshot ({why}), so each core is asked for its own.");
+                self.avoids_ingress = true;
+                Ok(())
+            }
+            result => result,
+        }
     }
 
     /// Receives a snapshot into the temporary file with this `number`, and reads it again.
@@ -151,7 +191,12 @@ impl Job<'_> {
             }
         }
         file.sync_all().map_err(failed(&path))?;
-        let summary = snapshot::summarize(&path)?;
+        let summary = snapshot::read(&path, |_, entry| {
+            if entry.key() == MARK.as_bytes() {
+                self.is_partial.store(true, Ordering::Relaxed);
+            }
+            Ok(())
+        })?;
         summary.flaw.as_ref().map(|flaw| flaw.describe(&path)).map_or(Ok(summary), Err)
     }
 

@@ -88,7 +88,8 @@ impl Change<'_> {
                 "Nothing to do: the cluster is even, with {} for each master.",
                 counted(replicas, "replica")
             );
-            return Ok(());
+            // An earlier run may have failed only at this step.
+            return if self.options.consent.dry_run { Ok(()) } else { crate::save::masters(session) };
         }
         show(&all, &cast, &members, &plan, &joining);
         if console::agrees(self.options.consent)? {

@@ -70,13 +70,24 @@ pub fn describe_end(path: &Path, end: End, size: u64) -> String {
 }
 
 /// Adds what is wrong with the logs, and how to take them back to their last common state, at most to the second `to`.
-pub fn examine(sources: &[Source], to: Option<u64>, findings: &mut Findings) -> Result<()> {
+/// `is_process`: they are meant to be those of all cores.
+pub fn examine(sources: &[Source], is_process: bool, to: Option<u64>, findings: &mut Findings) -> Result<()> {
     let read = sources.iter().map(|source| read(source, to, findings));
     let (logs, members): (Vec<Log>, Vec<Member>) = read.collect::<Result<_>>()?;
     if to.is_some() && findings.losses.is_empty() && !logs.iter().any(|log| log.has_timestamps) {
         return Err(
             "There is no AOF with timestamps. They are written with 'aof-timestamp-enabled yes'.".to_owned()
         );
+    }
+    let current = logs.iter().zip(&members).filter(|(_, member)| !member.is_outdated);
+    let newest = current.flat_map(|(log, _)| &log.anchor).max_by_key(|anchor| anchor.run);
+    if let Some(cores) =
+        newest.map(|it| usize::from(it.cores)).filter(|cores| is_process && *cores > logs.len())
+    {
+        findings
+            .losses
+            .push(format!("The AOF is that of {cores} cores, but the directory of a core is missing."));
+        return Ok(());
     }
     let is_shared = logs.iter().flat_map(|log| &log.anchor).any(|anchor| anchor.cores > 1);
     let has_siblings = is_shared && logs.len() > 1;

@@ -39,7 +39,9 @@ struct Findings {
 
 pub fn check(path: &Path) -> Result<u8> {
     if Backup::is_in(path) {
-        say!("OK: the backup is complete, with {}.", counted(Backup::open(path)?.summary.keys, "key"));
+        let backup = Backup::open(path)?;
+        backup.check_complete()?;
+        say!("OK: the backup is complete, with {}.", counted(backup.summary.keys, "key"));
         return Ok(0);
     }
     let findings = examine(path, None)?;
@@ -178,7 +180,7 @@ fn examine(path: &Path, to: Option<u64>) -> Result<Findings> {
     let manifest =
         if is_folder { logs::manifest_in(path) } else { logs::is_manifest(path).then(|| path.to_owned()) };
     if manifest.is_some() {
-        logs::examine(&[logs::Source { manifest, has_slots: true }], to, &mut findings)?;
+        logs::examine(&[logs::Source { manifest, has_slots: true }], false, to, &mut findings)?;
     } else if is_folder {
         findings.add_directory(path, to)?;
     } else if to.is_some() {
@@ -197,12 +199,23 @@ fn examine(path: &Path, to: Option<u64>) -> Result<Findings> {
 impl Findings {
     fn add_directory(&mut self, folder: &Path, to: Option<u64>) -> Result<()> {
         let (mut sources, mut saves) = (Vec::new(), Vec::new());
-        for home in homes(folder)? {
+        let (homes, mut witness) = (homes(folder)?, None);
+        let is_process = homes != [folder];
+        for home in homes {
             let mut source = logs::Source { manifest: None, has_slots: false };
             for path in entries(&home)? {
                 let name = name_of(&path);
                 if path.is_dir() && !name.contains(".kept-") {
-                    source.manifest = source.manifest.or_else(|| logs::manifest_in(&path));
+                    let manifest = logs::manifest_in(&path);
+                    let is_log =
+                        |file: &PathBuf| name_of(file).ends_with(".incr.aof") && !beginning(file).is_empty();
+                    if manifest.is_none() && entries(&path).is_ok_and(|files| files.iter().any(is_log)) {
+                        self.losses
+                            .push(format!("The manifest of the AOF in {} is missing.", path.display()));
+                    }
+                    source.manifest = source.manifest.or(manifest);
+                } else if name.ends_with(".rdb.manifest") {
+                    witness = Some(path);
                 } else if is_state(&path) {
                     source.has_slots = self.add_state(&path)?;
                 } else if name.starts_with("temp-") {
@@ -220,10 +233,13 @@ impl Findings {
             }
             sources.push(source);
         }
-        if sources.iter().all(|source| source.manifest.is_none()) && sources.len() > 1 {
+        if sources.iter().all(|source| source.manifest.is_none()) && is_process {
+            if let Some(witness) = witness.filter(|_| saves.is_empty()) {
+                self.losses.push(format!("The RDB files that {} lists are missing.", witness.display()));
+            }
             self.add_saves(&saves);
         }
-        logs::examine(&sources, to, self)
+        logs::examine(&sources, is_process, to, self)
     }
 
     /// Checks that all files of the last save are there. Each has its stamp first, and then those of the others after `+`.

@@ -72,6 +72,20 @@ impl Survey {
         }
     }
 
+    /// A master that has not heard yet that one with a higher epoch has some of its slots.
+    pub fn replaced_owner(&self) -> Option<&Node> {
+        let mut newest = vec![0u64; SLOT_COUNT];
+        // For a node that answers, only its own word counts.
+        let silent = BTreeSet::from_iter(self.nodes.iter().filter(|it| !it.answers()).map(|it| &it.line.id));
+        let lines = self.nodes.iter().flat_map(|node| &node.view);
+        for line in lines.filter(|line| line.is_myself || silent.contains(&line.id)) {
+            line.slots.iter().for_each(|slot| newest[slot.index()] = newest[slot.index()].max(line.epoch));
+        }
+        let is_replaced =
+            |node: &&Node| node.line.slots.iter().any(|slot| newest[slot.index()] > node.line.epoch);
+        self.owners().filter(|node| node.answers()).find(is_replaced)
+    }
+
     /// The nodes by process. Of those that do not answer, consecutive ports of a host count as one.
     pub fn processes(&self) -> Vec<Group> {
         let mut groups: BTreeMap<(&str, &str, u16), Vec<usize>> = BTreeMap::new();

@@ -118,9 +118,13 @@ impl SyncAcceptor<'_> {
                 .or(self.cluster.may_be_stale().then_some(MAY_BE_STALE))
                 .map_or(Ok(Scope::Process), Err);
         }
+        // The cores of a process that follows a master are masters themselves, but their keys are only as good as its link.
+        let is_cut_off =
+            || self.replication.process.with(|shared| shared.master()).is_some_and(|it| !it.link.is_up());
         match &self.replication.upstream {
             _ if wants_all && self.mesh.cores() > 1 => Err(NOT_WHOLE),
             Some(upstream) if !upstream.is_up() => Err(NO_MASTER_LINK),
+            _ if replica.snapshot_only && is_cut_off() => Err(NO_MASTER_LINK),
             _ if self.cluster.may_be_stale() => Err(MAY_BE_STALE),
             _ => Ok(Scope::Core),
         }
