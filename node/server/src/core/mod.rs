@@ -1,7 +1,8 @@
 //! One core: a complete cluster node on one thread.
 //!
-//! [`Core`] owns the state of all subjects. Commands run to completion without `await`, and no other thread accesses
-//! the state, so it needs no locks. The files here are the places where subjects meet:
+//! [`Core`] owns the state of all subjects. Commands run to completion without `await`, and one thread at a time accesses
+//! the state: the core's own, or that of a coordinator that holds the core and visits it. So it needs no locks.
+//! The files here are the places where subjects meet:
 //!
 //! - `event_loop` and `cron` call each subject in turn.
 //! - `messages` and `cluster_effects` pass on what siblings and the cluster state machine ask for.
