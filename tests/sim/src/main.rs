@@ -6,6 +6,7 @@
 
 mod server;
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use sim::lost_machines::{Loss, lose};
@@ -105,6 +106,7 @@ fn take_flag(words: &mut Vec<String>, flag: &str) -> bool {
 fn seeds(from: u64, count: u64, ways: Overrides) -> ExitCode {
     let (mut failed, mut events, mut virtual_ms, mut promotions, mut faults, mut moved) = (0, 0, 0, 0, 0, 0);
     let option = ways.words();
+    let mut moved_slots = BTreeMap::<&str, (u64, u64)>::new();
     let (mut healed, mut minority) = (Vec::new(), 0);
     for seed in from..from + count {
         if seed > from && (seed - from).is_multiple_of(100) {
@@ -117,6 +119,10 @@ fn seeds(from: u64, count: u64, ways: Overrides) -> ExitCode {
                 promotions += outcome.promotions;
                 faults += outcome.faults;
                 moved += outcome.moves;
+                for (exception, (all, lacking)) in outcome.moved_slots {
+                    let sum = moved_slots.entry(exception).or_default();
+                    *sum = (sum.0 + all, sum.1 + lacking);
+                }
                 healed.push(outcome.healed_in_ms);
                 minority = minority.max(outcome.minority_percent);
             }
@@ -125,6 +131,9 @@ fn seeds(from: u64, count: u64, ways: Overrides) -> ExitCode {
                 println!("seed {seed}: {why}\n  replay: cargo run --release -p sim -- {option}--seed {seed}");
             }
         }
+    }
+    for (exception, (all, lacking)) in moved_slots {
+        println!("{lacking:>9} of {all:>9} moved slots lack keys: {exception}");
     }
     healed.sort_unstable();
     let at = |part: usize| healed.get((healed.len() * part / 100).min(healed.len().max(1) - 1)).copied();

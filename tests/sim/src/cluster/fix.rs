@@ -58,8 +58,8 @@ impl World {
         }
     }
 
-    /// Describes an inconsistency left by migrations, if there is one.
-    pub fn wrong_after_moves(&self) -> Option<String> {
+    /// Describes an inconsistency left by migrations, if there is one. Counts the exceptions.
+    pub fn wrong_after_moves(&mut self) -> Option<String> {
         for (i, node) in self.nodes.iter().enumerate() {
             let Some(brain) = node.cluster.as_ref().filter(|brain| brain.myself().is_master()) else {
                 continue;
@@ -68,9 +68,13 @@ impl World {
                 return Some(format!("node {i} still has open slots: {}", brain.open_slots_text()));
             }
             let served = self.moves.touched.iter().filter(|slot| brain.owner(*slot) == Owner::Me);
-            for slot in served.filter(|slot| !self.moves.untracked.contains(*slot)) {
+            for slot in served {
                 let found = self.moves.count(i, slot);
-                if found < KEYS.len() as u64 {
+                let (lacks_keys, exception) = (found < KEYS.len() as u64, self.moves.exceptions.get(&slot));
+                let (all, lacking) =
+                    self.outcome.moved_slots.entry(exception.unwrap_or(&"no exception")).or_default();
+                (*all, *lacking) = (*all + 1, *lacking + u64::from(lacks_keys));
+                if lacks_keys && exception.is_none() {
                     let who: Vec<usize> =
                         (0..self.nodes.len()).filter(|i| self.moves.count(*i, slot) > 0).collect();
                     return Some(format!(

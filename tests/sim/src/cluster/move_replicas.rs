@@ -3,6 +3,7 @@
 use base::{NodeId, Slot};
 use cluster::{Cluster, MoveNote, SlotSet};
 
+use crate::moves::NOT_AWAITED;
 use crate::world::World;
 
 impl World {
@@ -76,8 +77,8 @@ impl World {
         }
     }
 
-    /// Node `i` is no longer a replica of `master`. Keys that it lacks, compared with other masters of its shard, are no
-    /// longer checked if no move had to wait for it.
+    /// Node `i` is no longer a replica of `master`. Keys that it lacks, compared with other masters of its shard, may be
+    /// lost if no move had to wait for it.
     pub(crate) fn promoted_with_keys(&mut self, i: usize, master: NodeId) {
         if self.moves.touched.is_empty() {
             return;
@@ -92,8 +93,7 @@ impl World {
                 differ.extend(keys[j].difference(&keys[i]).map(|(slot, _)| *slot));
             }
         }
-        differ.into_iter().filter(|slot| self.moves.missed[i].contains(*slot)).for_each(|slot| {
-            self.moves.untracked.insert(slot);
-        });
+        differ.retain(|slot| self.moves.missed[i].contains(*slot));
+        differ.into_iter().for_each(|slot| self.moves.except(slot, NOT_AWAITED));
     }
 }

@@ -7,13 +7,11 @@
 //!
 //! Each slot in a migration has two keys, so that it can be half moved. MIGRATE, a change of owner and replication
 //! determine which nodes have them. At the end, the owner of the slot must have both (after the repair by `fix`, as the
-//! tool would do it). A slot is not checked if a replica takes over for which its move has not waited, if a power cut
-//! undoes a SETSLOT for it, if the tool meets a shard with two masters, or if it moves between cores, whose keys are not
-//! transferred here.
+//! tool would do it). The exceptions are named below, and a run counts the slots that need them.
 //!
 //! Migrations have their own random generator, so that they do not change the course of a seed otherwise.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::{NodeId, Slot};
 use cluster::{Cluster, MoveNote, Owner, Random, SetSlot, SlotSet};
@@ -25,14 +23,20 @@ const PAUSE_MS: u64 = 5000;
 /// The keys of each slot.
 pub(crate) const KEYS: [u8; 2] = [0, 1];
 
+// The reasons for which a slot may end without its keys.
+pub(crate) const NOT_AWAITED: &str = "a replica takes over for which the move has not waited";
+const SETSLOT_UNDONE: &str = "a power cut undoes a SETSLOT";
+const TWO_MASTERS: &str = "the tool meets a shard with two masters";
+const BETWEEN_CORES: &str = "only the server simulator moves keys between cores";
+
 /// The state of all migrations.
 #[derive(Debug)]
 pub struct Moves {
     pub(crate) random: Random,
     /// Slots that have ever been in a migration.
     pub(crate) touched: SlotSet,
-    /// Slots among them whose keys are not checked.
-    pub(crate) untracked: SlotSet,
+    /// Slots among them that may lose keys, with the first reason.
+    pub(crate) exceptions: BTreeMap<Slot, &'static str>,
     /// The keys of these slots, by node.
     pub(crate) keys: Vec<BTreeSet<(Slot, u8)>>,
     /// For each node: the master whose open slots it knows as a replica, and since when.
@@ -47,9 +51,17 @@ pub struct Moves {
 impl Moves {
     /// No migrations yet, for this number of nodes.
     pub(crate) fn new(random: Random, nodes: usize) -> Moves {
-        let [touched, untracked, busy] = std::array::from_fn(|_| SlotSet::default());
+        let [touched, busy] = std::array::from_fn(|_| SlotSet::default());
         let (keys, informed) = (vec![BTreeSet::new(); nodes], vec![None; nodes]);
-        Moves { random, touched, untracked, keys, informed, missed: vec![SlotSet::default(); nodes], busy }
+        Moves {
+            random,
+            touched,
+            exceptions: BTreeMap::new(),
+            keys,
+            informed,
+            missed: vec![SlotSet::default(); nodes],
+            busy,
+        }
     }
 
     /// Whether a migration is unfinished.
@@ -58,11 +70,14 @@ impl Moves {
     }
 
     /// A host went down before the SETSLOT commands of a tool were on its disk. Since nothing waits for these writes,
-    /// open slots may be forgotten and are no longer checked.
+    /// open slots may be forgotten with their keys.
     pub(crate) fn lose_track(&mut self) {
-        self.busy.iter().for_each(|slot| {
-            self.untracked.insert(slot);
-        });
+        self.busy.clone().iter().for_each(|slot| self.except(slot, SETSLOT_UNDONE));
+    }
+
+    /// Notes that `slot` may lose keys.
+    pub(crate) fn except(&mut self, slot: Slot, reason: &'static str) {
+        self.exceptions.entry(slot).or_insert(reason);
     }
 
     /// Node `i` has become a replica in another shard, and has none of its keys yet.
@@ -209,7 +224,7 @@ impl World {
             1..=4 if !by_hand => owned[first..].iter().take(8).copied().collect(),
             _ => vec![owned[first]],
         };
-        self.touch(&slots, source, to_sibling || slots.len() > 8);
+        self.touch(&slots, source, to_sibling);
         slots.iter().for_each(|slot| {
             self.moves.busy.insert(*slot);
         });
@@ -229,7 +244,7 @@ impl World {
 
     /// Starts tracking the keys of these slots. The owner has them, its replicas, and nodes of the shard of `source`
     /// that are down.
-    fn touch(&mut self, slots: &[Slot], source: usize, untracked: bool) {
+    fn touch(&mut self, slots: &[Slot], source: usize, to_sibling: bool) {
         let shard = |i: usize, of: usize| {
             let brain = self.nodes[i].cluster.as_ref()?;
             brain.find_node(self.nodes[of].id).map(|node| node.shard_id)
@@ -239,8 +254,8 @@ impl World {
         let down = |i: &usize| self.nodes[*i].cluster.is_none() && is_member(*i);
         let down: Vec<usize> = (0..self.nodes.len()).filter(down).collect();
         for &slot in slots {
-            if untracked {
-                self.moves.untracked.insert(slot);
+            if to_sibling {
+                self.moves.except(slot, BETWEEN_CORES);
             }
             if !self.moves.touched.insert(slot) {
                 continue;
@@ -287,7 +302,7 @@ impl World {
             return Some((self.now + 100, again(step)));
         }
         if [source, target].into_iter().any(|i| self.has_competing_master(i)) {
-            self.moves.untracked.insert(slot);
+            self.moves.except(slot, TWO_MASTERS);
         }
         let done = match step {
             0 => !self.is_on_the_move(slot) && self.set_slot(asked, slot, SetSlot::Importing(from)),

@@ -25,6 +25,8 @@ pub struct Outcome {
     pub promotions: u64,
     /// Number of started slot migrations.
     pub moves: u64,
+    /// By the exception that covers them: the number of slots that were in a migration, and of those that lack keys.
+    pub moved_slots: BTreeMap<&'static str, (u64, u64)>,
     /// Number of injected faults.
     pub faults: u64,
     /// Time until convergence after the last fault, ms.
