@@ -169,6 +169,7 @@ fn full_memory_does_not_stop_a_script_after_its_transaction_has_written() {
 fn a_slow_script_keeps_its_permissions() {
     let server = Server::start(2, &["--busy-reply-threshold", "10"]);
     let mut caller = server.core(0);
+    expect(&mut caller, "ACL SETUSER default -keys", "+OK");
     let script = "redis.call('decr', 'b') while not redis.call('info', 'errorstats'):find('WRONGPASS') do end \
         return redis.call('incr', 'b')";
     send(&mut caller, &format!("EVAL \"{script}\" 0"));

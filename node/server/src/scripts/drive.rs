@@ -98,7 +98,7 @@ pub fn run_steps(
 fn answer_call(host: &mut impl RunScripts, mut call: Box<Call>) -> Result<Answer, Continuation> {
     match run_nested(host, &mut call) {
         Ok(()) => Ok(Answer::Replied(call)),
-        Err(Obstacle::Later) => Err(Continuation::Retry(call)),
+        Err(Obstacle::Later) => Err(Continuation::Retry(Step::Call(call))),
         Err(Obstacle::State(error) | Obstacle::Route(error)) => {
             host.script_calls().telemetry.count_error(&error);
             Ok(Answer::Refused(call, error.as_str().to_owned()))

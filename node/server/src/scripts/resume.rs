@@ -5,7 +5,6 @@ use std::time::Duration;
 use base::probe::{self, Mark};
 use commands::{Args, Error};
 use resp::Reply;
-use scripting::Step;
 use smallvec::SmallVec;
 
 use crate::client::log_clients::HasLogClients;
@@ -59,7 +58,7 @@ pub fn run_slice(host: &mut impl ResumeScripts) {
     let now_ms = host.env().set_clock(started_us / 1000);
     let step = match next {
         Continuation::Answer(answer) => host.scripting_mut().engine.resume(answer),
-        Continuation::Retry(call) => Step::Call(call),
+        Continuation::Retry(step) => step,
     };
     match run_steps(host, step, TimeLimit::new(SLICE.as_nanos() as u64)) {
         Err(next) => host.scripting_mut().suspend(SuspendedScript { next, command, args, proto, rest }),

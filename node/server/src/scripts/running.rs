@@ -11,7 +11,7 @@ use commands::table::CommandRef;
 use resp::{Proto, Reply};
 use runtime::clock;
 use runtime::clock::TscInstant;
-use scripting::{Answer, Call, Flags};
+use scripting::{Answer, Flags, Step};
 use store::DbIndex;
 
 use crate::client::exec_context::ExecContext;
@@ -124,7 +124,7 @@ pub struct RemainingExec {
 pub enum Continuation {
     Answer(Answer),
     /// This command has to wait for a script on another core.
-    Retry(Box<Call>),
+    Retry(Step),
 }
 
 /// A script that was suspended because it exceeded its time limit, or waits for one that has.

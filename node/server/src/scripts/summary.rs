@@ -20,11 +20,11 @@ pub(super) enum Source {
 /// What a command does with a key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Usage {
-    pub writes: bool,
+    pub(super) writes: bool,
     /// It needs another key at the same time.
-    pub joins: bool,
+    pub(super) joins: bool,
     /// It needs the key of that name in another database.
-    pub crosses_databases: bool,
+    pub(super) crosses_databases: bool,
 }
 
 impl Usage {
@@ -35,9 +35,9 @@ impl Usage {
 
 /// What holds for every call of a script.
 pub(super) struct Summary {
-    pub keys: BTreeSet<(Source, Usage)>,
+    pub(super) keys: BTreeSet<(Source, Usage)>,
     /// See `scripts::confined`.
-    pub is_confined: bool,
+    pub(super) is_confined: bool,
 }
 
 impl Summary {
