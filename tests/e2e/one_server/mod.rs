@@ -11,6 +11,7 @@ mod roles;
 mod scripts;
 mod search;
 mod transfers;
+mod waits;
 mod without_lock;
 
 use kit::{Client, Process, Value, free_ports, ringmaster, wait_until};

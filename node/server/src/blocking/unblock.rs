@@ -5,6 +5,7 @@ use resp::Reply;
 
 use crate::blocking::clients::Scope;
 use crate::blocking::{Blocked, Unblock, WaitClaim, Waiters};
+use crate::client::connection::Client;
 use crate::mesh::message::Message;
 use crate::process::session::SessionId;
 
@@ -30,8 +31,20 @@ pub fn unblock(host: &mut impl Unblock, session: SessionId, with_error: bool) {
     }
 }
 
-/// Ends the waits of all clients for keys with `error`.
+/// Ends the waits of all clients for keys with `error`, as each sibling does at this moment. The clients in a blocking
+/// command are closed after their replies, so that they look for the new master.
 pub fn end_all_waits(host: &mut impl Unblock, error: &Error) {
+    let Waiters { mesh, clients, .. } = host.waiters();
+    let waiting: Vec<_> =
+        clients.iter().filter(|client| client.is_in_blocking_command()).map(Client::session).collect();
+    for session in waiting {
+        let Some(client) = clients.of_mut(session) else { continue };
+        client.close_after_reply();
+        // Its command may not have arrived yet.
+        if client.awaits_sibling() {
+            mesh.send_to_all_in_order(|| Message::Unblock { session, with_error: true });
+        }
+    }
     for session in host.blocked().waiting_for_keys() {
         cancel_blocked(host, session, Some(error));
     }

@@ -11,6 +11,8 @@ pub(super) struct Activity {
     pub(super) created_ms: u64,
     /// When it last sent something, unix ms.
     active_ms: u64,
+    /// When a send to it last began or made progress, unix ms.
+    pub(super) served_ms: u64,
     /// The row of its last command in the command table.
     last_row: Option<u16>,
     /// The flags of all its commands so far.
@@ -42,6 +44,11 @@ impl Client {
     #[inline]
     pub fn active_ms(&self) -> u64 {
         self.activity.active_ms
+    }
+
+    /// When bytes last went in either direction, unix ms.
+    pub(super) fn idle_since_ms(&self) -> u64 {
+        self.activity.active_ms.max(self.activity.served_ms)
     }
 
     /// Counts received bytes.

@@ -18,8 +18,8 @@ pub struct ClientTotals {
     pub count: u64,
     /// Number of replicas among them.
     replicas: u64,
-    /// Number of clients that CLIENT PAUSE holds back.
-    paused: u64,
+    /// Number of clients that CLIENT PAUSE holds back, or that wait for the replicas of all cores.
+    waiting: u64,
     /// Memory of the clients, in bytes.
     pub memory: u64,
     /// Memory of spare reply buffers, in bytes.
@@ -38,7 +38,8 @@ impl ClientTotals {
         for client in clients.iter().chain(running) {
             totals.count += 1;
             totals.replicas += u64::from(client.is_replica());
-            totals.paused += u64::from(client.wait == Wait::Postponed);
+            totals.waiting +=
+                u64::from(client.wait == Wait::Postponed || client.awaits_replicas_of_process());
             totals.memory += inspector.memory(client) as u64;
             totals.longest_input = totals.longest_input.max(client.input_len() as u64);
             totals.longest_output = totals.longest_output.max(client.unsent() as u64);
@@ -68,13 +69,13 @@ impl ClientInfo<'_> {
     /// The limit, the largest buffers and the number of clients that wait.
     pub fn add_usage(&self, totals: &ClientTotals, fields: &mut Fields) {
         let waiting = self.blocked.len()
-            + self.replication.waits().len()
+            + self.replication.waits().count_whole()
             + self.shutdown.waiters()
             + self.postponed.sessions();
         fields.sum("maxclients", self.env.config().limits.maxclients);
         fields.max("client_recent_max_input_buffer", totals.longest_input);
         fields.max("client_recent_max_output_buffer", totals.longest_output);
-        fields.sum("blocked_clients", waiting as u64 + totals.paused);
+        fields.sum("blocked_clients", waiting as u64 + totals.waiting);
     }
 }
 

@@ -69,9 +69,9 @@ pub fn close_idle_clients(host: &mut (impl HasLimiter + ReplicaOutput)) {
     let is_idle = |client: &Client| {
         timeout_ms > 0
             && client.role() == Role::Client
-            && !client.is_blocked()
+            && !(client.is_subscriber() || client.is_monitor() || client.awaits_server())
             && client.is_served()
-            && now_ms.saturating_sub(client.active_ms()) >= timeout_ms
+            && now_ms.saturating_sub(client.idle_since_ms()) >= timeout_ms
     };
     let (mut idle, mut slow) = (Vec::new(), Vec::new());
     for client in clients.iter() {

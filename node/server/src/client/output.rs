@@ -113,6 +113,11 @@ impl Client {
         held.released.split_long_output();
     }
 
+    /// Whether replies wait in [`HeldReplies`].
+    pub(super) fn has_held_replies(&self) -> bool {
+        self.held.as_ref().is_some_and(|held| held.waiting > 0)
+    }
+
     /// Whether replies have come back from [`HeldReplies`] that were not taken for a send yet.
     #[inline]
     pub(super) fn has_released_replies(&self) -> bool {
@@ -129,10 +134,11 @@ impl Client {
 
     /// Hands the first replies to the ring, unless an earlier send is in progress. The caller must have called
     /// [`Client::hold_replies`] since the last reply was written.
-    pub(super) fn start_send(&mut self, ring: &mut ClientRing) {
+    pub(super) fn start_send(&mut self, ring: &mut ClientRing, now_ms: u64) {
         if self.sending.is_some() || !self.has_to_send() || self.is_closed() {
             return;
         }
+        self.activity.served_ms = now_ms;
         let plain = self.take_first_replies();
         let reply = match &mut self.endpoint.secure {
             Some(secure) => Reply::from_encoded(secure.encrypt(&plain), plain.proto),
@@ -204,16 +210,17 @@ impl Client {
 
     /// Handles the completion of a send. If some bytes are left, sends them. If all were sent, returns the buffer for
     /// reuse.
-    pub fn finish_send(&mut self, result: i32, ring: &mut ClientRing) -> Option<Vec<u8>> {
+    pub fn finish_send(&mut self, result: i32, ring: &mut ClientRing, now_ms: u64) -> Option<Vec<u8>> {
         let sending = self.sending.as_mut()?;
         let had_no_room = sending.at_once && result == -libc::EAGAIN;
         if result <= 0 && !had_no_room {
             let sending = self.sending.take();
-            self.shut();
+            self.socket_failed(-result);
             return sending.map(|s| s.into_buffer());
         }
         let sent = result.max(0) as usize;
         sending.done += sent;
+        self.activity.served_ms = now_ms;
         self.activity.bytes_out += sent as u64;
         if sending.len() > 0 && self.closing != Closing::Now {
             probe::mark(Mark::SendIsPartial);

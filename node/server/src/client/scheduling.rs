@@ -7,7 +7,7 @@
 //! A client may close its side of the connection after its last request, as `printf ... | nc -N` does. All its requests
 //! are still run and answered, then the connection closes. But the client may as well have disconnected, which looks
 //! the same. So it must not wait for something that it would take and lose: a command that is blocked on a key or on
-//! replicas replies as if it had timed out.
+//! replicas replies as if it had timed out, and a blocking pop that a pause holds back does not run.
 
 use base::probe::{self, Mark};
 use resp::Reply;
@@ -140,6 +140,17 @@ impl Client {
     pub fn peer_closed(&mut self) {
         match self.role {
             Role::Client if !self.is_importing() => self.close(Closing::AfterRequests),
+            _ => self.shut(),
+        }
+    }
+
+    /// A send or a receive has failed with `errno`. If the peer has closed without reading, the requests that have arrived
+    /// still run, as far as they wait only for the cores: a single server would have run them before its first reply.
+    pub(super) fn socket_failed(&mut self, errno: i32) {
+        let is_due = self.has_reply_queue() || !matches!(self.wait, Wait::Blocked | Wait::Postponed);
+        let has_requests = self.is_served() && self.has_input() && is_due && !self.waits_to_take();
+        match errno {
+            libc::EPIPE | libc::ECONNRESET if has_requests => self.peer_closed(),
             _ => self.shut(),
         }
     }

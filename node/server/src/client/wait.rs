@@ -1,5 +1,7 @@
 //! What a client waits for before its next request may run.
 
+use commands::table;
+
 use crate::client::connection::Client;
 use crate::client::options::ReplyMode;
 
@@ -34,6 +36,30 @@ impl Client {
     #[inline]
     pub(super) fn is_waiting(&self) -> bool {
         !matches!(self.wait, Wait::Nothing)
+    }
+
+    /// Whether the next step is the server's: a request has yet to run or to end, or a reply may not leave yet.
+    pub(super) fn awaits_server(&self) -> bool {
+        self.is_waiting() || self.yielded || self.queued || self.has_reply_queue() || self.has_held_replies()
+    }
+
+    /// Whether it waits in or for a command such as BLPOP, whose reply would be lost with the connection.
+    pub fn waits_to_take(&self) -> bool {
+        self.is_waiting()
+            && self.last_command().is_some_and(|last| last.has(table::BLOCKING) && last.has(table::WRITE))
+    }
+
+    /// Whether it waits for keys or replicas, on any core.
+    pub fn is_in_blocking_command(&self) -> bool {
+        (self.is_blocked() || self.awaits_sibling())
+            && self
+                .last_command()
+                .is_some_and(|last| last.has(table::BLOCKING) || last.has_rule(table::AFTER_EARLIER))
+    }
+
+    /// Whether it is in WAIT or WAITAOF on all cores.
+    pub(super) fn awaits_replicas_of_process(&self) -> bool {
+        self.awaits_sibling() && self.last_command().is_some_and(|last| last.has_rule(table::AFTER_EARLIER))
     }
 
     /// Whether it has used its time in this iteration of the event loop.

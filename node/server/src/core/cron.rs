@@ -23,6 +23,9 @@ use crate::{blocking, defrag, eviction, keyspace, migration, replication, storag
 
 const SHORT_INTERVAL: Duration = Duration::from_millis(10);
 
+/// A longer time between two runs is a stall of this core.
+const STALL: Duration = Duration::from_secs(1);
+
 /// Runs the background work of a core until the process shuts down.
 pub async fn run(core: Rc<RefCell<Core>>) {
     let (mut last, mut commands) = (Instant::now(), 0);
@@ -114,7 +117,10 @@ impl Core {
             if self.pause.until_ms(self.env.now_ms()).is_none() {
                 self.resume_paused();
             }
-            limits::close_idle_clients(self);
+            // After a stall, the requests that clients have sent meanwhile are still unread.
+            if since < STALL {
+                limits::close_idle_clients(self);
+            }
             self.clients.count_shared_pushes();
             self.mesh.free_large_buffers();
             self.migration.close_idle_connections(self.env.now_ms());

@@ -58,7 +58,7 @@ pub use role::{follow, unfollow};
 pub use stream::Stream;
 pub use synchronous::{HasConfirmer, confirm_writes};
 pub use upstream::{Link, MasterReport};
-pub use waits::{Wait, WaitHost, WaitKind, answer_all_waits, answer_wait, answer_waits, refuse_wait};
+pub use waits::{Wait, WaitHost, WaitKind, answer_wait, answer_waits, refuse_wait};
 
 use crate::process::env::Env;
 use crate::process::random_u64;

@@ -101,9 +101,9 @@ impl Waits {
         self.0.is_empty()
     }
 
-    /// The number of waits.
-    pub fn len(&self) -> usize {
-        self.0.len()
+    /// The number of waits that are not parts of one on all cores.
+    pub fn count_whole(&self) -> usize {
+        self.iter().filter(|wait| wait.reply_seq.is_none()).count()
     }
 
     /// Adds a wait.
@@ -279,7 +279,7 @@ pub fn answer_waits(host: &mut impl WaitHost) {
 }
 
 /// Ends all waits with their present results, because their offsets mean nothing in the stream of a new master.
-pub fn answer_all_waits(host: &mut impl WaitHost) {
+pub(super) fn answer_all_waits(host: &mut impl WaitHost) {
     let waiting: Vec<_> = host.replica_waiter().replication.waits.iter().map(|wait| wait.session).collect();
     waiting.into_iter().for_each(|session| _ = answer_wait(host, session));
 }

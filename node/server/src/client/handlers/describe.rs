@@ -85,7 +85,7 @@ impl<'a> Inspector<'a> {
         line.number("fd", client.fd());
         line.text("name", &client.options.name);
         line.number("age", seconds_since(client.activity.created_ms));
-        line.number("idle", seconds_since(client.active_ms()));
+        line.number("idle", seconds_since(client.idle_since_ms()));
         line.text("flags", self.flags(client));
         line.number("db", client.options.db);
         line.number("sub", subscriptions(Kind::Channel));

@@ -120,7 +120,7 @@ fn test<'a>(inspector: &'a Inspector<'a>, name: &str, value: &'a [u8]) -> Result
             let (until_ms, is_idle) =
                 (inspector.now_ms().saturating_sub(seconds.saturating_mul(1000)), name == "idle");
             Box::new(move |client| {
-                until_ms >= if is_idle { client.active_ms() } else { client.activity.created_ms }
+                until_ms >= if is_idle { client.idle_since_ms() } else { client.activity.created_ms }
             })
         }
         "type" => match &value.to_ascii_lowercase()[..] {

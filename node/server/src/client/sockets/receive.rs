@@ -51,7 +51,7 @@ pub fn received(host: &mut impl ServeClients, ring: &mut ClientRing, completion:
         client.peer_closed();
     } else {
         run_kept(host, &mut client);
-        client.shut();
+        client.socket_failed(-completion.result);
     }
     put_back(host, client);
 }

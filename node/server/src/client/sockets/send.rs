@@ -39,10 +39,11 @@ pub fn end_sends(host: &mut impl ServeClients, ring: &mut ClientRing, completion
 }
 
 fn sent(host: &mut impl ServeClients, ring: &mut ClientRing, token: Token, result: i32) {
+    let now_ms = host.env().now_ms();
     let Sockets { clients, telemetry, .. } = host.sockets();
     let Some(mut client) = clients.table.take(token.index, token.generation) else { return };
     telemetry.count_write(result.max(0) as u64, client.is_replica());
-    if let Some(buffer) = client.finish_send(result, ring) {
+    if let Some(buffer) = client.finish_send(result, ring, now_ms) {
         clients.give_buffer(buffer);
     }
     clients.count_sent_pushes(&mut client);
@@ -82,6 +83,7 @@ impl Flusher {
             self.flush_client(host, ring, index, start);
         }
         host.limiter().evict_clients();
+        let now_ms = host.env().now_ms();
         let mut sockets = host.sockets();
         // Clients may have been queued meanwhile.
         queue.append(&mut sockets.clients.flush_queue);
@@ -92,7 +94,7 @@ impl Flusher {
             self.delayed.pop_front();
             if let Some(client) = sockets.clients.get_mut(index) {
                 client.hold_replies(sockets.held_replies);
-                client.start_send(ring);
+                client.start_send(ring, now_ms);
             }
         }
         sockets.flush_mesh(ring);
@@ -122,6 +124,7 @@ impl Flusher {
         if is_replica {
             host.refill_replica(index);
         }
+        let now_ms = host.env().now_ms();
         let Sockets { clients, held_replies, scheduler, .. } = host.sockets();
         let Some(client) = clients.get_mut(index) else { return };
         if client.expects_more_replies() {
@@ -131,10 +134,10 @@ impl Flusher {
             return;
         }
         client.hold_replies(held_replies);
-        client.start_send(ring);
+        client.start_send(ring, now_ms);
         if client.closing() == Closing::AfterReply && client.is_answered() {
             match client.end_tls() {
-                true => client.start_send(ring),
+                true => client.start_send(ring, now_ms),
                 false => client.shut(),
             }
         }

@@ -58,9 +58,10 @@ impl FollowHost for Core {
     }
 
     fn adopt_role(&mut self, version: u64, config: Config) {
-        if !self.data.is_imported() {
+        if !config.replication.replicaof.is_empty() {
             blocking::end_all_waits(self, &ROLE_CHANGED);
-            replication::answer_all_waits(self);
+            let waiting: Vec<_> = self.replication.waits().iter().map(|wait| wait.session).collect();
+            waiting.into_iter().for_each(|session| _ = replication::refuse_wait(self, session, ROLE_CHANGED));
         }
         self.adopt_config(version, config);
         self.publish_obstacles();

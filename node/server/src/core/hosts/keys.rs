@@ -140,6 +140,7 @@ impl KeyEvents for Core {
         for key in &expired {
             self.watch.expired(selected, key);
             self.migration.key_expired(selected, key);
+            self.blocked.written(key);
             self.invalidator().invalidate(key, actor, true);
         }
         self.data.effects_mut().expired = expired;

@@ -49,7 +49,7 @@ pub trait FollowHost: ApplyImport + HasCluster + HasReplication + Spawn {
     /// How to connect to a master: with TLS, or without.
     fn tls_to_master(&self) -> Option<Arc<ClientConfig>>;
 
-    /// Takes the configuration in which `replicaof` has changed. A core that begins to follow ends its clients' waits.
+    /// Takes the configuration in which `replicaof` has changed. A core that gets a new master ends its clients' waits.
     fn adopt_role(&mut self, version: u64, config: Config);
 
     /// Begins or ends the pause of writes for FAILOVER.
