@@ -11,7 +11,7 @@ use kit::{Client, free_ports, ringmaster, wait_until};
 use crate::nodes::ask;
 
 /// The status code and the body.
-fn probe(port: u16, path: &str) -> String {
+pub fn probe(port: u16, path: &str) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the port listens");
     stream.write_all(format!("GET {path} HTTP/1.1\r\n\r\n").as_bytes()).unwrap();
     let mut answer = String::new();
@@ -20,7 +20,7 @@ fn probe(port: u16, path: &str) -> String {
 }
 
 #[test]
-fn probes_follow_a_node_from_its_start_to_its_sync() {
+pub fn probes_follow_a_node_from_its_start_to_its_sync() {
     let port = free_ports(1);
     let master = ringmaster(1, &["--bootstrap", "yes"]);
     let node = ringmaster(1, &["--metrics-port", &port.to_string()]);

@@ -4,6 +4,7 @@
 mod blocking;
 mod client_moves;
 mod databases;
+mod health;
 mod import;
 mod introspection;
 mod replicas;

@@ -61,6 +61,12 @@ pub struct EventLoop {
     slices_at: TscInstant,
 }
 
+/// Shows the siblings that this core is not stuck, and may now sleep for this long.
+#[inline]
+fn beat(core: &mut Core, sleep: Duration) {
+    core.mesh.pulses().beat(core.env.now_ms(), sleep, !core.scripting.is_busy());
+}
+
 impl EventLoop {
     /// The event loop of `core` on `ring`.
     pub fn new(core: Rc<RefCell<Core>>, ring: ClientRing) -> EventLoop {
@@ -100,6 +106,7 @@ impl EventLoop {
         let core = &mut *core.borrow_mut();
         let (start, commands) = (TscInstant::now(), core.telemetry.commands_processed());
         core.env.update_clock();
+        beat(core, Duration::ZERO);
         core.scheduler.begin_iteration(start, &core.env, commands);
         core.clients.resume_yielded();
         permissions::update_users(core);
@@ -204,6 +211,7 @@ impl EventLoop {
         let wait = match self.time_to_wait(&mut core) {
             Duration::ZERO => Wait::No,
             limit => {
+                beat(&mut core, limit);
                 let (wanted, window) = core.scheduler.coalescing(&core.env);
                 Wait::For { wanted, window, limit }
             }

@@ -25,6 +25,7 @@ use crate::client::reply_queue::ReplyEntry;
 use crate::command::Execute;
 use crate::coordinator::Cores;
 use crate::ingress::{HasAnswerer, HasCallCounter, HasForwarder};
+use crate::mesh::HasMesh;
 use crate::mesh::frame::{Kind, Words};
 use crate::process::env::{Env, HasEnv};
 use crate::process::session::SessionId;
@@ -41,7 +42,7 @@ pub trait CollectReports: HasEnv + HasTelemetry {
 
 /// Runs a command on all cores.
 pub trait FanOut:
-    HasForwarder + HasCallCounter + HasHotKeyTracker + FeedMonitors + Publish + Execute + CollectReports
+    HasMesh + HasForwarder + HasCallCounter + HasHotKeyTracker + FeedMonitors + Publish + Execute + CollectReports
 {
 }
 
@@ -69,6 +70,15 @@ pub(super) fn plan_of(env: &Env, command: CommandRef, args: &Args<'_>) -> Option
         CrossCore::BySubcommand => debug::merge_of(args).map(Plan::Parts),
         _ => None,
     }
+}
+
+/// PING is the health check of the whole process, so it also runs on the cores that may be stuck. Its reply is that of the
+/// client's core, which comes first, unless another has an error.
+#[inline]
+pub(super) fn plan_of_ping(host: &mut impl FanOut, command: CommandRef) -> Option<Plan> {
+    let now_ms = host.env().now_ms();
+    (matches!(command.run, Run::Server(ServerCommand::Ping)) && host.mesh_mut().pulses().is_any_late(now_ms))
+        .then_some(Plan::Parts(ReplyMerge::RandomNonNull(0)))
 }
 
 /// What the `merge` of a row means for one call.
@@ -120,7 +130,7 @@ pub(super) fn run_on_process(
     outcome
 }
 
-/// Runs a command on all cores, or PUBLISH on those that may have subscribers, and merges the replies.
+/// Runs a command on the cores that it needs, and merges the replies.
 fn gather_parts(
     host: &mut impl FanOut,
     client: &mut Client,
@@ -128,11 +138,14 @@ fn gather_parts(
     args: &Args<'_>,
     merge: ReplyMerge,
 ) {
-    let (process, own) = (host.env().process(), host.env().index());
-    let is_publish = matches!(command.run, Run::Server(ServerCommand::Publish));
-    let is_needed =
-        |core: &u16| *core != own && (!is_publish || process.directory(*core).may_receive(args[1]));
-    let siblings: Cores = (0..process.core_count() as u16).filter(is_needed).collect();
+    let (cores, own, now_ms) = (host.mesh().cores() as u16, host.env().index(), host.env().now_ms());
+    let is_needed = |core: &u16| match command.run {
+        _ if *core == own => false,
+        Run::Server(ServerCommand::Publish) => host.env().process().directory(*core).may_receive(args[1]),
+        Run::Server(ServerCommand::Ping) => host.mesh_mut().pulses().is_late(*core, now_ms),
+        _ => true,
+    };
+    let siblings: Cores = (0..cores).filter(is_needed).collect();
     let gather = PartialReply::new(merge, 1 + siblings.len());
     let mut forwarder = host.forwarder();
     let reply_seq = forwarder.reserve_reply(client, ReplyEntry::Gather(Box::new(gather)));

@@ -11,7 +11,7 @@ use crate::cluster_node::route::{self, KeySlots};
 use crate::cluster_node::standalone;
 use crate::command::Obstacle;
 use crate::ingress::cross_core::{self, LocateKeys, Locator, OpenRequest, counts_moving_keys};
-use crate::ingress::fan_out::{FanOut, plan_of, run_on_process};
+use crate::ingress::fan_out::{FanOut, plan_of, plan_of_ping, run_on_process};
 use crate::ingress::split::{run_split, split_of};
 use crate::ingress::{QueueRequests, queued};
 use crate::keyspace::ChangeKeys;
@@ -88,7 +88,7 @@ pub fn run_request(
         // WAIT must not confirm writes that are still on their way to their cores.
         client.postpone();
         Ok(())
-    } else if let Some(plan) = plan_of(host.env(), command, args) {
+    } else if let Some(plan) = plan_of(host.env(), command, args).or_else(|| plan_of_ping(host, command)) {
         run_on_process(host, client, command, args, plan)
     } else {
         return Next::RunHere;

@@ -9,12 +9,14 @@
 //! - `message`: what cores send one another. It names the payload types of higher subjects.
 //! - `frame`: the format of forwarded commands and of their replies.
 //! - `gates`: the queues of transactions that need several cores, but not the coordinator lock.
+//! - `pulse`: shows which cores may be stuck.
 //! - `sized_message`: keeps the memory count of each core right.
 //! - `waker`: wakes up a core that sleeps.
 
 pub mod frame;
 pub mod gates;
 pub mod message;
+mod pulse;
 pub mod sized_message;
 mod waker;
 
@@ -31,6 +33,7 @@ use runtime::ring::ClientRing;
 
 use crate::mesh::gates::{Gate, Gates, Pieces, Refusal};
 use crate::mesh::message::Message;
+use crate::mesh::pulse::{Pulse, Pulses};
 use crate::mesh::sized_message::SizedMessage;
 use crate::mesh::waker::{CoreBits, CoreWaker};
 use crate::process::session::SessionId;
@@ -96,6 +99,7 @@ pub struct Mesh {
     addressed: CoreBits,
     waker: Arc<CoreWaker>,
     gates: Gates,
+    pulses: Pulses,
     /// See [`Mesh::pieces_seen`].
     pieces_seen: u64,
     /// By core number; `None` for the core itself.
@@ -133,7 +137,9 @@ pub fn connect_cores(cores: usize) -> Vec<Mesh> {
     });
     let peers: Vec<Vec<Option<PeerQueue>>> = peers.collect();
     let gates: Arc<[Gate]> = (0..cores).map(|_| Gate::default()).collect();
-    let mesh = |(core, peers)| Mesh::new(core, Arc::clone(&wakers[core]), gates.clone(), peers);
+    let pulses: Arc<[Pulse]> = (0..cores).map(|_| Pulse::default()).collect();
+    let mesh =
+        |(core, peers)| Mesh::new(core, Arc::clone(&wakers[core]), gates.clone(), pulses.clone(), peers);
     peers.into_iter().enumerate().map(mesh).collect()
 }
 
@@ -188,7 +194,13 @@ impl PeerQueue {
 }
 
 impl Mesh {
-    fn new(core: usize, waker: Arc<CoreWaker>, gates: Arc<[Gate]>, peers: Vec<Option<PeerQueue>>) -> Mesh {
+    fn new(
+        core: usize,
+        waker: Arc<CoreWaker>,
+        gates: Arc<[Gate]>,
+        pulses: Arc<[Pulse]>,
+        peers: Vec<Option<PeerQueue>>,
+    ) -> Mesh {
         Mesh {
             node_ids: Vec::new(),
             own: bit_of(core),
@@ -196,6 +208,7 @@ impl Mesh {
             addressed: 0,
             waker,
             gates: Gates::new(gates, core as u16),
+            pulses: Pulses::new(pulses, core as u16),
             pieces_seen: 0,
             peers,
             passed_over: VecDeque::new(),
@@ -220,6 +233,12 @@ impl Mesh {
     /// Lets the siblings wake up this core through `ring`.
     pub fn open(&self, ring: &ClientRing) {
         self.waker.attach(ring.fd());
+    }
+
+    /// What shows whether cores are stuck.
+    #[inline]
+    pub fn pulses(&mut self) -> &mut Pulses {
+        &mut self.pulses
     }
 
     /// The number of cores of the process.

@@ -29,6 +29,7 @@ use crate::keyspace::Data;
 use crate::mesh::{HasMesh, Mesh};
 use crate::metrics::questions::Questions;
 use crate::process::env::Env;
+use crate::scripts::Scripting;
 use crate::storage::LoadState;
 use crate::telemetry::Telemetry;
 
@@ -40,6 +41,7 @@ view! {
         mesh: &'a Mesh,
         cluster: &'a Cluster,
         data: &'a Data,
+        scripting: &'a Scripting,
         loading: &'a LoadState,
     }
     pub trait HasObserver { fn observer(&self); }

@@ -27,6 +27,7 @@ const LOADING: Check = Check { name: "loading", text: "loads its data", fails: |
 
 const READY: &[Check] = &[
     LOADING,
+    Check { name: "script", text: "is busy with a script", fails: |core| core.is_busy },
     Check { name: "shutdown", text: "shuts down", fails: |core| core.is_stopping },
     Check { name: "cluster", text: "finds the cluster down", fails: |core| core.is_cluster_down },
     Check { name: "replication", text: "waits for its master's data", fails: |core| core.awaits_sync },
@@ -37,6 +38,7 @@ impl Observer<'_> {
     pub(super) fn health(&self, checks: &HealthInfo<'_>) -> Health {
         Health {
             is_loading: self.loading.is_loading(),
+            is_busy: self.scripting.is_busy(),
             is_stopping: self.env.process().is_shutdown_requested(),
             is_cluster_down: !self.cluster.is_ok(),
             // A replica that has lost its master stays ready: it is about to take over.

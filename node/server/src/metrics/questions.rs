@@ -55,6 +55,8 @@ pub enum Answer {
 #[derive(Debug)]
 pub struct Health {
     pub is_loading: bool,
+    /// A script has run for longer than `busy-reply-threshold`.
+    pub is_busy: bool,
     pub is_stopping: bool,
     pub is_cluster_down: bool,
     /// It is a replica that does not have its master's data yet.
