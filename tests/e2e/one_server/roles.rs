@@ -258,3 +258,23 @@ fn one_process_takes_all_masters_of_one_that_shuts_down() {
     assert!(source.process.end());
     wait_until("one process has all masters", || whole.iter().any(takes_all_writes));
 }
+
+#[test]
+fn a_standalone_ingress_does_not_flush_a_part_of_a_cluster() {
+    let server = masters(2);
+    let other = replicas(&server, 1, &[]);
+    let (mut client, id) = (server.client_on(0), other.process.node_ids(1).remove(0));
+    expect(&mut client, "CONFIG SET ingress-standalone yes;SELECT 1;FLUSHDB", "+OK");
+    let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 0 NODE {id}");
+    wait_until("it knows the other", || server.core(0).line(&order) == Value::ok());
+    wait_until("the slot has moved", || server.core(0).last_migration_state() == "success");
+    expect(&mut client, "SELECT 0", "+OK");
+    for command in ["FLUSHALL", "FLUSHDB ASYNC", "SWAPDB 0 1"] {
+        let script = format!("EVAL \"return redis.call(unpack(ARGV))\" 0 {command}");
+        expect(&mut client, command, "-ERR this command needs all keys");
+        expect(&mut client, &script, "-");
+        expect(&mut client, &format!("MULTI;DEL k1;{command};EXEC"), "-ERR this command needs all keys");
+    }
+    expect(&mut client, "DBSIZE", &format!(":{KEYS}"));
+    expect(&mut client, "CONFIG SET ingress-standalone no;FLUSHALL;DBSIZE", ":0");
+}

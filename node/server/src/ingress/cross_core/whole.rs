@@ -19,12 +19,17 @@ const SEVERAL_SLOTS: Error = Error::new(
 const KEYS_ELSEWHERE: Error =
     Error::new("TRYAGAIN Script may access undeclared keys, and this process does not serve all slots");
 
+const DATABASE_ELSEWHERE: Error = Error::new(
+    "ERR this command needs all keys, but other processes of the cluster have some. Send it to the port of each master",
+);
+
 /// Checks a request of one command or script.
 pub(super) fn check_command(
     host: &mut impl LocateKeys,
     command: CommandRef,
     args: &Args<'_>,
 ) -> CommandResult {
+    check_databases(host, command)?;
     if command.is_script() {
         return check(host, |host| Reach::of_command(host, command, args));
     }
@@ -45,15 +50,35 @@ pub(super) fn check_command(
 
 /// Checks the commands of EXEC.
 pub(super) fn check_queue(host: &mut impl LocateKeys, queue: &[Queued]) -> CommandResult {
+    queue.iter().try_for_each(|queued| check_databases(host, queued.command))?;
     check(host, |host| Reach::of_queue(host, queue))
 }
 
-fn check<H: LocateKeys>(host: &mut H, reach: impl FnOnce(&mut H) -> Reach) -> CommandResult {
+/// Refuses FLUSHALL, FLUSHDB and SWAPDB if the client takes the process for the whole server, and it is not.
+#[inline]
+fn check_databases(host: &mut impl LocateKeys, command: CommandRef) -> CommandResult {
+    if !(command.is_on_all_keys() && command.has(table::WRITE) && host.env().is_standalone_for(true)) {
+        return Ok(());
+    }
+    let lack_keys = host.visit_cores(&host.all_cores(), |core| {
+        let cluster = core.locator().cluster();
+        let leaves = |slot| cluster.migrating_to(slot).is_some_and(|to| !cluster.is_answered_in_process(to));
+        lacks_slots(core) || cluster.has_open_slots() && cluster.myself().slots.iter().any(leaves)
+    });
+    if lack_keys.contains(&true) { Err(DATABASE_ELSEWHERE) } else { Ok(()) }
+}
+
+/// Whether the ingress acts as a standalone master, although other processes have slots. So it is for a moment while the
+/// cores of a process fail over one by one.
+fn lacks_slots(host: &impl LocateKeys) -> bool {
     let cluster = host.locator().cluster();
-    // So it is for a moment while the cores of a process fail over one by one.
-    let lacks_slots = host.env().is_standalone_for(true)
+    host.env().is_standalone_for(true)
         && cluster.process_votes() < cluster.size()
-        && !cluster.is_process_of_replicas();
+        && !cluster.is_process_of_replicas()
+}
+
+fn check<H: LocateKeys>(host: &mut H, reach: impl FnOnce(&mut H) -> Reach) -> CommandResult {
+    let lacks_slots = lacks_slots(host);
     let (allows_one_slot, may_move) = (allows_one_slot(host), host.env().process().any_core_holds_writes());
     if !(lacks_slots || allows_one_slot || may_move) {
         return Ok(());
@@ -76,6 +101,7 @@ fn check<H: LocateKeys>(host: &mut H, reach: impl FnOnce(&mut H) -> Reach) -> Co
 /// on: to stop it would do for certain what a failover might.
 #[inline]
 pub fn check_script_write(host: &mut impl LocateKeys, demand: Demand, args: &Args<'_>) -> CommandResult {
+    check_databases(host, demand.command)?;
     if demand.command.has(table::WRITE) && allows_one_slot(host) {
         let reach = Reach::of_command(host, demand.command, args);
         match keeps_to_one_slot(host, &reach) {
