@@ -144,6 +144,11 @@ impl Config {
         if self.network.port == 0 { self.tls.port } else { self.network.port }
     }
 
+    /// Whether a process that starts with this configuration has an ingress, on a port or on the Unix socket.
+    pub fn has_ingress(&self) -> bool {
+        self.ingress_port() != 0 || self.ringmaster.ingress_standalone && !self.network.unixsocket.is_empty()
+    }
+
     /// The port that identifies the process: `ingress-port`, or `ingress-tls-port` if that is 0; 0 when both are off.
     pub fn ingress_port(&self) -> u16 {
         let Ringmaster { ingress_port, ingress_tls_port, .. } = self.ringmaster;

@@ -12,6 +12,7 @@ mod roles;
 mod scripts;
 mod search;
 mod transfers;
+mod unix_socket;
 mod waits;
 mod without_lock;
 

@@ -77,6 +77,7 @@ impl Default for Moves {
 /// A connection on its way to another core.
 pub struct MovingClient {
     socket: OwnedFd,
+    listener: ListenerKind,
     /// The addresses of the peer and of this end.
     addresses: (Box<str>, Box<str>),
     id: u64,
@@ -130,6 +131,7 @@ impl Client {
         let Options { name, lib_name, lib_version, .. } = &self.options;
         MovingClient {
             addresses: (self.endpoint.peer.clone(), self.endpoint.local.clone()),
+            listener: self.endpoint.listener,
             id: self.id,
             login: self.login.identity(),
             options: Options {
@@ -250,10 +252,11 @@ impl MovingClient {
 /// Takes a connection from a sibling. It is closed if its user has been deleted meanwhile.
 pub fn adopt_client(host: &mut (impl HasMover + Authorize + Resume), moving: MovingClient) {
     permissions::update_users(host);
-    let MovingClient { socket, addresses, id, login, options, activity, affinity, proto, input } = moving;
+    let MovingClient { socket, listener, addresses, id, login, options, activity, affinity, proto, input } =
+        moving;
     let Mover { env, clients, access, .. } = host.mover();
     if let Some(login) = access.login_as(login) {
-        let endpoint = Endpoint::new(socket, ListenerKind::Ingress, &addresses.0, &addresses.1);
+        let endpoint = Endpoint::new(socket, listener, &addresses.0, &addresses.1);
         let mut client = Client::new(endpoint, login, env.now_ms());
         (client.id, client.options, client.activity, client.affinity) = (id, options, activity, affinity);
         client.reply.proto = proto;

@@ -171,8 +171,8 @@ impl Client {
     /// Where its commands count as coming from.
     #[inline]
     pub fn origin(&self) -> Origin {
-        match (self.endpoint.listener, self.role) {
-            (ListenerKind::Ingress, _) => Origin::Ingress,
+        match (self.is_ingress(), self.role) {
+            (true, _) => Origin::Ingress,
             (_, Role::Master) => Origin::Replay,
             _ => Origin::Node,
         }

@@ -68,15 +68,15 @@ impl Client {
         self.endpoint.listener
     }
 
-    /// Whether it connected to the ingress port.
+    /// Whether it connected to the ingress.
     #[inline]
     pub fn is_ingress(&self) -> bool {
-        self.endpoint.listener == ListenerKind::Ingress
+        self.endpoint.listener.is_ingress()
     }
 
     /// Whether it connected from this host.
     pub fn is_local(&self) -> bool {
-        self.endpoint.listener == ListenerKind::Unix
+        self.endpoint.listener.is_unix()
             || self.endpoint.peer.starts_with("127.")
             || self.endpoint.peer.starts_with("[::1]")
     }

@@ -12,7 +12,6 @@ use crate::core::Core;
 use crate::keyspace::KeyEvents;
 use crate::mesh::gates::RunPieces;
 use crate::mesh::message::Message;
-use crate::process::listeners::ListenerKind;
 use crate::pubsub::HasPublisher;
 use crate::pubsub::monitor::HasMonitorFeed;
 use crate::tracking::HasInvalidator;
@@ -48,7 +47,7 @@ impl Core {
                     }
                 }
                 Message::Client(client) => affinity::adopt_client(self, *client),
-                Message::Connection(socket, tls) => self.admitter().admit(ListenerKind::Ingress, tls, socket),
+                Message::Connection(socket, kind, tls) => self.admitter().admit(kind, tls, socket),
                 Message::Config(version, config) => self.adopt_config(version, *config),
                 Message::Cluster(message) => self.on_sibling_message(core, *message),
                 Message::Handover(handover) => migration::take_handover(self, core, handover),

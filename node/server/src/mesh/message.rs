@@ -16,6 +16,7 @@ use crate::mesh::Mesh;
 use crate::mesh::frame::Header;
 use crate::metrics::questions::{Answer, Question};
 use crate::migration::{CoreLoad, Handover};
+use crate::process::listeners::ListenerKind;
 use crate::process::session::SessionId;
 use crate::pubsub::interests::{Interests, Published};
 use crate::telemetry::hotkeys::TrackingOptions;
@@ -41,7 +42,7 @@ pub enum Message {
     /// A connection that the receiver serves from now on.
     Client(Box<MovingClient>),
     /// A new connection of the ingress, and whether it must use TLS.
-    Connection(OwnedFd, bool),
+    Connection(OwnedFd, ListenerKind, bool),
     /// The configuration changed: its version and content.
     Config(u64, Box<Config>),
     /// A message from the sender's cluster state machine.

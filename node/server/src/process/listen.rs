@@ -179,7 +179,7 @@ pub fn addresses(socket: &OwnedFd, kind: ListenerKind) -> (String, String, bool)
         };
         (text, ip.is_some_and(|ip| !ip.is_loopback()))
     };
-    if kind == ListenerKind::Unix {
+    if kind.is_unix() {
         let path = socket.local_addr().ok().and_then(|a| a.as_pathname().map(|p| p.display().to_string()));
         let path = format!("{}:0", path.unwrap_or_default());
         return (path.clone(), path, false);

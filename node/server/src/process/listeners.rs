@@ -17,6 +17,7 @@ use std::time::Duration;
 use config::Config;
 use runtime::log::{notice, warning};
 
+use crate::process::env::Env;
 use crate::process::listen::{Options, Sharing, listen_tcp, listen_unix};
 use crate::process::settings::nth_port;
 
@@ -68,15 +69,20 @@ impl Listener {
         &self.listener
     }
 
-    /// What its clients connect to.
-    pub fn kind(&self) -> ListenerKind {
-        self.port.kind
+    /// What a client connects to now.
+    pub fn kind(&self, env: &Env) -> ListenerKind {
+        match self.port.kind {
+            ListenerKind::Unix if env.is_standalone_for(env.process().has_ingress()) => {
+                ListenerKind::UnixIngress
+            }
+            kind => kind,
+        }
     }
 
     /// Whether clients must use TLS here. The unix socket does not need it: the permissions of its file decide who may
     /// connect.
     pub fn needs_tls(&self, config: &Config) -> bool {
-        self.port.tls || (self.kind() != ListenerKind::Unix && config.requires_tls())
+        self.port.tls || (!self.port.kind.is_unix() && config.requires_tls())
     }
 
     fn is_of(&self, ports: &[&Port]) -> bool {
@@ -244,6 +250,20 @@ pub enum ListenerKind {
     Node,
     /// The ingress port: the whole process, as one server.
     Ingress,
-    /// The unix socket.
+    /// The same on the unix socket, with `ingress-standalone`.
+    UnixIngress,
+    /// The first core, on the unix socket.
     Unix,
+}
+
+impl ListenerKind {
+    /// Whether it stands for the whole process.
+    #[inline]
+    pub fn is_ingress(self) -> bool {
+        matches!(self, ListenerKind::Ingress | ListenerKind::UnixIngress)
+    }
+
+    pub fn is_unix(self) -> bool {
+        matches!(self, ListenerKind::Unix | ListenerKind::UnixIngress)
+    }
 }

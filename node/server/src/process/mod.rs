@@ -81,6 +81,7 @@ pub struct Process {
     clock: SteadyClock,
     /// The ingress port; 0 when there is none.
     ingress_port: u16,
+    has_ingress: bool,
     /// What the rings of the cores are made with.
     api: Api,
     /// The ports for clients.
@@ -168,6 +169,7 @@ impl Process {
             config_file,
             clock,
             ingress_port: config.ingress_port(),
+            has_ingress: config.has_ingress(),
             api,
             listeners,
             config: SharedConfig::new(config),
@@ -324,10 +326,10 @@ impl Process {
         &self.client_moves
     }
 
-    /// Whether the process has an ingress port.
+    /// Whether the process has an ingress.
     #[inline]
     pub fn has_ingress(&self) -> bool {
-        self.ingress_port != 0
+        self.has_ingress
     }
 
     /// Whether a shutdown was requested and not cancelled.

@@ -11,7 +11,6 @@ use crate::client::permissions::AccessControl;
 use crate::client::transaction::Transaction;
 use crate::keyspace::watch::Watch;
 use crate::process::env::Env;
-use crate::process::listeners::ListenerKind;
 use crate::pubsub::{Kind, PubSub};
 use crate::tracking::Tracking;
 
@@ -139,7 +138,7 @@ impl<'a> Inspector<'a> {
             (watch_broken, 'd'),
             (client.closing == Closing::AfterReply, 'c'),
             (client.closing == Closing::Now, 'A'),
-            (client.endpoint.listener == ListenerKind::Unix, 'U'),
+            (client.endpoint.listener.is_unix(), 'U'),
             (client.options.readonly, 'r'),
             (client.options.no_evict, 'e'),
             (client.options.no_touch, 'T'),

@@ -2,7 +2,8 @@
 //! protected mode.
 //!
 //! The kernel deals the connections of the ingress out by a hash. A core passes such a connection on to the sibling whose CPU
-//! receives its packets, so that they are read from the cache that they arrived in.
+//! receives its packets, so that they are read from the cache that they arrived in. The unix socket has one listener, whose
+//! core deals its connections out in turn if they are for the ingress.
 
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -53,6 +54,8 @@ pub struct Acceptor {
     version: Rc<Cell<u64>>,
     /// The last accept failed, and the log says so.
     is_failing: bool,
+    /// The core that got the last connection of the unix socket.
+    turn: u16,
 }
 
 impl Acceptor {
@@ -92,7 +95,7 @@ impl Acceptor {
                 // SAFETY: the kernel has just created this descriptor for us, and nothing else owns it.
                 let socket = unsafe { OwnedFd::from_raw_fd(socket) };
                 self.is_failing = false;
-                admitter.admit_or_pass(listener, socket);
+                admitter.admit_or_pass(listener, socket, &mut self.turn);
             }
             // The listener was shut down.
             error if error == -libc::EINVAL => {
@@ -127,12 +130,18 @@ fn arm(number: u32, listener: &Listener, ring: &mut ClientRing) {
 }
 
 impl Admitter<'_> {
-    fn admit_or_pass(&mut self, listener: &Listener, socket: OwnedFd) {
-        let (kind, needs_tls) = (listener.kind(), listener.needs_tls(self.env.config()));
-        match self.better_core(kind, &socket) {
+    fn admit_or_pass(&mut self, listener: &Listener, socket: OwnedFd, turn: &mut u16) {
+        let (kind, needs_tls) = (listener.kind(self.env), listener.needs_tls(self.env.config()));
+        let sibling = if kind == ListenerKind::UnixIngress {
+            *turn = (*turn + 1) % self.mesh.cores() as u16;
+            Some(*turn).filter(|core| *core != self.env.index())
+        } else {
+            self.better_core(kind, &socket).inspect(|_| probe::mark(Mark::ConnectionFollowsItsCpu))
+        };
+        match sibling {
             Some(core) => {
-                probe::mark(Mark::ConnectionFollowsItsCpu);
-                self.mesh.send(core, SizedMessage::with_size(Message::Connection(socket, needs_tls), 0));
+                self.mesh
+                    .send(core, SizedMessage::with_size(Message::Connection(socket, kind, needs_tls), 0));
             }
             None => self.admit(kind, needs_tls, socket),
         }

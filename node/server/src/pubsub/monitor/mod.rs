@@ -19,7 +19,6 @@ use runtime::clock;
 use store::DbIndex;
 
 use crate::client::connection::Client;
-use crate::process::listeners::ListenerKind;
 use crate::telemetry::secrets::without_secrets;
 
 part!(pub trait HasMonitors { fn monitors / monitors_mut -> Monitors });
@@ -68,9 +67,9 @@ impl Monitors {
 
 /// A client's address as MONITOR shows it.
 fn sender(client: &Client) -> Cow<'_, str> {
-    match client.listener() {
-        ListenerKind::Unix => format!("unix:{}", client.peer().trim_end_matches(":0")).into(),
-        ListenerKind::Node | ListenerKind::Ingress => client.peer().into(),
+    match client.listener().is_unix() {
+        true => format!("unix:{}", client.peer().trim_end_matches(":0")).into(),
+        false => client.peer().into(),
     }
 }
 

@@ -127,7 +127,7 @@ fn plan_import(config: &Config, root: &Path, homes: &[PathBuf]) -> Result<(), St
     }
     let is_first = !root.join(&config.cluster.config_file).is_file()
         && !homes.iter().any(|home| has_state(home) || has_data(home));
-    let imports = is_first && has_data(root) && config.ingress_port() != 0 && config.ringmaster.bootstrap;
+    let imports = is_first && has_data(root) && config.has_ingress() && config.ringmaster.bootstrap;
     let mark = homes[0].join(UNFINISHED_IMPORT);
     match (imports, mark.exists()) {
         (true, _) => fs::write(&mark, "").and_then(|()| durable::sync_folder_of(&mark)),
