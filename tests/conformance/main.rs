@@ -9,6 +9,9 @@
 //! Every transcript runs in RESP2 and in RESP3, each time on an empty data set and with a new connection. With several
 //! cores, the client follows MOVED like a cluster client.
 
+#[macro_use]
+extern crate skippable;
+
 mod coverage;
 mod page;
 mod recorded;

@@ -184,7 +184,8 @@ fn scale_measures_and_ends_what_it_started() {
         fs::create_dir_all(&folder).expect("a temporary folder");
         Command::new(&program)
             .args(format!("scale --cores 1 -r 500 -c 4 -D 300ms --json - -p {port}").split(' '))
-            .args(["--peer", &std::env::var("VALKEY_SERVER").expect("tests/run sets it")])
+            .arg("--peer")
+            .arg(kit::peer_binary("VALKEY_SERVER"))
             .args(more)
             .envs([("TMPDIR", folder.as_path()), ("PATH", program.parent().expect("a folder"))])
             .stdout(Stdio::piped())

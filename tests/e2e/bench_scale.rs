@@ -11,7 +11,8 @@ fn scale_runs_every_workload_of_the_ingress() {
     let port = free_ports(2);
     let output = Command::new(binary("ringmaster-bench"))
         .args(format!("scale -q -t ingress --cores 1 -r 200 -c 8 -P 2 -D 50ms --json - -p {port}").split(' '))
-        .args(["--peer", &std::env::var("VALKEY_SERVER").expect("tests/run sets it")])
+        .arg("--peer")
+        .arg(kit::peer_binary("VALKEY_SERVER"))
         .output()
         .expect("it starts");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

@@ -2,6 +2,9 @@
 //! ioredis, BullMQ, Celery, the crate `redis`, and ringmaster-bench. Also covers starting, stopping, and the messages
 //! if a requirement is missing.
 
+#[macro_use]
+extern crate skippable;
+
 mod aof;
 mod aof_rewrite;
 mod balance;

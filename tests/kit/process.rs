@@ -10,6 +10,8 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use crate::skip::{say_not_run, skip};
+
 /// Timeout for starting a server and for waiting for a condition.
 const LIMIT: Duration = Duration::from_secs(30);
 /// Timeout for a server to end after SIGTERM.
@@ -150,9 +152,13 @@ pub fn peer_with_file(variable: &str, args: &[&str], lines: &str) -> Process {
     start(&peer_binary(variable), 1, args, Some(lines))
 }
 
-fn peer_binary(variable: &str) -> PathBuf {
-    let path = std::env::var_os(variable).filter(|path| !path.is_empty());
-    path.unwrap_or_else(|| panic!("{variable} is not set: use tests/run install, then tests/run one")).into()
+/// The program that `variable` names. `tests/run` leaves it empty if this machine has none, and the test is skipped then.
+pub fn peer_binary(variable: &str) -> PathBuf {
+    match std::env::var_os(variable) {
+        None => panic!("{variable} is not set: use tests/run install, then tests/run one"),
+        Some(path) if path.is_empty() => skip(&format!("without {variable}"), "it is not installed"),
+        Some(path) => path.into(),
+    }
 }
 
 fn start(binary: &Path, ports: u16, args: &[&str], file: Option<&str>) -> Process {
@@ -208,12 +214,6 @@ pub fn has_redis_8_8() -> bool {
 /// A program that comes with the server in `variable`, such as `valkey-cli`.
 pub fn peer_tool(variable: &str, name: &str) -> String {
     peer_binary(variable).with_file_name(name).display().to_string()
-}
-
-fn say_not_run(how: &str, why: &str) {
-    let name = std::thread::current().name().unwrap_or_default().to_owned();
-    // `eprintln!` would be hidden unless the test fails.
-    writeln!(std::io::stderr(), "NOT RUN {how}: {name}: {why}").expect("it can be written");
 }
 
 /// Whether a server on `port` replies to PING.

@@ -22,6 +22,9 @@
 //! All keys are in one slot. `one_server` spreads them over all slots and databases, for the ingress.
 //! `MODEL_FAILURES` sets how many rounds may fail before the run ends.
 
+#[macro_use]
+extern crate skippable;
+
 mod commands;
 mod compare;
 mod followed;
