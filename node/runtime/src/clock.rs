@@ -15,17 +15,20 @@ pub fn unix_us() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_micros() as u64)
 }
 
-/// Unix time that never runs backwards within a process: the wall clock is read once, and monotonic time is added.
+/// Unix time that never runs backwards within a process: the wall clock is read once, and the time since is added.
+///
+/// Unlike `Instant`, it counts the time for which the machine is suspended. Other machines go on meanwhile, so a lease
+/// must end.
 #[derive(Debug, Clone, Copy)]
 pub struct SteadyClock {
-    started: Instant,
+    started: Duration,
     started_ms: u64,
 }
 
 impl SteadyClock {
     /// Starts the clock with the current wall time.
     pub fn start() -> SteadyClock {
-        SteadyClock { started: Instant::now(), started_ms: unix_ms() }
+        SteadyClock { started: since_boot(), started_ms: unix_ms() }
     }
 
     /// Unix time in milliseconds.
@@ -35,8 +38,16 @@ impl SteadyClock {
 
     /// Milliseconds since the start.
     pub fn uptime_ms(&self) -> u64 {
-        self.started.elapsed().as_millis() as u64
+        since_boot().saturating_sub(self.started).as_millis() as u64
     }
+}
+
+fn since_boot() -> Duration {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: `time` outlives the call.
+    let result = unsafe { libc::clock_gettime(libc::CLOCK_BOOTTIME, &mut time) };
+    assert_eq!(result, 0, "Linux has this clock");
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
 /// A point in time for short measurements, fast enough for several uses per command.

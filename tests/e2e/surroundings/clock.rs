@@ -1,4 +1,4 @@
-//! Steps of the wall clock, which libfaketime makes for the server's process alone.
+//! Steps of the wall clock, which libfaketime makes for the server's process alone, and a suspended machine.
 
 use std::fs;
 use std::path::Path;
@@ -53,4 +53,22 @@ fn a_manual_failover_loses_no_write_after_a_step_forward() {
     }
     assert!(is_master(&replica));
     assert_eq!(replica.connect_when_ok().line("GET n").text(), confirmed.to_string());
+}
+
+/// The uptime is on the same clock as the lease of a synchronous master.
+#[test]
+fn the_time_of_a_suspension_counts() {
+    let script = "cc -shared -fPIC -o suspend.so -x c - <<END
+        #include <sys/syscall.h>
+        #include <time.h>
+        #include <unistd.h>
+        int clock_gettime(clockid_t clock, struct timespec *time) {
+            int result = syscall(SYS_clock_gettime, clock, time);
+            if (clock == CLOCK_BOOTTIME && access(\"$PWD/resumed\", F_OK) == 0) time->tv_sec += 3600;
+            return result;
+        }\nEND
+        export LD_PRELOAD=$PWD/suspend.so";
+    let server = ringmaster_under(&["sh"], script, 1, &["--bootstrap", "yes"]);
+    fs::write(server.folder.join("resumed"), "").unwrap();
+    assert!(server.connect_when_ok().info_number::<u64>("uptime_in_seconds") >= 3600);
 }
