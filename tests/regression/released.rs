@@ -2,28 +2,31 @@
 //! as its servers left them. In 0.1.0, `one-core-*` and `two-cores` contain the data of [`fill`]. These files must never be
 //! changed.
 
-use std::path::Path;
+mod v0_2_0;
+
+use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use kit::{Client, Contents, Process, Value, ask, free_ports, ringmaster, ringmaster_with_file, wait_until};
 
-/// The client ports and bus ports in the sample data.
-const PORTS: [u16; 8] = [12_950, 12_951, 22_950, 22_951, 13_450, 13_451, 23_450, 23_451];
+/// The first client ports in the sample data.
+const FIRST_PORTS: [u16; 3] = [12_950, 13_450, 13_460];
 /// A time in the year 2100, unix seconds.
 const FAR: &str = "4102444800";
 
-/// Replaces a folder by a copy of another. Ports of the sample in file names and contents are replaced by those from
-/// `port` on.
-fn copy(from: &Path, to: &Path, port: u16) -> io::Result<()> {
+fn sample_path(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("regression/released").join(name)
+}
+
+/// Replaces a folder by a copy of another. Ports of the sample in file names and contents are replaced by `ports`.
+fn copy(from: &Path, to: &Path, ports: &[u16]) -> io::Result<()> {
+    let pairs = FIRST_PORTS.iter().flat_map(|first| (*first..).zip(ports));
+    let pairs = pairs.flat_map(|(old, new)| [(old, *new), (old + 10_000, new + 10_000)]);
     let renumber = |text: &str| {
-        let marked = PORTS
-            .iter()
-            .fold(text.to_owned(), |text, old| text.replace(&old.to_string(), &format!("<{old}>")));
-        let news = [port, port + 1, port + 10_000, port + 10_001];
-        PORTS
-            .iter()
-            .zip(news.repeat(2))
-            .fold(marked, |text, (old, new)| text.replace(&format!("<{old}>"), &new.to_string()))
+        let marked = pairs
+            .clone()
+            .fold(text.to_owned(), |text, (old, _)| text.replace(&old.to_string(), &format!("<{old}>")));
+        pairs.clone().fold(marked, |text, (old, new)| text.replace(&format!("<{old}>"), &new.to_string()))
     };
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
@@ -31,7 +34,7 @@ fn copy(from: &Path, to: &Path, port: u16) -> io::Result<()> {
         let name = entry.file_name().to_string_lossy().into_owned();
         let target = to.join(renumber(&name));
         if entry.path().is_dir() {
-            copy(&entry.path(), &target, port)?;
+            copy(&entry.path(), &target, ports)?;
         } else if name.ends_with(".conf") {
             fs::write(target, renumber(&fs::read_to_string(entry.path())?))?;
         } else {
@@ -45,10 +48,16 @@ fn copy(from: &Path, to: &Path, port: u16) -> io::Result<()> {
 /// configuration file.
 fn open(mut server: Process, sample: &str, options: &[&str]) -> Process {
     server.kill();
-    let from = Path::new(env!("CARGO_MANIFEST_DIR")).join("regression/released").join(sample);
+    let ports = [0, 1, 2].map(|core| server.port + core);
+    open_among(&ports, server, sample, options)
+}
+
+/// Likewise for a server that has ended, in a cluster whose nodes have these `ports`.
+fn open_among(ports: &[u16], mut server: Process, sample: &str, options: &[&str]) -> Process {
+    let from = sample_path(sample);
     let config = server.folder.join("redis.conf");
     fs::remove_dir_all(&server.folder).expect("the folder is the test's own");
-    copy(&from, &server.folder, server.port).unwrap_or_else(|e| panic!("{}: {e}", from.display()));
+    copy(&from, &server.folder, ports).unwrap_or_else(|e| panic!("{}: {e}", from.display()));
     if from.join("node.conf").exists() {
         fs::rename(server.folder.join("node.conf"), config).expect("it was copied");
     }
