@@ -94,3 +94,17 @@ fn a_check_notices_files_that_are_missing() {
     });
     assert_eq!(statuses, [1; 4]);
 }
+
+#[test]
+fn a_check_reads_a_single_core_and_not_its_former_folder() {
+    let (mut server, mut client) = whole_server(1, &[]);
+    client.lines(["SET a 1", "SAVE"].map(String::from));
+    server.kill();
+    let (former, file) = (server.folder.join(server.port.to_string()), server.folder.join("dump.rdb"));
+    fs::create_dir(&former)
+        .and_then(|()| fs::copy(&file, former.join("dump.rdb.moved-1")))
+        .expect("the folder is ours");
+    succeeds(0, &["check", text(&server.folder)]);
+    fs::write(&file, "REDIS").expect("the file is ours");
+    fails_with(0, &["check", text(&server.folder)], text(&file));
+}

@@ -120,7 +120,10 @@ fn homes(folder: &Path) -> Result<Vec<PathBuf>> {
     };
     let mut homes = Vec::from_iter(entries(folder)?.into_iter().filter(is_home));
     homes.sort_by_key(port);
-    Ok(if homes.is_empty() { vec![folder.to_owned()] } else { homes })
+    // After a change to one core, its former folder may remain.
+    let has_state = |folder: &Path| entries(folder).is_ok_and(|it| it.iter().any(|path| is_state(path)));
+    let has_moved = has_state(folder) && !homes.iter().any(|home| has_state(home));
+    Ok(if homes.is_empty() || has_moved { vec![folder.to_owned()] } else { homes })
 }
 
 /// Takes the locks that a server holds while it uses `path`.
