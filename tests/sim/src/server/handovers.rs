@@ -118,6 +118,20 @@ async fn all_are_linked(world: &'static World) -> Result<(), Unmet> {
     Ok(())
 }
 
+/// Closes the connection on which a PSYNC FAILOVER of `old` may still be on its way. As in Valkey, that would promote
+/// the follower even after a later REPLICAOF.
+async fn close_handshake(world: &'static World, old: usize, follower: usize) {
+    let Some(process) = world.machines[follower].running() else { return };
+    let order = format!("CLIENT KILL TYPE normal IP {}", address(old));
+    let closed = eventually(async || match process.exit() {
+        Some(_) => Ok(Value::Null),
+        None => answer(world, Node::ingress(follower), &order).await,
+    });
+    if let Value::Integer(1..) = closed.await {
+        kernel::count("the handshake of an interrupted FAILOVER is closed");
+    }
+}
+
 /// Sends FAILOVER, and waits for its end. The old master has all writes either way, so it stays if anything is in doubt.
 async fn switch_roles(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
     let (old, began) = (world.master.get(), kernel::now());
@@ -159,7 +173,9 @@ async fn switch_roles(world: &'static World, step: Step, dice: &mut Dice) -> Opt
         return Some(());
     }
     // An abort or a crash can leave two masters, or none.
-    for machine in [old].into_iter().chain(world.followers()) {
+    assign_role(world, old).await;
+    for machine in world.followers() {
+        close_handshake(world, old, machine).await;
         assign_role(world, machine).await;
     }
     finish(world, old);

@@ -22,6 +22,7 @@ const VARIATIONS: u64 = 200;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Scenario {
+    /// Marks of the server, or other counters of a run.
     marks: Vec<String>,
     /// Determines the hardware and the limits.
     seed: u64,
@@ -30,14 +31,6 @@ struct Scenario {
 }
 
 impl Scenario {
-    fn read(path: &str) -> Result<Scenario, Box<dyn Error>> {
-        let scenario: Scenario = toml::from_str(&fs::read_to_string(path)?)?;
-        match scenario.marks.iter().find(|name| !is_mark(name)) {
-            Some(name) => Err(format!("probe.rs has no mark {name}").into()),
-            None => Ok(scenario),
-        }
-    }
-
     /// In every other variation the steps also make other choices, since a change of the workload can spoil their own.
     fn plan(&self, variation: u64) -> Plan {
         let salt = if variation.is_multiple_of(2) { variation } else { 0 };
@@ -56,7 +49,7 @@ pub fn is_mark(name: &str) -> bool {
 
 /// Runs the scenario in a file. With `trace`, it prints everything of the variation that fails or reaches the marks.
 pub fn run(path: &str, trace: bool) -> Result<(), Box<dyn Error>> {
-    let scenario = Scenario::read(path)?;
+    let scenario: Scenario = toml::from_str(&fs::read_to_string(path)?)?;
     kernel::stay_on_cpu(None);
     for variation in 0..VARIATIONS {
         let outcome = scenario.run(variation, trace);
