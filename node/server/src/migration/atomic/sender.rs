@@ -58,7 +58,42 @@ impl<'a, H: ExportHost> Sender<'a, H> {
                 }
             }
         }
-        self.send_changes().await.map(drop)
+        self.send_changes().await?;
+        // Such a target may save what it has now, and start from that (`import_file`).
+        if !self.to_sibling && self.with_outbox(|outbox, _| outbox.peer())? == Peer::Ringmaster {
+            self.catch_up().await?;
+            self.complete_copy(slots).await?;
+        }
+        Ok(())
+    }
+
+    /// Makes the target's copy that of one moment. Its keys were sent one by one, so it may have half of a transaction.
+    /// Writes are held while the changed keys are encoded, but they do not wait for the network or the target.
+    async fn complete_copy(&mut self, slots: &[Slot]) -> Result<(), MigrationError> {
+        let (host, dirty) = (self.host, self.with_outbox(|outbox, _| outbox.take_dirty())?);
+        if !dirty.is_empty() {
+            probe::mark(Mark::ExportCompletesCopy);
+            slots.iter().for_each(|slot| {
+                host.borrow_mut().migration_mut().migrate.migrating_keys.block_writes(*slot)
+            });
+            let encoded = self.encode_again(dirty).await;
+            let host = &mut *host.borrow_mut();
+            slots.iter().for_each(|slot| host.migration_mut().migrate.migrating_keys.allow_writes(*slot));
+            host.resume_paused();
+            host.serve_blocked();
+            encoded?;
+        }
+        self.send_ready().await
+    }
+
+    async fn encode_again(&mut self, keys: impl IntoIterator<Item = Key>) -> Result<(), MigrationError> {
+        for key in keys {
+            self.encode_key(key, true).await?;
+            if self.slice.elapsed() >= BACKGROUND_SLICE {
+                self.end_slice().await;
+            }
+        }
+        Ok(())
     }
 
     /// Sends changes until few are left, or until that has failed too often.
@@ -122,6 +157,12 @@ impl<'a, H: ExportHost> Sender<'a, H> {
 
     /// Sends the present value of a key, for the first time or `again`.
     async fn send_key(&mut self, key: Key, again: bool) -> Result<Encoded, MigrationError> {
+        let encoded = self.encode_key(key, again).await?;
+        self.send_ready().await?;
+        Ok(encoded)
+    }
+
+    async fn encode_key(&self, key: Key, again: bool) -> Result<Encoded, MigrationError> {
         if key.0 != 0 && self.with_outbox(|outbox, _| outbox.peer())? == Peer::Redis {
             return Err(MigrationError::Failed(ONLY_FIRST_DATABASE.into()));
         }
@@ -129,13 +170,10 @@ impl<'a, H: ExportHost> Sender<'a, H> {
         let now_ms = if self.to_sibling { 0 } else { clock::unix_ms() };
         let begun = self.with_outbox(|outbox, _| outbox.begin(key, again, now_ms))?;
         let Some(mut encoding) = begun else { return Ok(Encoded::Whole) };
-        let mut encoded = self.encode(&mut encoding);
-        if matches!(encoded, Ok(Encoded::Part)) {
-            encoded = self.encode_rest(&mut encoding).await;
+        match self.encode(&mut encoding)? {
+            Encoded::Part => self.encode_rest(&mut encoding).await,
+            encoded => Ok(encoded),
         }
-        let encoded = encoded?;
-        self.send_ready().await?;
-        Ok(encoded)
     }
 
     fn encode(&self, encoding: &mut Encoding) -> Result<Encoded, MigrationError> {
@@ -186,12 +224,16 @@ impl<'a, H: ExportHost> Sender<'a, H> {
             }
             if self.slice.elapsed() >= BACKGROUND_SLICE {
                 self.link.flush().await?;
-                self.host.borrow_mut().scheduler_mut().serve_clients_first();
-                executor::yield_now().await;
-                self.slice = Instant::now();
+                self.end_slice().await;
             }
         }
         Ok(())
+    }
+
+    async fn end_slice(&mut self) {
+        self.host.borrow_mut().scheduler_mut().serve_clients_first();
+        executor::yield_now().await;
+        self.slice = Instant::now();
     }
 
     /// Fails if the export must stop.
