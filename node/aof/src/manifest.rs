@@ -184,9 +184,7 @@ impl Manifest {
 
     /// Adds a new base file and returns its name. The previous base file becomes history.
     pub fn begin_base(&mut self, prefix: &str, format: Format) -> &str {
-        if let Some(old) = self.base.take() {
-            self.history.insert(0, Entry { kind: Kind::History, ..old });
-        }
+        self.retire_base();
         self.base_seq += 1;
         let suffix = match format {
             Format::Commands => "aof",
@@ -194,6 +192,18 @@ impl Manifest {
         };
         let (seq, kind) = (self.base_seq, Kind::Base);
         &self.base.insert(Entry { name: format!("{prefix}.{seq}.base.{suffix}"), seq, kind }).name
+    }
+
+    fn retire_base(&mut self) {
+        if let Some(old) = self.base.take() {
+            self.history.insert(0, Entry { kind: Kind::History, ..old });
+        }
+    }
+
+    /// Marks all files as history.
+    pub fn retire_all(&mut self) {
+        self.retire_base();
+        self.retire_incremental(0);
     }
 
     /// Marks all incremental files as history, except the newest `kept`.

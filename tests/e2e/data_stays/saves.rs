@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use kit::{Client, Process, Value, ringmaster, ringmaster_under, wait_until};
 
 use crate::nodes::ask;
+use crate::one_server::{Server, expect};
 
 const SERVING: [&str; 4] = ["--bootstrap", "yes", "--enable-debug-command", "yes"];
 
@@ -97,6 +98,28 @@ fn the_log_follows_a_change_of_dir() {
     server.restart(&["--dir", &other]).unwrap();
     serves(&server);
     assert_eq!([ask(&server, "GET a"), ask(&server, "GET b")], ["1", "2"]);
+}
+
+#[test]
+fn after_a_crash_during_a_change_of_dir_either_directory_has_all_writes() {
+    for (cores, kept) in [(1, 0), (1, 1), (2, 0), (2, 1)] {
+        let mut server = Server::start(cores, &["--appendonly", "yes", "--enable-protected-configs", "yes"]);
+        let dirs = ["old", "new"].map(|name| server.process.folder.join(name).display().to_string());
+        dirs.iter().for_each(|dir| fs::create_dir(dir).unwrap());
+        server.crash_and_restart(&["--dir", &dirs[0]]);
+        server.client().lines((0..1000).map(|i| format!("SET {i} 1")));
+        let change = format!("CONFIG SET rdb-key-save-delay 50000 dir {}", dirs[1]);
+        expect(&mut server.client(), &change, "+OK");
+        expect(&mut server.client(), "MSET a 1 b 1", "+OK");
+        server.crash_and_restart(&["--dir", &dirs[kept]]);
+        expect(&mut server.client(), "DBSIZE", ":1002");
+        wait_until("it needs the other directory no more", || {
+            (0..cores).all(|core| server.core(core).info("aof_rewrites") == "1")
+        });
+        fs::remove_dir_all(&dirs[1 - kept]).unwrap();
+        server.crash_and_restart(&["--dir", &dirs[kept]]);
+        expect(&mut server.client(), "DBSIZE", ":1002");
+    }
 }
 
 #[test]

@@ -25,7 +25,7 @@ use crate::process::Process;
 use crate::process::env::{Env, HasEnv};
 use crate::process::settings::nth_port;
 use crate::scripts::Scripting;
-use crate::storage::{LoadState, folders};
+use crate::storage::{Aof, LoadState, folders};
 use crate::telemetry::Telemetry;
 use crate::{process, tls};
 
@@ -206,6 +206,9 @@ fn apply(checker: &ConfigChecker<'_>, old: &Config, change: Change) -> Result<Co
             }
             "dir" => {
                 let dir = Disk.resolve_dir(&config.general.dir).map_err(|e| failed(e.to_string()))?;
+                if old.persistence.appendonly && config.persistence.appendonly {
+                    Aof::check_destination(Path::new(&dir)).map_err(failed)?;
+                }
                 let names = process.cores().iter().filter_map(|place| place.folder_name());
                 folders::make(Path::new(&dir), names).map_err(failed)?;
                 std::env::set_current_dir(&dir).map_err(|e| failed(e.to_string()))?;

@@ -30,11 +30,9 @@ impl Folder {
         Folder { home: home.to_owned(), name: name.to_owned(), prefix: prefix.to_owned() }
     }
 
-    /// Changes the core's folder to `home`; false if it did not change.
-    pub fn set_home(&mut self, home: &Path) -> bool {
-        let moves = self.home != home;
-        self.home = home.to_owned();
-        moves
+    /// The same folder within another `home`.
+    pub fn in_home(&self, home: &Path) -> Folder {
+        Folder::new(home, &self.name, &self.prefix)
     }
 
     /// Whether the core's folder is still `home`.
@@ -113,6 +111,13 @@ impl Folder {
         self.open_path(&self.path(name), fresh)
     }
 
+    /// Makes `name`, which the manifest does not have, a symbolic link to `file`.
+    pub fn link(&self, name: &str, file: &Path) -> io::Result<()> {
+        // An attempt that was interrupted may have left one.
+        let _ = fs::remove_file(self.path(name));
+        std::os::unix::fs::symlink(std::path::absolute(file)?, self.path(name))
+    }
+
     /// Path of the file that takes commands while a newly enabled AOF has no base file.
     pub fn temporary_incremental(&self) -> PathBuf {
         self.path(&format!("temp-{}.incr", self.prefix))
@@ -163,6 +168,10 @@ impl Folder {
 
     /// Like [`Folder::open`], for a file that the manifest does not name.
     pub fn open_path(&self, path: &Path, fresh: bool) -> io::Result<File> {
+        // Its target belongs to the AOF in another folder.
+        if fresh && path.is_symlink() {
+            fs::remove_file(path)?;
+        }
         let mut options = OpenOptions::new();
         options.create(true).append(true);
         let file = options.open(path).and_then(|file| {

@@ -11,6 +11,7 @@
 //! - `tail`: cuts off the end of a file.
 //! - `rewrite`: replaces the files with a new base file, and turns the AOF on and off.
 //! - `rewrite_state`: the state of rewrites, and how a new base file takes its place.
+//! - `relocation`: moves the AOF to another folder.
 //! - `replacement`: replaces the AOFs of all cores at once, after a full synchronization of the process.
 //! - `base`: a base file written as commands.
 //! - `load`, `replay`: run the commands in the files again.
@@ -23,6 +24,7 @@ mod links;
 pub(super) mod load;
 pub mod progress;
 pub(super) mod recovery;
+mod relocation;
 pub(super) mod replacement;
 mod replay;
 pub(super) mod rewrite;
@@ -70,6 +72,8 @@ pub struct Aof {
     /// The folder of its files.
     folder: Folder,
     manifest: Manifest,
+    /// The folder from which the AOF is moving, with its manifest.
+    former: Option<(Folder, Manifest)>,
     /// The files that were loaded lack later writes, and still have the mark that says so.
     is_outdated: bool,
     /// The ID of the node that had begun the loaded files, if they say so.
@@ -122,6 +126,7 @@ impl Aof {
             durable: 0,
             hurried: 0,
             manifest: Manifest::default(),
+            former: None,
             is_outdated: false,
             author: None,
             writer: None,
@@ -317,7 +322,7 @@ impl Aof {
             Some(name) => name.clone(),
             None => manifest.begin_incremental(self.folder.prefix()).to_owned(),
         };
-        let file = self.folder.open(&name, false)?;
+        let file = self.folder.open(&name, opened.is_none() && self.folder.path(&name).is_symlink())?;
         let size = file.metadata()?.len();
         if manifest == self.manifest {
             durable::sync_folder_of(&self.folder.path(&name))
@@ -328,6 +333,9 @@ impl Aof {
         let verb = if opened.is_some() { "Opening" } else { "Creating" };
         notice!("{verb} AOF incr file {name} on server start");
         self.manifest = manifest;
+        if self.has_linked_files() {
+            self.rewrites.schedule();
+        }
         let writer = self.writer.insert(Writer::new(file, size, 0));
         self.state = State::On;
         if self.folder.failed_sync_mark().exists() {
@@ -394,6 +402,7 @@ impl Aof {
             let _ = fs::remove_file(self.folder.temporary_incremental());
         }
         self.folder.mark_outdated();
+        self.former.take().inspect(|(folder, _)| folder.mark_outdated());
         self.state = State::Off;
         self.synced_offset = 0;
         self.rewrites.unschedule();

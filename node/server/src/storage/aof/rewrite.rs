@@ -135,17 +135,29 @@ pub fn set_aof_enabled(host: &mut impl RewriteHost, on: bool) -> Result<(), &'st
         // At startup the files decide.
         _ if host.loading().is_loading() => {}
         (true, State::Off) => start_aof(host)?,
-        // After CONFIG SET dir. The next start reads the new folder.
-        (true, _) if !host.aof().folder.is_in(&host.env().folder()) => restart_aof(host),
         // This core has missed that the others were turned off in between.
         (true, _) if host.aof().links.as_ref().is_some_and(Links::is_of_old_run) => restart_aof(host),
+        (true, _) if !host.aof().folder.is_in(&host.env().folder()) => move_aof(host),
         (false, State::On | State::WaitingForBase) => stop_aof(host),
         _ => {}
     }
     Ok(())
 }
 
-/// Starts the AOF from scratch, because the old files hold other data or are in another folder.
+/// Takes the AOF to the folder that `dir` names now.
+fn move_aof(host: &mut impl RewriteHost) {
+    // The old files are incomplete, and their disk may never take the rest.
+    if host.aof().state() != State::On || host.aof().has_error() {
+        return restart_aof(host);
+    }
+    host.rewriter().cancel();
+    let home = host.env().folder();
+    if host.aof_mut().move_to(&home).is_err() || must_wait(host) || begin_rewrite(host).is_err() {
+        host.aof_mut().rewrites.schedule_without_delay();
+    }
+}
+
+/// Starts the AOF from scratch, because the old files hold other data.
 pub fn restart_aof(host: &mut impl RewriteHost) {
     if host.aof().state() != State::Off {
         stop_aof(host);
@@ -283,6 +295,11 @@ impl Rewriter<'_> {
         if let Err(e) = self.aof.begin_next_file(&self.env.folder(), self.cluster.my_id()) {
             warning!("Can't start the AOF rewrite: {}", reason(&e));
             self.aof.note_failed_rewrite();
+            if self.aof.state() == State::On
+                && (self.aof.former.is_some() || !self.aof.folder.is_in(&self.env.folder()))
+            {
+                self.aof.rewrites.schedule();
+            }
             return Err(NOT_BEGUN);
         }
         let format = base_format(self.env.config());

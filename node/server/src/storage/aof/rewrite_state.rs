@@ -185,9 +185,9 @@ impl Aof {
         self.needs_rewrite() || self.state == State::WaitingForBase
     }
 
-    /// Schedules a rewrite if the AOF was turned on, still needs its base file, and nothing is writing it.
+    /// Schedules a rewrite if the AOF was turned on, still needs its base file or is moving, and nothing is writing it.
     pub fn schedule_missing_base(&mut self) {
-        if self.state == State::WaitingForBase && !self.rewrites.is_running() {
+        if (self.state == State::WaitingForBase || self.former.is_some()) && !self.rewrites.is_running() {
             self.rewrites.schedule();
         }
     }
@@ -199,13 +199,7 @@ impl Aof {
 
     /// Closes the current file and begins the next one, in the folder `home` of the core with the ID `node`.
     pub(super) fn begin_next_file(&mut self, home: &Path, node: NodeId) -> io::Result<()> {
-        if self.folder.set_home(home) {
-            // The files written so far stay in the old folder: the AOF needs a new base file.
-            self.manifest = ::aof::Manifest::default();
-            if self.state == State::On {
-                self.state = State::WaitingForBase;
-            }
-        }
+        self.move_to(home)?;
         self.links.iter().try_for_each(Links::put_old_files_aside)?;
         self.folder.create()?;
         if self.state != State::On {
@@ -238,6 +232,7 @@ impl Aof {
         if manifest != self.manifest {
             self.folder.save_manifest(&manifest)?;
             notice!("Creating AOF incr file {} on background rewrite", path.display());
+            self.link_from_former_folder(&path);
         }
         self.manifest = manifest;
         self.selected = None;
@@ -271,6 +266,7 @@ impl Aof {
         // The renames stay after an error: if only the last fsync has failed, the manifest names the files already.
         self.folder.save_manifest(&manifest)?;
         self.manifest = manifest;
+        self.former = None;
         self.set_base_bytes(fs::metadata(self.folder.path(&base))?.len());
         if self.state == State::WaitingForBase {
             self.links.iter().try_for_each(Links::note_base)?;

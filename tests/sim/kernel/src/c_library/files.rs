@@ -322,6 +322,11 @@ simulate! {
         Ok(copy_text(&path, if buffer.is_null() { libc::malloc(path.len() + 1).cast() } else { buffer }))
     }
 
+    fn symlink(_target: *const c_char, path: *const c_char) -> c_int {
+        // As on any file system that has no symbolic links.
+        resolve(path).and(Err(libc::EPERM))
+    }
+
     fn readlink(path: *const c_char, _buffer: *mut c_char, _size: size_t) -> ssize_t {
         describe_path(&resolve(path)?).and(Err(EINVAL))
     }

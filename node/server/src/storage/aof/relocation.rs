@@ -1,0 +1,76 @@
+//! Moves the AOF to another folder after CONFIG SET dir, without a moment in which a crash would lose writes.
+//!
+//! The new folder begins with symbolic links to the old files, and an ordinary rewrite replaces them. The old folder gets
+//! links to the incremental files of that rewrite, because the configuration file may still name it. Both folders are
+//! then complete, so the cores need not move at the same moment.
+
+use std::path::Path;
+use std::{fs, io};
+
+use ::aof::{Format, Manifest};
+use config::reason;
+use runtime::log::warning;
+
+use crate::storage::aof::{Aof, State};
+
+impl Aof {
+    /// Checks that an AOF can move into `dir`.
+    ///
+    /// # Errors
+    /// The reason, for CONFIG SET.
+    pub fn check_destination(dir: &Path) -> Result<(), String> {
+        let link = dir.join(format!("temp-link-{}", runtime::clock::unix_us()));
+        std::os::unix::fs::symlink(dir, &link)
+            .and_then(|()| fs::remove_file(&link))
+            .map_err(|e| format!("Can't create the symbolic links that move the AOF: {}", reason(&e)))
+    }
+
+    /// Makes `home` the core's folder. After an error, the AOF is still complete where it was.
+    pub(super) fn move_to(&mut self, home: &Path) -> io::Result<()> {
+        if self.folder.is_in(home) {
+            return Ok(());
+        }
+        let folder = self.folder.in_home(home);
+        if self.state != State::On {
+            (self.folder, self.manifest) = (folder, Manifest::default());
+            return Ok(());
+        }
+        folder.create()?;
+        // Files that are there already become history.
+        let mut manifest = folder.load_manifest().map_err(io::Error::other)?;
+        manifest.retire_all();
+        if let Some(base) = self.manifest.base() {
+            let format = if base.name.ends_with(".rdb") { Format::Rdb } else { Format::Commands };
+            folder.link(manifest.begin_base(folder.prefix(), format), &self.folder.path(&base.name))?;
+        }
+        for file in self.manifest.incremental() {
+            folder.link(manifest.begin_incremental(folder.prefix()), &self.folder.path(&file.name))?;
+        }
+        folder.mark_next_outdated();
+        folder.save_manifest(&manifest)?;
+        if !self.is_outdated {
+            folder.clear_outdated();
+        }
+        self.former = Some((
+            std::mem::replace(&mut self.folder, folder),
+            std::mem::replace(&mut self.manifest, manifest),
+        ));
+        Ok(())
+    }
+
+    /// Adds the new incremental file at `path` to the former folder. A failure must not keep the AOF on a bad disk.
+    pub(super) fn link_from_former_folder(&mut self, path: &Path) {
+        let Some((folder, manifest)) = &mut self.former else { return };
+        let linked = folder.link(manifest.begin_incremental(folder.prefix()), path);
+        if let Err(e) = linked.and_then(|()| folder.save_manifest(manifest)) {
+            warning!("The AOF in {} gets no more writes: {}", folder.path("").display(), reason(&e));
+            folder.mark_outdated();
+            self.former = None;
+        }
+    }
+
+    /// Whether some files are in another folder, which the operator may be about to remove.
+    pub(super) fn has_linked_files(&self) -> bool {
+        self.manifest.files().any(|file| self.folder.path(&file.name).is_symlink())
+    }
+}
