@@ -199,13 +199,8 @@ impl Cluster {
     /// Checks `cluster-replica-validity-factor`: a replica that was disconnected from its master for too long must not
     /// replace it.
     pub(crate) fn is_data_too_old(&self, now: u64) -> bool {
-        self.is_too_old(self.replication.master_last_seen, now)
-    }
-
-    /// The same for data that was current at the time `seen`.
-    pub(crate) fn is_too_old(&self, seen: u64, now: u64) -> bool {
         let factor = self.config.replica_validity_factor;
-        let age = now.saturating_sub(seen);
+        let age = now.saturating_sub(self.replication.master_last_seen);
         // Do not count the time it took to detect the failure.
         let age = if age > self.config.node_timeout { age - self.config.node_timeout } else { age };
         factor != 0 && age > self.config.repl_ping_period_s * 1000 + self.config.node_timeout * factor

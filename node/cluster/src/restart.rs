@@ -2,7 +2,8 @@
 //!
 //! A supervisor can bring a killed process back before it is replaced. Without a log it then has an old snapshot or
 //! nothing, and its replicas would copy that. So it serves neither clients nor replicas until it has heard their offsets.
-//! If one is ahead, it asks that one to stand for election as with CLUSTER FAILOVER FORCE.
+//! If one is ahead, it asks that one to stand for election as with CLUSTER FAILOVER FORCE. A silent replica is
+//! awaited as long as a slot migration would wait for it (`successors`).
 //!
 //! With `synchronous-replication`, the members of its in-sync set have every acknowledged write. So it waits for them
 //! without a time limit, until one takes over or all have said that they have lost their data too.
@@ -12,13 +13,13 @@ use std::collections::BTreeSet;
 use base::NodeId;
 
 use crate::health::WRITABLE_DELAY_MS;
-use crate::node::{Node, NodeIndex};
+use crate::node::{Flags, Node, NodeIndex};
 use crate::state::Cluster;
 use crate::wire::own_flag;
 
 /// Time between requests to take over, ms.
 const ASK_MS: u64 = 200;
-/// Time between warnings about an in-sync replica that does not answer, ms.
+/// Time between warnings about a replica that does not answer, ms.
 const WARN_MS: u64 = 10_000;
 
 /// The state of a master whose data may be stale.
@@ -110,7 +111,7 @@ impl Cluster {
                 node.is_ringmaster && !node.sibling && now <= node.data_received + self.config.node_timeout
             })
             .max_by_key(|(_, node)| node.offset);
-        let Some((best, _)) = best else { return false };
+        let Some((best, _)) = best else { return self.awaits_silent_replica(restart, now) };
         if !self.reaches_majority() {
             restart.since = now;
         }
@@ -120,6 +121,29 @@ impl Cluster {
             return false;
         }
         self.ask_to_take_over(best, restart, now);
+        true
+    }
+
+    /// Whether a node of this shard does not answer, and may have newer data.
+    fn awaits_silent_replica(&mut self, restart: &mut Restart, now: u64) -> bool {
+        let may_be_ahead = |node: &Node| match node.offset_received {
+            0 => restart.offset < i64::MAX,
+            _ => node.is_ringmaster && node.master == Some(self.me) && node.offset > restart.offset,
+        };
+        let mates = self.others().into_iter().filter(|node| self.same_shard(*node, self.me));
+        let silent = mates.map(|node| &self.nodes[node]).find(|node| {
+            let is_out = node.sibling || node.flags.has(Flags::NOADDR) || restart.declined.contains(&node.id);
+            !is_out && may_be_ahead(node) && self.may_return_to_take_over(node)
+        });
+        let Some(silent) = silent else { return false };
+        restart.since = now;
+        if now >= restart.next_warning {
+            restart.next_warning = now + WARN_MS;
+            self.log_warning(format!(
+                "Waiting for the replica {}, because it may have newer data. If it is gone for good, CLUSTER FORGET it.",
+                silent.label()
+            ));
+        }
         true
     }
 
@@ -167,7 +191,7 @@ impl Cluster {
         }
         // The offset of a replica that has restarted too may belong to another history.
         let seen = self.replication.master_last_seen.max(self.made_way_at);
-        let has_data = seen != 0 && self.replication.offset > 0 && !self.is_too_old(seen, now);
+        let has_data = seen != 0 && self.replication.offset > 0;
         if has_no_aof && self.in_sync.has_loaded_aof && !self.is_excluded(self.me, master) {
             // No copy is certain to be whole any more, and this is the better one.
             self.in_sync.is_whole = Some(true);

@@ -18,15 +18,17 @@ impl Cluster {
     /// The number of this master's replicas, without those that are unreachable and cannot be elected before they have
     /// reconnected to it: their process has ended, or they have been away for too long.
     pub fn electable_replicas(&self) -> usize {
+        let is_out = |node: &Node| node.is_unreachable() && !self.may_return_to_take_over(node);
+        self.myself().replicas.iter().filter(|replica| !is_out(&self.nodes[**replica])).count()
+    }
+
+    /// Whether a replica that does not answer may still be running, and could take over with its data.
+    pub(crate) fn may_return_to_take_over(&self, node: &Node) -> bool {
         let factor = Some(self.config.replica_validity_factor).filter(|factor| *factor != 0);
         let validity = self.config.repl_ping_period_s * 1000
             + self.config.node_timeout * (factor.unwrap_or(USUAL_VALIDITY_FACTOR) + 1);
-        let is_out = |node: &Node| {
-            let is_too_old = self.clock > node.data_received.max(node.created) + validity;
-            node.is_unreachable()
-                && (node.probe.gone_since().is_some() || is_too_old || node.flags.has(Flags::NOFAILOVER))
-        };
-        self.myself().replicas.iter().filter(|replica| !is_out(&self.nodes[**replica])).count()
+        let is_too_old = self.clock > node.data_received.max(node.created) + validity;
+        node.probe.gone_since().is_none() && !is_too_old && !node.flags.has(Flags::NOFAILOVER)
     }
 }
 

@@ -173,3 +173,41 @@ fn a_new_master_that_restarts_empty_gives_way_to_its_predecessor() {
     net.with(3, |node, now| node.snapshot_loaded(0, now));
     until(&mut net, "the return of the data", TIMEOUT, |net| net.nodes[0].myself().is_master());
 }
+
+/// Node 0 is back without its data, and hears nothing from its replica, node 3.
+fn restart_beside_a_silent_replica() -> Net {
+    let mut net = Net::cluster(3, 3);
+    net.silent.insert(3);
+    net.left_behind.insert(3);
+    net.kill(0);
+    net.offsets.insert(0, 0);
+    net.restart(0);
+    net.with(0, |node, now| node.snapshot_loaded(0, now));
+    net.advance(20_000);
+    assert!(net.nodes[0].may_be_stale() && net.logged(0, "Waiting for the replica"));
+    net
+}
+
+#[test]
+fn a_master_that_restarts_empty_gives_way_to_a_replica_that_answers_late() {
+    let mut net = restart_beside_a_silent_replica();
+    net.silent.clear();
+    until(&mut net, "the return of the data", 10_000, |net| net.nodes[3].myself().is_master());
+}
+
+#[test]
+fn a_restarted_master_goes_on_without_a_replica_that_has_ended_is_forgotten_or_stays_away() {
+    let ends: [fn(&mut Net); 3] = [
+        |net| {
+            net.kill(3);
+            net.silent.clear();
+        },
+        |net| net.ok(0, &format!("forget {}", net.id(3))),
+        |net| net.advance(12_000),
+    ];
+    for end in ends {
+        let mut net = restart_beside_a_silent_replica();
+        end(&mut net);
+        until(&mut net, "service", 5000, |net| net.nodes[0].is_ok());
+    }
+}
