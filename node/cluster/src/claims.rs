@@ -109,7 +109,9 @@ impl Cluster {
         }
         let is_arriving = self.importing_from(slot).is_some() || self.is_offered(slot);
         let kept_keys = self.myself().is_master() && self.is_in_doubt(slot) && !is_arriving;
-        if owner == Some(self.me) || kept_keys {
+        if owner == Some(self.me) && self.is_claimed_to_collect(slot, claimer) {
+            self.slots.importing.insert(slot, claimer);
+        } else if owner == Some(self.me) || kept_keys {
             taken.from_me.push(slot);
         }
         if owner == Some(my_master) {

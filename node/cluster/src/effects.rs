@@ -76,6 +76,15 @@ pub enum Effect {
     },
     /// Delete all keys of these slots, because another master owns them now.
     DeleteKeys(Vec<Slot>),
+    /// Call [`crate::Cluster::report_keys`], unless the keys are still being loaded.
+    ReportKeys {
+        /// The node that asks.
+        to: NodeId,
+        /// The slot that it asks about.
+        slot: Slot,
+    },
+    /// Send this SETSLOT to the replicas.
+    ReplicateSetSlot(Slot, crate::SetSlot),
     /// These slots left this node or its master. Drop their shard channels.
     SlotsReleased(Vec<Slot>),
     /// These slots moved between two cores of this process, possibly including this one. Commands already sent to the

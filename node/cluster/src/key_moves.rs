@@ -1,7 +1,7 @@
 //! What an interrupted MIGRATE leaves behind, and how it is kept from undoing later writes.
 //!
 //! The target may have a copy of a key that is still on the source. It would take the place of that key if a client
-//! deleted it, so with `synchronous-replication` such keys cannot be written until MIGRATE is repeated.
+//! deleted it, so such keys cannot be written until MIGRATE is repeated.
 //!
 //! The keys may also still be on their way, from a source that was paused or cut off. They must not arrive after its
 //! successor has moved them.
@@ -11,14 +11,20 @@ use base::{NodeId, Slot};
 use crate::state::Cluster;
 
 impl Cluster {
-    /// Called when a MIGRATE has failed that may have left copies of keys of `slot` on its target.
+    /// Called when a MIGRATE has failed that may have left copies of keys of `slot` on its target, and when one sends
+    /// keys of an imported slot back.
     pub fn note_interrupted_move(&mut self, slot: Slot) {
         self.slots.interrupted.insert(slot);
     }
 
     /// Whether the keys that are left of the migrating `slot` must not change.
     pub fn is_move_interrupted(&self, slot: Slot) -> bool {
-        self.config.synchronous && self.slots.interrupted.contains(slot)
+        self.slots.interrupted.contains(slot) && self.migrating_to(slot).is_some() && self.serves(slot)
+    }
+
+    /// The slots of which that is true.
+    pub fn interrupted_moves(&self) -> impl Iterator<Item = Slot> {
+        self.slots.migrating.keys().copied().filter(|slot| self.is_move_interrupted(*slot))
     }
 
     /// Whether this node imports `slot` from a shard whose claim it has not heard. It does not know the epochs of the claims

@@ -71,6 +71,7 @@ mod siblings;
 mod slot_commands;
 mod slot_set;
 mod slots;
+mod split_slots;
 mod startup;
 mod state;
 mod stats;

@@ -180,6 +180,8 @@ pub struct Node {
     pub(crate) is_unready: bool,
     /// Whether a packet has come from it, and the last one lacked [`crate::wire::own_flag::KEEPS_SETS`].
     pub(crate) lacks_sets: bool,
+    /// The [`crate::wire::revision`] in its last packet.
+    pub(crate) revision: u8,
     /// Whether its last packet had [`crate::wire::own_flag::DOUBTS`].
     pub(crate) has_doubts: bool,
     /// Plain port announced to clients; 0 means the real one (Valkey 9).
@@ -230,6 +232,7 @@ impl Node {
             has_sent_packet: false,
             is_unready: false,
             lacks_sets: false,
+            revision: 0,
             has_doubts: false,
             reports: Vec::new(),
             probe: crate::fast_failure::Probe::default(),

@@ -3,11 +3,11 @@
 use base::NodeId;
 
 use crate::effects::{Effect, Save};
-use crate::in_sync;
 use crate::links::LinkId;
 use crate::node::{Flags, NodeIndex};
 use crate::state::Cluster;
 use crate::wire::{Body, Header, Heartbeat, HeartbeatKind, Packet, message_flag, own_flag};
+use crate::{in_sync, split_slots};
 
 /// The way a packet arrived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,6 +71,9 @@ impl Cluster {
             (Body::Update { epoch, id, slots }, _) => self.update_received(id, epoch, slots),
             (Body::Module { module: in_sync::MODULE, kind, payload }, Some(sender)) => {
                 self.in_sync_received(sender, &header, kind, payload);
+            }
+            (Body::Module { module: split_slots::MODULE, kind, payload }, Some(sender)) => {
+                self.split_message_received(sender, kind, payload);
             }
             (Body::Module { module, kind, payload }, Some(sender)) => {
                 let (from, payload) = (self.nodes[sender].id, payload.to_vec());
@@ -170,6 +173,7 @@ impl Cluster {
         }
         node.is_ringmaster = header.own_flags & own_flag::RINGMASTER != 0;
         node.lacks_sets = header.own_flags & own_flag::KEEPS_SETS == 0;
+        node.revision = header.revision;
         node.has_doubts = claims_master && header.own_flags & own_flag::DOUBTS != 0;
         self.current_epoch = self.current_epoch.max(header.current_epoch);
         if claims_master && header.config_epoch > node.config_epoch {

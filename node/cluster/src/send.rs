@@ -43,6 +43,7 @@ impl Cluster {
             process: self.process,
             plan: self.formation.digest,
             own_flags: if self.config.standard_elections { 0 } else { self.own_flags() },
+            revision: wire::revision::SPLIT_SLOTS,
         }
     }
 

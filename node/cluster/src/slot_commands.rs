@@ -1,5 +1,7 @@
 //! Commands that assign slots manually: ADDSLOTS, DELSLOTS, their RANGE forms, FLUSHSLOTS and SETSLOT.
 
+use std::fmt;
+
 use base::{NodeId, Slot};
 
 use crate::command_error::CommandError;
@@ -21,6 +23,17 @@ pub enum SetSlot {
     Node(NodeId),
 }
 
+impl fmt::Display for SetSlot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            SetSlot::Migrating(id) => write!(f, "MIGRATING {id}"),
+            SetSlot::Importing(id) => write!(f, "IMPORTING {id}"),
+            SetSlot::Stable => f.write_str("STABLE"),
+            SetSlot::Node(id) => write!(f, "NODE {id}"),
+        }
+    }
+}
+
 impl Cluster {
     /// ADDSLOTS and ADDSLOTSRANGE: assigns the slots to this node, either all or none.
     ///
@@ -34,6 +47,7 @@ impl Cluster {
         for slot in self.checked_slots(ranges, free)?.iter() {
             self.slots.importing.remove(&slot);
             self.slots.bind(&mut self.nodes, slot, self.me);
+            self.collect_if_split(slot);
         }
         self.slots_changed(now);
         Ok(())
@@ -163,6 +177,11 @@ impl Cluster {
         if !matches!(action, SetSlot::Node(id) if id == self.nodes[self.my_master()].id) {
             self.drop_offer(slot);
         }
+        if action == SetSlot::Node(self.my_id()) && self.serves(slot) && self.is_collected(slot) {
+            // The operator gives up the keys that the other node has.
+            self.close_slot_in_shard(slot);
+        }
+        self.slots.splits.remove(&slot);
         let find = |cluster: &Cluster, id| cluster.nodes.find(id).expect("checked above");
         match action {
             SetSlot::Migrating(id) => {
@@ -171,22 +190,23 @@ impl Cluster {
                 if self.slots.migrating.insert(slot, to).is_none() {
                     self.slots.interrupted.remove(slot);
                 }
+                self.slots.collectors.remove(&slot);
                 self.slots.recent_imports.remove(&slot);
             }
             SetSlot::Importing(id) => {
                 let from = find(self, id);
                 self.log_notice(format!("Importing slot {slot} from node {}", self.nodes[from].label()));
                 self.slots.importing.insert(slot, from);
+                self.slots.interrupted.remove(slot);
                 if from_master {
                     // The master has lost the slot, and has ended any migration of it without a command.
                     self.slots.migrating.remove(&slot);
                 }
             }
-            SetSlot::Stable => {
-                self.log_notice(format!("Marking slot {slot} stable"));
-                self.slots.importing.remove(&slot);
-                self.slots.migrating.remove(&slot);
-            }
+            SetSlot::Stable => match self.other_holder(slot, keys_in_slot) {
+                Some(other) => self.cancel_split_move(slot, other),
+                None => self.close_slot(slot),
+            },
             SetSlot::Node(id) => {
                 let owner = find(self, id);
                 self.assign_slot(slot, owner, keys_in_slot, now);
@@ -200,6 +220,14 @@ impl Cluster {
         self.save_later(self.config.syncs_set_slot || opens && self.config.has_aof && self.has_replicas());
         self.slots_changed(now);
         Ok(())
+    }
+
+    /// Ends the migration or the import of `slot`.
+    pub(crate) fn close_slot(&mut self, slot: Slot) {
+        self.log_notice(format!("Marking slot {slot} stable"));
+        self.slots.importing.remove(&slot);
+        self.slots.migrating.remove(&slot);
+        self.slots.splits.remove(&slot);
     }
 
     /// What a SETSLOT of the master amounts to on this replica, which may have heard on the bus what has happened since.

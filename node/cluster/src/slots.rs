@@ -15,6 +15,7 @@ use crate::node::{Flags, NodeIndex};
 use crate::nodes::Nodes;
 use crate::offers::Offer;
 use crate::slot_set::SlotSet;
+use crate::split_slots::Split;
 
 const NO_OWNER: NodeIndex = NodeIndex(u16::MAX);
 
@@ -35,8 +36,12 @@ pub(crate) struct Slots {
     owners: Box<[NodeIndex; SLOT_COUNT]>,
     /// Slots being migrated from this node, with their targets.
     pub(crate) migrating: BTreeMap<Slot, NodeIndex>,
-    /// Those of them whose target may have copies of keys that are still here.
+    /// Those of them whose target may have copies of keys that are still here, and imported slots whose keys are leaving.
     pub(crate) interrupted: SlotSet,
+    /// Slots whose move was cancelled here, and of which another node may have keys (see `split_slots`).
+    pub(crate) splits: BTreeMap<Slot, Split>,
+    /// Slots for which this is that other node, with the nodes that have asked.
+    pub(crate) collectors: BTreeMap<Slot, NodeIndex>,
     /// Slots being imported by this node, with their sources.
     pub(crate) importing: BTreeMap<Slot, NodeIndex>,
     /// Slots whose owner stopped claiming them before any other node claimed them. They stay assigned, so that clients
@@ -68,6 +73,8 @@ impl Slots {
             owners: Box::new([NO_OWNER; SLOT_COUNT]),
             migrating: BTreeMap::new(),
             interrupted: SlotSet::default(),
+            splits: BTreeMap::new(),
+            collectors: BTreeMap::new(),
             importing: BTreeMap::new(),
             not_claimed: SlotSet::default(),
             in_contact_since: None,
@@ -161,6 +168,8 @@ impl Slots {
     /// Removes `node` from all moves.
     pub(crate) fn forget(&mut self, node: NodeIndex) {
         self.migrating.retain(|_, to| *to != node);
+        self.splits.retain(|_, split| split.other != node);
+        self.collectors.retain(|_, collector| *collector != node);
         self.importing.retain(|_, from| *from != node);
         self.offers.retain(|_, offer| offer.from != node);
         self.recent_imports.retain(|_, (from, _)| *from != node);

@@ -78,6 +78,7 @@ impl Cluster {
         self.follow_master();
         self.end_formation();
         self.finish_missed_imports(now);
+        self.repeat_questions_for_keys();
         self.settle_moves(now);
         self.expire_recent_imports();
         self.expire_manual_failover(now);

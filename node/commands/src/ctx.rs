@@ -40,7 +40,7 @@ pub struct Settings {
     pub family: Family,
     /// What RESTORE checks: `rdb-version-check`, and DEBUG SET-SKIP-CHECKSUM-VALIDATION.
     pub restore_checks: Checks,
-    /// `synchronous-replication`: RESTORE-ASKING without REPLACE succeeds if the key has the same value already.
+    /// RESTORE-ASKING without REPLACE succeeds if the key has the same value already.
     pub accepts_equal_copies: bool,
     /// The number of databases on the ingress (`databases`).
     pub databases: u32,

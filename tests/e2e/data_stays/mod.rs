@@ -3,6 +3,7 @@
 mod admission;
 mod checker;
 mod failover;
+mod interrupted_moves;
 mod migration;
 mod moved_slots;
 mod ordering;

@@ -52,15 +52,12 @@ fn no_key_changes_its_database_in_a_half_moved_slot() {
 #[test]
 fn a_key_on_its_way_is_counted_once() {
     let server = Server::start(2, &[]);
-    move_half(&server);
     let (mut client, mut giver) = (server.client(), server.core(0));
     let keys: Vec<String> = (0..20_000).map(|i| format!("{{b}}key{i}")).collect();
     let (mut mover, pairs) = (server.core(0), keys.iter().flat_map(|key| [key.as_str(), "v"]));
     // New keys of a migrating slot would be created on the target.
-    let taker = &ids(&server)[1];
-    expect(&mut giver, "CLUSTER SETSLOT 3300 STABLE", "+OK");
     assert_eq!(giver.call(&["MSET"].into_iter().chain(pairs).collect::<Vec<_>>()).text(), "OK");
-    expect(&mut giver, &format!("CLUSTER SETSLOT 3300 MIGRATING {taker}"), "+OK");
+    move_half(&server);
     let port = (server.process.port + 1).to_string();
     let head = ["MIGRATE", "127.0.0.1", &port, "", "0", "30000", "KEYS"];
     mover.send(&encode(&head.into_iter().chain(keys.iter().map(String::as_str)).collect::<Vec<_>>()));

@@ -5,7 +5,7 @@ use base::{NODE_ID_LEN, NodeId};
 use super::{
     Body, Extension, GOSSIP_LEN, GossipEntry, HEADER_LEN, Header, Heartbeat, HeartbeatKind, IP_LEN, LIGHT,
     LIGHT_HEADER_LEN, MAX_PACKET_LEN, MAX_PING_LEN, OWN_FLAGS_AT, PLAN_AT, PREFIX_LEN, PROCESS_AT, Packet,
-    VERSION, WireError, kind, message_flag,
+    REVISION_AT, VERSION, WireError, kind, message_flag,
 };
 use crate::announced::accepted_text;
 use crate::node::Flags;
@@ -115,6 +115,7 @@ fn header(bytes: &[u8]) -> Result<Header<'_>, WireError> {
         process: process(bytes),
         plan: u64_at(bytes, PLAN_AT),
         own_flags: bytes[OWN_FLAGS_AT],
+        revision: bytes[REVISION_AT],
     })
 }
 

@@ -2,7 +2,7 @@
 
 use super::{
     Body, GOSSIP_LEN, GossipEntry, HEADER_LEN, Header, IP_LEN, LIGHT, LIGHT_HEADER_LEN, OWN_FLAGS_AT,
-    PLAN_AT, PROCESS_AT, Packet, VERSION,
+    PLAN_AT, PROCESS_AT, Packet, REVISION_AT, VERSION,
 };
 
 /// Encodes a packet.
@@ -48,6 +48,7 @@ fn put_header(out: &mut [u8], header: &Header) {
     }
     put(out, PLAN_AT, &header.plan.to_be_bytes());
     out[OWN_FLAGS_AT] = header.own_flags;
+    out[REVISION_AT] = header.revision;
     put_u16(out, 2246, header.second_port);
     put_u16(out, 2248, header.bus_port);
     put_u16(out, 2250, header.flags.0);

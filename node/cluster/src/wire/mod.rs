@@ -58,6 +58,8 @@ pub(crate) const PROCESS_AT: usize = 2216;
 pub(crate) const PLAN_AT: usize = 2232;
 /// The offset of the flags of [`own_flag`].
 pub(crate) const OWN_FLAGS_AT: usize = 2240;
+/// The offset of the [`revision`].
+pub(crate) const REVISION_AT: usize = 2241;
 /// The size of an IP address field in bytes.
 pub(crate) const IP_LEN: usize = 46;
 
@@ -116,6 +118,12 @@ pub mod own_flag {
     pub const FORCED: u8 = MASTER_LATE;
 }
 
+/// What a node understands beyond its flags. Each revision includes the earlier ones. Redis and Valkey send 0.
+pub mod revision {
+    /// It tells whether it has keys of a slot.
+    pub const SPLIT_SLOTS: u8 = 1;
+}
+
 /// The packet header, which describes the sender.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Header<'a> {
@@ -151,6 +159,8 @@ pub struct Header<'a> {
     pub plan: u64,
     /// The flags of [`own_flag`].
     pub own_flags: u8,
+    /// Its [`revision`].
+    pub revision: u8,
 }
 
 /// A complete packet.

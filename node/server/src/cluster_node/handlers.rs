@@ -12,11 +12,11 @@ use store::{Databases, Keyspace};
 
 use crate::client::Clients;
 use crate::client::call::Call;
-use crate::cluster_node::{ClusterEvents, ClusterNode, HasCluster, HasClusterNode};
+use crate::cluster_node::{ClusterEvents, ClusterNode, HasCluster, HasClusterNode, route};
 use crate::keyspace::{Data, HasData};
 use crate::mesh::Mesh;
 use crate::migration::info::HasMigrationInfo;
-use crate::migration::{HasStepDetector, Migration, note_listed_keys};
+use crate::migration::{HasStepDetector, MigrateHost, Migration, await_other_holder, note_listed_keys};
 use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::propagation::batch::DatabaseSpan;
@@ -62,7 +62,7 @@ view! {
 }
 
 /// What a change of the cluster needs from other subjects.
-pub trait ChangeHost: HasClusterAdmin + ClusterEvents {
+pub trait ChangeHost: HasClusterAdmin + MigrateHost {
     /// Gives `slot` with its keys to the sibling `to`.
     fn hand_over_slot(&mut self, slot: Slot, to: u16) -> CommandResult;
 
@@ -135,6 +135,7 @@ fn run_change(host: &mut impl ChangeHost, call: &mut Call<'_>) -> CommandResult 
     let description = call.client.peer().to_string();
     let is_master = call.client.is_master();
     let client = cluster::Client { description: &description, is_master };
+    let mut split = None;
     if matches!(call.kind, ServerCommand::ClusterSetslot)
         && let Ok(slot) = slot_argument(call, 2)
     {
@@ -148,6 +149,13 @@ fn run_change(host: &mut impl ChangeHost, call: &mut Call<'_>) -> CommandResult 
         if call.args.is(3, "migrating") && !is_master {
             check_reachable(admin.data.keys(), slot, admin.env.config().general.cluster_databases)?;
         }
+        if call.args.is(3, "stable") && !is_master {
+            if admin.migration.holds_writes_in(slot) {
+                return Err(route::slot_migrating(slot));
+            }
+            split =
+                admin.cluster.other_holder(slot, admin.data.keys().total_in_slot(slot) as u64).map(|_| slot);
+        }
     }
     if let Some((slot, to)) = admin.handover_target(call) {
         host.hand_over_slot(slot, to)?;
@@ -155,6 +163,7 @@ fn run_change(host: &mut impl ChangeHost, call: &mut Call<'_>) -> CommandResult 
         return Ok(());
     }
     if matches!(call.command.run, Run::Server(ServerCommand::ClusterSetslot))
+        && split.is_none()
         && admin.replicate_set_slot(call, &words)?
     {
         return Ok(());
@@ -166,6 +175,10 @@ fn run_change(host: &mut impl ChangeHost, call: &mut Call<'_>) -> CommandResult 
         admin.replication.break_process_history();
     }
     host.cluster_changed();
+    if let (Some(slot), Some(Ok(_)), true) = (split, &answer, call.may_block) {
+        await_other_holder(host, call, slot);
+        return Ok(());
+    }
     let reply = call.client.reply_mut();
     match answer {
         Some(Ok(cluster::Reply::Ok)) => reply.ok(),
@@ -220,11 +233,7 @@ impl ClusterAdmin<'_> {
         let (slot, action) = self.cluster.read_set_slot(&words[1..], false).map_err(refused)?;
         let keys = self.data.keys().total_in_slot(slot) as u64;
         self.cluster.check_set_slot(slot, action, keys, false).map_err(refused)?;
-        if is_streamed {
-            let mut command = Vec::new();
-            resp::write_command(&mut command, call.args.iter().copied());
-            self.replication.feed(&[resp::Segment::Bytes(&command)], DatabaseSpan::default());
-        }
+        stream_set_slot(self.replication, slot, action);
         let replicas = self.replication.replicas().applying_set_slot();
         let is_party = self.cluster.serves(slot)
             || self.cluster.importing_from(slot).is_some()
@@ -273,6 +282,15 @@ impl ClusterAdmin<'_> {
         let mine = sibling != self.env.index() && cluster.owner(slot) == Owner::Me;
         (mine && self.data.keys().total_in_slot(slot) > 0 && cluster.check_handover(&[slot], to).is_ok())
             .then_some((slot, sibling))
+    }
+}
+
+/// Sends a SETSLOT to the replicas, if they follow it.
+pub fn stream_set_slot(replication: &mut Replication, slot: Slot, action: SetSlot) {
+    if replication.streams_set_slot() {
+        let (line, mut command) = (format!("CLUSTER SETSLOT {slot} {action}"), Vec::new());
+        resp::write_command(&mut command, Vec::from_iter(line.split(' ').map(str::as_bytes)).into_iter());
+        replication.feed(&[resp::Segment::Bytes(&command)], DatabaseSpan::default());
     }
 }
 

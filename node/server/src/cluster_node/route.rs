@@ -31,6 +31,11 @@ pub const INTERRUPTED: Error = Error::new(
     "TRYAGAIN The migration of this slot was interrupted, and must be resumed before the key can change",
 );
 
+/// The owner of a slot lacks some of its keys.
+pub const SPLIT: Error = Error::new(
+    "TRYAGAIN The migration of this slot was cancelled, and some of its keys must still be moved to its owner",
+);
+
 /// The slot of a command's keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeySlots {
@@ -219,13 +224,17 @@ fn route_slow_path<'a>(
     // Shard channels stay on this node until the slot's migration is complete.
     let leaves_to = cluster.migrating_to(slot).filter(|_| leaves_here && !command.has(table::PUBSUB));
     let is_asked = route_flags.asking || command.has(table::ASKING);
-    if let Some(to) = leaves_to {
+    if cluster.is_collected(slot) && (leaves_to.is_some() || is_asked) && !route_flags.must_finish {
+        // RESTORE-ASKING brings the keys.
+        let is_safe = command.has(table::ASKING) || !may_write(command) && presence().is_complete();
+        return if is_safe { Route::Here } else { Route::Refuse(SPLIT) };
+    } else if let Some(to) = leaves_to {
         let keys = presence();
         if !keys.is_complete() {
             // Only some keys have been moved. The other node can answer only once it has all of them.
             return if keys.here > 0 { Route::Refuse(TRY_AGAIN) } else { Route::Ask(stand_in(to)) };
         }
-        if cluster.is_move_interrupted(slot) && cluster.serves(slot) && may_write(command) {
+        if cluster.is_move_interrupted(slot) && may_write(command) && !route_flags.must_finish {
             return Route::Refuse(INTERRUPTED);
         }
     } else if cluster.importing_from(slot).is_some() && may_serve && is_asked {

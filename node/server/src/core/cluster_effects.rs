@@ -85,7 +85,11 @@ impl Core {
             Effect::Send { link, bytes } => self.nodes_writer().send_packet_when_saved(link, bytes),
             Effect::Close { link } => self.node.close_link(link),
             // Keys that are being loaded are left out, and kept aside, by `reconcile_slots`.
-            Effect::DeleteKeys(_) if self.loading.is_loading() => {}
+            Effect::DeleteKeys(_) | Effect::ReportKeys { .. } if self.loading.is_loading() => {}
+            Effect::ReportKeys { to, slot } => migration::report_keys(self, to, slot),
+            Effect::ReplicateSetSlot(slot, action) => {
+                cluster_node::handlers::stream_set_slot(&mut self.replication, slot, action)
+            }
             Effect::DeleteKeys(slots) => {
                 // A slot that was taken by force. No other core has these keys.
                 if slots.iter().any(|slot| {
@@ -249,6 +253,7 @@ impl ClusterEvents for Core {
         self.apply_cluster_effects();
         blocking::end_hopeless_waits(self);
         migration::close_replaced_senders(self);
+        self.data.accept_equal_copies(self.cluster.config().synchronous || self.cluster.has_open_slots());
         let id: NodeId = self.cluster.my_id();
         if self.mesh.node_id(self.env.index()) != id {
             self.mesh.set_node_id(self.env.index(), id);

@@ -17,11 +17,11 @@ use crate::client::pause::Pause;
 use crate::client::permissions;
 use crate::client::permissions::Authorize;
 use crate::client::subscriber_rules::subscriber_forbids;
-use crate::cluster_node::route::{DOWN, READ_ONLY};
+use crate::cluster_node::route::{DOWN, INTERRUPTED, READ_ONLY};
 use crate::command::{Demand, OUT_OF_MEMORY, Obstacle};
 use crate::coordinator::Coordinator;
 use crate::eviction::Eviction;
-use crate::keyspace::Data;
+use crate::keyspace::{Data, KeyReader};
 use crate::process::env::Env;
 use crate::replication::Replication;
 use crate::scripts::Scripting;
@@ -101,6 +101,9 @@ impl Admission<'_> {
         };
         if let Some(error) = error {
             return Err(if may_wait && !may_refuse { Obstacle::Later } else { Obstacle::State(error) });
+        }
+        if may_refuse && KeyReader::new(self.env, self.cluster, self.data).uncovers_copies(command) {
+            return Err(Obstacle::State(INTERRUPTED));
         }
         let pause = &self.pause;
         let is_paused = match may_wait {

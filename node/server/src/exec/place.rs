@@ -96,7 +96,9 @@ impl Router<'_> {
             // It waits here until the replicas know that its key has left.
             Route::Ask(_) if self.migration.holds_command(Some(slot), command, args, flags) => {}
             // EXEC decides. The client would take all keys to the target, which may have only a copy of the others.
-            Route::Ask(_) if client.in_multi() && self.cluster.config().synchronous => {}
+            Route::Ask(_)
+                if client.in_multi()
+                    && (self.cluster.config().synchronous || self.cluster.is_move_interrupted(slot)) => {}
             elsewhere => match self.sibling_of(client, &elsewhere) {
                 Some(_) if stays => {}
                 Some(core) => {

@@ -112,12 +112,18 @@ impl Data {
         let old = mem::replace(&mut self.settings, Settings { family, ..data_settings(config) });
         self.settings.limits.quicklist_packed_threshold = old.limits.quicklist_packed_threshold;
         self.settings.restore_checks.skip_checksum = old.restore_checks.skip_checksum;
+        self.settings.accepts_equal_copies = old.accepts_equal_copies;
         self.effects.chance = self.settings.lfu.map(|_| Random::new(random_u64()));
     }
 
     /// Sets whose format DUMP and files have.
     pub fn set_family(&mut self, family: Family) {
         self.settings.family = family;
+    }
+
+    /// Sets whether MIGRATE may bring a key that is here already with the same value.
+    pub fn accept_equal_copies(&mut self, accepts: bool) {
+        self.settings.accepts_equal_copies = accepts;
     }
 
     /// DEBUG QUICKLIST-PACKED-THRESHOLD

@@ -2,7 +2,7 @@
 
 use base::Slot;
 use commands::Args;
-use commands::table::CommandRef;
+use commands::table::{CommandRef, WRITE};
 use store::DbIndex;
 
 use crate::cluster_node::route;
@@ -35,6 +35,15 @@ impl KeyReader<'_> {
         route::route(self.cluster, &command, slot, route_flags, || {
             presence_of(command, args, |key| self.has_key(db, slot, key))
         })
+    }
+
+    /// Whether a command changes whole databases, and would uncover copies that MIGRATE has left on another node.
+    #[inline(always)]
+    pub fn uncovers_copies(&self, command: CommandRef) -> bool {
+        command.is_on_all_keys()
+            && command.has(WRITE)
+            && !self.data.is_replaying()
+            && self.cluster.interrupted_moves().any(|slot| self.data.keys.total_in_slot(slot) > 0)
     }
 
     /// Whether a key of a slot that MIGRATE is moving counts as being here. A sibling must not create it again before it is

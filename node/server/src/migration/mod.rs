@@ -45,7 +45,8 @@ pub use self::handover::{
     take_handover,
 };
 pub use self::migrate::{
-    HasStepDetector, MigrateHost, TransferHost, close_replaced_senders, note_listed_keys,
+    HasStepDetector, MigrateHost, TransferHost, await_other_holder, close_replaced_senders, note_listed_keys,
+    report_keys,
 };
 use crate::client::pause::MAY_WRITE;
 use crate::keyspace::Data;

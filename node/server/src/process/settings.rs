@@ -56,7 +56,7 @@ pub fn data_settings(config: &Config) -> Settings {
         databases: config.general.databases,
         cluster_databases: config.general.cluster_databases,
         compress_dumps: config.persistence.rdbcompression,
-        accepts_equal_copies: config.ringmaster.synchronous_replication,
+        accepts_equal_copies: false,
         restore_checks: Checks { versions: rdb_versions(config), skip_checksum: false },
         ..Settings::default()
     }

@@ -162,7 +162,7 @@ fn route_error(command: CommandRef, error: &Error) -> Error {
     match error.code() {
         "MOVED" | "ASK" => NOT_LOCAL,
         "READONLY" | "CROSSSLOT" => error.clone(),
-        _ if *error == route::INTERRUPTED => error.clone(),
+        _ if *error == route::INTERRUPTED || *error == route::SPLIT => error.clone(),
         "TRYAGAIN" => Error::text(format!(
             "ERR Unable to execute command '{}' in script because undeclared keys were accessed during rehashing of \
              the slot",

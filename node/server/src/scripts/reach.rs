@@ -150,7 +150,8 @@ impl Reach {
             let follows_keys = self.is_cross_core
                 && route::migrates_to_sibling(cluster, slot)
                 && !cluster.config().synchronous
-                && !cluster.is_move_interrupted(slot);
+                && !cluster.is_move_interrupted(slot)
+                && !cluster.is_collected(slot);
             for access in self.vital().filter(|access| access.slot.is_none_or(|own| own == slot)) {
                 if access.usage.joins || access.usage.crosses_databases {
                     return Err(TRY_AGAIN);

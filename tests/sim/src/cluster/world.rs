@@ -326,6 +326,8 @@ impl World {
             | Effect::SlotsMoved { .. }
             | Effect::FlushData
             | Effect::Publish { .. }
+            | Effect::ReportKeys { .. }
+            | Effect::ReplicateSetSlot(..)
             | Effect::Module { .. } => {}
         }
     }

@@ -165,7 +165,9 @@ impl<'a> Locator<'a> {
         match route {
             Route::Here => Ok(None),
             // The client would take all keys of its request to the target, which may have only a copy of the others.
-            _ if is_split => Err(Obstacle::Route(route::TRY_AGAIN)),
+            _ if is_split || matches!(route, Route::Ask(_)) && self.cluster.is_move_interrupted(slot) => {
+                Err(Obstacle::Route(route::TRY_AGAIN))
+            }
             _ => Err(Obstacle::Route(route::refusal(route, self.cluster, slot, route_flags.transport))),
         }
     }

@@ -13,7 +13,7 @@ use crate::process::env::HasEnv;
 use crate::storage::HasLoadState;
 
 /// What it takes to delete the keys of slots that no migration is working on.
-pub trait DeleteSlots: ChangeKeys + HasBlocked + HasMigration {}
+pub trait DeleteSlots: ChangeKeys + HasBlocked + HasCluster + HasMigration {}
 
 /// CLUSTERSCAN cursor [MATCH pattern] [COUNT count] [TYPE type] [SLOT slot]
 pub fn clusterscan(host: &mut (impl HasEnv + HasCluster + HasData), call: &mut Call<'_>) -> CommandResult {
@@ -50,10 +50,7 @@ pub fn flushslot(host: &mut impl DeleteSlots, call: &mut Call<'_>) -> CommandRes
 }
 
 /// TRIMSLOTS RANGES count first last [first last ...]: Redis 8.4 sends it to its replicas after slots have left.
-pub fn trimslots(
-    host: &mut (impl DeleteSlots + HasCluster + HasLoadState),
-    call: &mut Call<'_>,
-) -> CommandResult {
+pub fn trimslots(host: &mut (impl DeleteSlots + HasLoadState), call: &mut Call<'_>) -> CommandResult {
     if !call.args.is(1, "ranges") {
         return Err(Error::new("ERR missing ranges argument"));
     }
@@ -87,7 +84,10 @@ fn delete(host: &mut impl DeleteSlots, call: &mut Call<'_>, slots: &SlotSet) -> 
     let migration = host.migration();
     // The other node would keep the keys that it has got, or lack those that it has sent.
     let moves = |slot: &_| {
-        migration.is_importing(*slot) || migration.is_exporting(*slot) || migration.holds_writes_in(*slot)
+        migration.is_importing(*slot)
+            || migration.is_exporting(*slot)
+            || migration.holds_writes_in(*slot)
+            || !host.data().is_replaying() && host.cluster().is_move_interrupted(*slot)
     };
     if let Some(slot) = slots.iter().find(moves) {
         return Err(route::slot_migrating(slot));

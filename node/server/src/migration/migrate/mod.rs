@@ -13,9 +13,10 @@
 //! - MIGRATE is refused in transactions and scripts, which cannot wait.
 //!
 //! `args` parses the arguments, and `reshard_tools` speeds up tools that move a slot with many small MIGRATEs.
-//! `senders` is the part of the target.
+//! `senders` is the part of the target, and `cancel` that of SETSLOT STABLE.
 
 mod args;
+mod cancel;
 mod idle_connections;
 mod migrating_keys;
 mod reshard_tools;
@@ -31,14 +32,15 @@ use cluster::{Cluster, Node};
 use resp::{Proto, Reply};
 
 pub use self::args::MigrateArgs;
+pub use self::cancel::{await_other_holder, report_keys};
 pub use self::reshard_tools::{HasStepDetector, note_listed_keys};
 pub use self::senders::close_replaced_senders;
 pub use self::transfer::TransferHost;
 use crate::blocking::Unblock;
 use crate::client::exec_context::ExecContext;
 use crate::client::pause::Resume;
-use crate::cluster_node::HasCluster;
-use crate::cluster_node::route::migrates_to_sibling;
+use crate::cluster_node::route::{migrates_to_sibling, moves_key_of_sibling};
+use crate::cluster_node::{ClusterEvents, HasCluster};
 use crate::command::Execute;
 use crate::keyspace::{self, ChangeKeys};
 use crate::migration::migrate::idle_connections::IdleConnections;
@@ -71,6 +73,7 @@ pub trait MigrateHost:
     TransferHost
     + HasAof
     + HasCluster
+    + ClusterEvents
     + HasPropagation
     + HasReplication
     + HasTelemetry
@@ -94,6 +97,8 @@ struct Job {
     awaits_replicas: bool,
     /// This node, if that target is told from whom it gets the keys of a migrating slot.
     sender: Option<NodeId>,
+    /// Whether the keys leave a migrating slot, so that clients are sent to the target for them.
+    is_source: bool,
 }
 
 /// Starts sending the keys of `args`, all of which exist, together with the `extra` keys. The client of `context` gets
@@ -112,7 +117,11 @@ pub fn begin_migrate(
     // `redis-cli --cluster fix` also has nodes send the keys of a slot that is no longer theirs.
     let is_source = host.cluster().serves(args.slot) && host.cluster().migrating_to(args.slot).is_some();
     let sender = (awaits_replicas && is_source).then(|| host.cluster().my_id());
-    let job = Job { args, named, context, proto, awaits_replicas, sender };
+    if !args.copy && host.cluster().importing_from(args.slot).is_some() {
+        // A client that follows an old ASK must not create them here again.
+        host.cluster_mut().note_interrupted_move(args.slot);
+    }
+    let job = Job { args, named, context, proto, awaits_replicas, sender, is_source };
     spawn_between_scripts(host, move |host| async move {
         let outcome = transfer(&host, &job).await;
         let has_replicas = host.borrow().cluster().has_replicas();
@@ -163,19 +172,37 @@ fn delete_arrived(host: &mut impl MigrateHost, job: &Job, outcome: &Outcome) {
     // If this node has become a replica, its master must delete the keys.
     if !copy && host.cluster().myself().is_master() {
         let stays_in_process = migrates_to_sibling(host.cluster(), *slot);
+        if host.propagation().journal().is_on() && misleads_followers(host, job, &outcome.arrived) {
+            host.propagation_mut().journal_mut().break_history();
+        }
         host.propagation_mut().mute_journal(stays_in_process);
         keyspace::in_database(host, job.context.db, |host| {
             keyspace::delete_migrated(host, job.context.session, *slot, &outcome.arrived)
         });
         host.propagation_mut().mute_journal(false);
-        if stays_in_process && job.args.db != i64::from(job.context.db) {
-            host.propagation_mut().journal_mut().break_history();
-        }
     }
+}
+
+/// Whether the stream of the process, which leaves out moves between its cores, cannot describe this one: the `keys` return
+/// to a sibling, change their database, or have expired on the way.
+fn misleads_followers(host: &impl MigrateHost, job: &Job, keys: &[Bytes]) -> bool {
+    let (slot, db, now_ms) = (job.args.slot, job.context.db, runtime::clock::unix_ms());
+    let has_expired =
+        |key: &Bytes| host.data().keys().get_in(db, slot, key).is_some_and(|entry| entry.is_expired(now_ms));
+    moves_key_of_sibling(host.cluster(), true, slot)
+        || migrates_to_sibling(host.cluster(), slot)
+            && (job.args.db != i64::from(db) || keys.iter().any(has_expired))
 }
 
 /// Replies to the client and resumes held commands.
 fn end_migrate(host: &mut impl MigrateHost, job: &Job, outcome: Outcome) {
+    let slot = job.args.slot;
+    if let Some(to) =
+        host.cluster().collector_of(slot).filter(|_| host.data().keys().total_in_slot(slot) == 0)
+    {
+        report_keys(host, to, slot);
+        host.apply_cluster_effects();
+    }
     let mut reply = Reply::new(job.proto);
     match outcome.error {
         Some(error) => host.telemetry_mut().reply_error(&mut reply, &error),

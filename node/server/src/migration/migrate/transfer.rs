@@ -164,9 +164,17 @@ impl Attempt {
             resp::write_command(&mut out, words.iter().map(|word| word.as_bytes()));
         }
         for (key, named) in &keys {
-            let Some((ttl_ms, payload)) = dump(host, job, key, *family).await else { continue };
-            let ttl = IntegerText::new(ttl_ms as i64);
-            let tail: &[&[u8]] = if job.args.replace { &[b"REPLACE"] } else { &[] };
+            let Some((expire_ms, payload)) = dump(host, job, key, *family).await else { continue };
+            // A copy that arrives late must not outlive the key, whose place it would take.
+            let since_ms = if job.is_source { 0 } else { runtime::clock::unix_ms() };
+            let ttl =
+                IntegerText::new(expire_ms.map_or(0, |at_ms| at_ms.saturating_sub(since_ms).max(1)) as i64);
+            let tail: &[&[u8]] = match (job.args.replace, job.is_source && expire_ms.is_some()) {
+                (true, true) => &[b"REPLACE", b"ABSTTL"],
+                (true, false) => &[b"REPLACE"],
+                (false, true) => &[b"ABSTTL"],
+                (false, false) => &[],
+            };
             for part in command_buffers(&[b"RESTORE-ASKING", key, ttl.as_bytes()], payload, tail) {
                 out.extend_from_slice(&part);
                 if out.len() >= SEND {
@@ -226,17 +234,19 @@ impl Attempt {
     }
 }
 
-/// The payload of a key and its remaining time to live in ms (0 for none); `None` if the key does not exist any more.
-async fn dump(host: &RefCell<impl HasData>, job: &Job, key: &[u8], family: Family) -> Option<(u64, Payload)> {
+/// The expiry time of a key in ms, and its payload; `None` if the key does not exist any more.
+async fn dump(
+    host: &RefCell<impl HasData>,
+    job: &Job,
+    key: &[u8],
+    family: Family,
+) -> Option<(Option<u64>, Payload)> {
     let mut begun = None;
     loop {
         match dump_slice(host.borrow().data(), job.context.db, job.args.slot, key, family, &mut begun) {
             Dumped::Gone => return None,
             Dumped::Part => {}
-            Dumped::Whole(expire_ms, payload) => {
-                let left = |at_ms: u64| at_ms.saturating_sub(runtime::clock::unix_ms()).max(1);
-                return Some((expire_ms.map_or(0, left), payload));
-            }
+            Dumped::Whole(expire_ms, payload) => return Some((expire_ms, payload)),
         }
         executor::yield_now().await;
     }

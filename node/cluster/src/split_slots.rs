@@ -1,0 +1,157 @@
+//! A migration that is cancelled while both nodes have keys of the slot.
+//!
+//! `redis-cli --cluster fix` sends SETSLOT STABLE to the node that has more keys, makes it the owner with ADDSLOTS, and only
+//! then moves the other keys to it. An owner that served the slot meanwhile would create these keys anew.
+//!
+//! So STABLE asks the other node whether it has keys of the slot. Until it has none, the owner *collects* them, and serves
+//! only reads of those that it has. The slot stays migrating to the other node. That is all that replicas and `nodes.conf`
+//! need to know, and it makes a tool that was interrupted repair the slot again.
+
+use base::{NodeId, Slot};
+
+use crate::effects::Effect;
+use crate::node::NodeIndex;
+use crate::slot_commands::SetSlot;
+use crate::state::Cluster;
+use crate::wire::{Body, revision};
+
+/// The module ID of the messages. Their payload is a slot.
+pub(crate) const MODULE: u64 = u64::from_be_bytes(*b"RMsplits");
+
+/// The kinds of messages.
+mod kind {
+    pub const QUESTION: u8 = 0;
+    pub const HAS_KEYS: u8 = 1;
+    pub const HAS_NONE: u8 = 2;
+}
+
+/// What this node knows about the other keys of a slot.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Split {
+    /// The node that may have them.
+    pub(crate) other: NodeIndex,
+    is_answered: bool,
+}
+
+impl Cluster {
+    /// The node that STABLE must ask about `slot`. The operator gives up the keys of one that is unreachable.
+    pub fn other_holder(&self, slot: Slot, keys_in_slot: u64) -> Option<NodeIndex> {
+        let other = match self.serves(slot) {
+            true => self.migrating_to(slot),
+            false => self.slots.owner(slot).filter(|_| keys_in_slot > 0),
+        }?;
+        let node = &self.nodes[other];
+        let answers = (node.sibling || node.revision >= revision::SPLIT_SLOTS) && !node.is_unreachable();
+        (self.myself().is_master() && node.is_master() && answers).then_some(other)
+    }
+
+    /// SETSLOT STABLE for a slot with such an `other` node.
+    pub(crate) fn cancel_split_move(&mut self, slot: Slot, other: NodeIndex) {
+        if !self.serves(slot) {
+            self.close_slot_in_shard(slot);
+        }
+        self.ask_for_keys(slot, other);
+    }
+
+    /// Ends the move of `slot` here and on the replicas.
+    pub(crate) fn close_slot_in_shard(&mut self, slot: Slot) {
+        self.close_slot(slot);
+        self.effects.push_back(Effect::ReplicateSetSlot(slot, SetSlot::Stable));
+    }
+
+    /// Called when ADDSLOTS has given `slot` to this node.
+    pub(crate) fn collect_if_split(&mut self, slot: Slot) {
+        let Some(&Split { other, .. }) = self.slots.splits.get(&slot) else { return };
+        if self.migrating_to(slot).is_none() {
+            self.slots.migrating.insert(slot, other);
+            self.slots.interrupted.insert(slot);
+            let steps = [SetSlot::Node(self.my_id()), SetSlot::Migrating(self.nodes[other].id)];
+            self.effects.extend(steps.map(|step| Effect::ReplicateSetSlot(slot, step)));
+            self.ask_for_keys(slot, other);
+        }
+    }
+
+    fn ask_for_keys(&mut self, slot: Slot, other: NodeIndex) {
+        self.slots.splits.insert(slot, Split { other, is_answered: false });
+        self.send_about(slot, other, kind::QUESTION);
+    }
+
+    /// Whether the other node has yet to say if it has keys of `slot`.
+    pub fn awaits_other_holder(&self, slot: Slot) -> bool {
+        self.slots.splits.get(&slot).is_some_and(|split| !split.is_answered)
+    }
+
+    /// Whether the keys of `slot` are on their way to its owner, to or from this node.
+    pub fn is_collected(&self, slot: Slot) -> bool {
+        match self.serves(slot) {
+            true => self.slots.splits.contains_key(&slot) && self.migrating_to(slot).is_some(),
+            false => self.slots.interrupted.contains(slot) && self.importing_from(slot).is_some(),
+        }
+    }
+
+    /// Called at every tick, because messages get lost and keys expire.
+    pub(crate) fn repeat_questions_for_keys(&mut self) {
+        if self.myself().is_replica() {
+            self.slots.splits.clear();
+            self.slots.collectors.clear();
+        }
+        for (slot, split) in self.slots.splits.clone() {
+            if let Some(other) = self.migrating_to(slot).or((!split.is_answered).then_some(split.other)) {
+                self.send_about(slot, other, kind::QUESTION);
+            }
+        }
+    }
+
+    /// Answers [`Effect::ReportKeys`].
+    pub fn report_keys(&mut self, to: NodeId, slot: Slot, has_keys: bool, now: u64) {
+        // The keys of a node that has been replaced are with its successor.
+        let Some(to) = self.nodes.find(to).filter(|_| self.myself().is_master()) else { return };
+        if has_keys || self.may_be_replaced() {
+            self.slots.collectors.insert(slot, to);
+            self.send_about(slot, to, kind::HAS_KEYS);
+        } else {
+            self.slots.collectors.remove(&slot);
+            self.send_about(slot, to, kind::HAS_NONE);
+        }
+        self.finish(now);
+    }
+
+    /// The node that was told that this one has keys of `slot`.
+    pub fn collector_of(&self, slot: Slot) -> Option<NodeId> {
+        self.slots.collectors.get(&slot).map(|node| self.nodes[*node].id)
+    }
+
+    /// Whether `claimer` takes `slot` in order to collect its keys, so that this node must not delete them.
+    pub(crate) fn is_claimed_to_collect(&self, slot: Slot, claimer: NodeIndex) -> bool {
+        self.slots.collectors.get(&slot) == Some(&claimer) && self.migrating_to(slot) == Some(claimer)
+    }
+
+    fn send_about(&mut self, slot: Slot, to: NodeIndex, kind: u8) {
+        let payload = &slot.number().to_be_bytes();
+        self.send_to(to, self.packet(0, Body::Module { module: MODULE, kind, payload }));
+    }
+
+    /// Handles a message. One that cannot be read is ignored.
+    pub(crate) fn split_message_received(&mut self, sender: NodeIndex, kind: u8, payload: &[u8]) {
+        let Some(slot) = payload.try_into().ok().map(u16::from_be_bytes).and_then(Slot::new) else { return };
+        if kind == kind::QUESTION {
+            return self.effects.push_back(Effect::ReportKeys { to: self.nodes[sender].id, slot });
+        }
+        let (target, collects) = (self.migrating_to(slot), self.serves(slot) && self.is_collected(slot));
+        let split = self.slots.splits.get_mut(&slot).filter(|split| target.unwrap_or(split.other) == sender);
+        let Some(split) = split else { return };
+        let is_first = !std::mem::replace(&mut split.is_answered, true);
+        match kind {
+            kind::HAS_KEYS if collects && is_first => self.log_warning(format!(
+                "Slot {slot} takes no writes while node {} has some of its keys. redis-cli --cluster fix moves them.",
+                self.nodes[sender].label()
+            )),
+            kind::HAS_NONE if collects => {
+self.close_slot_in_shard(slot);
+                self.save_later(self.config.syncs_set_slot);
+            }
+            kind::HAS_NONE => _ = self.slots.splits.remove(&slot),
+            _ => {}
+        }
+    }
+}
