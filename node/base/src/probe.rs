@@ -95,10 +95,16 @@ marks! {
     VoterRefusesReplicaOutOfSync,
     /// A voter does not accept an in-sync set, because it has voted to replace its master.
     InSyncSetMeetsVote,
+    /// A voter forgets a vote, because its failover is over.
+    VoteIsClosed,
     /// A claim to the slots of its own shard is ignored, because the in-sync set is of another master.
     ClaimLosesToInSyncSet,
     /// A candidate has the vote of a master that may have been replaced, and asks its successor.
     CandidateAsksWitness,
+    /// A script or a transaction is refused, because a failover could keep a part of it.
+    TransactionOnSeveralSlotsIsRefused,
+    /// The same for one command.
+    CommandOnSeveralSlotsIsRefused,
     /// A master that may have been replaced refuses a command that routing has let through.
     DoubtfulMasterRefusesCommand,
     /// A manual failover waits until the replicas have confirmed all replies.
@@ -137,10 +143,14 @@ marks! {
     ScriptDelaysExport,
     /// A command of an import waits for a suspended script.
     ScriptDelaysImport,
+    /// A SETSLOT that the replicas have confirmed waits for a script.
+    ScriptDelaysSetSlot,
     /// The pause of a manual failover waits for a suspended script.
     ScriptDelaysFailover,
     /// A script ends after its core has become a replica.
     ScriptOutlivesMaster,
+    /// The rest of a request runs although the cluster is down by now.
+    RequestOutlastsCluster,
 
     // Eviction and expiry
     /// A key is evicted.
@@ -215,6 +225,8 @@ marks! {
     RewriteFails,
     /// An AOF rewrite is cancelled.
     RewriteIsCancelled,
+    /// The AOF moves to another folder.
+    AofMoves,
 
     // Replication and failover
     /// A replica continues from the backlog.
@@ -239,6 +251,8 @@ marks! {
     StartTakesBackFullSync,
     /// A replica that is empty or was not in step does not stand for election.
     ReplicaAwaitsMaster,
+    /// A restarted master waits for a replica that does not answer.
+    RestartAwaitsSilentReplica,
 
     // Slot migration
     /// An export fails or is cancelled.
@@ -261,6 +275,8 @@ marks! {
     ImportIsDropped,
     /// The keys of another process are saved before their slots are claimed.
     ImportIsSaved,
+    /// ADDSLOTS gives a node a slot of which another still has keys.
+    OwnerCollectsKeys,
     /// A node takes a new epoch while it has granted a slot.
     EpochSparesGrantedSlot,
     /// The sibling to which slots are granted has become a replica.

@@ -11,6 +11,7 @@
 use std::collections::BTreeSet;
 
 use base::NodeId;
+use base::probe::{self, Mark};
 
 use crate::health::WRITABLE_DELAY_MS;
 use crate::node::{Flags, Node, NodeIndex};
@@ -136,6 +137,7 @@ impl Cluster {
             !is_out && may_be_ahead(node) && self.may_return_to_take_over(node)
         });
         let Some(silent) = silent else { return false };
+        probe::mark(Mark::RestartAwaitsSilentReplica);
         restart.since = now;
         if now >= restart.next_warning {
             restart.next_warning = now + WARN_MS;

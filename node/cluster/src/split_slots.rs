@@ -7,6 +7,7 @@
 //! only reads of those that it has. The slot stays migrating to the other node. That is all that replicas and `nodes.conf`
 //! need to know, and it makes a tool that was interrupted repair the slot again.
 
+use base::probe::{self, Mark};
 use base::{NodeId, Slot};
 
 use crate::effects::Effect;
@@ -63,6 +64,7 @@ impl Cluster {
     pub(crate) fn collect_if_split(&mut self, slot: Slot) {
         let Some(&Split { other, .. }) = self.slots.splits.get(&slot) else { return };
         if self.migrating_to(slot).is_none() {
+            probe::mark(Mark::OwnerCollectsKeys);
             self.slots.migrating.insert(slot, other);
             self.slots.interrupted.insert(slot);
             let steps = [SetSlot::Node(self.my_id()), SetSlot::Migrating(self.nodes[other].id)];

@@ -170,6 +170,7 @@ impl Cluster {
         for vote in Vec::from_iter(over.map(|(vote, _)| *vote)) {
             self.in_sync.open_votes.remove(&vote);
             self.in_sync.replaced.insert(vote.master);
+            probe::mark(Mark::VoteIsClosed);
             if !self.in_sync.sets.is_empty() {
                 self.todo.request_save(Save::Soon);
             }

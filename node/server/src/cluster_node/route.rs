@@ -2,6 +2,7 @@
 //!
 //! Source: cluster specification, "Redirection and resharding".
 
+use base::probe::{self, Mark};
 use base::{Slot, key_slot};
 use cluster::{ClientTransport, Cluster, NodeIndex, Owner};
 use commands::table::{Begin, Command, Find, Flags, Run, ServerCommand};
@@ -195,6 +196,9 @@ fn route_slow_path<'a>(
         return Route::Refuse(NOT_SERVED);
     }
     let is_down = !cluster.is_ok() && !route_flags.must_finish;
+    if !is_down && !cluster.is_ok() {
+        probe::mark(Mark::RequestOutlastsCluster);
+    }
     if is_down && command.has(table::PUBSUB) {
         if !cluster.config().allow_pubsubshard_when_down {
             return Route::Refuse(DOWN);

@@ -2,6 +2,7 @@
 
 use std::iter;
 
+use base::probe::{self, Mark};
 use cluster::Cluster;
 use commands::{CommandResult, Error, Origin};
 use resp::{Reply, Segment};
@@ -274,6 +275,8 @@ pub fn answer_waits(host: &mut impl WaitHost) {
         // A script or a transaction that has begun would be refused halfway.
         if !host.is_in_request() || !host.replica_waiter().replication.waits.sets_slot(session) {
             answer_wait(host, session);
+        } else {
+            probe::mark(Mark::ScriptDelaysSetSlot);
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Refuses a request that could be applied in part, although each of its commands is admitted.
 
+use base::probe::{self, Mark};
 use commands::table::{self, CommandRef, CrossCore, Lend};
 use commands::{Args, CommandResult, Error};
 
@@ -44,6 +45,7 @@ pub(super) fn check_command(
     if reach.written_slots().all(|slot| slot.is_some() && slot == first) {
         Ok(())
     } else {
+        probe::mark(Mark::CommandOnSeveralSlotsIsRefused);
         Err(SEVERAL_SLOTS)
     }
 }
@@ -85,6 +87,7 @@ fn check<H: LocateKeys>(host: &mut H, reach: impl FnOnce(&mut H) -> Reach) -> Co
     }
     let reach = reach(host);
     if allows_one_slot && !keeps_to_one_slot(host, &reach) {
+        probe::mark(Mark::TransactionOnSeveralSlotsIsRefused);
         return Err(SEVERAL_SLOTS);
     }
     let core_of = |slot| route::serving_core(host.locator().cluster(), host.env().index(), slot);

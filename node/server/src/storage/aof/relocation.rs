@@ -8,6 +8,7 @@ use std::path::Path;
 use std::{fs, io};
 
 use ::aof::{Format, Manifest};
+use base::probe::{self, Mark};
 use config::reason;
 use runtime::log::warning;
 
@@ -35,6 +36,7 @@ impl Aof {
             (self.folder, self.manifest) = (folder, Manifest::default());
             return Ok(());
         }
+        probe::mark(Mark::AofMoves);
         folder.create()?;
         // Files that are there already become history.
         let mut manifest = folder.load_manifest().map_err(io::Error::other)?;
