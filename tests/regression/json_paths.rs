@@ -1,62 +1,59 @@
 //! A JSON path is understood as in RFC 9535 or refused, but never misread.
 
-use std::fs;
+use kit::{Client, Value, ringmaster};
 
-use kit::{Value, encode, ringmaster};
+/// A document, a path, and what JSON.DEL leaves, or `None` for a refusal.
+const CASES: &[(&str, &str, Option<&str>)] = &[
+    (r#"["Zoë","Al"]"#, r#"$[?@!="Zo\u00EB"]"#, Some(r#"["Zoë"]"#)),
+    (r#"{"😀":1,"b":2}"#, r"$['\ud83d\ude00']", Some(r#"{"b":2}"#)),
+    (r#"{"\b\f\n\r\t/\\'\"":1}"#, r#"$['\b\f\n\r\t\/\\\'"']"#, Some("{}")),
+    (r#"{"\\n":1,"\n":2}"#, r"$['\\n']", Some(r#"{"\n":2}"#)),
+    (r#"["a 1","a1"]"#, r"$[?@=~'\b\d']", Some(r#"["a1"]"#)),
+    (r#"[{"n":1},{"n":2}]"#, "$[?@.n\t!=1]", Some(r#"[{"n":1}]"#)),
+    (r#"{"a":[1,2,3]}"#, "$ .a\r\n[\t1\n:\n]", Some(r#"{"a":[1]}"#)),
+    ("[[],[1],[1,2]]", "$[?!@.*]", Some("[[1],[1,2]]")),
+    (r#"[{},{"a":1}]"#, "$[?@.a!=@.b]", Some("[{}]")),
+    ("[true,false]", "$[?@>=false]", Some("[true]")),
+    ("[[1],[1.0],[2]]", "$[?@!=$[0]]", Some("[[1],[1.0]]")),
+    ("[100,0,1]", "$[?@==1e2||@==-0]", Some("[1]")),
+    (r#"[7,[{"n":2}]]"#, "$[*][?@.n!=1]", Some("[7,[]]")),
+    ("[7,[7]]", "$[?@[?@>1]]", Some("[7]")),
+    ("[1]", r"$[?@!='\xe9']", None),
+    ("[1]", r"$[?@!='\ud83d']", None),
+    ("[1]", r"$[?@!='\u+0e9']", None),
+    ("[1]", r"$[?@.Zo\u00eb!=1]", None),
+    ("[1]", "$[?false]", None),
+    ("[[1,1]]", "$[?@[*]!=1]", None),
+    ("[1]", " $[0]", None),
+    ("[1]", "$[::-1]", None),
+    ("[1]", "$[99999999999999999999:]", None),
+    ("[1]", "$[?length(@)!=1]", None),
+];
 
 #[test]
-fn a_deletion_takes_what_the_path_means() {
-    let server = ringmaster(1, &["--bootstrap", "yes"]);
+fn a_write_changes_what_the_path_means_also_in_the_log() {
+    let mut server =
+        ringmaster(1, &["--bootstrap", "yes", "--appendonly", "yes", "--enable-debug-command", "yes"]);
     let (mut client, mut wrong) = (server.connect_when_ok(), Vec::new());
-    // What is left of the document, or `None` for a refusal.
-    for (document, path, left) in [
-        (r#"["Zoë","Al"]"#, r#"$[?@!="Zo\u00EB"]"#, Some(r#"["Zoë"]"#)),
-        (r#"{"😀":1,"b":2}"#, r"$['\ud83d\ude00']", Some(r#"{"b":2}"#)),
-        (r#"{"\b\f\n\r\t/\\'\"":1}"#, r#"$['\b\f\n\r\t\/\\\'"']"#, Some("{}")),
-        (r#"{"\\n":1,"\n":2}"#, r"$['\\n']", Some(r#"{"\n":2}"#)),
-        (r#"["a 1","a1"]"#, r"$[?@=~'\b\d']", Some(r#"["a1"]"#)),
-        (r#"[{"n":1},{"n":2}]"#, "$[?@.n\t!=1]", Some(r#"[{"n":1}]"#)),
-        (r#"{"a":[1,2,3]}"#, "$ .a\r\n[\t1\n:\n]", Some(r#"{"a":[1]}"#)),
-        ("[[],[1],[1,2]]", "$[?!@.*]", Some("[[1],[1,2]]")),
-        (r#"[{},{"a":1}]"#, "$[?@.a!=@.b]", Some("[{}]")),
-        ("[true,false]", "$[?@>=false]", Some("[true]")),
-        ("[[1],[1.0],[2]]", "$[?@!=$[0]]", Some("[[1],[1.0]]")),
-        ("[100,0,1]", "$[?@==1e2||@==-0]", Some("[1]")),
-        (r#"[7,[{"n":2}]]"#, "$[*][?@.n!=1]", Some("[7,[]]")),
-        ("[7,[7]]", "$[?@[?@>1]]", Some("[7]")),
-        ("[1]", r"$[?@!='\xe9']", None),
-        ("[1]", r"$[?@!='\ud83d']", None),
-        ("[1]", r"$[?@!='\u+0e9']", None),
-        ("[1]", r"$[?@.Zo\u00eb!=1]", None),
-        ("[1]", "$[?false]", None),
-        ("[[1,1]]", "$[?@[*]!=1]", None),
-        ("[1]", " $[0]", None),
-        ("[1]", "$[::-1]", None),
-        ("[1]", "$[99999999999999999999:]", None),
-        ("[1]", "$[?length(@)!=1]", None),
-    ] {
-        assert_eq!(client.call(&["JSON.SET", "k", "$", document]), Value::ok());
-        let is_refused = matches!(client.call(&["JSON.DEL", "k", path]), Value::Error(_));
-        let found = client.line("JSON.GET k").text();
+    for (number, &(document, path, left)) in CASES.iter().enumerate() {
+        let [a, b, c, d, e] = &[0, 1, 2, 3, 4].map(|at| format!("{{{number}}}{at}"));
+        for key in [a, b, c, d] {
+            assert_eq!(client.call(&["JSON.SET", key, "$", document]), Value::ok());
+            client.call(&["EXPIRE", key, "1000"]);
+        }
+        let is_refused = matches!(client.call(&["JSON.DEL", a, path]), Value::Error(_));
+        let found = client.call(&["JSON.GET", a]).text();
         if is_refused != left.is_none() || found != left.unwrap_or(document) {
             wrong.push((path, is_refused, found));
         }
+        client.call(&["JSON.SET", b, path, "9"]);
+        client.call(&["JSON.CLEAR", c, path]);
+        client.call(&["JSON.MSET", e, "$", "8", d, path, "9"]);
     }
     assert!(wrong.is_empty(), "{} paths: {wrong:?}", wrong.len());
-}
-
-/// Version 0.2.0 accepted unknown escapes.
-#[test]
-fn a_log_with_a_path_that_is_now_refused_loses_nothing() {
-    let mut server = ringmaster(1, &["--bootstrap", "yes", "--appendonly", "yes"]);
-    server.connect_when_ok().line("JSON.SET k $ {}");
+    let digest = |mut client: Client| client.line("DEBUG DIGEST");
+    let before = digest(client);
     server.kill();
-    let (log, path) = (server.aof_folder().join("appendonly.aof.1.incr.aof"), r"$['c:\dos']");
-    let index = encode(&["FT.CREATE", "i", "ON", "JSON", "SCHEMA", path, "AS", "n", "NUMERIC"]);
-    let bytes = [fs::read(&log).expect("the log"), index, encode(&["JSON.SET", "k", path, "1"])];
-    fs::write(&log, bytes.concat()).expect("the folder is the test's own");
     server.restart(&[]).expect("it starts");
-    let mut client = server.connect_when_ok();
-    assert_eq!(client.line("JSON.GET k").text(), r#"{"c:\\dos":1}"#);
-    assert_eq!(client.line("FT._LIST").items().len(), 1);
+    assert_eq!(digest(server.connect_when_ok()), before);
 }

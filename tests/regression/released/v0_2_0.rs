@@ -143,3 +143,12 @@ fn two_of_three_synchronous_machines_serve_all_keys() {
     let expected = Contents::read(&mut ingress(&restored("0.2.0/backup-of-cluster")));
     assert_eq!(found.difference(&expected), None);
 }
+
+/// Writes and an index with paths that are now refused or have another meaning.
+#[test]
+fn json_paths_in_a_log_keep_their_meaning() {
+    let server = open(whole_server(1), "0.2.0/json-paths", &["--appendonly", "yes"]);
+    let mut client = ingress(&server);
+    assert_eq!(client.line("DEBUG DIGEST").text(), "35bc821b06a7f3d1f083de6d66893f60c6d30bf3");
+    assert_eq!(client.call(&["FT.SEARCH", "i", "@n:[1 1]", "NOCONTENT"]).to_string(), r#"*[:1, "k"]"#);
+}

@@ -25,12 +25,12 @@ fn nearest(index: i64, len: usize) -> usize {
 
 /// JSON.ARRAPPEND key path value [value ...]
 pub(crate) fn append(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
-    add(ctx, &Target::of(ctx.origin, args)?, None, &args[3..], "json.arrappend")
+    add(ctx, &Target::of(ctx.settings, args)?, None, &args[3..], "json.arrappend")
 }
 
 /// JSON.ARRINSERT key path index value [value ...]
 pub(crate) fn insert(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
-    add(ctx, &Target::of(ctx.origin, args)?, Some(integer(args, 3)?), &args[4..], "json.arrinsert")
+    add(ctx, &Target::of(ctx.settings, args)?, Some(integer(args, 3)?), &args[4..], "json.arrinsert")
 }
 
 fn add(
@@ -72,7 +72,7 @@ pub(crate) fn pop(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     let has_format = args.is(2, "format") && args.len() > 3;
     let format = if has_format { Format::parse(args, 3, "strings", ctx.reply.proto)? } else { Format::Text };
     let at = if has_format { 4 } else { 2 };
-    let target = Target::new(ctx.origin, args[1], args.get(at).copied().unwrap_or(b"."))?;
+    let target = Target::new(ctx.settings, args[1], args.get(at).copied().unwrap_or(b"."))?;
     let index = if args.len() > at + 1 { integer(args, at + 1)? } else { -1 };
     if target.path.is_legacy() && format != Format::Text {
         return Err(Error::new("Legacy paths are supported only with FORMAT STRINGS"));
@@ -89,7 +89,7 @@ pub(crate) fn pop(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
 
 /// JSON.ARRTRIM key path start stop
 pub(crate) fn trim(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
-    let (target, start, stop) = (Target::of(ctx.origin, args)?, integer(args, 3)?, integer(args, 4)?);
+    let (target, start, stop) = (Target::of(ctx.settings, args)?, integer(args, 3)?, integer(args, 4)?);
     let lengths = target.change(ctx, "json.arrtrim", arrays, |array, ()| {
         let array = array.open();
         let (start, end) =
@@ -102,7 +102,7 @@ pub(crate) fn trim(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
 
 /// JSON.ARRLEN key [path]
 pub(crate) fn len(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
-    let target = Target::of(ctx.origin, args)?;
+    let target = Target::of(ctx.settings, args)?;
     let write = |array: Value<'_>, reply: &mut Reply| write_count(&array.count(), reply);
     target.read(ctx, Kind::Array, write, |kind| Some(target.not_found(kind.map_or("", |_| NO_ARRAY))))
 }
@@ -114,7 +114,7 @@ pub(crate) fn index(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     }
     let bound = |at: usize| if args.len() > at { integer(args, at) } else { Ok(0) };
     let (target, start, stop, wanted) =
-        (Target::of(ctx.origin, args)?, bound(4)?, bound(5)?, Node::parse(args[3])?);
+        (Target::of(ctx.settings, args)?, bound(4)?, bound(5)?, Node::parse(args[3])?);
     let write = |array: Value<'_>, reply: &mut Reply| {
         let len = array.count();
         let end = if stop == 0 { len } else { from_start(stop, len).max(0) as usize };

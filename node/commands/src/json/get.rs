@@ -133,7 +133,7 @@ pub(crate) fn get(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     }
     let texts: &[&[u8]] = if texts.is_empty() { &[b"."] } else { &texts };
     let mut targets =
-        texts.iter().map(|text| Target::new(ctx.origin, args[1], text)).collect::<Result<Vec<_>, _>>()?;
+        texts.iter().map(|text| Target::new(ctx.settings, args[1], text)).collect::<Result<Vec<_>, _>>()?;
     let Some(document) = ctx.db.read::<Json>(args[1])? else {
         ctx.reply.null();
         return Ok(());
@@ -178,7 +178,7 @@ fn text_of(targets: &[Target<'_>], document: &Node, layout: Layout<'_>) -> Resul
 
 /// JSON.MGET key [key ...] path
 pub(crate) fn mget(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
-    let (target, keys) = ([Target::new(ctx.origin, b"", args[args.len() - 1])?], &args[1..args.len() - 1]);
+    let (target, keys) = ([Target::new(ctx.settings, b"", args[args.len() - 1])?], &args[1..args.len() - 1]);
     ctx.reply.array(keys.len());
     for key in keys {
         let document = ctx.db.read::<Json>(key).ok().flatten();
@@ -208,19 +208,19 @@ fn describe(
 
 /// JSON.RESP key [path]
 pub(crate) fn resp(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
-    describe(ctx, &Target::of(ctx.origin, args)?, write_resp, Reply::null)
+    describe(ctx, &Target::of(ctx.settings, args)?, write_resp, Reply::null)
 }
 
 /// JSON.DEBUG MEMORY key [path]
 pub(crate) fn memory(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
-    let target = Target::of(ctx.origin, &Args::new(&args[1..]))?;
+    let target = Target::of(ctx.settings, &Args::new(&args[1..]))?;
     let no_key = |reply: &mut Reply| if target.path.is_legacy() { reply.integer(0) } else { reply.array(0) };
     describe(ctx, &target, |value, reply| write_count(&value.memory_bytes(), reply), no_key)
 }
 
 /// JSON.TYPE key [path]
 pub(crate) fn kind(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
-    let target = Target::of(ctx.origin, args)?;
+    let target = Target::of(ctx.settings, args)?;
     let found =
         ctx.db.read::<Json>(target.key)?.map(|document| target.path.select(document.value())).transpose()?;
     let write =
@@ -238,7 +238,7 @@ pub(crate) fn kind(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
 
 /// JSON.OBJKEYS key [path]
 pub(crate) fn objkeys(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
-    let target = Target::of(ctx.origin, args)?;
+    let target = Target::of(ctx.settings, args)?;
     let write = |object: Value<'_>, reply: &mut Reply| {
         reply.array(object.count());
         object.children().for_each(|(name, _)| reply.bulk(unquote(name).as_bytes()));
@@ -248,7 +248,7 @@ pub(crate) fn objkeys(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
 
 /// JSON.OBJLEN key [path]
 pub(crate) fn objlen(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
-    let target = Target::of(ctx.origin, args)?;
+    let target = Target::of(ctx.settings, args)?;
     let write = |object: Value<'_>, reply: &mut Reply| write_count(&object.count(), reply);
     let outcome =
         target.read(ctx, Kind::Object, write, |kind| kind.map(|kind| wrong_type("object", kind.name())));

@@ -13,14 +13,17 @@ pub(crate) mod get;
 pub(crate) mod scalar;
 pub(crate) mod set;
 
-use ::json::path::Match;
+use std::cell::Cell;
+
+use ::json::path::{Match, Matches};
 use ::json::{DEPTH_MAX, Kind, Node, Path, Place, TEXT_MAX, Value};
 use resp::Reply;
 use smallvec::SmallVec;
 use store::types::Json;
 
+use crate::ExpiredKeys;
 use crate::args::Args;
-use crate::ctx::{Ctx, Origin};
+use crate::ctx::{Ctx, Settings};
 use crate::effects::{Class, CommandResult};
 use crate::error::Error;
 
@@ -38,20 +41,23 @@ struct Target<'a> {
     path: Path,
     /// The path as the client wrote it.
     text: &'a [u8],
+    /// A replica or a restart may find other values with `text`.
+    differs: Cell<bool>,
 }
 
 /// For each value that a path has found: what came of it, or `None` if it has the wrong type.
 type Outcomes<T> = SmallVec<[Option<T>; 1]>;
 
 impl<'a> Target<'a> {
-    fn new(origin: Origin, key: &'a [u8], text: &'a [u8]) -> Result<Target<'a>, Error> {
-        let parse = if origin == Origin::Replay { Path::parse_stored } else { Path::parse };
-        Ok(Target { key, path: parse(text)?, text })
+    fn new(settings: &Settings, key: &'a [u8], text: &'a [u8]) -> Result<Target<'a>, Error> {
+        let is_repeated = settings.expired_keys == ExpiredKeys::Keep;
+        let parse = if is_repeated { Path::parse_stored } else { Path::parse };
+        Ok(Target { key, path: parse(text)?, text, differs: Cell::new(false) })
     }
 
     /// The first two arguments. The path may be left out.
-    fn of(origin: Origin, args: &Args<'a>) -> Result<Target<'a>, Error> {
-        Target::new(origin, args[1], args.get(2).copied().unwrap_or(b"."))
+    fn of(settings: &Settings, args: &Args<'a>) -> Result<Target<'a>, Error> {
+        Target::new(settings, args[1], args.get(2).copied().unwrap_or(b"."))
     }
 
     /// The error for a path that finds nothing, or with `other_cause` nothing of the right type.
@@ -68,6 +74,20 @@ impl<'a> Target<'a> {
         ))
     }
 
+    /// The values that a write changes.
+    fn select<'d>(&self, document: &'d Node) -> Result<Matches<'d>, Error> {
+        let (found, differs) = self.path.select_for_write(document.value())?;
+        self.differs.update(|before| before || differs);
+        Ok(found)
+    }
+
+    fn wrote(&self, ctx: &mut Ctx<'_>, event: &'static str) {
+        ctx.wrote(self.key, Class::Module, event);
+        if self.differs.get() {
+            propagate_document(ctx, self.key);
+        }
+    }
+
     /// Changes the values that the path finds. `plan` looks at each first, and may refuse the whole command.
     fn change<P, R>(
         &self,
@@ -79,7 +99,7 @@ impl<'a> Target<'a> {
         let document = ctx.db.write::<Json>(self.key)?.ok_or(NO_KEY)?;
         let (mut room, mut outcomes) = (Room::of(document), Outcomes::new());
         let (mut places, mut plans) = (SmallVec::<[Place; 1]>::new(), SmallVec::<[(usize, P); 1]>::new());
-        for found in self.path.select(document.value())? {
+        for found in self.select(document)? {
             if let Some(planned) = plan(&found, &mut room)? {
                 plans.push((outcomes.len(), planned));
                 places.push(found.place);
@@ -88,7 +108,7 @@ impl<'a> Target<'a> {
         }
         document.edit(&places, |at, node| outcomes[plans[at].0] = Some(apply(node, &plans[at].1)));
         if !places.is_empty() {
-            ctx.wrote(self.key, Class::Module, event);
+            self.wrote(ctx, event);
         }
         Ok(outcomes)
     }
@@ -132,6 +152,17 @@ impl<'a> Target<'a> {
             other => otherwise(other.map(Value::kind)).map_or(Ok(()), Err).map(|()| ctx.reply.null())?,
         }
         Ok(())
+    }
+}
+
+/// Propagates the result of a write instead of its path, so that all versions get the same.
+fn propagate_document(ctx: &mut Ctx<'_>, key: &[u8]) {
+    if ctx.db.effects.recording {
+        match ctx.db.peek(key).and_then(|entry| entry.get::<Json>()).map(|it| it.value().text().into_owned())
+        {
+            Some(text) => ctx.propagate_as(&[b"JSON.SET", key, b"$", text.as_bytes()]),
+            None => ctx.propagate_as_deletion(key),
+        }
     }
 }
 

@@ -42,7 +42,7 @@ fn calculate(
     on_integers: fn(i64, i64) -> Option<i64>,
     on_floats: fn(f64, f64) -> f64,
 ) -> CommandResult {
-    let (target, operand) = (Target::of(ctx.origin, args)?, Node::parse(args[3]));
+    let (target, operand) = (Target::of(ctx.settings, args)?, Node::parse(args[3]));
     let plan = |found: &Match<'_>, room: &mut Room| {
         let Some(old) = found.value.as_number() else { return Ok(None) };
         let operand = operand.clone()?.value().as_number().ok_or(Error::new("bad input number"))?;
@@ -75,7 +75,7 @@ fn calculate(
 
 /// JSON.TOGGLE key path
 pub(crate) fn toggle(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
-    let target = Target::of(ctx.origin, args)?;
+    let target = Target::of(ctx.settings, args)?;
     let toggled = target.change(
         ctx,
         "json.toggle",
@@ -101,7 +101,7 @@ pub(crate) fn append(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
         return Err(wrong_arity("json.strappend"));
     }
     let (target, more) =
-        (Target::of(ctx.origin, &Args::new(&args[..args.len() - 1]))?, Node::parse(args[args.len() - 1]));
+        (Target::of(ctx.settings, &Args::new(&args[..args.len() - 1]))?, Node::parse(args[args.len() - 1]));
     let plan = |found: &Match<'_>, room: &mut Room| {
         if found.value.kind() != Kind::String {
             return Ok(None);
@@ -121,7 +121,7 @@ pub(crate) fn append(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
 
 /// JSON.STRLEN key [path]
 pub(crate) fn len(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
-    let target = Target::of(ctx.origin, args)?;
+    let target = Target::of(ctx.settings, args)?;
     let otherwise = |kind: Option<Kind>| {
         Some(kind.map_or_else(|| target.not_found(""), |kind| wrong_type("string", kind.name())))
     };

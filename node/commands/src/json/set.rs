@@ -1,14 +1,16 @@
 //! JSON.SET, MSET, MERGE, DEL and CLEAR.
 
+use std::collections::BTreeSet;
+
 use ::json::path::Missing;
 use ::json::{Kind, Node, Place};
 use base::key_slot;
 use store::types::Json;
 use store::{Keyspace, Type};
 
-use super::{Room, Target, write_count};
+use super::{Room, Target, propagate_document, write_count};
 use crate::args::Args;
-use crate::ctx::{Ctx, Origin};
+use crate::ctx::{Ctx, Settings};
 use crate::db::Expire;
 use crate::effects::{Class, CommandResult};
 use crate::error::{Error, SYNTAX, WRONG_TYPE, wrong_arity};
@@ -38,8 +40,8 @@ enum Plan<'a> {
 
 impl<'a> Assignment<'a> {
     /// From a key, a path and a value.
-    fn parse(origin: Origin, words: &[&'a [u8]]) -> Result<Assignment<'a>, Error> {
-        let (target, value) = (Target::new(origin, words[0], words[1])?, Node::parse(words[2])?);
+    fn parse(settings: &Settings, words: &[&'a [u8]]) -> Result<Assignment<'a>, Error> {
+        let (target, value) = (Target::new(settings, words[0], words[1])?, Node::parse(words[2])?);
         Ok(Assignment { target, value, must_exist: None, merges: false })
     }
 
@@ -52,7 +54,7 @@ impl<'a> Assignment<'a> {
             Some(_) if path.is_root() && !self.merges => return Ok(Plan::Root),
             Some(document) => document,
         };
-        let (mut room, depth, found) = (Room::of(document), value.depth(), path.select(document.value())?);
+        let (mut room, depth, found) = (Room::of(document), value.depth(), self.target.select(document)?);
         if !found.is_empty() && self.must_exist != Some(false) {
             found.iter().try_for_each(|found| room.take(value.text_len(), found.place.len() + depth))?;
             return Ok(Plan::Values(found.into_iter().map(|found| found.place).collect()));
@@ -72,8 +74,8 @@ impl<'a> Assignment<'a> {
         }
     }
 
-    /// Returns whether it has stored anything.
-    fn run(self, ctx: &mut Ctx<'_>, event: &'static str) -> Result<bool, Error> {
+    /// Returns whether it has stored anything, and [`Target::differs`].
+    fn run(self, ctx: &mut Ctx<'_>, event: &'static str) -> Result<(bool, bool), Error> {
         let (key, value) = (self.target.key, &self.value);
         let document = ctx.db.write::<Json>(key)?;
         match (self.plan(document.as_deref())?, document) {
@@ -84,10 +86,10 @@ impl<'a> Assignment<'a> {
             (Plan::Member(place, name), Some(document)) => {
                 document.edit(&[place], |_, object| _ = object.open().add_member(name, value.clone()))
             }
-            _ => return Ok(false),
+            _ => return Ok((false, self.target.differs.get())),
         }
         ctx.wrote(key, Class::Module, event);
-        Ok(true)
+        Ok((true, self.target.differs.get()))
     }
 }
 
@@ -103,7 +105,12 @@ fn assign(ctx: &mut Ctx<'_>, args: &Args<'_>, merges: bool, event: &'static str)
         }
         at += 1;
     }
-    match (Assignment { must_exist, merges, ..Assignment::parse(ctx.origin, &args[1..])? }).run(ctx, event)? {
+    let (has_stored, differs) =
+        Assignment { must_exist, merges, ..Assignment::parse(ctx.settings, &args[1..])? }.run(ctx, event)?;
+    if has_stored && differs {
+        propagate_document(ctx, args[1]);
+    }
+    match has_stored {
         true => ctx.reply.ok(),
         false => ctx.reply.null(),
     }
@@ -121,11 +128,11 @@ pub(crate) fn merge(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
 }
 
 /// Whether JSON.MSET fails because of this key, path and value. The key must not have expired.
-pub fn fails_to_assign(keys: &Keyspace, words: &[&[u8]]) -> bool {
+pub fn fails_to_assign(keys: &Keyspace, settings: &Settings, words: &[&[u8]]) -> bool {
     let entry = keys.get(key_slot(words[0]), words[0]);
     let fails = |assignment: Assignment<'_>| assignment.plan(entry.and_then(|entry| entry.get())).is_err();
     entry.is_some_and(|entry| entry.value_type() != Type::Json)
-        || Assignment::parse(Origin::Ingress, words).ok().is_none_or(fails)
+        || Assignment::parse(settings, words).ok().is_none_or(fails)
 }
 
 /// JSON.MSET key path value [key path value ...]
@@ -135,14 +142,22 @@ pub(crate) fn mset(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     }
     let assignments = args[1..]
         .chunks(3)
-        .map(|words| Assignment::parse(ctx.origin, words))
+        .map(|words| Assignment::parse(ctx.settings, words))
         .collect::<Result<Vec<_>, _>>()?;
     for assignment in &assignments {
         let entry = ctx.db.peek(assignment.target.key);
         assignment.plan(entry.map(|entry| entry.get().ok_or(WRONG_TYPE)).transpose()?)?;
     }
     // An earlier one may have removed what a later one names. That one does nothing then, like a path that finds nothing.
-    assignments.into_iter().for_each(|assignment| _ = assignment.run(ctx, "json.mset"));
+    let mut differs = false;
+    for assignment in assignments {
+        differs |= !matches!(assignment.run(ctx, "json.mset"), Ok((_, false)));
+    }
+    if differs {
+        BTreeSet::from_iter(args[1..].iter().step_by(3))
+            .into_iter()
+            .for_each(|key| propagate_document(ctx, key));
+    }
     ctx.reply.ok();
     Ok(())
 }
@@ -152,9 +167,9 @@ pub(crate) fn del(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     if args.len() > 3 {
         return Err(wrong_arity("json.del"));
     }
-    let (target, mut places) = (Target::of(ctx.origin, args)?, Vec::new());
+    let (target, mut places) = (Target::of(ctx.settings, args)?, Vec::new());
     if let Some(document) = ctx.db.write::<Json>(target.key)? {
-        places.extend(target.path.select(document.value())?.into_iter().map(|found| found.place));
+        places.extend(target.select(document)?.into_iter().map(|found| found.place));
         places.sort_unstable();
         places.dedup_by(|inner, outer| inner.starts_with(outer));
         match places.first().is_some_and(Place::is_empty) {
@@ -163,7 +178,7 @@ pub(crate) fn del(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
         }
     }
     if !places.is_empty() {
-        ctx.wrote(target.key, Class::Module, "json.del");
+        target.wrote(ctx, "json.del");
     }
     write_count(&places.len(), ctx.reply);
     Ok(())
@@ -187,7 +202,7 @@ pub(crate) fn clear(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     if args.len() > 3 {
         return Err(wrong_arity("json.clear"));
     }
-    let cleared = Target::of(ctx.origin, args)?.change(
+    let cleared = Target::of(ctx.settings, args)?.change(
         ctx,
         "json.clear",
         |found, _| {

@@ -24,6 +24,10 @@ pub struct Path {
     is_legacy: bool,
     /// See [`Path::parse_stored`].
     is_stored: bool,
+    /// A comparison with several values is no error.
+    is_lenient: bool,
+    /// [`Path::parse_stored`] may make other steps of its text.
+    differs: bool,
 }
 
 #[derive(Clone)]
@@ -111,8 +115,8 @@ impl Path {
         Path::read(text, false)
     }
 
-    /// Parses a path from a file or a master. Version 0.2.0 accepted some that have no clear meaning, such as one with an
-    /// unknown escape. To refuse them now would drop a write or an index.
+    /// Parses a path from an AOF or a master. These do not tell their version, so their paths keep the meaning that they
+    /// had in 0.2.0, which differs from RFC 9535 in escapes, blanks and some comparisons.
     ///
     /// # Errors
     /// As for [`Path::parse`].
@@ -120,16 +124,25 @@ impl Path {
         Path::read(text, true)
     }
 
+    /// Parses the path of an indexed field. It may come from a file, so nothing is refused that 0.2.0 accepted.
+    ///
+    /// # Errors
+    /// As for [`Path::parse`].
+    pub fn parse_indexed(text: &[u8]) -> Result<Path, Error> {
+        Path::parse(text).map(|path| Path { is_lenient: true, ..path }).or_else(|_| Path::parse_stored(text))
+    }
+
     fn read(text: &[u8], is_stored: bool) -> Result<Path, Error> {
-        let after_root = text.strip_prefix(b"$").map(<[u8]>::trim_ascii_start);
+        let after_root =
+            text.strip_prefix(b"$").map(|rest| if is_stored { rest } else { rest.trim_ascii_start() });
         let is_legacy = text != b"$" && !matches!(after_root, Some([b'.' | b'[', ..]));
-        let steps = match str::from_utf8(text) {
-            Ok("$" | ".") => Vec::new(),
+        let (steps, differs) = match str::from_utf8(text) {
+            Ok("$" | ".") => (Vec::new(), false),
             Ok(text) if text.len() <= PATH_MAX => parse::steps(text, is_legacy, is_stored)?,
             Ok(_) => return Err(Error("ERR the path is longer than 1MB".into())),
             Err(e) => return Err(Error(format!("ERR the path is not UTF-8: {e}"))),
         };
-        Ok(Path { steps, is_legacy, is_stored })
+        Ok(Path { steps, is_legacy, is_stored, is_lenient: is_stored, differs })
     }
 
     /// Whether it has the older form, for which commands reply with one value and not with an array.
@@ -152,6 +165,14 @@ impl Path {
     /// # Errors
     /// It visits far more values than the document has, or compares something that is several values.
     pub fn select<'a>(&self, root: Value<'a>) -> Result<Matches<'a>, Error> {
+        self.select_for_write(root).map(|(found, _)| found)
+    }
+
+    /// Likewise, and whether the same text may find other values after [`Path::parse_stored`].
+    ///
+    /// # Errors
+    /// As for [`Path::select`].
+    pub fn select_for_write<'a>(&self, root: Value<'a>) -> Result<(Matches<'a>, bool), Error> {
         select::all(self, root)
     }
 

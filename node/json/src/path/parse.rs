@@ -8,7 +8,7 @@
 //! operand  = ("@" | "$") {step} | string | number | "true" | "false" | "null"
 //! ```
 //!
-//! Strings and blanks are those of RFC 9535.
+//! Strings and blanks are those of RFC 9535. A stored path has only the space, and escapes only its quote and the backslash.
 
 use regex_lite::Regex;
 
@@ -21,10 +21,8 @@ const NESTING_MAX: usize = 32;
 /// The most steps in a row.
 const STEPS_MAX: usize = 256;
 
-const BLANKS: [char; 4] = [' ', '\t', '\n', '\r'];
-
-/// The characters that end a name.
-const NOT_IN_NAME: &str = " \t\n\r.,[]()<>=!&|*?@'\"";
+/// The characters that end a name, besides blanks.
+const NOT_IN_NAME: &str = ".,[]()<>=!&|*?@'\"";
 
 const COMPARISONS: [(&str, Comparison); 6] = [
     ("==", Comparison::Equal),
@@ -35,10 +33,12 @@ const COMPARISONS: [(&str, Comparison); 6] = [
     (">", Comparison::Greater),
 ];
 
-pub(super) fn steps(text: &str, is_legacy: bool, is_stored: bool) -> Result<Vec<Step>, Error> {
+/// The steps, and whether they may depend on `is_stored`.
+pub(super) fn steps(text: &str, is_legacy: bool, is_stored: bool) -> Result<(Vec<Step>, bool), Error> {
     let rest = if is_legacy { text } else { &text[1..] };
-    let mut parser = Parser { text, rest, nesting: 0, is_stored, filters: Vec::new() };
-    if is_legacy && text.trim_start_matches(BLANKS).split(|c| NOT_IN_NAME.contains(c)).next() == Some("$") {
+    let differs = text.starts_with("$ ") || text.bytes().any(|byte| byte < b' ');
+    let mut parser = Parser { text, rest, differs, nesting: 0, is_stored, filters: Vec::new() };
+    if is_legacy && text.trim_ascii_start().split(|c| parser.ends_name(c)).next() == Some("$") {
         parser.object("'$' at the start, and then '.' or '['")?;
     }
     let first = match is_legacy && !text.starts_with(['.', '[']) {
@@ -46,7 +46,7 @@ pub(super) fn steps(text: &str, is_legacy: bool, is_stored: bool) -> Result<Vec<
         false => None,
     };
     let steps = parser.steps(Vec::from_iter(first))?;
-    if parser.rest.is_empty() { Ok(steps) } else { Err(parser.expected("'.' or '['")) }
+    if parser.rest.is_empty() { Ok((steps, parser.differs)) } else { Err(parser.expected("'.' or '['")) }
 }
 
 struct Parser<'a> {
@@ -54,6 +54,7 @@ struct Parser<'a> {
     rest: &'a str,
     nesting: usize,
     is_stored: bool,
+    differs: bool,
     /// For each filter that has not ended, whether it has a bare `@`.
     filters: Vec<bool>,
 }
@@ -72,8 +73,16 @@ impl Parser<'_> {
         if self.is_stored { Ok(()) } else { Err(self.expected(expected)) }
     }
 
+    fn is_blank(&self, c: char) -> bool {
+        c == ' ' || matches!(c, '\t' | '\n' | '\r') && !self.is_stored
+    }
+
+    fn ends_name(&self, c: char) -> bool {
+        self.is_blank(c) || NOT_IN_NAME.contains(c)
+    }
+
     fn take(&mut self, token: &str) -> bool {
-        self.rest = self.rest.trim_start_matches(BLANKS);
+        self.rest = self.rest.trim_start_matches(|c| self.is_blank(c));
         self.rest.strip_prefix(token).map(|rest| self.rest = rest).is_some()
     }
 
@@ -100,7 +109,7 @@ impl Parser<'_> {
             return Ok(Selector::All);
         }
         let (name, rest) =
-            self.rest.split_at(self.rest.find(|c| NOT_IN_NAME.contains(c)).unwrap_or(self.rest.len()));
+            self.rest.split_at(self.rest.find(|c| self.ends_name(c)).unwrap_or(self.rest.len()));
         if name.contains(|c: char| c == '\\' || c.is_ascii_control()) {
             self.object("quotes and brackets around a name with a backslash or a control character")?;
         }
@@ -161,8 +170,10 @@ impl Parser<'_> {
         while !self.rest.starts_with(quote) {
             let next = self.rest.chars().next().ok_or_else(|| self.expected("the end of the string"))?;
             let (character, len) = match escape(self.rest) {
-                Some((character, len)) if !is_pattern || [quote, "\\"].contains(&&self.rest[1..len]) => {
-                    (character, len)
+                Some((character, len)) if [quote, "\\"].contains(&&self.rest[1..len]) => (character, len),
+                Some(decoded) if !is_pattern && !self.is_stored => {
+                    self.differs = true;
+                    decoded
                 }
                 None if next == '\\' && !is_pattern => self.object("a valid escape").map(|()| (next, 1))?,
                 _ => (next, next.len_utf8()),

@@ -11,16 +11,21 @@ use crate::{Error, Kind, Number, Place, Value};
 const VISITS_BASE: usize = 1 << 16;
 const VISITS_PER_BYTE: usize = 8;
 
-pub(super) fn all<'a>(path: &Path, root: Value<'a>) -> Result<Matches<'a>, Error> {
-    let mut walk =
-        Walk { root, visits_left: VISITS_BASE + VISITS_PER_BYTE * root.text_len(), is_ambiguous: false };
+pub(super) fn all<'a>(path: &Path, root: Value<'a>) -> Result<(Matches<'a>, bool), Error> {
+    let mut walk = Walk {
+        root,
+        visits_left: VISITS_BASE + VISITS_PER_BYTE * root.text_len(),
+        is_ambiguous: false,
+        is_stored: path.is_stored,
+        differs: path.differs,
+    };
     let found = walk.select(&path.steps, root);
     if walk.visits_left == 0 {
         Err(Error("ERR the path is too complex for this document".into()))
-    } else if walk.is_ambiguous && !path.is_stored {
+    } else if walk.is_ambiguous && !path.is_lenient {
         Err(Error("ERR an operand of a comparison in the path matches several values".into()))
     } else {
-        Ok(found)
+        Ok((found, walk.differs && !path.is_stored))
     }
 }
 
@@ -29,6 +34,9 @@ struct Walk<'a> {
     visits_left: usize,
     /// An operand of a comparison has found several values.
     is_ambiguous: bool,
+    is_stored: bool,
+    /// The result may depend on `is_stored`.
+    differs: bool,
 }
 
 impl<'a> Walk<'a> {
@@ -42,6 +50,17 @@ impl<'a> Walk<'a> {
         found
     }
 
+    /// Called where RFC 9535 and a stored path have different results. Returns whether that of the RFC counts.
+    fn follows_rfc(&mut self) -> bool {
+        self.differs = true;
+        !self.is_stored
+    }
+
+    fn exists(&mut self, steps: &[Step], from: Value<'a>) -> bool {
+        let count = self.select(steps, from).len();
+        count == 1 || count > 1 && self.follows_rfc()
+    }
+
     fn may_visit(&mut self) -> bool {
         self.visits_left = self.visits_left.saturating_sub(1);
         self.visits_left > 0
@@ -52,8 +71,9 @@ impl<'a> Walk<'a> {
         if !self.may_visit() {
             return;
         }
-        if let Selector::Filter { filter, tests_scalar: true } = &step.selector
+        if let Selector::Filter { filter, tests_scalar } = &step.selector
             && !value.is_container()
+            && (*tests_scalar || !self.follows_rfc())
             && self.passes(filter, value)
         {
             found.push(Match { value, place: place.clone() });
@@ -132,12 +152,12 @@ impl<'a> Walk<'a> {
             }
             Filter::Not(filter) => !self.passes(filter, current),
             Filter::Exists(Operand::Constant(_)) => true,
-            Filter::Exists(Operand::Current(steps)) => !self.select(steps, current).is_empty(),
-            Filter::Exists(Operand::Root(steps)) => !self.select(steps, self.root).is_empty(),
+            Filter::Exists(Operand::Current(steps)) => self.exists(steps, current),
+            Filter::Exists(Operand::Root(steps)) => self.exists(steps, self.root),
             Filter::Compare(left, comparison, right) => {
                 let order = match (self.value_of(left, current), self.value_of(right, current)) {
-                    (Some(left), Some(right)) => compare(left, right),
-                    (None, None) => Some(Ordering::Equal),
+                    (Some(left), Some(right)) => self.compare(left, *comparison, right),
+                    (None, None) if self.follows_rfc() => Some(Ordering::Equal),
                     _ => None,
                 };
                 match comparison {
@@ -176,14 +196,22 @@ impl<'a> Walk<'a> {
         self.is_ambiguous |= found.len() > 1;
         if let [only] = &found[..] { Some(only.value) } else { None }
     }
-}
 
-/// `None` if the values have no order and differ.
-fn compare(one: Value<'_>, other: Value<'_>) -> Option<Ordering> {
-    if let Some((one, other)) = one.as_number().zip(other.as_number()) {
-        return one.compare(other);
+    /// `None` if the values have no order and differ.
+    fn compare(&mut self, one: Value<'_>, comparison: Comparison, other: Value<'_>) -> Option<Ordering> {
+        if let Some((one, other)) = one.as_number().zip(other.as_number()) {
+            return one.compare(other);
+        }
+        if let Some((one, other)) = one.as_str().zip(other.as_str()) {
+            return Some(one.cmp(&other));
+        }
+        if let Some((one, other)) = one.as_bool().zip(other.as_bool())
+            && !matches!(comparison, Comparison::Equal | Comparison::NotEqual)
+            && !self.follows_rfc()
+        {
+            return Some(one.cmp(&other));
+        }
+        let same = |one: Number, other| one.compare(other) == Some(Ordering::Equal);
+        (one.equals_by(other, same) && (one.equals(other) || self.follows_rfc())).then_some(Ordering::Equal)
     }
-    let strings = one.as_str().zip(other.as_str()).map(|(one, other)| one.cmp(&other));
-    let same = |one: Number, other| one.compare(other) == Some(Ordering::Equal);
-    strings.or_else(|| one.equals_by(other, same).then_some(Ordering::Equal))
 }

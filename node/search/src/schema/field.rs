@@ -126,7 +126,7 @@ impl Source {
     pub(crate) fn new(identifier: &[u8], is_json: bool) -> Result<Source> {
         Ok(Source {
             identifier: identifier.to_vec(),
-            path: is_json.then(|| Path::parse_stored(identifier)).transpose()?,
+            path: is_json.then(|| Path::parse_indexed(identifier)).transpose()?,
         })
     }
 }

@@ -184,7 +184,9 @@ fn run_in_pieces<H: RunAcrossCores>(
         // If the condition fails on one core, the reply of that core is the whole outcome.
         let fails = |core: &mut H| {
             items_of(core.env().index()).any(|item| match (key_exists(core, item[0]), split.condition) {
-                (_, Condition::Assignable) => commands::fails_to_assign(core.data().keys(), item),
+                (_, Condition::Assignable) => {
+                    commands::fails_to_assign(core.data().keys(), core.data().settings(), item)
+                }
                 (exists, _) => exists != (split.condition == Condition::ByOption && has(b"xx")),
             })
         };
