@@ -278,3 +278,17 @@ fn a_standalone_ingress_does_not_flush_a_part_of_a_cluster() {
     expect(&mut client, "DBSIZE", &format!(":{KEYS}"));
     expect(&mut client, "CONFIG SET ingress-standalone no;FLUSHALL;DBSIZE", ":0");
 }
+
+#[test]
+fn a_script_on_one_core_does_not_flush_a_part_of_the_process() {
+    let server = Server::start(2, &["--ingress-parallel-scripts", "yes"]);
+    let (mut client, script) = (server.client_on(0), "EVAL \"return redis.call('FLUSHALL')\"");
+    for key in ["a", "b"] {
+        expect(
+            &mut client,
+            &format!("MSET a 1 b 1;{script} 1 {key}"),
+            "-ERR Script attempted to access a non local",
+        );
+    }
+    expect(&mut client, &format!("{script} 0;DBSIZE"), ":0");
+}

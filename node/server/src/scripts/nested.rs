@@ -161,7 +161,7 @@ fn run_with_internal_client(
 fn route_error(command: CommandRef, error: &Error) -> Error {
     match error.code() {
         "MOVED" | "ASK" => NOT_LOCAL,
-        "READONLY" | "CROSSSLOT" => error.clone(),
+        "READONLY" | "CROSSSLOT" | "ERR" => error.clone(),
         _ if *error == route::INTERRUPTED || *error == route::SPLIT => error.clone(),
         "TRYAGAIN" => Error::text(format!(
             "ERR Unable to execute command '{}' in script because undeclared keys were accessed during rehashing of \
@@ -175,6 +175,14 @@ fn route_error(command: CommandRef, error: &Error) -> Error {
 }
 
 impl ScriptCalls<'_> {
+    /// Whether a command such as FLUSHALL would change only a part of what a client of the ingress takes for the server.
+    fn would_miss_keys(&self, command: CommandRef) -> bool {
+        command.is_on_all_keys()
+            && command.has(table::WRITE)
+            && (self.env.process().core_count() > 1
+                || self.env.is_standalone_for(true) && self.cluster.size() > 1)
+    }
+
     fn refuse(&mut self, command: Option<CommandRef>, error: Error) -> Result<(), Obstacle> {
         if let Some(command) = command {
             self.telemetry.count_rejected(command);
@@ -185,7 +193,10 @@ impl ScriptCalls<'_> {
     /// The slot of the command's keys, if this node serves it and the script may access it.
     fn check_slot(&mut self, demand: Demand, args: &Args<'_>) -> Result<Option<Slot>, Error> {
         let command = demand.command;
+        let Some(running) = self.scripting.running() else { return Err(DENIED) };
+        let is_ingress = running.caller.context.origin == Origin::Ingress;
         let slot = match route::keys_of(&command, args) {
+            KeySlots::None if is_ingress && self.would_miss_keys(command) => return Err(NOT_LOCAL),
             KeySlots::None => return Ok(None),
             KeySlots::In(slot) => slot,
             KeySlots::Across => {
@@ -195,8 +206,6 @@ impl ScriptCalls<'_> {
                 )));
             }
         };
-        let Some(running) = self.scripting.running() else { return Err(DENIED) };
-        let is_ingress = running.caller.context.origin == Origin::Ingress;
         let on_replicas = OnReplicas::of(self.env, self.cluster, is_ingress, || demand.flags);
         let route_flags =
             RouteFlags { must_finish: !demand.may_refuse, on_replicas, ..running.caller.route_flags };
