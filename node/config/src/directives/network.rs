@@ -21,11 +21,13 @@ group! {
     /// Seconds of inactivity before TCP keepalive probes are sent. 0 disables them.
     tcp_keepalive: u32 = number("tcp-keepalive", 0, INT_MAX, "300");
     /// Close a client connection after it has been idle for this many seconds. 0 disables the timeout.
+    /// Subscribers, monitors and clients that wait for a reply are not idle.
     timeout: u32 = number("timeout", 0, INT_MAX, "0");
     /// Microseconds that a busy core waits to collect requests from many clients. It waits twice as long if they send
     /// pipelines. This saves CPU time and adds latency. 0 disables it.
     coalesce_usec: u32 = number("coalesce-usec", 0, 10_000, "0");
-    /// Path of a Unix socket to listen on. If empty, there is none.
+    /// Path of a Unix socket to listen on. If empty, there is none. With `ingress-standalone yes` it serves the
+    /// ingress, and otherwise the first core.
     unixsocket: String = optional("unixsocket").fixed();
     /// Permissions of the Unix socket, in octal. With 0, the umask decides.
     unixsocketperm: u32 =
