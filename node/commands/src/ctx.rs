@@ -226,16 +226,15 @@ impl<'a> Ctx<'a> {
         self.propagate_as(&[name, key]);
     }
 
-    /// Blocks until one of `keys` is written, then runs the command again. If the command may not block, replies as on
-    /// a timeout. A `timeout_ms` of 0 means no timeout.
-    pub fn block(&mut self, keys: &[&[u8]], timeout_ms: u64, on_timeout: TimeoutReply) {
-        self.block_with(keys, timeout_ms, on_timeout, None);
+    /// Blocks until one of `keys` is written, then runs the command again. If the command may not block, replies
+    /// `at_once`. A `timeout_ms` of 0 means no timeout.
+    pub fn block(&mut self, keys: &[&[u8]], timeout_ms: u64, at_once: TimeoutReply) {
+        self.block_with(keys, timeout_ms, at_once, None);
     }
 
     /// Blocks until another thread has decoded the payload in the third argument, then runs the command again.
     pub fn offload_decode(&mut self) {
-        let (keys, on_timeout) = (Vec::new(), TimeoutReply::Null);
-        self.db.effects.block = Some(Block { keys, deadline_ms: None, on_timeout, resume: None });
+        self.db.effects.block = Some(Block { keys: Vec::new(), deadline_ms: None, resume: None });
     }
 
     /// Like [`Ctx::block`], but `resume` replaces the arguments when the command runs again.
@@ -243,11 +242,11 @@ impl<'a> Ctx<'a> {
         &mut self,
         keys: &[&[u8]],
         timeout_ms: u64,
-        on_timeout: TimeoutReply,
+        at_once: TimeoutReply,
         resume: Option<Vec<Bytes>>,
     ) {
         if !self.may_block {
-            match on_timeout {
+            match at_once {
                 TimeoutReply::NullArray => self.reply.null_array(),
                 TimeoutReply::Null => self.reply.null(),
             }
@@ -255,6 +254,6 @@ impl<'a> Ctx<'a> {
         }
         let keys = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
         let deadline_ms = (timeout_ms > 0).then(|| self.now_ms().saturating_add(timeout_ms));
-        self.db.effects.block = Some(Block { keys, deadline_ms, on_timeout, resume });
+        self.db.effects.block = Some(Block { keys, deadline_ms, resume });
     }
 }

@@ -56,7 +56,7 @@ pub struct KeyEvent {
     pub modified: bool,
 }
 
-/// The reply of a blocking command on timeout, or if it may not block.
+/// The reply of a blocking command that times out at once, because it may not block. After a wait, it is always `*-1`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TimeoutReply {
     /// `*-1` (`_` in RESP3).
@@ -73,8 +73,6 @@ pub struct Block {
     pub keys: Vec<Bytes>,
     /// Timeout as unix milliseconds; `None` for no timeout.
     pub deadline_ms: Option<u64>,
-    /// The reply on timeout.
-    pub on_timeout: TimeoutReply,
     /// The arguments to run again with, if they differ from the request (XREAD's `$`).
     pub resume: Option<Vec<Bytes>>,
 }

@@ -1,6 +1,9 @@
 //! Each way to wait, by each event that may end the wait or the connection, with local and remote keys. The clients of the
 //! ingress must see what those of Valkey see, and leave the same data.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
 use kit::standalone_peer;
 
 use super::*;
@@ -248,11 +251,24 @@ fn the_idle_time_of_a_client_begins_when_its_wait_ends() {
     let server = Server::start(2, &[]);
     let mut clients = ["a", "b"].map(|key| (server.client_on(0), key));
     clients.iter_mut().for_each(|(client, key)| send(client, &format!("BLPOP {key} 1.1")));
-    for (mut client, _) in clients {
-        assert_eq!(next(&mut client), "null");
-        let mut other = server.client();
-        let list = other.line("CLIENT LIST").text();
-        assert!(list.lines().any(|line| line.contains("cmd=blpop") && line.contains("idle=0")), "{list}");
+    clients.iter_mut().for_each(|(client, _)| assert_eq!(next(client), "null"));
+    let list = server.client().line("CLIENT LIST").text();
+    let is_rested = |line: &&str| {
+        let field = |name| line.split(' ').find_map(|field| field.strip_prefix(name));
+        field("cmd=") == Some("blpop") && field("idle=") != field("age=")
+    };
+    assert_eq!(list.lines().filter(is_rested).count(), 2, "{list}");
+}
+
+/// The table cannot tell the two nulls of RESP2 apart.
+#[test]
+fn a_move_times_out_with_a_null_array() {
+    let (ours, valkey) = (Server::start(2, &[]), standalone_peer("VALKEY_SERVER", &[]));
+    for port in [valkey.port, ours.ingress] {
+        let (mut socket, mut replies) = (TcpStream::connect(("127.0.0.1", port)).unwrap(), String::new());
+        socket.write_all(b"BLMOVE a b LEFT LEFT 0.01\r\nBRPOPLPUSH a a 0.01\r\nQUIT\r\n").unwrap();
+        socket.read_to_string(&mut replies).unwrap();
+        assert_eq!(replies, "*-1\r\n*-1\r\n+OK\r\n");
     }
 }
 

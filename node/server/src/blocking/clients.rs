@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use base::{Slot, key_slot};
 use bytes::Bytes;
 use commands::Args;
+use commands::Block;
 use commands::table::{CommandRef, Group};
-use commands::{Block, TimeoutReply};
 use resp::Proto;
 use store::Type;
 
@@ -46,8 +46,6 @@ pub struct Blocked {
     keys: Vec<Bytes>,
     /// When it times out, unix ms.
     deadline_ms: Option<u64>,
-    /// Its reply on timeout.
-    pub(super) on_timeout: TimeoutReply,
     /// The protocol version of the reply.
     pub(super) proto: Proto,
     /// On whose behalf it runs, and where its reply goes.
@@ -95,7 +93,7 @@ impl Blocked {
         proto: Proto,
         context: ExecContext,
     ) -> Blocked {
-        let Block { keys, deadline_ms, on_timeout, resume } = block;
+        let Block { keys, deadline_ms, resume } = block;
         let args = resume.unwrap_or(args);
         let (spent_ns, bytes) = (0, 0);
         Blocked {
@@ -106,7 +104,6 @@ impl Blocked {
             slot,
             keys,
             deadline_ms,
-            on_timeout,
             proto,
             context,
             spent_ns,

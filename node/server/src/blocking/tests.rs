@@ -3,7 +3,7 @@
 use base::Slot;
 use bytes::Bytes;
 use commands::table::CommandRef;
-use commands::{Args, Block, TimeoutReply};
+use commands::{Args, Block};
 use resp::Proto;
 use store::Type;
 
@@ -21,7 +21,7 @@ fn wait(name: &str, keys: &[&'static str], deadline_ms: Option<u64>) -> Blocked 
     words.resize(7, b"x");
     let command = CommandRef::resolve(&Args::new(&words)).unwrap();
     let keys = keys.iter().map(|key| Bytes::from(*key)).collect();
-    let block = Block { keys, deadline_ms, on_timeout: TimeoutReply::NullArray, resume: None };
+    let block = Block { keys, deadline_ms, resume: None };
     Blocked::new(command, Vec::new(), Slot::ZERO, block, Proto::Resp2, ExecContext::replay(0, 0))
 }
 

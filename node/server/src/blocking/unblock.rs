@@ -1,6 +1,6 @@
 //! Ends the waits of blocked clients, and sends their replies.
 
-use commands::{Error, TimeoutReply};
+use commands::Error;
 use resp::Reply;
 
 use crate::blocking::clients::Scope;
@@ -77,10 +77,9 @@ pub(super) fn cancel_blocked(host: &mut impl Unblock, session: SessionId, error:
     }
     let Some(wait) = blocked.get(session) else { return };
     let mut reply = Reply::new(wait.proto);
-    match (error, wait.on_timeout) {
-        (Some(error), _) => telemetry.reply_error(&mut reply, error),
-        (None, TimeoutReply::NullArray) => reply.null_array(),
-        (None, TimeoutReply::Null) => reply.null(),
+    match error {
+        Some(error) => telemetry.reply_error(&mut reply, error),
+        None => reply.null_array(),
     }
     let interrupted = telemetry.begin_request(wait.bytes);
     telemetry.bill_slot(wait.slot);

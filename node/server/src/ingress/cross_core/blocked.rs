@@ -47,7 +47,6 @@ pub(super) fn block_across_cores(
         let block = Block {
             keys: copies(own.map(|(key, _)| key)),
             deadline_ms: block.deadline_ms.filter(|_| is_home),
-            on_timeout: block.on_timeout,
             resume: block.resume.as_ref().map(copies),
         };
         let wait = Blocked::new(command, copies(words), Slot::ZERO, block, proto, context)
