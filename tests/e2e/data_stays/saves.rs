@@ -111,6 +111,7 @@ fn after_a_crash_during_a_change_of_dir_either_directory_has_all_writes() {
         let change = format!("CONFIG SET rdb-key-save-delay 50000 dir {}", dirs[1]);
         expect(&mut server.client(), &change, "+OK");
         expect(&mut server.client(), "MSET a 1 b 1", "+OK");
+        expect(&mut server.client(), "SHUTDOWN NOSAVE", "-ERR Errors trying to SHUTDOWN");
         server.crash_and_restart(&["--dir", &dirs[kept]]);
         expect(&mut server.client(), "DBSIZE", ":1002");
         wait_until("it needs the other directory no more", || {

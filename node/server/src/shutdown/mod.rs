@@ -137,10 +137,11 @@ fn pause_writes(host: &mut (impl PauseHost + HasEnv), plan: Plan) {
 }
 
 /// Cancels the shutdown: clients are served again.
-fn cancel(host: &mut impl PauseHost) {
+fn cancel(host: &mut (impl PauseHost + HasEnv)) {
     probe::mark(Mark::ShutdownIsCancelled);
     host.steps().stay();
-    host.aof_mut().schedule_missing_base();
+    let home = host.env().folder();
+    host.aof_mut().schedule_missing_base(&home);
     host.pause_mut().stop(PauseReason::Shutdown);
     host.update_expired_keys_mode();
     host.resume_paused();
@@ -149,7 +150,8 @@ fn cancel(host: &mut impl PauseHost) {
 
 /// Syncs the AOF. Returns whether no write would be lost.
 fn store_aof(host: &mut impl StoreHost, plan: Plan) -> bool {
-    if host.aof().state() == AofState::WaitingForBase && !plan.has(flag::FORCE) {
+    let is_moving = host.aof().is_moving_to(&host.env().folder());
+    if (host.aof().state() == AofState::WaitingForBase || is_moving) && !plan.has(flag::FORCE) {
         warning!("Writing initial AOF, can't exit.");
         return false;
     }

@@ -71,6 +71,11 @@ impl Aof {
         }
     }
 
+    /// Whether the AOF needs a rewrite before all its files are in `home`.
+    pub fn is_moving_to(&self, home: &Path) -> bool {
+        self.state == State::On && (!self.folder.is_in(home) || self.has_linked_files())
+    }
+
     /// Whether some files are in another folder, which the operator may be about to remove.
     pub(super) fn has_linked_files(&self) -> bool {
         self.manifest.files().any(|file| self.folder.path(&file.name).is_symlink())

@@ -295,9 +295,7 @@ impl Rewriter<'_> {
         if let Err(e) = self.aof.begin_next_file(&self.env.folder(), self.cluster.my_id()) {
             warning!("Can't start the AOF rewrite: {}", reason(&e));
             self.aof.note_failed_rewrite();
-            if self.aof.state() == State::On
-                && (self.aof.former.is_some() || !self.aof.folder.is_in(&self.env.folder()))
-            {
+            if self.aof.is_moving_to(&self.env.folder()) {
                 self.aof.rewrites.schedule();
             }
             return Err(NOT_BEGUN);
@@ -353,7 +351,7 @@ impl Rewriter<'_> {
             warning!("Background AOF rewrite terminated with error");
             self.aof.note_failed_rewrite();
         }
-        self.aof.schedule_missing_base();
+        self.aof.schedule_missing_base(&self.env.folder());
         Some(history)
     }
 

@@ -186,8 +186,8 @@ impl Aof {
     }
 
     /// Schedules a rewrite if the AOF was turned on, still needs its base file or is moving, and nothing is writing it.
-    pub fn schedule_missing_base(&mut self) {
-        if (self.state == State::WaitingForBase || self.former.is_some()) && !self.rewrites.is_running() {
+    pub fn schedule_missing_base(&mut self, home: &Path) {
+        if (self.state == State::WaitingForBase || self.is_moving_to(home)) && !self.rewrites.is_running() {
             self.rewrites.schedule();
         }
     }
