@@ -3,12 +3,15 @@
 //! Keys come in pairs, called records. A write adds an element that bears its number, so the value of a key tells
 //! which writes have been applied, how often, and in which order. Any client may write to any record.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
+use super::connection::Node;
 use super::dice::Dice;
 use super::setup::{MOST_MACHINES, Setup};
+use super::tally::Exception;
 
 /// A moment. Ticks order the moments of a run even where the time is the same.
 #[derive(Clone, Copy)]
@@ -102,6 +105,7 @@ pub struct Sent {
 /// A request that changes a record.
 pub struct Write {
     pub number: usize,
+    pub record: usize,
     pub effect: Effect,
     /// The keys that it changes. A queue counts as its first key.
     pub sides: [bool; 2],
@@ -109,6 +113,8 @@ pub struct Write {
     pub padding: usize,
     /// It runs for each key separately.
     pub is_split: bool,
+    /// It is a script that does not declare all its keys.
+    pub hides_keys: bool,
     pub is_to_ingress: bool,
     /// The machine that it was sent to.
     pub machine: usize,
@@ -126,6 +132,13 @@ pub struct Write {
     pub replicas: usize,
     /// For each machine: since when its process is known to have the write as a follower.
     pub reached: [Option<Stamp>; MOST_MACHINES],
+    /// The tick at which the first read was sent that found it on a master, and the tick of its reply.
+    pub first_seen: Option<(u64, u64)>,
+    /// The tick at which the last read was sent that missed it on a master, while that was still possible.
+    pub last_missed: Option<u64>,
+    /// Why it may have been lost or torn before the cluster last came to rest.
+    pub old_loss: Option<Exception>,
+    pub old_tear: Option<Exception>,
 }
 
 impl Write {
@@ -135,6 +148,12 @@ impl Write {
 
     pub fn clears(&self) -> bool {
         matches!(self.effect, Effect::Clear | Effect::Replace) && self.outcome != Outcome::Refused
+    }
+
+    /// Whether it may have removed the element of `write`.
+    pub fn may_remove(&self, write: &Write) -> bool {
+        let removes = self.clears() || matches!(self.effect, Effect::Pop(_));
+        removes && self.number != write.number && !self.precedes(write.sent)
     }
 
     /// Whether it cannot have taken effect after the `other` request.
@@ -200,8 +219,7 @@ pub struct Reading {
     /// The jobs in the second list of a queue.
     pub waiting: Vec<usize>,
     pub source: Source,
-    /// The machine, if it was sent to an ingress.
-    pub ingress: Option<usize>,
+    pub node: Node,
 }
 
 impl Reading {
@@ -235,6 +253,9 @@ impl Source {
 pub struct Books {
     pub records: Vec<Record>,
     pub writes: Vec<Write>,
+    /// The writes to which an exception applies, and those that have needed it.
+    pub covered: RefCell<BTreeSet<(usize, Exception)>>,
+    pub excused: RefCell<BTreeSet<(usize, Exception)>>,
 }
 
 impl Books {
@@ -264,13 +285,13 @@ impl Books {
             // Most queues are in one slot, so that one pipeline can block on several.
             let is_queue = number < 3;
             let first = if is_queue && dice.chance(70) { tags[0] } else { dice.pick(&tags) };
-            let second = if setup.is_standalone() && dice.chance(50) { dice.pick(&tags) } else { first };
+            let second = if dice.chance(setup.cross_slot_percent()) { dice.pick(&tags) } else { first };
             match is_queue {
                 true => add(Kind::Queue, 0, [first, second]),
                 false => add(dice.pick(&kinds), dice.below(setup.databases), [first, second]),
             }
         }
-        Books { records, writes: Vec::new() }
+        Books { records, writes: Vec::new(), covered: RefCell::default(), excused: RefCell::default() }
     }
 
     /// The indexes of the records that fit.
@@ -294,9 +315,11 @@ impl Books {
         self.records[record].writes.push(number);
         self.writes.push(Write {
             number,
+            record,
             effect,
             sides,
             padding: 0,
+            hides_keys: false,
             is_split: false,
             is_to_ingress: false,
             machine: 0,
@@ -308,6 +331,10 @@ impl Books {
             replicated: None,
             replicas: 0,
             reached: [None; MOST_MACHINES],
+            first_seen: None,
+            last_missed: None,
+            old_loss: None,
+            old_tear: None,
         });
         &mut self.writes[number]
     }
@@ -320,6 +347,23 @@ impl Books {
             for write in &mut self.writes {
                 if write.is_applied_before(latest) || shown.contains(&write.number) && !write.is_split {
                     write.reached[machine].get_or_insert(now);
+                }
+            }
+        }
+    }
+
+    /// Notes which of the writes that were under way a master has shown, and which it has not.
+    pub fn enter_sightings(&mut self, reading: &Reading, now: Stamp) {
+        for number in &self.records[reading.record].writes {
+            let (write, asked) = (&mut self.writes[*number], reading.sent.at.tick);
+            if !write.adds() || write.precedes(reading.sent) {
+                continue;
+            }
+            for (found, _) in reading.sides.iter().zip(write.sides).filter(|(_, is_written)| *is_written) {
+                match found.as_ref().map(|found| found.contains(number)) {
+                    Some(true) => _ = write.first_seen.get_or_insert((asked, now.tick)),
+                    Some(false) => write.last_missed = write.last_missed.max(Some(asked)),
+                    None => {}
                 }
             }
         }

@@ -1,8 +1,7 @@
-//! What the manual promises, and the exceptions to it.
+//! What the manual promises.
 //!
-//! The other files gather facts, and this one judges them. A broken promise ends the run, unless an [`Exception`]
-//! applies; `exceptions` works out when one does. A long run counts how often each promise was checked and each
-//! exception was needed.
+//! The other files gather facts, and this one judges them. A broken promise ends the run, unless one of the exceptions
+//! in `tally` applies. A long run counts how often each promise was checked.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -16,20 +15,25 @@ use super::books::{Books, Effect, Outcome, Reading, Sent, Source, Stamp, Write};
 use super::connection::{Command, Node, Value};
 use super::history::{Aof, End, Ending, Files, History};
 use super::setup::Setup;
+use super::tally::{AOF_HOLE, Exception, FIRST_AOFS, JUST_EXPIRED, OLD_TIME};
 use super::topology::View;
 
 pub const WRITES_STAY: &str = "acknowledged writes are there";
 pub const DELETES_STAY: &str = "deleted data stays away";
+pub const CURRENT: &str = "reads show the latest writes";
 pub const ONCE: &str = "a write is applied at most once, and never if it was refused";
 pub const REFUSES: &str = "writes are refused when a directive says so";
 pub const WHOLE: &str = "transactions are whole";
 pub const IN_ORDER: &str = "requests are run and answered in order";
+pub const PIPELINES: &str = "other clients see a pipeline take effect in order";
 pub const ONE_ORDER: &str = "all reads of a key show its writes in the same order";
 pub const ENDS: &str = "every request ends";
 pub const KEYS_COUNT_ONCE: &str = "each key is counted once";
 pub const INDEX_IS_TRUE: &str = "a search finds what a scan finds";
 pub const ONE_OWNER: &str = "each slot has one owner";
 pub const HEALS: &str = "the cluster heals";
+pub const SURVIVES: &str = "the cluster serves without one machine";
+pub const ONLY_SLOW: &str = "a process with a stalled core is only slow";
 pub const REPLICAS_EQUAL: &str = "replicas equal their master at rest";
 pub const CAUSES_FIRST: &str = "a follower keeps what it had, and shows no effect without its cause";
 pub const WAIT_COUNTS: &str = "a write is on as many followers as WAIT has counted";
@@ -42,42 +46,23 @@ pub const STARTS_AND_EXITS: &str = "a process starts from its files, and exits o
 /// How long anything may take. It is longer than all faults and timeouts of a run together.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
-/// How the errors begin with which the server may refuse a request of the workload.
-const REFUSALS: &str = "MOVED,ASK,TRYAGAIN,CLUSTERDOWN,LOADING,BUSY,OOM,MISCONF,NOREPLICAS,READONLY,EXECABORT,\
-                        ERR Script killed,ERR Script attempted to execute a command while the cluster is down,\
-                        ERR The server is shutting down,CROSSSLOT With synchronous-replication";
-
-/// A reason for which data may differ from what was acknowledged.
-#[derive(Clone, Copy)]
-pub struct Exception(&'static str);
-
-// These follow from the settings, as in Redis.
-pub const NOT_SAVED: Exception = Exception("exception: a write after the last snapshot");
-pub const NOT_SYNCED: Exception = Exception("exception: a power cut before the fsync of everysec");
-pub const DISK_ERROR: Exception = Exception("exception: a crash while the AOF cannot be written");
-pub const AOF_HOLE: Exception = Exception("exception: a power cut after a failed fsync damages the AOF");
-pub const AOF_SWITCH: Exception = Exception("exception: an end while appendonly is being switched");
-pub const EVICTED: Exception = Exception("exception: eviction by an allkeys policy");
-pub const NOT_FOLLOWED: Exception = Exception("exception: REPLICAOF NO ONE loses what the follower lacks");
-pub const NO_MEMBER_SURVIVES: Exception =
-    Exception("exception: all in-sync nodes of a shard have lost their data");
-pub const FORCED: Exception = Exception("exception: FORCE promotes a replica that is not in sync");
-pub const SPLIT: Exception = Exception("exception: a command that runs for each key or core separately");
-
-// These are promises that the server does not keep yet. The change that keeps one removes its line.
-pub const NOT_REPLICATED: Exception = Exception("exception: a failover loses what the replica lacks");
-pub const SEVERAL_FAULTS: Exception = Exception("exception: several faults lose what is not on disk");
-pub const STALE_READ: Exception = Exception("exception: a former owner still answers reads");
-pub const EMPTY_REPLICA: Exception =
-    Exception("exception: a process of replicas serves reads before its first sync");
-pub const KEY_BY_KEY: Exception = Exception("exception: a fault around a move by MIGRATE");
-
 /// Ends the run unless the promise `holds`.
 pub fn require<T: Display>(promise: &'static str, holds: bool, why: impl FnOnce() -> T) {
     count(promise);
     if !holds {
         fail(promise, why());
     }
+}
+
+/// Ends the run unless the promise `holds` for a reply, or there is an `exception`.
+pub fn require_or<T: Display>(
+    promise: &'static str,
+    holds: bool,
+    exception: Option<Exception>,
+    why: impl FnOnce() -> T,
+) {
+    require(promise, holds || exception.is_some(), why);
+    exception.filter(|_| !holds).into_iter().for_each(Exception::count);
 }
 
 /// The facts by which reads and replies are judged.
@@ -89,17 +74,17 @@ pub struct Judge<'a> {
 
 /// The promises about data.
 impl Judge<'_> {
-    /// Deals with a broken promise: ends the run unless there is an `exception`, or one for the whole record.
-    fn broken(&self, promise: &'static str, index: usize, exception: Option<Exception>, why: impl Display) {
-        let record = &self.books.records[index];
-        let mut advances =
-            self.books.writes_of(index).filter(|write| matches!(write.effect, Effect::Advance(_)));
-        let exception = exception
-            .or_else(|| advances.find_map(|write| self.tear(record, write)))
-            .or_else(|| self.moves_of(record).find_map(|moved| self.damage(moved)));
+    /// Deals with a promise that is broken for a write: ends the run unless there is an `exception`.
+    pub fn broken(
+        &self,
+        promise: &'static str,
+        write: &Write,
+        exception: Option<Exception>,
+        why: impl Display,
+    ) {
         match exception {
-            Some(Exception(name)) => count(name),
-            None => fail(promise, format_args!("{record}: {why}")),
+            Some(exception) => self.excuse(exception, write),
+            None => fail(promise, format_args!("{}: {why}", self.books.records[write.record])),
         }
     }
 
@@ -118,13 +103,6 @@ impl Judge<'_> {
         }
     }
 
-    /// Whether nothing is promised about reads from replicas. A replica does not learn at the same moment that a slot has
-    /// moved and that its keys have, so one that is catching up may even show a part of a large key.
-    pub fn replicas_may_lag(&self) -> bool {
-        let History { ends, moves, has_handovers, .. } = self.history;
-        !ends.is_empty() || !moves.is_empty() || *has_handovers || self.has_long_outage()
-    }
-
     /// Checks what a read has found.
     pub fn reading(&self, reading: &Reading) {
         count(match reading.source {
@@ -133,14 +111,14 @@ impl Judge<'_> {
         });
         for (side, found) in reading.sides.iter().enumerate() {
             if let Some(found) = found {
-                self.elements_are_once_and_in_order(reading.record, found);
+                self.elements_are_once_and_in_order(reading, found);
                 self.order_is_as_before(reading, side, found);
                 self.writes_are_there(reading, side, found);
                 self.deleted_elements_are_gone(reading, found);
             }
         }
         if let [Some(first), Some(second)] = &reading.sides {
-            self.transactions_are_whole(reading.record, first, second);
+            self.transactions_are_whole(reading, first, second);
         }
     }
 
@@ -148,7 +126,7 @@ impl Judge<'_> {
     fn due<'a>(&'a self, reading: &'a Reading) -> impl Iterator<Item = &'a Write> {
         self.books.writes_of(reading.record).filter(|write| match reading.source {
             Source::Replica => {
-                let is_on_all = write.replicas >= self.setup.replicas();
+                let is_on_all = write.replicas >= self.setup.replicas() + self.history.shard_changes;
                 is_on_all && write.replicated.is_some_and(|at| at.tick < reading.sent.at.tick)
             }
             Source::Follower { machine, latest } => {
@@ -163,17 +141,19 @@ impl Judge<'_> {
         })
     }
 
-    fn elements_are_once_and_in_order(&self, record: usize, found: &[usize]) {
+    fn elements_are_once_and_in_order(&self, reading: &Reading, found: &[usize]) {
         count(ONCE);
         let mut seen = BTreeSet::new();
+        let torn = |job: &Write| self.torn_advance(job, Some(reading));
         for (place, number) in found.iter().enumerate() {
             let write = &self.books.writes[*number];
             if !seen.insert(number) {
-                self.broken(ONCE, record, None, format_args!("{write} is there twice"));
-            } else if self.books.records[record].keeps_order() {
+                self.broken(ONCE, write, torn(write), format_args!("{write} is there twice"));
+            } else if self.books.records[reading.record].keeps_order() {
                 let mut before = found[..place].iter().map(|number| &self.books.writes[*number]);
                 if let Some(later) = before.rfind(|other| write.precedes(other.sent)) {
-                    self.broken(IN_ORDER, record, None, format_args!("{write} stands after {later}"));
+                    let exception = torn(write).or(torn(later));
+                    self.broken(IN_ORDER, write, exception, format_args!("{write} stands after {later}"));
                 }
             }
         }
@@ -190,8 +170,11 @@ impl Judge<'_> {
         let common = |one: &[usize], other: &[usize]| {
             Vec::from_iter(one.iter().copied().filter(|n| other.contains(n)))
         };
-        if common(before, found) != common(found, before) {
-            self.broken(ONE_ORDER, reading.record, None, format_args!("{before:?} has become {found:?}"));
+        if let Some(pair) = common(before, found).into_iter().zip(common(found, before)).find(|(a, b)| a != b)
+        {
+            let [one, other] = [pair.0, pair.1].map(|number| &self.books.writes[number]);
+            let exception = self.torn_advance(one, None).or(self.torn_advance(other, None));
+            self.broken(ONE_ORDER, one, exception, format_args!("{before:?} has become {found:?}"));
         }
     }
 
@@ -210,19 +193,20 @@ impl Judge<'_> {
             if found.contains(&write.number) || removals.iter().any(removes) {
                 continue;
             }
-            let exception = self.absence(reading, write).or(self.eviction(write));
+            let exception =
+                (self.absence(reading, write).or(self.loss_of_key(write)).or(self.cut_script(write)))
+                    .or_else(|| self.torn_advance(write, Some(reading)));
             if exception.is_none() && blind_pops.pop().is_some() {
                 continue;
             }
             let (client, time) = (reading.sent.connection, reading.sent.at.time);
             let why =
                 format_args!("client {client} at {time:?} misses {write} in key {side}, and finds {found:?}");
-            self.broken(promise_of(reading.source, WRITES_STAY), reading.record, exception, why);
+            self.broken(promise_of(reading.source, WRITES_STAY), write, exception, why);
         }
     }
 
     fn deleted_elements_are_gone(&self, reading: &Reading, found: &[usize]) {
-        let record = &self.books.records[reading.record];
         for removal in self.due(reading).filter(|write| write.effect != Effect::Add) {
             count(DELETES_STAY);
             let survivor = match removal.effect {
@@ -231,23 +215,44 @@ impl Judge<'_> {
                 _ => found.iter().copied().find(|number| self.books.writes[*number].precedes(removal.sent)),
             };
             if let Some(survivor) = survivor.map(|number| &self.books.writes[number]) {
-                let exception = self.absence(reading, removal).or(self.comeback(record));
+                let exception = (self.absence(reading, removal).or(self.comeback(survivor)))
+                    .or_else(|| self.torn_advance(survivor, Some(reading)));
                 let why = format_args!("{survivor} is still there after {removal}");
-                self.broken(promise_of(reading.source, DELETES_STAY), reading.record, exception, why);
+                self.broken(promise_of(reading.source, DELETES_STAY), removal, exception, why);
             }
         }
     }
 
-    fn transactions_are_whole(&self, index: usize, first: &[usize], second: &[usize]) {
+    fn transactions_are_whole(&self, reading: &Reading, first: &[usize], second: &[usize]) {
         count(WHOLE);
-        let (record, writes) = (&self.books.records[index], self.books.writes_of(index));
+        let writes = self.books.writes_of(reading.record);
         for write in writes.clone().filter(|write| write.adds() && write.sides == [true; 2]) {
             if first.contains(&write.number) != second.contains(&write.number) {
-                let mut clears = writes.clone().filter(|other| other.clears());
-                let exception = (self.tear(record, write).or(self.eviction(write)).or(self.comeback(record)))
-                    .or_else(|| clears.find_map(|clear| self.tear(record, clear)));
+                let clears = writes.clone().filter(|other| other.clears() && other.may_remove(write));
+                let exception =
+                    [write].into_iter().chain(clears).find_map(|write| self.in_one_key(write, Some(reading)));
                 let why = format_args!("{write} is in only one of {first:?} and {second:?}");
-                self.broken(WHOLE, index, exception, why);
+                self.broken(WHOLE, write, exception, why);
+            }
+        }
+    }
+
+    /// Checks that no read has missed a write when a later one of the same pipeline had been seen. Only the replies tell
+    /// which writes were refused, so this waits until the cluster is at rest.
+    pub fn pipelines_are_in_order(&self) {
+        for write in self.books.writes.iter().filter(|write| write.outcome == Outcome::Applied) {
+            let Some(missed) = write.last_missed else { continue };
+            if self.books.writes_of(write.record).any(|other| other.may_remove(write)) {
+                continue;
+            }
+            count(PIPELINES);
+            let overtakes = |later: &&Write| {
+                later.sent.connection == write.sent.connection
+                    && later.first_seen.is_some_and(|(asked, answered)| asked == missed || answered < missed)
+            };
+            for later in self.books.writes[write.number + 1..].iter().filter(overtakes) {
+                let why = format_args!("{later} was seen before {write}");
+                self.broken(PIPELINES, write, self.overtaking(write, later), why);
             }
         }
     }
@@ -257,14 +262,10 @@ impl Judge<'_> {
     pub fn wait_has_counted(&self, record: usize, asked: Stamp, followers: &[usize], answered: &[usize]) {
         let writes = self.books.writes_of(record);
         for write in writes.clone().filter(|write| write.adds() && !write.is_split) {
-            let may_remove = |other: &Write| {
-                let removes = other.clears() || matches!(other.effect, Effect::Pop(_));
-                removes && other.number != write.number && !other.precedes(write.sent)
-            };
             let is_counted = write.replicated.is_some_and(|at| at.tick < asked.tick);
             if !is_counted
                 || self.history.has_handover_since(write.sent.at.tick)
-                || writes.clone().any(may_remove)
+                || writes.clone().any(|other| other.may_remove(write))
             {
                 continue;
             }
@@ -275,9 +276,9 @@ impl Judge<'_> {
             };
             let found = followers.iter().filter(may_have).count();
             if found < write.replicas.min(followers.len()) {
-                let exception = self.loss(&write.as_first_sent()).or(self.eviction(write));
+                let exception = self.loss(&write.as_first_sent()).or(self.loss_of_key(write));
                 let why = format_args!("{write} is on {found} followers instead of {}", write.replicas);
-                self.broken(WAIT_COUNTS, record, exception, why);
+                self.broken(WAIT_COUNTS, write, exception, why);
             }
         }
     }
@@ -286,9 +287,10 @@ impl Judge<'_> {
     pub fn job_is_taken_once(&self, record: usize, job: usize, pop: &Write) {
         if let Some(other) = self.books.writes_of(record).find(|other| other.effect == Effect::Pop(Some(job)))
         {
-            let exception =
-                self.loss(other).or(self.loss(pop)).or(self.comeback(&self.books.records[record]));
-            self.broken(ONCE, record, exception, format_args!("{pop} gets the same job as {other}"));
+            let job = &self.books.writes[job];
+            let exception = (self.loss(other).or(self.loss(pop)).or(self.comeback(job)))
+                .or_else(|| self.torn_advance(job, None));
+            self.broken(ONCE, other, exception, format_args!("{pop} gets the same job as {other}"));
         }
     }
 
@@ -301,31 +303,8 @@ impl Judge<'_> {
         };
         if let Some(write) = self.books.writes_of(record).find(is_between) {
             let exception = self.loss(write).or(self.loss(transaction));
-            self.broken(
-                WHOLE,
-                record,
-                exception,
-                format_args!("{transaction} ran despite WATCH and {write}"),
-            );
+            self.broken(WHOLE, write, exception, format_args!("{transaction} ran despite WATCH and {write}"));
         }
-    }
-
-    /// What an error in reply to a request says about it. Only errors that the manual describes may come.
-    pub fn error(&self, request: &Command, error: &str) -> Outcome {
-        if error.starts_with("UNBLOCKED") {
-            return Outcome::Unknown;
-        }
-        if error.starts_with("ERR Function not found") {
-            // The library was loaded before the first write, and made as safe.
-            let exception = self.books.writes.first().and_then(|first| self.loss(&first.as_first_sent()));
-            let Some(Exception(name)) = exception else {
-                fail(WRITES_STAY, format_args!("{request}: {error}"))
-            };
-            count(name);
-        } else if !REFUSALS.split(',').any(|refusal| error.starts_with(refusal)) {
-            fail(IN_ORDER, format_args!("{request} gets the error {error}"));
-        }
-        Outcome::Refused
     }
 }
 
@@ -402,20 +381,22 @@ pub fn connection_may_end(setup: &Setup, history: &History, node: Node, request:
 }
 
 /// Checks a start that is refused because the AOF is damaged. The run ends either way, since that takes a repair.
-pub fn aof_may_be_damaged(history: &History, machine: usize) -> ! {
-    let loses_pages = history.has_disk_errors && history.ends.iter().any(|end| end.how == Ending::PowerCut);
-    require(STARTS_AND_EXITS, loses_pages, || format!("the AOF of machine {machine} is damaged"));
-    count(AOF_HOLE.0);
+pub fn aof_may_be_damaged(judge: &Judge<'_>, machine: usize) -> ! {
+    let is_cut = |end: &End| end.machine == machine && end.how == Ending::PowerCut;
+    let exception = AOF_HOLE.when(judge.history.has_disk_errors && judge.history.ends.iter().any(is_cut));
+    require_or(STARTS_AND_EXITS, false, exception, || format!("the AOF of machine {machine} is damaged"));
+    judge.books.covered.borrow_mut().extend((0..judge.books.writes.len()).map(|number| (number, AOF_HOLE)));
+    judge.count_writes();
     kernel::stop()
 }
 
 /// Checks a start that is refused because the files of the cores do not belong together.
 pub fn files_may_mismatch(history: &History, machine: usize) {
-    let is_switching = history.ends.iter().any(|end| matches!(end.files.aof, Aof::Switching | Aof::Starting));
-    require(STARTS_AND_EXITS, is_switching, || {
+    let is_switching =
+        |end: &End| end.machine == machine && matches!(end.files.aof, Aof::Switching | Aof::Starting);
+    require_or(STARTS_AND_EXITS, false, FIRST_AOFS.when(history.ends.iter().any(is_switching)), || {
         format!("the files of machine {machine} do not belong together")
     });
-    count("a start is refused because only some cores have their first AOF");
 }
 
 /// Checks the end of a process. It has an exit `code` unless it was killed.
@@ -429,28 +410,40 @@ pub fn keys_count_once(history: &History, keys: &[Value], size: i64) {
     let mut distinct = BTreeSet::new();
     let twice = keys.iter().find(|key| !distinct.insert(key.text()));
     require(KEYS_COUNT_ONCE, twice.is_none(), || format!("KEYS lists {twice:?} twice"));
-    let is_equal = size == keys.len() as i64 || history.has_other_keys;
-    require(KEYS_COUNT_ONCE, is_equal, || format!("DBSIZE is {size}, and KEYS lists {}", keys.len()));
+    let surplus = size - keys.len() as i64;
+    let exception = JUST_EXPIRED.when((0..=history.other_keys.len() as i64).contains(&surplus));
+    require_or(KEYS_COUNT_ONCE, surplus == 0, exception, || {
+        format!("DBSIZE is {size}, and KEYS lists {}", keys.len())
+    });
 }
 
 /// Checks the reply to DBSIZE, for a database whose records have at `most` so many keys.
 pub fn size_is_possible(history: &History, size: i64, most: usize) {
-    let holds = size <= most as i64 || history.has_other_keys;
-    require(KEYS_COUNT_ONCE, holds, || format!("DBSIZE is {size}, of {most} possible keys"));
+    let most = most + history.other_keys.len();
+    require(KEYS_COUNT_ONCE, size <= most as i64, || format!("DBSIZE is {size}, of {most} possible keys"));
 }
 
 /// Checks the reply to a GET that was sent after the key's time was over. A stalled core still has the time from before.
-pub fn key_has_expired(history: &History, key: &str, reply: &Value) {
-    let holds = reply.text().is_empty() || history.has_clock_steps || !history.outages.is_empty();
-    require(DELETES_STAY, holds, || format!("{key} is still there after its expire time"));
+pub fn key_has_expired(history: &History, key: &str, written: Duration, reply: &Value) {
+    let exception =
+        OLD_TIME.when(history.has_clock_steps || history.outages.iter().any(|span| span.until >= written));
+    require_or(DELETES_STAY, reply.text().is_empty(), exception, || {
+        format!("{key} is still there after its expire time")
+    });
 }
 
 /// Checks the replies to XREADGROUP after one XADD, and to XPENDING.
-pub fn group_remembers(key: &str, read: &Value, pending: &Value, unacknowledged: i64) {
+pub fn group_remembers(
+    key: &str,
+    read: &Value,
+    pending: &Value,
+    unacknowledged: i64,
+    exception: Option<Exception>,
+) {
     let entries =
         read.items().first().and_then(|stream| stream.items().get(1)).map_or(0, |new| new.items().len());
     let holds = entries == 1 && pending.items().first() == Some(&Value::Integer(unacknowledged));
-    require(WRITES_STAY, holds, || {
+    require_or(WRITES_STAY, holds, exception, || {
         format!("{key} delivers {read}, with {pending} pending instead of {unacknowledged}")
     });
 }

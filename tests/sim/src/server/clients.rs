@@ -121,10 +121,17 @@ impl Client {
     /// Reads a record from the replica of its owner, which must have what WAIT has counted.
     async fn read_replica(&mut self, record: usize) -> Option<()> {
         let (views, slot) = (survey(self.world, 0).await, self.slot(record));
-        let owner = &views.iter().find(|view| view.owns(slot))?.myself.id;
-        let replica = views.iter().find(|view| view.myself.master.as_ref() == Some(owner))?;
-        let request = Request::read_all(&self.world.books.borrow(), record, Source::Replica);
-        self.send_after(replica.node, "READONLY", request, || true).await
+        let owner = views.iter().find(|view| view.owns(slot))?;
+        let replicas = Vec::from_iter(views.iter().filter(|view| view.follows(owner)).map(|view| view.node));
+        let replica = (!replicas.is_empty()).then(|| self.dice.pick(&replicas))?;
+        let request = {
+            let books = self.world.books.borrow();
+            match books.records[record].crosses_slots() && is_log(books.records[record].kind) {
+                true => Request::new(record, Operation::Read { side: Some(0), source: Source::Replica }),
+                false => Request::read_all(&books, record, Source::Replica),
+            }
+        };
+        self.send_after(replica, "READONLY", request, || true).await
     }
 
     /// Sends pipelines for the length of a step.
@@ -237,7 +244,7 @@ impl Habits {
             _ => match dice.weighted(&self.mix) {
                 0 => Operation::Add { side },
                 1 => Operation::Transaction,
-                2 => Operation::Script { micros: dice.below(20), call: script_call(dice) },
+                2 => script(dice.below(20), dice),
                 3 if kind == Kind::String && dice.chance(60) => Operation::Replace,
                 3 => Operation::Delete,
                 4 => Operation::Read { side: dice.chance(40).then_some(side), source: Source::Master },
@@ -250,8 +257,10 @@ impl Habits {
     }
 }
 
-fn script_call(dice: &mut Dice) -> ScriptCall {
-    dice.pick(&[ScriptCall::Eval, ScriptCall::Eval, ScriptCall::Function, ScriptCall::InTransaction])
+fn script(micros: usize, dice: &mut Dice) -> Operation {
+    let call =
+        dice.pick(&[ScriptCall::Eval, ScriptCall::Eval, ScriptCall::Function, ScriptCall::InTransaction]);
+    Operation::Script { micros, call, declared: dice.pick(&[0, 1, 1, 2, 2]) }
 }
 
 fn some_client(world: &'static World, dice: &mut Dice) -> Client {
@@ -301,7 +310,7 @@ pub async fn slow_script(world: &'static World, step: Step, dice: &mut Dice) {
     }
     let record = dice.pick(&records);
     let micros = step.length.as_micros() as usize;
-    let script = Operation::Script { micros, call: script_call(dice) };
+    let script = script(micros, dice);
     if world.setup.scripts_block() {
         world.history.borrow_mut().enter_outage(step.length);
     }
@@ -310,4 +319,47 @@ pub async fn slow_script(world: &'static World, step: Step, dice: &mut Dice) {
     // The first request finds the owner.
     client.send(&[write]).await;
     client.send(&requests[dice.below(2)..dice.between(2, 3)]).await;
+}
+
+/// A client that does nothing but run scripts, as the worker of a job queue does. Each takes long enough for something to
+/// begin between its two writes.
+pub async fn scripts(world: &'static World, step: Step, dice: &mut Dice) {
+    let mut client = Client::new(world, dice.seed(), dice.chance(80), dice.below(world.setup.databases));
+    let (records, rounds) = (client.records(is_log), dice.between(10, 60));
+    for _ in (0..rounds).filter(|_| !records.is_empty()) {
+        let operation = script(dice.scale(50, 900), dice);
+        client.send(&[Request::new(dice.pick(&records), operation)]).await;
+        kernel::sleep(step.length * dice.below(100) as u32 / 100 / rounds as u32).await;
+    }
+}
+
+/// A client that sends pipelines of single writes, and another that reads their keys at the same time.
+pub async fn onlookers(world: &'static World, step: Step, dice: &mut Dice) {
+    let mut writer = some_client(world, dice);
+    let mut reader = Client::new(world, dice.seed(), true, writer.database);
+    let (records, rounds) = (writer.records(is_log), dice.between(3, 12));
+    for _ in (0..rounds).filter(|_| !records.is_empty()) {
+        let (record, delay) = (dice.pick(&records), dice.micros(1, 200));
+        let reads = kernel::spawn(async move {
+            let read = Request::read_all(&world.books.borrow(), record, Source::Master);
+            reader.pace.gap = delay;
+            reader.send(&[read; 4]).await;
+            reader
+        });
+        let sides = (0..dice.between(2, 8)).map(|_| dice.below(2));
+        let writes = Vec::from_iter(sides.map(|side| Request::new(record, Operation::Add { side })));
+        writer.send(&writes).await;
+        reader = reads.await;
+        kernel::sleep(step.length / rounds as u32).await;
+    }
+}
+
+/// A client that reads only from the replicas of a cluster.
+pub async fn replica_reader(world: &'static World, step: Step, dice: &mut Dice) {
+    let mut client = Client::new(world, dice.seed(), false, dice.below(world.setup.databases));
+    let (records, rounds) = (client.records(|_| true), dice.between(3, 12));
+    for _ in (0..rounds).filter(|_| !records.is_empty()) {
+        client.read_replica(dice.pick(&records)).await;
+        kernel::sleep(step.length / rounds as u32).await;
+    }
 }

@@ -1,16 +1,18 @@
-//! Works out from the history of a run whether one of the exceptions in `checks` applies to a write.
+//! Works out from the history of a run whether one of the exceptions in `tally` applies to a write.
 //!
 //! Each applies only as far as the manual says. With `appendfsync everysec`, for example, a kill excuses nothing, and a
 //! power cut only the last writes before it.
 
 use std::time::Duration;
 
-use super::books::{Outcome, Reading, Record, Source, Write};
-use super::checks::{
-    AOF_SWITCH, DISK_ERROR, EMPTY_REPLICA, EVICTED, Exception, Judge, KEY_BY_KEY, NOT_FOLLOWED,
-    NOT_REPLICATED, NOT_SAVED, NOT_SYNCED, SEVERAL_FAULTS, SPLIT, STALE_READ,
-};
+use super::books::{Effect, Kind, Outcome, Reading, Source, Write};
+use super::checks::Judge;
 use super::history::{Aof, End, Ending, Files, Handover, History, Move};
+use super::tally::{
+    AOF_SWITCH, CORES_APART, DISK_ERROR, EMPTY_REPLICA, EVICTED, Exception, FOREIGN_KEY, KEY_BY_KEY,
+    NOT_FOLLOWED, NOT_REPLICATED, NOT_SAVED, NOT_SYNCED, OLD_COPY, OVERTAKEN, REPLICA_IN_MOVE,
+    SEVERAL_FAULTS, SOME_AOFS, SPLIT, STALE_READ,
+};
 use super::topology::contains;
 
 /// `appendfsync everysec` begins an fsync once a second, and that takes a moment.
@@ -21,6 +23,15 @@ const REPLICA_LAG: Duration = Duration::from_millis(1500);
 impl Judge<'_> {
     /// Why an acknowledged write may be gone.
     pub fn loss(&self, write: &Write) -> Option<Exception> {
+        write.old_loss.or_else(|| self.new_loss(write))
+    }
+
+    /// Why the function library may be gone. It was loaded before the first write, and made as safe.
+    pub fn library_loss(&self) -> Option<Exception> {
+        self.history.library_loss.or_else(|| self.new_loss(&self.books.writes.first()?.as_first_sent()))
+    }
+
+    fn new_loss(&self, write: &Write) -> Option<Exception> {
         let mut ends = self.history.ends.iter();
         if self.setup.is_synchronous {
             return self.loss_of_last_copy(write.confirmed, |end| self.not_on_disk(end, write).is_some());
@@ -76,7 +87,7 @@ impl Judge<'_> {
         let is_promised = |later: &Write| aof == Aof::Off || later.is_to_ingress && failing_since.is_none();
         let is_later = |later: &&Write| write.over.is_some_and(|over| over.tick < later.sent.at.tick);
         let mut later = self.books.writes.iter().filter(is_later);
-        kernel::count("a write that is lost has no later one that is kept");
+
         // A promoted follower has the later write from the stream, and not from these files.
         let is_promoted_since = |handover: &Handover| handover.over.is_none_or(|over| over.time >= crash);
         self.setup.is_standalone()
@@ -103,7 +114,7 @@ impl Judge<'_> {
             return Some(SEVERAL_FAULTS);
         }
         // A master with an AOF resumes with that, even if its replica has more.
-        if end.files.aof != Aof::Off && not_on_disk.is_some() {
+        if (end.files.aof != Aof::Off || end.has_lone_master) && not_on_disk.is_some() {
             return not_on_disk;
         }
         // Before the node timeout, only a replica that was in sync may replace the master.
@@ -139,12 +150,12 @@ impl Judge<'_> {
     }
 
     /// How long a replaced master may go on after a fault. The manual reports 3.4 node timeouts.
-    fn time_to_settle(&self) -> Duration {
+    pub fn time_to_settle(&self) -> Duration {
         self.setup.node_timeout * 4
     }
 
-    /// Why anything may have happened to the keys of a slot that has moved.
-    pub fn damage(&self, moved: &Move) -> Option<Exception> {
+    /// Why the files or the replicas may not have followed the keys of a move.
+    fn damage(&self, moved: &Move) -> Option<Exception> {
         let history = self.history;
         let ends = history.ends.iter().filter(|end| end.down.until >= moved.span.from);
         let mut faults = ends.clone().filter(|end| !self.is_harmless(end));
@@ -158,7 +169,9 @@ impl Judge<'_> {
             let is_saved =
                 self.setup.has_save_points && !moved.is_key_by_key && !history.has_forced_failovers;
             let is_volatile = |end: &End| !self.has_stored_all(end) && end.files.aof != Aof::On && !is_saved;
-            let has_second_fault = ends.clone().count() > 1 || !history.outages.is_empty();
+            let has_second_fault = ends.clone().count() > 1
+                || !history.outages.is_empty()
+                || ends.clone().any(|end| end.has_lone_master);
             return (has_second_fault && ends.clone().any(is_volatile)).then_some(SEVERAL_FAULTS);
         }
         match (moved.is_key_by_key, moved.is_between_processes) {
@@ -175,27 +188,128 @@ impl Judge<'_> {
         }
     }
 
-    pub fn moves_of<'a>(&'a self, record: &'a Record) -> impl Iterator<Item = &'a Move> {
-        self.history
-            .moves
-            .iter()
-            .filter(|moved| record.slots.iter().any(|slot| contains(&moved.slots, *slot)))
-    }
-
-    /// Why a write may have reached only one of its keys.
-    pub fn tear(&self, record: &Record, write: &Write) -> Option<Exception> {
-        let is_switching = |end: &End| {
-            self.not_on_disk(end, write).is_some() && end.files.aof != Aof::On && end.files.aof != Aof::Off
-        };
-        match write.outcome {
-            Outcome::Refused => None,
-            _ if write.is_split => Some(SPLIT),
-            _ => (record.crosses_slots() && self.history.ends.iter().any(is_switching)).then_some(AOF_SWITCH),
+    /// The slots of the keys that a write changes.
+    fn slots_of(&self, write: &Write) -> [u16; 2] {
+        let record = &self.books.records[write.record];
+        match write.sides {
+            [true, false] if record.kind != Kind::Queue => [record.slots[0]; 2],
+            [false, true] => [record.slots[1]; 2],
+            _ => record.slots,
         }
     }
 
-    pub fn eviction(&self, write: &Write) -> Option<Exception> {
-        self.history.evictions.iter().any(|span| write.sent.at.time <= span.until).then_some(EVICTED)
+    fn moves_of(&self, write: &Write) -> impl Iterator<Item = &Move> {
+        let slots = self.slots_of(write);
+        self.history.moves.iter().filter(move |moved| slots.iter().any(|slot| contains(&moved.slots, *slot)))
+    }
+
+    /// The moves that may have carried a write.
+    fn moves_with(&self, write: &Write) -> impl Iterator<Item = &Move> {
+        self.moves_of(write).filter(|moved| write.sent.at.time <= moved.span.until)
+    }
+
+    /// Why a write may be gone together with one of its keys.
+    pub fn loss_of_key(&self, write: &Write) -> Option<Exception> {
+        EVICTED
+            .when(self.history.evictions.iter().any(|span| write.sent.at.time <= span.until))
+            .or_else(|| self.moves_with(write).find_map(|moved| self.damage(moved)))
+    }
+
+    /// Why a write may have reached only one of its keys.
+    pub fn tear(&self, write: &Write) -> Option<Exception> {
+        let has_two_keys = write.sides == [true; 2] || matches!(write.effect, Effect::Advance(_));
+        if write.outcome == Outcome::Refused || !has_two_keys {
+            return None;
+        }
+        let is_switching = |end: &End| {
+            matches!(end.files.aof, Aof::Switching | Aof::Starting) && self.not_on_disk(end, write).is_some()
+        };
+        let crosses_slots = self.books.records[write.record].crosses_slots();
+        (write.old_tear.or(SPLIT.when(write.is_split)).or(self.cut_script(write)))
+            .or(SOME_AOFS.when(crosses_slots && self.history.ends.iter().any(is_switching)))
+            .or_else(|| CORES_APART.when(self.may_span_cores(write) && self.may_lose_one_part(write)))
+    }
+
+    /// Whether the keys of a write may be on two cores.
+    fn may_span_cores(&self, write: &Write) -> bool {
+        let [first, second] = self.slots_of(write);
+        write.is_to_ingress && (first != second || self.meets_open_slot(write))
+    }
+
+    fn meets_open_slot(&self, write: &Write) -> bool {
+        self.moves_with(write).any(|moved| moved.is_key_by_key && moved.span.from <= write.acknowledged())
+    }
+
+    /// Whether one shard of a cluster may lose its part of a write while another keeps its own.
+    fn may_lose_one_part(&self, write: &Write) -> bool {
+        // Without the directive, such a write must be refused, unless a script hides it behind a declared hash tag.
+        let is_allowed = self.setup.allows_cross_slot || write.hides_keys;
+        let is_interrupted = self.setup.is_synchronous && write.outcome == Outcome::Unknown && is_allowed;
+        is_interrupted || self.setup.has_replicas() && self.loss(write).is_some()
+    }
+
+    /// Why a script may have failed after its first write. As in Redis Cluster, it must declare the keys that another node
+    /// may have. With `ingress-parallel-scripts`, the other cores count as such nodes.
+    pub fn cut_script(&self, write: &Write) -> Option<Exception> {
+        if !write.hides_keys || write.outcome != Outcome::Unknown {
+            return None;
+        }
+        let has_all_keys =
+            write.is_to_ingress && self.setup.is_standalone() && !self.setup.has_parallel_scripts;
+        let are_apart = self.books.records[write.record].crosses_slots() || self.meets_open_slot(write);
+        FOREIGN_KEY.when(are_apart && !has_all_keys)
+    }
+
+    /// Why the effect of a write may show in only one of its keys, for good or in this `reading`.
+    pub fn in_one_key(&self, write: &Write, reading: Option<&Reading>) -> Option<Exception> {
+        (self.tear(write).or(self.loss_of_key(write)).or(self.comeback(write))).or_else(|| {
+            let reading = reading.filter(|reading| self.may_be_from_replica(reading))?;
+            CORES_APART.when(self.may_span_cores(write)).or(self.replica_in_move(reading, write))
+        })
+    }
+
+    /// Why a job may be in both lists of its queue, or in neither.
+    pub fn torn_advance(&self, job: &Write, reading: Option<&Reading>) -> Option<Exception> {
+        let may_have_moved = |write: &&Write| match write.effect {
+            Effect::Advance(Some(moved)) => moved == job.number,
+            Effect::Advance(None) => write.outcome == Outcome::Unknown && !write.precedes(job.sent),
+            _ => false,
+        };
+        self.books
+            .writes_of(job.record)
+            .filter(may_have_moved)
+            .find_map(|advance| self.in_one_key(advance, reading))
+    }
+
+    /// Why a read may have missed a write after a `later` one of its pipeline had been seen.
+    pub fn overtaking(&self, write: &Write, later: &Write) -> Option<Exception> {
+        let ([a, b], [c, d]) = (self.slots_of(write), self.slots_of(later));
+        let are_apart = [b, c, d] != [a; 3] || self.meets_open_slot(write);
+        (OVERTAKEN.when(write.is_to_ingress && are_apart))
+            .or(self.loss(&write.as_first_sent()))
+            .or(self.loss_of_key(write))
+            .or(STALE_READ.when(self.may_have_former_owner()))
+    }
+
+    fn may_have_former_owner(&self) -> bool {
+        !self.setup.is_synchronous
+            && (self.history.has_handovers || self.setup.has_replicas() && self.has_long_outage())
+    }
+
+    /// The ingress of a process that has only replicas serves reads without being asked to.
+    fn may_be_from_replica(&self, reading: &Reading) -> bool {
+        let may_be_demoted =
+            reading.node.is_ingress() && self.setup.has_replicas() && !self.setup.is_synchronous;
+        reading.source == Source::Replica || reading.source == Source::Master && may_be_demoted
+    }
+
+    /// A replica learns from the bus that a slot has moved, and from its master that the keys have.
+    fn replica_in_move(&self, reading: &Reading, write: &Write) -> Option<Exception> {
+        let History { ends, has_resyncs, has_resets, .. } = self.history;
+        let may_be_detached = !ends.is_empty() || *has_resyncs || *has_resets || self.setup.drops_replicas;
+        let lag = self.history.outage() + REPLICA_LAG;
+        let is_recent = |moved: &Move| may_be_detached || moved.span.until + lag >= reading.sent.at.time;
+        REPLICA_IN_MOVE.when(self.moves_of(write).any(is_recent))
     }
 
     /// Why a read may not show the effect of a write that was acknowledged before it.
@@ -209,28 +323,35 @@ impl Judge<'_> {
         }
         let lag = self.history.outage() + Duration::from_secs(1);
         let is_fresh = write.acknowledged().saturating_add(lag) >= reading.sent.at.time;
-        let has_new_owner = self.history.has_handovers || self.setup.has_replicas() && self.has_long_outage();
-        let may_be_stale =
-            reading.source == Source::Master && has_new_owner && is_fresh && !self.setup.is_synchronous;
-        let lacks_write =
-            |end: &End| Some(end.machine) == reading.ingress && self.not_on_disk(end, write).is_some();
-        let may_be_empty = self.setup.has_replicas()
-            && !self.setup.is_synchronous
-            && self.history.ends.iter().any(lacks_write);
-        self.loss(write).or(may_be_stale.then_some(STALE_READ)).or(may_be_empty.then_some(EMPTY_REPLICA))
+        let may_be_stale = reading.source == Source::Master && self.may_have_former_owner() && is_fresh;
+        self.loss(write).or(STALE_READ.when(may_be_stale)).or_else(|| self.absence_on_replica(reading, write))
     }
 
-    /// With snapshots, a crash can bring back deleted keys of a slot that MIGRATE has moved between cores.
-    pub fn comeback(&self, record: &Record) -> Option<Exception> {
-        if self.setup.is_synchronous {
-            return self
-                .moves_of(record)
-                .filter(|moved| moved.is_key_by_key)
-                .find_map(|moved| self.damage(moved));
+    fn absence_on_replica(&self, reading: &Reading, write: &Write) -> Option<Exception> {
+        if !self.may_be_from_replica(reading) {
+            return None;
         }
-        let has_crashed =
-            self.history.ends.iter().any(|end| end.files.aof == Aof::Off && !self.is_harmless(end));
-        (has_crashed && self.moves_of(record).any(|moved| moved.is_key_by_key)).then_some(KEY_BY_KEY)
+        // A full sync may have brought the write long after it was acknowledged.
+        let has_forgotten = |end: &End| {
+            end.machine == reading.node.machine
+                && end.down.from >= write.sent.at.time
+                && !self.has_stored_all(end)
+        };
+        let is_new = self.history.new_replicas.contains(&reading.node.machine);
+        EMPTY_REPLICA
+            .when(is_new || self.history.ends.iter().any(has_forgotten))
+            .or(self.replica_in_move(reading, write))
+    }
+
+    /// Why a key may be back as it was before a move, with the element of `write`.
+    pub fn comeback(&self, write: &Write) -> Option<Exception> {
+        // The snapshot of the source still has the keys that MIGRATE has moved.
+        let has_crashed = !self.setup.is_synchronous
+            && self.history.ends.iter().any(|end| end.files.aof == Aof::Off && !self.is_harmless(end));
+        OLD_COPY.when(
+            self.moves_with(write)
+                .any(|moved| moved.is_key_by_key && (has_crashed || self.damage(moved).is_some())),
+        )
     }
 }
 

@@ -26,7 +26,9 @@ async fn read(world: &World, connection: &mut Connection, records: &[usize]) -> 
     let reply = connection.transaction(&lines.iter().map(String::as_str).collect::<Vec<_>>()).await?;
     let command = Command::from(&lines[0]);
     if let Some(error) = reply.error() {
-        judge(world, |judge| judge.error(&command, error));
+        judge(world, |judge| {
+            judge.error(connection.node, &judge.books.records[records[0]], None, &command, error)
+        });
         return Some(false);
     }
     checks::reply_fits(&command, &reply, reply.items().len() == lines.len());
@@ -34,7 +36,7 @@ async fn read(world: &World, connection: &mut Connection, records: &[usize]) -> 
         let mut rest = reply.items();
         let parse = |record: &usize| {
             let replies = rest.split_off(..sides(*record).len())?;
-            parse_reading(judge, *record, only_side(*record), sent, Source::Replica, replies)
+            parse_reading(judge, connection.node, *record, only_side(*record), sent, Source::Replica, replies)
         };
         let readings: Option<Vec<Reading>> = records.iter().map(parse).collect();
         checks::reply_fits(&command, &reply, readings.is_some());

@@ -8,6 +8,7 @@ use std::time::Duration;
 use kernel::Process;
 
 use super::books::Stamp;
+use super::tally::Exception;
 
 /// A stretch of time. It ends at [`Span::OPEN`] while its end is not known.
 #[derive(Clone, Copy)]
@@ -94,7 +95,7 @@ pub struct Handover {
     pub has_succeeded: bool,
 }
 
-/// The events of a run so far.
+/// The events of a run since the cluster was last at rest, and those before that still matter.
 #[derive(Default)]
 pub struct History {
     pub ends: Vec<End>,
@@ -119,11 +120,42 @@ pub struct History {
     /// `min-replicas-to-write` has been set.
     pub has_demanded_replicas: bool,
     pub has_clock_steps: bool,
-    /// There may be keys that are not in the books, and that expire.
-    pub has_other_keys: bool,
+    /// The keys that are not in the books. They may expire.
+    pub other_keys: BTreeSet<String>,
+    /// How often a replica has gone to another shard.
+    pub shard_changes: usize,
+    /// The machines of those that may not have synchronized yet.
+    pub new_replicas: BTreeSet<usize>,
+    /// The machines that have a master without a replica.
+    pub lone_masters: BTreeSet<usize>,
+    /// Why the function library may have been lost before the cluster was last at rest.
+    pub library_loss: Option<Exception>,
 }
 
 impl History {
+    /// Forgets the faults from which the cluster has recovered, so that they excuse nothing new.
+    pub fn forget_faults(&mut self) {
+        let History { processes, moves, has_disk_errors, has_clock_steps, other_keys, shard_changes, .. } =
+            std::mem::take(self);
+        *self = History {
+            processes,
+            moves,
+            has_disk_errors,
+            has_clock_steps,
+            other_keys,
+            shard_changes,
+            ..History::default()
+        };
+    }
+
+    /// The number of events that may keep a cluster from serving.
+    pub fn disturbances(&self) -> usize {
+        self.ends.len()
+            + self.outages.len()
+            + self.new_replicas.len()
+            + usize::from(self.has_resyncs || self.has_resets)
+    }
+
     /// Notes that some node cannot be reached for this long.
     pub fn enter_outage(&mut self, length: Duration) {
         self.outages.push(Span::from_now(length));

@@ -7,6 +7,7 @@ use kernel::{Exit, Host, Process};
 
 use super::books::Stamp;
 use super::history::{Aof, End, Ending, Files, Span};
+use super::requests::judge;
 use super::setup::{FIRST_PORT, Setup, address};
 use super::world::World;
 use super::{checks, followers, synchronous};
@@ -141,7 +142,7 @@ impl Machine {
                 continue;
             }
             if code == Some(1) && process.log().iter().any(|line| line.contains("Bad file format")) {
-                checks::aof_may_be_damaged(&world.history.borrow(), self.index);
+                judge(world, |judge| checks::aof_may_be_damaged(judge, self.index));
             }
             if code == Some(1) && process.log().iter().any(|line| line.contains("set load-mismatched-files"))
             {
@@ -187,7 +188,8 @@ impl Machine {
         let (machine, is_of_follower) = (self.index, self.follows.get().is_some());
         let (down, files, recovered_ends) =
             (Span::from_now(downtime), self.files.get(), world.history.borrow().recovered_ends);
-        let has_lone_master = synchronous::has_lone_master(processes, self.cores.get());
+        let has_lone_master = synchronous::has_lone_master(processes, self.cores.get())
+            || world.history.borrow().lone_masters.contains(&machine);
         let end = End { machine, is_of_follower, how, down, files, has_lone_master, recovered_ends };
         world.history.borrow_mut().ends.push(end);
         if world.setup.is_synchronous {

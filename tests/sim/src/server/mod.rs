@@ -1,10 +1,12 @@
 //! Runs the real server on a simulated Linux (`kernel`), with clients, an operator and faults that a seed draws.
 //!
-//! `checks` has what the manual promises, and the exceptions to it. Read it first. `exceptions` says when they apply.
+//! `checks` has what the manual promises, and `tally` the exceptions to it. Read them first. `exceptions` says when
+//! these apply, and `refusals` which errors may come.
 //!
-//! - What a seed draws: `setup`, the machines and their configuration; `plan` and `move_plan`, the steps; `dice`
+//! - What a seed draws: `setup`, the machines and their configuration; `plan`, `move_plan` and `history_plan`, the steps; `dice`
 //! - A run: `play`, from the first start to the last step; `rest`, the checks after that
 //! - The steps: `clients` and their `requests`; `observers` and `searcher`, the other clients; `operator`; `moves` of slots; `faults`
+//! - `availability`: the faults that must not take the service down
 //! - The steps where whole processes are replicas: reads of these `followers`, and `handovers` to them
 //! - `synchronous`: what differs with `synchronous-replication`
 //! - What the checks go by: `books`, all writes with their outcomes; `history`, what has happened to the servers
@@ -12,6 +14,7 @@
 //! - `seed`: one run; `runner`: many seeds on all CPUs; `shrink`, `report`: what is shown of a failure
 //! - `scenario`, `durations`: a failure as a file
 
+mod availability;
 mod books;
 mod checks;
 mod clients;
@@ -23,6 +26,7 @@ mod faults;
 mod followers;
 mod handovers;
 mod history;
+mod history_plan;
 mod machine;
 mod move_plan;
 mod moves;
@@ -30,6 +34,7 @@ mod observers;
 mod operator;
 mod plan;
 mod play;
+mod refusals;
 mod report;
 mod requests;
 mod rest;
@@ -40,6 +45,7 @@ mod seed;
 mod setup;
 mod shrink;
 mod synchronous;
+mod tally;
 mod topology;
 mod world;
 

@@ -127,8 +127,10 @@ async fn advance(world: &'static World, machine: usize, slot: u16, id: &str, dic
             if keys.is_empty() {
                 break;
             }
+            // After a timeout, the target may have the keys as well.
+            let timeout = if dice.chance(4) { 1 } else { 15_000 };
             let (ip, port) = (address(target.node.machine), target.node.port);
-            let migrate = Command::from(format!("MIGRATE {ip} {port}  {database} 15000 REPLACE KEYS"));
+            let migrate = Command::from(format!("MIGRATE {ip} {port}  {database} {timeout} REPLACE KEYS"));
             let reply = connection.call(keys.iter().map(Value::text).fold(migrate, Command::with)).await?;
             if let Some(error) = reply.error() {
                 // After a failed save, a node takes no writes until one has succeeded.

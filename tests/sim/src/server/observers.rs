@@ -10,6 +10,7 @@ use super::connection::{Command, Connection, Node, Value};
 use super::dice::Dice;
 use super::plan::Step;
 use super::requests::{Operation, Request, judge, write_as_subscriber};
+use super::tally::NOT_FOLLOWED;
 use super::world::World;
 
 /// Counts, lists and scans the keys on the ingress of a process that has all slots.
@@ -77,7 +78,7 @@ fn check_ballast(world: &World, machine: usize, database: usize, sent: Sent, key
                 sides,
                 waiting: Vec::new(),
                 source: Source::Master,
-                ingress: None,
+                node: Node::ingress(machine),
             });
         }
     });
@@ -85,7 +86,6 @@ fn check_ballast(world: &World, machine: usize, database: usize, sent: Sent, key
 
 /// Writes keys and hash fields that expire soon, and checks that a key is gone when its time is over.
 pub async fn cache(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
-    world.history.borrow_mut().has_other_keys = true;
     let mut connection = Connection::open(world, Node::ingress(world.writable(step.machine)), 0).await?;
     let (rounds, longest) = (dice.between(5, 40), dice.pick(&[10, 1000, 10_000]));
     for _ in 0..rounds {
@@ -102,24 +102,25 @@ pub async fn cache(world: &'static World, step: Step, dice: &mut Dice) -> Option
             1 => format!("HSETEX {key}:hash EX 100000 FIELDS 1 {} {value}", dice.below(3)),
             _ => format!("SET {key} {value} PX {ms}"),
         };
+        world.history.borrow_mut().other_keys.extend([key.clone(), format!("{key}:hash")]);
+        let written = kernel::now();
         if connection.call(line).await?.is_ok() && dice.chance(10) {
             kernel::sleep(Duration::from_millis(ms as u64 + 20)).await;
             let reply = connection.call(format!("GET {key}")).await?;
-            checks::key_has_expired(&world.history.borrow(), &key, &reply);
+            checks::key_has_expired(&world.history.borrow(), &key, written, &reply);
         }
         kernel::sleep(step.length / rounds as u32).await;
     }
     Some(())
 }
 
-/// Adds to a stream, and reads and acknowledges in a consumer group. It stops if its stream is flushed or evicted, or if a
-/// follower may have been promoted without its last writes.
+/// Adds to a stream, and reads and acknowledges in a consumer group. It stops if its stream is flushed or evicted.
 pub async fn consumer(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
-    world.history.borrow_mut().has_other_keys = true;
     let start = world.stamp();
     let mut connection = Connection::open(world, Node::ingress(world.writable(step.machine)), 0).await?;
     let near = dice.pick(&world.books.borrow().select(|_| true));
     let key = format!("{}:stream:{}", world.books.borrow().records[near].keys[0], connection.id);
+    world.history.borrow_mut().other_keys.insert(key.clone());
     let mut call = async |line: String| connection.call(line).await.filter(|reply| reply.error().is_none());
     call(format!("XGROUP CREATE {key} group 0 MKSTREAM")).await?;
     let (rounds, mut unacknowledged) = (dice.between(5, 40), 0);
@@ -131,10 +132,8 @@ pub async fn consumer(world: &'static World, step: Step, dice: &mut Dice) -> Opt
             false => unacknowledged += 1,
         }
         let pending = call(format!("XPENDING {key} group")).await?;
-        if world.history.borrow().has_handover_since(start.tick) {
-            break;
-        }
-        checks::group_remembers(&key, &read, &pending, unacknowledged);
+        let exception = NOT_FOLLOWED.when(world.history.borrow().has_handover_since(start.tick));
+        checks::group_remembers(&key, &read, &pending, unacknowledged, exception);
         kernel::sleep(step.length / rounds as u32).await;
     }
     Some(())

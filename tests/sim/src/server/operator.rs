@@ -13,6 +13,7 @@ use super::dice::Dice;
 use super::history::{Aof, Ending, Span};
 use super::machine::Restart;
 use super::plan::Step;
+use super::rest::healed;
 use super::setup::yes_or_no;
 use super::topology::{View, survey};
 use super::world::World;
@@ -191,6 +192,29 @@ pub async fn fail_over(world: &'static World, dice: &mut Dice) {
         }
         world.order(node, if is_forced { "CLUSTER FAILOVER FORCE" } else { "CLUSTER FAILOVER" }).await;
     }
+}
+
+/// Gives a replica to a shard that has no node on its machine. It is done only in a cluster at rest.
+pub async fn change_shard(world: &'static World, dice: &mut Dice) -> Option<()> {
+    let (views, mut choices) = (healed(world).await.ok()?, Vec::new());
+    for replica in views.iter().filter(|view| !view.is_master()) {
+        let neighbors = views.iter().filter(|view| view.node.machine == replica.node.machine);
+        let is_elsewhere = |master: &&View| {
+            master.is_master()
+                && !neighbors.clone().any(|view| view.node == master.node || view.follows(master))
+        };
+        choices.extend(views.iter().filter(is_elsewhere).map(|master| (replica, master)));
+    }
+    let (replica, master) = (!choices.is_empty()).then(|| dice.pick(&choices))?;
+    {
+        let history = &mut *world.history.borrow_mut();
+        history.shard_changes += 1;
+        history.new_replicas.insert(replica.node.machine);
+        history
+            .lone_masters
+            .extend(views.iter().find(|view| replica.follows(view)).map(|view| view.node.machine));
+    }
+    world.order(replica.node, format!("CLUSTER REPLICATE {}", master.myself.id)).await.map(drop)
 }
 
 /// Flushes a process that has all slots, or one core. That must not touch the slots of other nodes.

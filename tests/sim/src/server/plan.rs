@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::dice::Dice;
 use super::setup::{Setup, Shape};
-use super::{durations, move_plan};
+use super::{durations, history_plan, move_plan};
 
 /// All seeds from this one on have followers, so that a run can have only that shape.
 const FIRST_FOLLOWED_SEED: u64 = 1_000_000_000;
@@ -18,17 +18,14 @@ const FIRST_FOLLOWED_SEED: u64 = 1_000_000_000;
 /// From this one on they have `synchronous-replication` instead.
 const FIRST_SYNCHRONOUS_SEED: u64 = 2_000_000_000;
 
-/// The families of seeds, each with its first.
+/// The names of the families of seeds, and the first of each. The general seeds include some plans of all the others.
 pub const FAMILIES: &[(&str, u64)] = &[
     ("general", 1),
+    ("histories", history_plan::SEEDS.start),
     ("moves", move_plan::SEEDS.start),
     ("followers", FIRST_FOLLOWED_SEED),
     ("synchronous", FIRST_SYNCHRONOUS_SEED),
 ];
-
-/// Sets the dice that give followers to some of the other seeds. With this number, they spare the seeds that have found
-/// a fault in another shape.
-const FOLLOWED_SALT: u64 = 10_345 << 32;
 
 /// What a step does. `play` names the function for each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +33,9 @@ pub enum Action {
     Client,
     Workers,
     SlowScript,
+    Scripts,
+    Onlookers,
+    ReadReplica,
     Cache,
     Census,
     Consumer,
@@ -55,6 +55,7 @@ pub enum Action {
     RefuseWrites,
     Pause,
     Failover,
+    ChangeShard,
     Promote,
     SwitchRoles,
     Flush,
@@ -73,8 +74,12 @@ pub enum Action {
     Delay,
     Reset,
     Stall,
+    Hang,
     Stop,
+    Survive,
     StepClock,
+    /// Waits until the steps before it have ended and the cluster is at rest. The times of later steps count from then.
+    Settle,
 }
 
 /// Something that a client, the operator or the environment does.
@@ -113,6 +118,9 @@ fn weights(setup: &Setup) -> Vec<(Action, usize)> {
     vec![
         (Action::Workers, 10),
         (Action::SlowScript, 12),
+        (Action::Scripts, 10),
+        (Action::Onlookers, 5),
+        (Action::ReadReplica, only(has_replicas, 15)),
         (Action::Cache, 4),
         (Action::Census, only(is_standalone, 8)),
         (Action::Consumer, only(is_standalone, 4)),
@@ -148,6 +156,7 @@ fn weights(setup: &Setup) -> Vec<(Action, usize)> {
         (Action::Delay, only(!is_single, 10)),
         (Action::Reset, if is_single { 2 } else { 5 }),
         (Action::Stall, 7),
+        (Action::Hang, only(is_standalone, 3)),
         (
             Action::Stop,
             if is_single {
@@ -167,6 +176,8 @@ impl Action {
     fn client_length(self) -> Option<(usize, usize)> {
         match self {
             Action::Client | Action::Workers | Action::Cache | Action::ReadFollower => Some((2000, 300_000)),
+            Action::ReadReplica => Some((20_000, 2_000_000)),
+            Action::Scripts | Action::Onlookers => Some((2000, 100_000)),
             Action::SlowScript => Some((12_000, 500_000)),
             Action::Census | Action::Consumer | Action::Subscribers => Some((2000, 60_000)),
             _ => None,
@@ -184,7 +195,7 @@ impl Action {
     /// How many such steps a run has at most. Restarts take much CPU time, and many of them excuse too much.
     fn most(self) -> usize {
         match self {
-            Action::Balance | Action::KillWhileForming | Action::Subscribers => 1,
+            Action::Balance | Action::KillWhileForming | Action::Subscribers | Action::Hang => 1,
             Action::Kill | Action::PowerCut | Action::LoseDisk | Action::ChangeCores => 2,
             Action::Flush | Action::Resync => 2,
             Action::MoveSlots | Action::BackgroundSave => 4,
@@ -197,12 +208,19 @@ impl Plan {
     /// The plan of a seed.
     pub fn draw(seed: u64) -> Plan {
         let dice = &mut Dice::new(seed);
-        let is_synchronous = seed >= FIRST_SYNCHRONOUS_SEED;
-        if move_plan::SEEDS.contains(&seed) || is_synchronous && seed.is_multiple_of(4) {
+        let is_general = seed < history_plan::SEEDS.start;
+        if history_plan::SEEDS.contains(&seed) || is_general && dice.chance(3) {
+            return history_plan::draw(dice);
+        }
+        let is_synchronous = seed >= FIRST_SYNCHRONOUS_SEED || is_general && dice.chance(5);
+        if move_plan::SEEDS.contains(&seed)
+            || is_synchronous && dice.chance(25)
+            || is_general && dice.chance(2)
+        {
             return move_plan::draw(dice, is_synchronous);
         }
-        let is_followed = seed >= FIRST_FOLLOWED_SEED || Dice::new(seed + FOLLOWED_SALT).chance(17);
-        let setup = Setup::draw(dice, is_followed && !is_synchronous, is_synchronous);
+        let is_followed = !is_synchronous && (!is_general || dice.chance(17));
+        let setup = Setup::draw(dice, is_followed, is_synchronous);
         let mut actions = draw_actions(&setup, dice);
         // The clients are placed last, so that they are at work when something else happens.
         actions.sort_by_key(|action| action.client_length().is_some());
@@ -222,6 +240,10 @@ impl Plan {
                 Some(range) => range,
                 None if setup.is_synchronous && matches!(action, Action::Cut | Action::Stop) => {
                     (200_000, 2 * setup.node_timeout.as_micros() as usize)
+                }
+                None if action == Action::Hang => {
+                    let timeout = setup.node_timeout.as_micros() as usize;
+                    (timeout, 3 * timeout)
                 }
                 None => (longest / 100, longest),
             };
@@ -295,6 +317,9 @@ fn draw_actions(setup: &Setup, dice: &mut Dice) -> Vec<Action> {
         actions.push(dice.pick(&crashes));
     }
     actions.extend(vec![Action::Client; dice.between(4, 10)]);
+    if actions.contains(&Action::MoveSlots) && dice.chance(40) {
+        actions.push(Action::Scripts);
+    }
     if setup.has_followers() {
         actions.extend(vec![Action::ReadFollower; dice.between(3, 6)]);
     }

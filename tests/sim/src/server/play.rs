@@ -13,7 +13,7 @@ use super::requests::{Operation, Request, library};
 use super::rest::{self, answer, eventually, healed};
 use super::setup::{Shape, address};
 use super::world::World;
-use super::{faults, followers, handovers, moves, observers, operator, searcher};
+use super::{availability, faults, followers, handovers, moves, observers, operator, searcher};
 
 /// Plays a plan. A broken promise ends the run by `kernel::fail`.
 pub async fn play(plan: Plan) {
@@ -89,9 +89,12 @@ async fn fill(world: &'static World) {
 }
 
 async fn take_all(world: &'static World, steps: Vec<Step>) {
-    let tasks: Vec<_> = steps.into_iter().map(|step| kernel::spawn(take(world, step))).collect();
-    for task in tasks {
-        task.await;
+    let is_barrier = |step: &Step| step.action == Action::Settle;
+    for together in steps.chunk_by(|one, next| !is_barrier(one) && !is_barrier(next)) {
+        let tasks: Vec<_> = together.iter().map(|step| kernel::spawn(take(world, *step))).collect();
+        for task in tasks {
+            task.await;
+        }
     }
 }
 
@@ -119,6 +122,9 @@ async fn act(world: &'static World, step: Step, dice: &mut Dice) {
         Action::Client => clients::mixed(world, step, dice).await,
         Action::Workers => clients::workers(world, step, dice).await,
         Action::SlowScript => clients::slow_script(world, step, dice).await,
+        Action::Scripts => clients::scripts(world, step, dice).await,
+        Action::Onlookers => clients::onlookers(world, step, dice).await,
+        Action::ReadReplica => clients::replica_reader(world, step, dice).await,
         Action::Cache => _ = observers::cache(world, step, dice).await,
         Action::Census => _ = observers::census(world, step, dice).await,
         Action::Search => _ = searcher::search(world, step, dice).await,
@@ -139,6 +145,7 @@ async fn act(world: &'static World, step: Step, dice: &mut Dice) {
         Action::RefuseWrites => operator::refuse_writes(world, step).await,
         Action::Pause => _ = operator::pause(world, step, dice).await,
         Action::Failover => operator::fail_over(world, dice).await,
+        Action::ChangeShard => _ = operator::change_shard(world, dice).await,
         Action::Promote | Action::SwitchRoles => handovers::hand_over(world, step, dice).await,
         Action::Flush => _ = operator::flush(world, step, dice).await,
         Action::KillScript => _ = world.order(port, dice.pick(&["SCRIPT KILL", "FUNCTION KILL"])).await,
@@ -154,6 +161,9 @@ async fn act(world: &'static World, step: Step, dice: &mut Dice) {
         Action::Reset => faults::reset(world, step, dice),
         Action::Stall => _ = faults::stall(world, step, dice).await,
         Action::Stop => _ = faults::stop(world, step).await,
+        Action::Hang => _ = availability::hang(world, step, dice).await,
+        Action::Survive => _ = availability::survive(world, step, dice).await,
+        Action::Settle => rest::settle(world).await,
         Action::StepClock => faults::step_clock(world, step, dice).await,
     }
 }

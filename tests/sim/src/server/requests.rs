@@ -5,22 +5,32 @@ use std::time::Duration;
 use super::books::{Books, Effect, Kind, Outcome, Reading, Record, Sent, Source, Stamp};
 use super::checks::{self, Judge};
 use super::connection::{Command, Connection, Node, Value};
+use super::refusals::HALFWAY;
 use super::setup::Shape;
 use super::world::World;
 
-/// Adds an element to both keys, and computes in between. Its arguments are the microseconds to compute, and the
-/// command without its key.
-const SCRIPT: &str = "redis.call(ARGV[2], KEYS[1], unpack(ARGV, 3)) \
-                      local last = os.clock() + ARGV[1] / 1e6 while os.clock() < last do end \
-                      redis.call(ARGV[2], KEYS[2], unpack(ARGV, 3)) return ARGV[1]";
+/// A script that adds an element to both keys with `command`, and computes in between. Its arguments are the microseconds
+/// to compute, the keys in case they are not `declared`, and the command without its key.
+fn script(command: &str, declared: usize) -> String {
+    let [a, b] = [["ARGV[2]", "ARGV[3]"], ["KEYS[1]", "ARGV[3]"], ["KEYS[1]", "KEYS[2]"]][declared];
+    format!(
+        "redis.call({command}, {a}, unpack(ARGV, 5)) \
+         local last = os.clock() + ARGV[1] / 1e6 while os.clock() < last do end \
+         local reply = redis.pcall({command}, {b}, unpack(ARGV, 5)) \
+         if type(reply) == 'table' then return {{err = '{HALFWAY}' .. reply.err}} end return ARGV[1]"
+    )
+}
 
 /// Pushes a job, and then computes. Clients that are blocked on the queue must wait for its end.
 const SLOW_PUSH: &str = "local length = redis.call('RPUSH', KEYS[1], ARGV[2]) \
                          local last = os.clock() + ARGV[1] / 1e6 while os.clock() < last do end return length";
 
-/// The library whose function `add` does the same as [`SCRIPT`].
+/// The library whose functions do the same as [`script`], for each number of declared keys.
 pub fn library() -> String {
-    format!("#!lua name=books\nredis.register_function('add', function(KEYS, ARGV) {SCRIPT} end)")
+    let function = |keys| {
+        format!("redis.register_function('add{keys}', function(KEYS, ARGV) {} end)", script("ARGV[4]", keys))
+    };
+    format!("#!lua name=books\n{}", [0, 1, 2].map(function).join(" "))
 }
 
 /// What a client asks for. A side is one of the two keys of a record.
@@ -35,6 +45,8 @@ pub enum Operation {
     Script {
         micros: usize,
         call: ScriptCall,
+        /// How many of the two keys it declares.
+        declared: usize,
     },
     Replace,
     Delete,
@@ -162,6 +174,7 @@ fn elements(kind: Kind, reply: &Value) -> Option<Vec<&str>> {
 /// What the `replies` to [`reading`] show, of one `side` or of both. Returns `None` if they cannot be such replies.
 pub fn parse_reading(
     judge: &Judge<'_>,
+    node: Node,
     record: usize,
     side: Option<usize>,
     sent: Sent,
@@ -172,8 +185,7 @@ pub fn parse_reading(
     let numbers = |reply: &Value| -> Option<Vec<usize>> {
         Some(elements(kind, reply)?.iter().map(|element| judge.origin(record, element)).collect())
     };
-    let mut reading =
-        Reading { record, sent, sides: [None, None], waiting: Vec::new(), source, ingress: None };
+    let mut reading = Reading { record, sent, sides: [None, None], waiting: Vec::new(), source, node };
     match (side, replies) {
         (Some(side), [reply]) => reading.sides[side] = Some(numbers(reply)?),
         (None, [first, second]) if kind == Kind::Queue => {
@@ -212,11 +224,21 @@ impl Operation {
         let add = |side: usize| Command::from(format!("{name} {} {arguments}", record.keys[side]));
         let transaction =
             |commands: Vec<Command>| [vec!["MULTI".into()], commands, vec!["EXEC".into()]].concat();
+        // The ingress runs such a script without its lock, once it knows the text.
+        let add_by_script = |side: usize| {
+            let script = format!("return redis.call('{name}', KEYS[1], unpack(ARGV))");
+            eval(&script, &format!("1 {} {arguments}", record.keys[side]))
+        };
+        let is_variant = sent.at.tick.is_multiple_of(4);
         let line = match self {
-            // The ingress runs such a script without its lock, once it knows the text.
-            Operation::Add { side } if sent.at.tick.is_multiple_of(4) => {
-                let script = format!("return redis.call('{name}', KEYS[1], unpack(ARGV))");
-                return vec![eval(&script, &format!("1 {} {arguments}", record.keys[side]))];
+            Operation::Add { side } if is_variant => return vec![add_by_script(side)],
+            Operation::Transaction if is_variant => return transaction(vec![add(0), add_by_script(1)]),
+            // After a first write, which changes nothing, the move must not be refused.
+            Operation::Advance { blocks: None } if is_variant => {
+                return transaction(vec![
+                    format!("LTRIM {b} 0 -1").into(),
+                    format!("LMOVE {b} {a} LEFT RIGHT").into(),
+                ]);
             }
             Operation::Add { side } => return vec![add(side)],
             Operation::Push => return vec![add(1)],
@@ -224,13 +246,17 @@ impl Operation {
                 return vec![eval(SLOW_PUSH, &format!("1 {b} {micros} {element}"))];
             }
             Operation::Transaction | Operation::Watched(_) => return transaction(vec![add(0), add(1)]),
-            Operation::Script { micros, call } => {
-                let rest = format!("2 {a} {b} {micros} {name} {arguments}");
-                let eval = eval(SCRIPT, &rest);
+            Operation::Script { micros, call, declared } => {
+                let keys: String = record.keys[..declared].iter().map(|key| format!("{key} ")).collect();
+                let rest = format!("{declared} {keys}{micros} {a} {b} {name} {arguments}");
+                // Only with the name of the command does the text show which arguments are keys.
+                let command =
+                    if micros.is_multiple_of(2) { format!("'{name}'") } else { "ARGV[4]".to_owned() };
+                let eval = eval(&script(&command, declared), &rest);
                 match call {
                     ScriptCall::Eval => return vec![eval],
                     ScriptCall::InTransaction => return transaction(vec![eval, reading(record, 0).into()]),
-                    ScriptCall::Function => format!("FCALL add {rest}"),
+                    ScriptCall::Function => format!("FCALL add{declared} {rest}"),
                 }
             }
             Operation::Replace => format!("MSET {a} {element}, {b} {element},"),
@@ -281,6 +307,7 @@ impl Request {
         let write = self.operation.effect().map(|(effect, sides)| {
             let write = books.enter(self.record, effect, sides, sent);
             write.padding = self.padding;
+            write.hides_keys = matches!(self.operation, Operation::Script { declared: 0..2, .. });
             (write.is_to_ingress, write.machine) = (connection.node.is_ingress(), connection.node.machine);
             let may_split = world.setup.splits_commands && write.is_to_ingress;
             write.is_split = may_split && matches!(effect, Effect::Replace | Effect::Clear);
@@ -375,7 +402,10 @@ impl Pending {
             }
             Some(error) => {
                 checks::reply_fits(command, reply, reply.error().is_some());
-                judge(world, |judge| judge.error(command, error))
+                judge(world, |judge| {
+                    let write = self.write.map(|number| &judge.books.writes[number]);
+                    judge.error(node, &judge.books.records[self.request.record], write, command, error)
+                })
             }
             None => {
                 let outcome = self.accept(world, node, reply);
@@ -407,6 +437,9 @@ impl Pending {
         let fits = match (operation, reply) {
             (_, Value::Array(items)) if items.iter().any(|item| item.error().is_some()) => {
                 return Some(Outcome::Unknown);
+            }
+            (Operation::Advance { .. }, Value::Array(items)) => {
+                return self.accept(world, node, items.last()?);
             }
             (Operation::Watched(_) | Operation::Pop { .. } | Operation::Advance { .. }, Value::Null) => {
                 return Some(Outcome::Refused);
@@ -468,18 +501,18 @@ impl Pending {
         reply: &Value,
     ) -> Option<()> {
         let replies = if side.is_some() { std::slice::from_ref(reply) } else { reply.items() };
-        if source == Source::Replica && judge(world, |judge| judge.replicas_may_lag()) {
-            return Some(());
-        }
         let reading = judge(world, |judge| {
-            let reading = parse_reading(judge, self.request.record, side, self.sent, source, replies)?;
-            let reading = Reading { ingress: node.is_ingress().then_some(node.machine), ..reading };
+            let reading = parse_reading(judge, node, self.request.record, side, self.sent, source, replies)?;
             judge.reading(&reading);
             Some(reading)
         })?;
         // The ingress of a process of replicas serves reads, and what it shows may be lost with the master.
         if !node.is_ingress() || world.setup.shape != Shape::Pair || world.setup.is_synchronous {
-            world.books.borrow_mut().confirm(&reading, world.stamp());
+            let (books, now) = (&mut *world.books.borrow_mut(), world.stamp());
+            if source.is_master() {
+                books.enter_sightings(&reading, now);
+            }
+            books.confirm(&reading, now);
         }
         Some(())
     }

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use kernel::Link;
 
-use super::books::Source;
+use super::books::{Outcome, Sent, Source};
 use super::checks::{self, FILES_EQUAL, HEALS, MEMORY, ONE_OWNER, PATIENCE, REPLICAS_EQUAL, Unmet};
 use super::clients::Client;
 use super::connection::{Command, Connection, Node, Value};
 use super::dice::Dice;
 use super::moves::is_migrating;
-use super::requests::Request;
+use super::requests::{Request, judge, parse_reading, reading};
+use super::tally::OLD_IMPORT;
 use super::topology::{View, survey};
 use super::world::World;
 use super::{followers, synchronous};
@@ -69,6 +70,7 @@ async fn cancel_old_imports(world: &'static World, views: &[View]) {
             .any(|end| end.machine == node.machine && end.files.failing_since.is_some());
         for slot in myself.importing.iter().filter(|_| could_not_save) {
             if world.ask(*node, format!("CLUSTER COUNTKEYSINSLOT {slot}")).await == Some(Value::Integer(0)) {
+                OLD_IMPORT.count();
                 world.order(*node, format!("CLUSTER SETSLOT {slot} STABLE")).await;
             }
         }
@@ -98,21 +100,73 @@ async fn healed_cluster(world: &'static World, machine: usize) -> Result<Vec<Vie
 pub async fn check(world: &'static World) {
     let dice = &mut Dice::new(world.setup.seed);
     kernel::note("all steps have ended");
+    check_data(world).await;
+    judge(world, |judge| judge.count_writes());
+    let machine = dice.below(world.setup.machines);
+    compare_files(world, machine).await;
+    flush_and_measure(world, machine).await;
+}
+
+/// Waits until the cluster is at rest, and checks its data. Returns the views of its cores.
+async fn check_data(world: &'static World) -> Vec<View> {
+    judge(world, |judge| judge.note_covered());
     // A failover or a failure report that is still under way can disturb any of these once more.
-    eventually(async || {
+    let views = eventually(async || {
         // A full sync gives a follower new work, so this comes first.
         followers::compare(world).await?;
         let views = healed(world).await?;
         read_all_records(world).await?;
         compare_replicas(world, &views).await?;
-        count_keys(world, &views).await
+        count_keys(world, &views).await.map(|()| views)
     })
     .await;
     kernel::count(ONE_OWNER);
     kernel::count(HEALS);
-    let machine = dice.below(world.setup.machines);
-    compare_files(world, machine).await;
-    flush_and_measure(world, machine).await;
+    judge(world, |judge| judge.pipelines_are_in_order());
+    views
+}
+
+/// Checks a cluster with replicas between two operations. The next fault then counts as the first.
+pub async fn settle(world: &'static World) {
+    let began = kernel::now();
+    let views = check_data(world).await;
+    kernel::note("the cluster is at rest");
+    let (verdicts, library_loss) = judge(world, |judge| {
+        let verdicts =
+            judge.books.writes.iter().map(|write| match write.confirmed >= began && !write.clears() {
+                true => (None, None),
+                false => (judge.loss(write).or(judge.loss_of_key(write)), judge.in_one_key(write, None)),
+            });
+        (Vec::from_iter(verdicts), judge.library_loss())
+    });
+    for (write, verdict) in world.books.borrow_mut().writes.iter_mut().zip(verdicts) {
+        ((write.old_loss, write.old_tear), write.last_missed) = (verdict, None);
+        if write.outcome == Outcome::Applied {
+            (write.replicated, write.replicas) = (Some(world.stamp()), usize::MAX);
+        }
+    }
+    let history = &mut *world.history.borrow_mut();
+    history.forget_faults();
+    history.library_loss = library_loss;
+    let is_lone = |view: &&View| view.is_master() && !views.iter().any(|other| other.follows(view));
+    history.lone_masters = views.iter().filter(is_lone).map(|view| view.node.machine).collect();
+}
+
+/// Reads each key of a record from its owner. At rest, that is as good as a transaction.
+async fn read_apart(world: &'static World, record: usize, database: usize) -> Option<()> {
+    let (sent, slots) =
+        (Sent { connection: 0, at: world.stamp() }, world.books.borrow().records[record].slots);
+    let (owners, mut replies) = (slots.map(|slot| world.routes.borrow().get(&slot).copied()), Vec::new());
+    for (side, owner) in owners.into_iter().enumerate() {
+        let line = reading(&world.books.borrow().records[record], side);
+        replies.push(Connection::open(world, owner?, database).await?.call(line).await?);
+    }
+    let found = judge(world, |judge| {
+        parse_reading(judge, owners[0]?, record, None, sent, Source::MasterAtRest, &replies)
+            .inspect(|found| judge.reading(found))
+    })?;
+    world.books.borrow_mut().confirm(&found, world.stamp());
+    Some(())
 }
 
 async fn read_all_records(world: &'static World) -> Result<(), Unmet> {
@@ -122,7 +176,11 @@ async fn read_all_records(world: &'static World) -> Result<(), Unmet> {
         for record in records {
             let request = Request::read_all(&world.books.borrow(), record, Source::MasterAtRest);
             let crosses_slots = world.books.borrow().records[record].crosses_slots();
-            if !clients[usize::from(crosses_slots)].send(&[request]).await {
+            let is_read = match crosses_slots && !world.setup.is_standalone() {
+                true => read_apart(world, record, database).await.is_some(),
+                false => clients[usize::from(crosses_slots)].send(&[request]).await,
+            };
+            if !is_read {
                 return Err((HEALS, format!("{} cannot be read", world.books.borrow().records[record])));
             }
         }
@@ -189,7 +247,7 @@ async fn digests(world: &'static World, machine: usize) -> Result<Vec<String>, U
 /// Starts the spare machine from a copy of the files of another, and compares their data.
 async fn compare_files(world: &'static World, index: usize) {
     let (machine, spare) = (&world.machines[index], &world.machines[world.setup.machines]);
-    if world.history.borrow().has_other_keys {
+    if !world.history.borrow().other_keys.is_empty() {
         // Keys that expire during the comparison would spoil it. A clock step can have given them more time.
         let ms = if world.history.borrow().has_clock_steps { 16_000 } else { 500 };
         kernel::sleep(Duration::from_millis(ms)).await;

@@ -14,6 +14,7 @@ use base::probe::Mark;
 
 use super::scenario::is_mark;
 use super::seed::Replay;
+use super::tally;
 
 /// The first argument of a worker.
 pub const WORKER: &str = "--worker";
@@ -59,12 +60,15 @@ impl Totals {
     }
 
     fn print_counts(&self) {
-        for (title, of_marks) in [("checks and exceptions", false), ("marks", true)] {
+        for (title, of_marks) in [("checks", false), ("marks", true)] {
             println!("{:>7} {:>10}  {title}", "seeds", "times");
-            for (name, (seeds, sum)) in self.counts.iter().filter(|(name, _)| is_mark(name) == of_marks) {
+            for (name, (seeds, sum)) in
+                self.counts.iter().filter(|(name, _)| is_mark(name) == of_marks && !tally::is_own(name))
+            {
                 println!("{seeds:>7} {sum:>10}  {name}");
             }
         }
+        tally::print(&self.counts);
         let names = Mark::ALL.iter().map(|mark| mark.name());
         let missed: Vec<&str> = names.filter(|name| !self.counts.contains_key(*name)).collect();
         println!(

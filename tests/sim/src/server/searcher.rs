@@ -4,6 +4,7 @@ use super::checks::{self, INDEX_IS_TRUE};
 use super::connection::{Connection, Node, Value};
 use super::dice::Dice;
 use super::plan::Step;
+use super::tally::{NOT_FOLLOWED, OLD_TIME};
 use super::world::World;
 
 /// The keys whose color is `color`, in the replies to a read of each. `None` if a read has failed.
@@ -14,7 +15,6 @@ fn scanned<'a>(keys: &'a [String], replies: &[Value], color: &str) -> Option<Vec
 }
 
 pub async fn search(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
-    world.history.borrow_mut().has_other_keys = true;
     let (start, machine) = (world.stamp(), world.writable(step.machine));
     let mut connection = Connection::open(world, Node::ingress(machine), 0).await?;
     let mut searcher = Connection::open(world, world.some_port(machine, dice), 0).await?;
@@ -23,6 +23,7 @@ pub async fn search(world: &'static World, step: Step, dice: &mut Dice) -> Optio
         format!("doc:{}:{number}", world.books.borrow().records[near].keys[0])
     }));
     keys.sort_unstable();
+    world.history.borrow_mut().other_keys.extend(keys.clone());
     let is_json = dice.chance(50);
     let (create, read) = match is_json {
         true => ("ON JSON PREFIX 1 doc: SCHEMA $.color AS color TAG", "JSON.GET KEY .color"),
@@ -54,15 +55,16 @@ pub async fn search(world: &'static World, step: Step, dice: &mut Dice) -> Optio
         let before = connection.transaction(&reads).await?;
         let in_slices = searcher.call(query).await?;
         let after = connection.transaction(&[&reads[..], &[query]].concat()).await?;
-        if world.history.borrow().has_handover_since(start.tick) || world.history.borrow().has_clock_steps {
-            break;
-        }
+        let history = || world.history.borrow();
+        let exception = NOT_FOLLOWED
+            .when(history().has_handover_since(start.tick))
+            .or(OLD_TIME.when(history().has_clock_steps));
         let (before, wanted) = (scanned(&keys, before.items(), "red"), scanned(&keys, after.items(), "red"));
         for reply in after.items().last().into_iter().chain((before == wanted).then_some(&in_slices)) {
             if let (Some(wanted), [Value::Integer(total), found @ ..]) = (&wanted, reply.items()) {
                 let holds = *total as usize == wanted.len()
                     && found.iter().map(Value::text).eq(wanted.iter().copied());
-                checks::require(INDEX_IS_TRUE, holds, || {
+                checks::require_or(INDEX_IS_TRUE, holds, exception, || {
                     format!("a search finds {reply}, and a scan {wanted:?}")
                 });
             }

@@ -13,7 +13,7 @@ use super::durations;
 /// The port of the first core of every process.
 pub const FIRST_PORT: u16 = 7000;
 pub const INGRESS_PORT: u16 = 6000;
-pub const MOST_CORES: usize = 4;
+pub const MOST_CORES: usize = 16;
 pub const MOST_MACHINES: usize = 3;
 
 /// How the processes belong together. Each has a machine of its own.
@@ -26,7 +26,8 @@ pub enum Shape {
     Pair,
     /// A cluster of masters.
     Masters,
-    /// Three processes, each with a master and the replicas of one or both others.
+    /// Three processes, each with a master and the replicas of one or both others. With four cores, each has two
+    /// masters and two replicas.
     Replicated,
     /// Processes that each have all slots. One is the master, and the others are its *followers*: replicas as a whole,
     /// by REPLICAOF on the ingress.
@@ -44,6 +45,8 @@ pub struct Setup {
     followers: Vec<(usize, usize)>,
     /// `synchronous-replication`.
     pub is_synchronous: bool,
+    /// `synchronous-replication-cross-slot`.
+    pub allows_cross_slot: bool,
     pub databases: usize,
     pub appendonly: bool,
     /// `appendfsync` is `always`, and not `everysec`.
@@ -96,6 +99,11 @@ pub fn address(machine: usize) -> Ipv4Addr {
     Ipv4Addr::new(10, 0, 0, machine as u8 + 1)
 }
 
+/// The number of cores of a standalone process. Many cores take much CPU time, so they are rare.
+fn some_cores(dice: &mut Dice) -> usize {
+    dice.weighted(&[(1, 13), (2, 44), (3, 25), (4, 13), (5, 2), (8, 2), (MOST_CORES, 1)])
+}
+
 impl Setup {
     pub fn draw(dice: &mut Dice, is_followed: bool, is_synchronous: bool) -> Setup {
         let shapes = [(Shape::Single, 62), (Shape::Pair, 14), (Shape::Masters, 12), (Shape::Replicated, 12)];
@@ -105,18 +113,16 @@ impl Setup {
             () => dice.weighted(&shapes),
         };
         let (machines, cores) = match shape {
-            Shape::Single => (1, dice.pick(&[1, 2, 2, 2, 2, 3, 3, MOST_CORES])),
-            Shape::Pair => (2, dice.between(1, 2)),
+            Shape::Single => (1, some_cores(dice)),
+            Shape::Pair => (2, dice.pick(&[1, 1, 2, 2, 2, 3])),
             Shape::Masters => (dice.between(2, 3), dice.between(1, 2)),
             Shape::Replicated if is_synchronous && dice.chance(25) => (3, 3),
-            Shape::Replicated => (3, 2),
-            Shape::Followed => (dice.between(2, MOST_MACHINES), dice.pick(&[1, 2, 2, 2, 3, 3, MOST_CORES])),
+            Shape::Replicated => (3, if dice.chance(8) { 4 } else { 2 }),
+            Shape::Followed => (dice.between(2, MOST_MACHINES), some_cores(dice)),
         };
         let followers = (1..machines)
             .filter(|_| is_followed)
-            .map(|machine| {
-                (dice.pick(&[1, 2, 2, 3, MOST_CORES]), if dice.chance(35) { machine - 1 } else { 0 })
-            })
+            .map(|machine| (some_cores(dice), if dice.chance(35) { machine - 1 } else { 0 }))
             .collect();
         let (appendonly, has_save_points) = (dice.chance(50), dice.chance(75));
         let mut tuning = vec![
@@ -142,6 +148,7 @@ impl Setup {
             cores,
             followers,
             is_synchronous,
+            allows_cross_slot: is_synchronous && dice.chance(40),
             databases: if dice.chance(15) { 2 } else { 1 },
             appendonly,
             syncs_always: dice.chance(45),
@@ -172,7 +179,12 @@ impl Setup {
 
     /// The number of replicas that each master begins with.
     pub fn replicas(&self) -> usize {
-        if self.shape == Shape::Replicated { self.cores - 1 } else { usize::from(self.has_replicas()) }
+        if self.shape == Shape::Replicated && self.cores == 3 { 2 } else { usize::from(self.has_replicas()) }
+    }
+
+    /// How many of the records have keys in two slots. Where these are in different processes, most requests are refused.
+    pub fn cross_slot_percent(&self) -> usize {
+        if self.is_standalone() || self.shape == Shape::Pair || self.cores == 4 { 50 } else { 25 }
     }
 
     pub fn has_followers(&self) -> bool {
@@ -204,6 +216,9 @@ impl Setup {
             ("ingress-split-commands", yes_or_no(self.splits_commands).to_owned()),
             ("ingress-parallel-scripts", yes_or_no(self.has_parallel_scripts).to_owned()),
         ];
+        if self.allows_cross_slot {
+            directives.push(("synchronous-replication-cross-slot", "yes".to_owned()));
+        }
         if self.drops_replicas {
             directives.push(("client-output-buffer-limit", "replica 32kb 0 0".to_owned()));
         }

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use kernel::Process;
 
-use super::checks::{Exception, FORCED, HEALS, Judge, NO_MEMBER_SURVIVES, Unmet};
+use super::checks::{HEALS, Judge, Unmet};
 use super::history::{Aof, End, Ending};
 use super::operator::POLL;
 use super::rest::answer;
+use super::tally::{Exception, FORCED, NO_MEMBER_SURVIVES};
 use super::topology::{View, survey};
 use super::world::World;
 
@@ -41,7 +42,13 @@ pub async fn all_are_in_sync(world: &'static World, views: &[View]) -> Result<()
             !view.is_master() || replicas.clone().any(|other| other.node.machine != view.node.machine);
         let (info, replicas) = (answer(world, view.node, "CLUSTER INFO").await?, replicas.count());
         let found = (info.field("cluster_synchronous_replication"), info.number("cluster_in_sync_replicas"));
-        if replicas > 0 && found != (if is_spread { "ok" } else { "no-replica" }, replicas as i64) {
+        let is_right = match found.0 {
+            "ok" => is_spread,
+            "cross-slot" => is_spread && world.setup.allows_cross_slot,
+            "no-replica" => !is_spread,
+            _ => false,
+        };
+        if replicas > 0 && !(is_right && found.1 == replicas as i64) {
             return Err((
                 HEALS,
                 format!("{} reports {found:?} for a shard with {replicas} replicas", view.node),
@@ -59,7 +66,7 @@ pub async fn watch_recovery(world: &'static World) {
         let views = survey(world, 0).await;
         if views.len() == world.cores().len() && all_are_in_sync(world, &views).await.is_ok() {
             let history = &mut *world.history.borrow_mut();
-            history.recovered_ends = history.recovered_ends.max(ends);
+            history.recovered_ends = history.recovered_ends.max(ends).min(history.ends.len());
             return;
         }
     }
@@ -78,7 +85,9 @@ impl Judge<'_> {
     pub fn loss_of_last_copy(&self, since: Duration, lacks: impl Fn(&End) -> bool) -> Option<Exception> {
         let is_forced =
             |process: &Process| process.log().iter().any(|line| line.contains("Taking over by force"));
-        if self.history.processes.iter().any(is_forced) {
+        // FORCE is entered as an outage.
+        let is_near = self.history.outages.iter().any(|span| since <= span.until + self.time_to_settle());
+        if self.history.has_forced_failovers && is_near && self.history.processes.iter().any(is_forced) {
             return Some(FORCED);
         }
         let ends = &self.history.ends;

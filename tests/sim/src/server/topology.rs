@@ -73,6 +73,10 @@ impl View {
         self.myself.master.is_none()
     }
 
+    pub fn follows(&self, master: &View) -> bool {
+        self.myself.master.as_ref() == Some(&master.myself.id)
+    }
+
     pub fn owns(&self, slot: u16) -> bool {
         contains(&self.myself.slots, slot)
     }

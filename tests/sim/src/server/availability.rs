@@ -1,0 +1,106 @@
+//! The faults that must not take the service down, with the checks that they do not.
+//!
+//! Any other request of the workload may be refused, and the cluster only has to heal in the end.
+
+use std::time::Duration;
+
+use kernel::Signal;
+
+use super::checks::{self, ONLY_SLOW, SURVIVES};
+use super::connection::{Command, Connection, Node, Value};
+use super::dice::Dice;
+use super::faults;
+use super::history::Ending;
+use super::operator::POLL;
+use super::plan::Step;
+use super::rest::healed;
+use super::topology::View;
+use super::world::World;
+
+/// After this time, a health check must notice a core that does not run.
+const TIME_TO_NOTICE: Duration = Duration::from_millis(1200);
+
+/// Stalls a core of a standalone process for longer than the node timeout. A worker that was blocked must stay so,
+/// PING must wait, and the process must serve as soon as the core runs again.
+pub async fn hang(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
+    let (node, key) = (Node::ingress(step.machine), format!("none:{}", dice.below(1000)));
+    let (mut client, mut worker) =
+        (Connection::open(world, node, 0).await?, Connection::open(world, node, 0).await?);
+    client.call(format!("GET {key}")).await.filter(|reply| *reply == Value::Null)?;
+    let pop = Command::from(format!("BLPOP {key} {:.3}", step.length.as_secs_f64()));
+    worker.send([&pop]);
+    let (process, until) = (client.process, kernel::now() + step.length);
+    let health_check = kernel::spawn(async move {
+        kernel::sleep(TIME_TO_NOTICE).await;
+        if world.ask(node, "PING").await?.error().is_none() && process.exit().is_none() {
+            checks::require(ONLY_SLOW, kernel::now() >= until, || {
+                format!("{node} answers PING during the stall")
+            });
+        }
+        Some(())
+    });
+    faults::stall(world, step, dice).await?;
+    for reply in [client.call(format!("GET {key}")).await?, worker.read(&pop).await?] {
+        let is_down = reply.error().is_some_and(|error| error.starts_with("CLUSTERDOWN"));
+        checks::require(ONLY_SLOW, !is_down, || format!("{node} answers with {reply}"));
+    }
+    health_check.await
+}
+
+/// Kills or stops a machine that a cluster at rest can do without. All shards must take writes before it is back.
+pub async fn survive(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
+    let (views, machines) = (healed(world).await.ok()?, world.setup.machines);
+    let machine = (0..machines)
+        .map(|turn| (step.machine + turn) % machines)
+        .find(|machine| is_dispensable(&views, *machine))?;
+    let (process, is_killed) = (world.machines[machine].running()?, dice.chance(40));
+    // The manual promises a failover within the node timeout and a second. Slow links and the in-sync sets add to that.
+    let (began, limit) = (kernel::now(), world.setup.node_timeout * 2 + Duration::from_secs(3));
+    if is_killed {
+        faults::crash(world, machine, Ending::Crash, limit + 4 * POLL);
+    } else {
+        kernel::note(format_args!("machine {machine} is stopped until the others serve all slots"));
+        world.history.borrow_mut().enter_outage(limit);
+        process.signal(Signal::Stop);
+    }
+    let others = Vec::from_iter(world.cores().into_iter().filter(|node| node.machine != machine));
+    for master in views.iter().filter(|view| !view.myself.slots.is_empty()) {
+        let key = (0..)
+            .map(|n| format!("none:{n}"))
+            .find(|key| master.owns(base::key_slot(key.as_bytes()).number()))?;
+        let is_only_fault = || world.history.borrow().disturbances() <= 1;
+        while !takes_write(world, &others, &key).await && kernel::now() < began + limit {
+            kernel::sleep(4 * POLL).await;
+        }
+        if is_only_fault() {
+            checks::require(SURVIVES, kernel::now() < began + limit, || {
+                format!(
+                    "{limit:?} after the loss of machine {machine}, the shard of {} takes no writes",
+                    master.node
+                )
+            });
+        }
+    }
+    process.signal(Signal::Cont);
+    Some(())
+}
+
+/// Whether the masters of a machine are a minority, and all have a replica elsewhere.
+fn is_dispensable(views: &[View], machine: usize) -> bool {
+    let masters = views.iter().filter(|view| !view.myself.slots.is_empty());
+    let mut lost = masters.clone().filter(|view| view.node.machine == machine);
+    2 * lost.clone().count() < masters.count()
+        && lost.all(|master| views.iter().any(|view| view.follows(master) && view.node.machine != machine))
+}
+
+/// Whether one of the `nodes` acknowledges a write to `key`, which leaves nothing behind.
+async fn takes_write(world: &'static World, nodes: &[Node], key: &str) -> bool {
+    let (set, delete) = (format!("SET {key} 1"), format!("DEL {key}"));
+    for node in nodes {
+        let write = async { Connection::open(world, *node, 0).await?.transaction(&[&set, &delete]).await };
+        if let Some(Some(Value::Array(_))) = kernel::timeout(10 * POLL, write).await {
+            return true;
+        }
+    }
+    false
+}
