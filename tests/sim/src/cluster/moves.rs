@@ -491,7 +491,10 @@ impl World {
         if self.nodes[acts].stopped {
             return Some((self.now + 10, Move::Cores(transfer, passage)));
         }
+        let is_doubtful = |i: usize| self.nodes[i].cluster.as_ref().is_some_and(Cluster::may_be_replaced);
         let next = match passage {
+            // The server refuses this: a new epoch of a master that has been replaced would split its shard.
+            HandoverStep::Give if is_doubtful(source) || is_doubtful(target) => None,
             HandoverStep::Give => {
                 let mut given = false;
                 self.with(source, |brain, now| given = brain.give_slots(slots, to, now).is_ok());
