@@ -372,7 +372,7 @@ pub fn request_ends(node: Node, request: &Command, waited: Duration) {
     }
 }
 
-/// Checks a connection that a running server has closed. `is_ending`: the process has been asked to end.
+/// Checks a connection that a running server has closed. `is_ending`: an order of the operator calls for that.
 pub fn connection_may_end(setup: &Setup, history: &History, node: Node, request: &Command, is_ending: bool) {
     let has_faults = !history.outages.is_empty() || !history.ends.is_empty() || history.has_resyncs;
     let is_unconfirmed = setup.is_synchronous && (has_faults || history.has_demanded_replicas);

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::books::{Kind, Sent, Source};
-use super::connection::{Connection, Node};
+use super::checks::{self, WHOLE};
+use super::connection::{Command, Connection, Node, Value};
 use super::dice::Dice;
 use super::followers;
 use super::plan::Step;
@@ -118,12 +119,35 @@ impl Client {
         Some(())
     }
 
-    /// Reads a record from the replica of its owner, which must have what WAIT has counted.
-    async fn read_replica(&mut self, record: usize) -> Option<()> {
+    /// A replica of the owner of a record.
+    async fn replica(&mut self, record: usize) -> Option<Node> {
         let (views, slot) = (survey(self.world, 0).await, self.slot(record));
         let owner = views.iter().find(|view| view.owns(slot))?;
         let replicas = Vec::from_iter(views.iter().filter(|view| view.follows(owner)).map(|view| view.node));
-        let replica = (!replicas.is_empty()).then(|| self.dice.pick(&replicas))?;
+        (!replicas.is_empty()).then(|| self.dice.pick(&replicas))
+    }
+
+    /// Writes to a key while a slow script on a replica reads it twice.
+    async fn write_under_script(&mut self, record: usize) -> Option<()> {
+        const SCRIPT: &str = "local before, last = redis.call('DUMP', KEYS[1]), os.clock() + ARGV[1] \
+                              while os.clock() < last do end return redis.call('DUMP', KEYS[1]) == before";
+        let mut connection = Connection::open(self.world, self.replica(record).await?, self.database).await?;
+        connection.call("READONLY").await?;
+        let key = self.world.books.borrow().records[record].keys[0].clone();
+        let length = self.world.setup.link_delay + Duration::from_millis(20);
+        let script =
+            Command::from("EVAL_RO").with(SCRIPT).with("1").with(key).with(length.as_secs_f64().to_string());
+        connection.send([&script]);
+        kernel::sleep(self.dice.micros(100, 10_000)).await;
+        self.send(&[Request::new(record, Operation::Add { side: 0 })]).await;
+        let is_same = connection.read(&script).await? != Value::Null;
+        checks::require(WHOLE, is_same, || format!("a key of {} changes under {script}", connection.node));
+        Some(())
+    }
+
+    /// Reads a record from a replica, which must have what WAIT has counted.
+    async fn read_replica(&mut self, record: usize) -> Option<()> {
+        let replica = self.replica(record).await?;
         let request = {
             let books = self.world.books.borrow();
             match books.records[record].crosses_slots() && is_log(books.records[record].kind) {
@@ -354,12 +378,29 @@ pub async fn onlookers(world: &'static World, step: Step, dice: &mut Dice) {
     }
 }
 
-/// A client that reads only from the replicas of a cluster.
+/// A client that reads from the replicas of a cluster.
 pub async fn replica_reader(world: &'static World, step: Step, dice: &mut Dice) {
     let mut client = Client::new(world, dice.seed(), false, dice.below(world.setup.databases));
     let (records, rounds) = (client.records(|_| true), dice.between(3, 12));
     for _ in (0..rounds).filter(|_| !records.is_empty()) {
-        client.read_replica(dice.pick(&records)).await;
+        let record = dice.pick(&records);
+        let has_script = dice.chance(15) && is_log(world.books.borrow().records[record].kind);
+        if has_script {
+            client.write_under_script(record).await;
+        }
+        client.read_replica(record).await;
         kernel::sleep(step.length / rounds as u32).await;
+    }
+}
+
+/// Deletes, changes or reads each record of a slot.
+pub async fn use_slot(world: &'static World, slot: u16, database: usize, dice: &mut Dice) {
+    let mut client = Client::new(world, dice.seed(), dice.chance(50), database);
+    let mut records = client.records(is_log);
+    records.retain(|record| client.slot(*record) == slot);
+    for record in records {
+        let read = Operation::Read { side: Some(0), source: Source::Master };
+        let operation = dice.pick(&[Operation::Delete, Operation::Add { side: 0 }, read]);
+        client.send(&[Request::new(record, operation)]).await;
     }
 }

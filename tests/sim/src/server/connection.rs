@@ -51,7 +51,7 @@ impl fmt::Display for Node {
     }
 }
 
-/// A reply in RESP2.
+/// A reply in RESP2. A push of RESP3 counts as an array.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Value {
     Null,
@@ -67,7 +67,9 @@ impl Value {
         match reply.header() {
             ReplyHeader::Integer(number) => Value::Integer(number),
             ReplyHeader::Error(error) => Value::Error(text(error)),
-            ReplyHeader::Array(_) => Value::Array(reply.elements().map(Value::of).collect()),
+            ReplyHeader::Array(_) | ReplyHeader::Push(_) => {
+                Value::Array(reply.elements().map(Value::of).collect())
+            }
             _ => reply.string().map_or(Value::Null, |bytes| Value::Text(text(bytes))),
         }
     }
@@ -154,6 +156,8 @@ pub struct Connection {
     life: u64,
     /// The process has answered on it. Until then, it may be with the listener that a killed process has left.
     is_established: bool,
+    /// The last reply was to a command that can block.
+    has_waited: bool,
 }
 
 impl Connection {
@@ -176,6 +180,7 @@ impl Connection {
             process,
             life,
             is_established: life == 1,
+            has_waited: false,
         };
         let is_selected = database == 0 || connection.call(format!("SELECT {database}")).await?.is_ok();
         is_selected.then_some(connection)
@@ -199,6 +204,7 @@ impl Connection {
                 let (value, length) = (Value::of(reply), reply.raw().len());
                 self.input.drain(..length);
                 self.is_established = true;
+                self.has_waited = ["BLPOP", "BLMOVE", "WAIT", "WAITAOF"].contains(&request.0[0].as_str());
                 kernel::detail(format_args!("client {} gets {value}", self.id));
                 return Some(value);
             }
@@ -211,7 +217,15 @@ impl Connection {
                     let machine = &self.world.machines[self.node.machine];
                     let is_ending = machine.life.get() != self.life || machine.is_asked_to_end();
                     let history = self.world.history.borrow();
-                    checks::connection_may_end(&self.world.setup, &history, self.node, request, is_ending);
+                    // As in Valkey, a master that becomes a replica closes the clients that were blocked.
+                    let is_demoted = self.has_waited && history.has_handover_since(self.id);
+                    checks::connection_may_end(
+                        &self.world.setup,
+                        &history,
+                        self.node,
+                        request,
+                        is_ending || is_demoted,
+                    );
                     return None;
                 }
             }

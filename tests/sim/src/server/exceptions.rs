@@ -108,9 +108,7 @@ impl Judge<'_> {
         let not_on_disk = self.not_on_disk(end, write);
         // One fault may take the write from the master's files, and another keep its replica from taking over.
         let mut later = self.history.ends.iter().filter(|end| end.down.from >= write.sent.at.time);
-        if (has_outages || later.clone().count() > 1)
-            && later.any(|end| self.not_on_disk(end, write).is_some())
-        {
+        if later.clone().count() > 1 && later.any(|end| self.not_on_disk(end, write).is_some()) {
             return Some(SEVERAL_FAULTS);
         }
         // A master with an AOF resumes with that, even if its replica has more.

@@ -10,7 +10,7 @@ use super::connection::{Command, Connection, Node};
 use super::dice::Dice;
 use super::plan::Step;
 use super::requests::{judge, parse_reading, reading};
-use super::rest::{answer, digest, eventually};
+use super::rest::{answer, consumers, digest, eventually};
 use super::world::World;
 
 /// Reads `records` in one transaction, and checks that they show one moment of the master. Returns whether the follower
@@ -147,7 +147,10 @@ pub async fn compare(world: &'static World) -> Result<(), Unmet> {
     for node in world.followers().into_iter().map(Node::ingress) {
         let of_master = answer(world, master, "INFO replication").await?;
         checks::follower_is_in_step(node, &answer(world, node, "INFO replication").await?, &of_master)?;
-        let (wanted, found) = (digest(world, master).await?, digest(world, node).await?);
+        let data = async |node: Node| {
+            Ok::<_, Unmet>(digest(world, node).await? + " and " + &consumers(world, node.machine).await?)
+        };
+        let (wanted, found) = (data(master).await?, data(node).await?);
         if wanted != found {
             return Err((REPLICAS_EQUAL, format!("{master} has {wanted}; {node} has {found}")));
         }

@@ -15,7 +15,7 @@ pub const SEEDS: Range<u64> = 800_000_000..900_000_000;
 
 /// The operations come from these lists in turn: the roles change, then the layout, and then something fails.
 const STAGES: [&[(Action, usize)]; 3] = [
-    &[(Action::Failover, 5), (Action::Shutdown, 3), (Action::Kill, 2)],
+    &[(Action::Failover, 5), (Action::Shutdown, 3), (Action::Kill, 3)],
     &[(Action::ChangeShard, 7), (Action::MoveSlots, 2), (Action::MigrateKeys, 1)],
     &[(Action::Survive, 7), (Action::PowerCut, 1), (Action::Cut, 1), (Action::Stall, 1)],
 ];
@@ -34,15 +34,19 @@ pub fn draw(dice: &mut Dice) -> Plan {
         let (at, length) =
             (dice.micros(20_000, 800_000), dice.micros(100_000, 2 * setup.node_timeout.as_micros() as usize));
         let (start, short) = (at - dice.micros(1000, 20_000), dice.micros(20_000, 300_000));
+        let operation = dice.weighted(stage);
         let reader = dice.pick(&[Action::Workers, Action::ReadReplica]);
         let parts = [
             (Action::Client, Duration::ZERO, at + length),
             (Action::Client, start, short),
             (reader, start, short),
-            (dice.weighted(stage), at, length),
+            (operation, at, length),
             (Action::Settle, Duration::ZERO, Duration::ZERO),
         ];
-        for (action, at, length) in parts {
+        // A master that restarts has to wait for a replica that is slow to answer.
+        let is_overlapping = operation == Action::Kill && dice.chance(50);
+        let pause = is_overlapping.then_some((Action::Stop, start, length + Duration::from_secs(3)));
+        for (action, at, length) in pause.into_iter().chain(parts) {
             let machine = dice.below(setup.machines);
             steps.push(Step { action, at, disk_events: 0, times: 1, length, machine, seed: dice.seed() });
         }

@@ -5,13 +5,14 @@ use std::time::Duration;
 use base::SLOT_COUNT;
 
 use super::checks::{self, HEALS, PATIENCE};
+use super::clients;
 use super::connection::{Command, Connection, Node, Value};
 use super::dice::Dice;
 use super::history::Ending;
 use super::machine::Restart;
 use super::operator::{POLL, set_for_a_while, shut_down};
 use super::plan::Step;
-use super::setup::{MOST_CORES, address};
+use super::setup::{FIRST_PORT, MOST_CORES, address};
 use super::topology::{View, survey};
 use super::world::World;
 
@@ -65,6 +66,14 @@ pub async fn move_slots(world: &'static World, step: Step, dice: &mut Dice) -> O
     Some(())
 }
 
+/// What is yet to interrupt a move by MIGRATE.
+struct Mishaps {
+    /// The target answers too late, so that both nodes have the keys.
+    timeout: bool,
+    /// The source gets SETSLOT STABLE, with which `redis-cli --cluster fix` begins.
+    cancellation: bool,
+}
+
 /// Moves a slot as `redis-cli --cluster reshard` does. After a failure it goes on, as `--cluster fix` would.
 pub async fn migrate_keys(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
     let machine = world.writable(step.machine);
@@ -76,9 +85,10 @@ pub async fn migrate_keys(world: &'static World, step: Step, dice: &mut Dice) ->
     let is_between_processes = source.node.machine != target.node.machine || world.setup.has_replicas();
     let index = world.history.borrow_mut().begin_move(&[(slot, slot)], true, is_between_processes);
     let began = kernel::now();
+    let mishaps = &mut Mishaps { timeout: dice.chance(20), cancellation: dice.chance(20) };
     // A follower refuses such a move. If a master becomes one, it must close the slot by itself.
     while world.writable(machine) == machine
-        && advance(world, machine, slot, &target.myself.id, dice).await.is_none()
+        && advance(world, machine, slot, &target.myself.id, mishaps, dice).await.is_none()
     {
         checks::require(HEALS, kernel::now() < began + PATIENCE, || format!("slot {slot} cannot be moved"));
         kernel::sleep(POLL).await;
@@ -89,7 +99,14 @@ pub async fn migrate_keys(world: &'static World, step: Step, dice: &mut Dice) ->
 }
 
 /// Does what is left to bring `slot` to the shard of the node `id`. Returns `Some` if nothing was left.
-async fn advance(world: &'static World, machine: usize, slot: u16, id: &str, dice: &mut Dice) -> Option<()> {
+async fn advance(
+    world: &'static World,
+    machine: usize,
+    slot: u16,
+    id: &str,
+    mishaps: &mut Mishaps,
+    dice: &mut Dice,
+) -> Option<()> {
     let views = survey(world, machine).await;
     if views.len() < world.cluster_of(machine).len() {
         return None;
@@ -127,8 +144,14 @@ async fn advance(world: &'static World, machine: usize, slot: u16, id: &str, dic
             if keys.is_empty() {
                 break;
             }
-            // After a timeout, the target may have the keys as well.
-            let timeout = if dice.chance(4) { 1 } else { 15_000 };
+            let times_out = std::mem::take(&mut mishaps.timeout);
+            if times_out {
+                world.history.borrow_mut().enter_outage(3 * POLL);
+                world.machines[target.node.machine]
+                    .running()?
+                    .stall_core(usize::from(target.node.port - FIRST_PORT), 3 * POLL);
+            }
+            let timeout = if times_out { 1 } else { 15_000 };
             let (ip, port) = (address(target.node.machine), target.node.port);
             let migrate = Command::from(format!("MIGRATE {ip} {port}  {database} {timeout} REPLACE KEYS"));
             let reply = connection.call(keys.iter().map(Value::text).fold(migrate, Command::with)).await?;
@@ -137,6 +160,15 @@ async fn advance(world: &'static World, machine: usize, slot: u16, id: &str, dic
                 for node in [source.node, target.node].into_iter().filter(|_| error.contains("MISCONF")) {
                     world.order(node, "BGSAVE").await;
                 }
+                if times_out {
+                    clients::use_slot(world, slot, database, dice).await;
+                }
+                return None;
+            }
+            // STABLE gives up the keys of a node that is failing.
+            if std::mem::take(&mut mishaps.cancellation) && world.history.borrow().disturbances() == 0 {
+                world.order(source.node, format!("CLUSTER SETSLOT {slot} STABLE")).await;
+                clients::use_slot(world, slot, database, dice).await;
                 return None;
             }
             kernel::sleep(pause).await;

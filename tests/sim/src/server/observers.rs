@@ -114,6 +114,33 @@ pub async fn cache(world: &'static World, step: Step, dice: &mut Dice) -> Option
     Some(())
 }
 
+/// Reads and then writes keys with client-side caching. The invalidation must follow the reply to the write.
+pub async fn tracker(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
+    let mut connection = Connection::open(world, Node::ingress(world.writable(step.machine)), 0).await?;
+    connection.call("HELLO 3").await.filter(|reply| reply.error().is_none())?;
+    connection.call("CLIENT TRACKING ON").await.filter(Value::is_ok)?;
+    let rounds = dice.between(3, 12);
+    for number in 0..rounds {
+        let key = format!("tracked:{}:{number}", connection.id);
+        world.history.borrow_mut().other_keys.insert(key.clone());
+        connection.call(format!("GET {key}")).await.filter(|reply| *reply == Value::Null)?;
+        let write = Command::from(format!("SET {key} 1"));
+        let first = connection.call(write.clone()).await?;
+        // A flush invalidates no key by name. A move of the slot may.
+        let names_key = first.items().get(1).is_some_and(|keys| keys.items() == [Value::Text(key)]);
+        checks::reply_fits(&write, &first, !names_key || !world.history.borrow().moves.is_empty());
+        first.is_ok().then_some(())?;
+        let second = connection.read(&write).await?;
+        checks::reply_fits(
+            &write,
+            &second,
+            second.items().first().is_some_and(|kind| kind.text() == "invalidate"),
+        );
+        kernel::sleep(step.length / rounds as u32).await;
+    }
+    Some(())
+}
+
 /// Adds to a stream, and reads and acknowledges in a consumer group. It stops if its stream is flushed or evicted.
 pub async fn consumer(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
     let start = world.stamp();
@@ -130,6 +157,10 @@ pub async fn consumer(world: &'static World, step: Step, dice: &mut Dice) -> Opt
         match dice.chance(70) {
             true => _ = call(format!("XACK {key} group {number}-0")).await?,
             false => unacknowledged += 1,
+        }
+        if dice.chance(10) {
+            // It gets no entry, and must be in the files and on the followers all the same.
+            call(format!("XREADGROUP GROUP group idle{number} STREAMS {key} >")).await?;
         }
         let pending = call(format!("XPENDING {key} group")).await?;
         let exception = NOT_FOLLOWED.when(world.history.borrow().has_handover_since(start.tick));

@@ -39,6 +39,7 @@ pub enum Action {
     Cache,
     Census,
     Consumer,
+    Tracker,
     ReadFollower,
     Search,
 
@@ -124,6 +125,7 @@ fn weights(setup: &Setup) -> Vec<(Action, usize)> {
         (Action::Cache, 4),
         (Action::Census, only(is_standalone, 8)),
         (Action::Consumer, only(is_standalone, 4)),
+        (Action::Tracker, only(is_standalone, 3)),
         (Action::Subscribers, 3),
         (Action::Save, 5),
         (Action::BackgroundSave, if setup.appendonly { 4 } else { 16 }),
@@ -179,7 +181,7 @@ impl Action {
             Action::ReadReplica => Some((20_000, 2_000_000)),
             Action::Scripts | Action::Onlookers => Some((2000, 100_000)),
             Action::SlowScript => Some((12_000, 500_000)),
-            Action::Census | Action::Consumer | Action::Subscribers => Some((2000, 60_000)),
+            Action::Census | Action::Consumer | Action::Tracker | Action::Subscribers => Some((2000, 60_000)),
             _ => None,
         }
     }

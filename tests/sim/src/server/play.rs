@@ -125,6 +125,7 @@ async fn act(world: &'static World, step: Step, dice: &mut Dice) {
         Action::Scripts => clients::scripts(world, step, dice).await,
         Action::Onlookers => clients::onlookers(world, step, dice).await,
         Action::ReadReplica => clients::replica_reader(world, step, dice).await,
+        Action::Tracker => _ = observers::tracker(world, step, dice).await,
         Action::Cache => _ = observers::cache(world, step, dice).await,
         Action::Census => _ = observers::census(world, step, dice).await,
         Action::Search => _ = searcher::search(world, step, dice).await,

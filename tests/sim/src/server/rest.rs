@@ -202,6 +202,21 @@ async fn indexes(world: &'static World, machine: usize) -> Result<String, Unmet>
     Ok(format!("the indexes {}", answer(world, Node::ingress(machine), "FT._LIST").await?))
 }
 
+/// The names of the consumers of all streams in such a process. DEBUG DIGEST leaves them out.
+pub async fn consumers(world: &'static World, machine: usize) -> Result<String, Unmet> {
+    let (node, keys) = (Node::ingress(machine), world.history.borrow().other_keys.clone());
+    let mut names = Vec::new();
+    for key in keys.iter().filter(|key| key.contains(":stream:")) {
+        if answer(world, node, format!("EXISTS {key}")).await? == Value::Integer(1) {
+            // After a flush, the stream has no group.
+            let found =
+                answer(world, node, format!("XINFO CONSUMERS {key} group")).await.unwrap_or(Value::Null);
+            names.extend(found.items().iter().map(|consumer| consumer.items()[1].text().to_owned()));
+        }
+    }
+    Ok(format!("the consumers {names:?}"))
+}
+
 async fn compare_replicas(world: &'static World, views: &[View]) -> Result<(), Unmet> {
     for replica in views.iter().filter(|view| !view.is_master()) {
         let is_its_master = |view: &&View| Some(&view.myself.id) == replica.myself.master.as_ref();
@@ -240,6 +255,7 @@ async fn digests(world: &'static World, machine: usize) -> Result<Vec<String>, U
     }
     if world.setup.is_standalone() {
         digests.push(indexes(world, machine).await?);
+        digests.push(consumers(world, machine).await?);
     }
     Ok(digests)
 }
