@@ -46,7 +46,7 @@ fn a_script_that_has_written_cannot_be_killed() {
     let script = format!("redis.call('del', KEYS[1]) {ENDLESS}");
     core.request_words(client, &["EVAL", &script, "1", "a"]);
     // The script may have been suspended before its first command.
-    while !core.scripting.running().is_some_and(|script| script.is_dirty()) {
+    while !core.scripting.running().is_some_and(|script| script.is_dirty) {
         core.resume_script();
     }
     assert!(core.request(other, "SCRIPT KILL").starts_with("-UNKILLABLE"));

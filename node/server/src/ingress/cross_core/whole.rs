@@ -97,7 +97,8 @@ fn check<H: LocateKeys>(host: &mut H, reach: impl FnOnce(&mut H) -> Reach) -> Co
     let answers = host.visit_cores(&host.cores_of_transaction(), |core| {
         Parcel::new(|| reach.check_open_slots(core.locator().cluster()))
     });
-    answers.into_iter().map(Parcel::open).fold(Ok(()), Result::and)
+    let answers: Vec<_> = answers.into_iter().map(Parcel::open).collect();
+    answers.into_iter().collect()
 }
 
 /// Checks a command of a script against what was assumed of the script. If that was wrong after a write, the script goes
