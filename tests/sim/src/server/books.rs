@@ -262,7 +262,8 @@ impl Books {
     /// Draws the records. They share a few slots, so that what happens to a slot concerns several clients.
     pub fn draw(setup: &Setup) -> Books {
         let dice = &mut Dice::new(setup.seed);
-        let tags: Vec<usize> = (0..dice.between(3, 8)).map(|_| dice.below(10_000)).collect();
+        let slots = if setup.is_crowded { 2 } else { dice.between(3, 8) };
+        let tags: Vec<usize> = (0..slots).map(|_| dice.below(10_000)).collect();
         let mut records = Vec::new();
         let mut add = |kind, database, tags: [usize; 2]| {
             let keys = [0, 1].map(|side| format!("{{{}}}{}{}", tags[side], records.len(), ["a", "b"][side]));

@@ -3,7 +3,7 @@
 //! `checks` has what the manual promises, and `tally` the exceptions to it. Read them first. `exceptions` says when
 //! these apply, and `refusals` which errors may come.
 //!
-//! - What a seed draws: `setup`, the machines and their configuration; `plan`, `move_plan` and `history_plan`, the steps; `dice`
+//! - What a seed draws: `setup`, the machines and their configuration; `plan`, `encounter_plan`, `move_plan` and `history_plan`, the steps; `dice`
 //! - A run: `play`, from the first start to the last step; `rest`, the checks after that
 //! - The steps: `clients` and their `requests`; `observers` and `searcher`, the other clients; `operator`; `moves` of slots; `faults`
 //! - `availability`: the faults that must not take the service down
@@ -21,6 +21,7 @@ mod clients;
 mod connection;
 mod dice;
 mod durations;
+mod encounter_plan;
 mod exceptions;
 mod faults;
 mod followers;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::dice::Dice;
 use super::setup::{Setup, Shape};
-use super::{durations, history_plan, move_plan};
+use super::{durations, encounter_plan, history_plan, move_plan};
 
 /// All seeds from this one on have followers, so that a run can have only that shape.
 const FIRST_FOLLOWED_SEED: u64 = 1_000_000_000;
@@ -21,6 +21,7 @@ const FIRST_SYNCHRONOUS_SEED: u64 = 2_000_000_000;
 /// The names of the families of seeds, and the first of each. The general seeds include some plans of all the others.
 pub const FAMILIES: &[(&str, u64)] = &[
     ("general", 1),
+    ("encounters", encounter_plan::SEEDS.start),
     ("histories", history_plan::SEEDS.start),
     ("moves", move_plan::SEEDS.start),
     ("followers", FIRST_FOLLOWED_SEED),
@@ -175,7 +176,7 @@ fn weights(setup: &Setup) -> Vec<(Action, usize)> {
 
 impl Action {
     /// For how many microseconds a client of this kind works, at least and at most. It is `None` for other steps.
-    fn client_length(self) -> Option<(usize, usize)> {
+    pub fn client_length(self) -> Option<(usize, usize)> {
         match self {
             Action::Client | Action::Workers | Action::Cache | Action::ReadFollower => Some((2000, 300_000)),
             Action::ReadReplica => Some((20_000, 2_000_000)),
@@ -210,7 +211,10 @@ impl Plan {
     /// The plan of a seed.
     pub fn draw(seed: u64) -> Plan {
         let dice = &mut Dice::new(seed);
-        let is_general = seed < history_plan::SEEDS.start;
+        let is_general = seed < encounter_plan::SEEDS.start;
+        if encounter_plan::SEEDS.contains(&seed) || is_general && seed % 10 == 9 {
+            return encounter_plan::draw(dice);
+        }
         if history_plan::SEEDS.contains(&seed) || is_general && dice.chance(3) {
             return history_plan::draw(dice);
         }

@@ -64,10 +64,12 @@ pub struct Setup {
     pub fsync_delay: Duration,
     #[serde(with = "durations")]
     pub link_delay: Duration,
+    /// All keys are in two slots, so that the steps meet.
+    pub is_crowded: bool,
     /// The seed of the keys.
     pub seed: u64,
     /// The directives that no check depends on.
-    tuning: BTreeMap<String, String>,
+    pub tuning: BTreeMap<String, String>,
 }
 
 /// Directives with values that make rare branches common. A run has about a third of them.
@@ -162,6 +164,7 @@ impl Setup {
                 if matches!(shape, Shape::Pair | Shape::Replicated) { 20_000 } else { 150_000 },
             ),
             link_delay: if machines > 1 { delay(dice, 40_000) } else { Duration::ZERO },
+            is_crowded: false,
             seed: dice.seed(),
             tuning: tuning.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
         }

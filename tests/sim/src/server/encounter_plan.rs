@@ -1,0 +1,128 @@
+//! The plans in which one operation meets the same few kinds of steps again and again, on only two slots.
+//!
+//! Most faults of the server need two things to happen to one key within a millisecond. An ordinary plan tries many
+//! pairs once. These try few pairs at many distances, and have no other faults that would excuse a loss.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use super::dice::Dice;
+use super::plan::Action::{self, *};
+use super::plan::{Plan, Step};
+use super::setup::Setup;
+use super::setup::Shape::{self, Followed, Masters, Pair, Replicated, Single};
+
+/// The seeds that have such a plan.
+pub const SEEDS: Range<u64> = 700_000_000..800_000_000;
+
+/// Operations, the steps that they can meet, and the shapes and setups in which that matters.
+type Encounter = (&'static [Action], &'static [Action], &'static [Shape], fn(&Setup) -> bool);
+
+const MOVES: &[Action] = &[MoveSlots, MigrateKeys];
+const ENDS: &[Action] = &[Kill, PowerCut, Shutdown];
+
+const ENCOUNTERS: &[Encounter] = &[
+    (MOVES, &[Census, Consumer, Scripts, SlowScript, Flush, Stall], &[Single], |_| true),
+    (MOVES, &[Census, BackgroundSave], &[Single], has_only_snapshots),
+    (MOVES, &[Scripts], &[Single], |setup| setup.appendonly && setup.scripts_block()),
+    (&[MigrateKeys], &[Consumer], &[Single], |_| true),
+    (&[MigrateKeys], &[SlowScript], &[Pair], |setup| !setup.scripts_block()),
+    (&[MoveSlots], &[Flush], &[Masters], |_| true),
+    (&[MoveSlots], &[Client, Onlookers], &[Masters], has_only_snapshots),
+    (&[MoveSlots], &[FullDisk], &[Masters], |setup| setup.appendonly),
+    (&[Failover, Resync], &[SlowScript, Workers, ReadReplica], &[Pair], |_| true),
+    (&[Failover], &[Client, Delay], &[Replicated], |setup| setup.replicas() > 1),
+    (ENDS, &[LimitMemory, Cache], &[Single], |setup| setup.appendonly),
+    (&[Kill, Shutdown], &[Cache, Cut], &[Pair], |setup| has_only_snapshots(setup) && !setup.is_synchronous),
+    (ENDS, &[SlowScript, Workers, Flush, MoveSlots], &[Masters, Pair, Pair, Replicated], |_| true),
+    (&[Flush, Resync], &[ReadFollower, SlowScript], &[Followed], |_| true),
+    (&[AbortShutdown, Hang], &[Stop, Workers], &[Single], |_| true),
+];
+
+/// Directives that make an operation last longer, or leave the roles as they are. A run has about half of them.
+const TUNING: &[(&str, &str)] =
+    &[("key-load-delay", "500"), ("rdb-key-save-delay", "500"), ("shutdown-failover", "no")];
+
+fn has_only_snapshots(setup: &Setup) -> bool {
+    !setup.appendonly && setup.has_save_points
+}
+
+/// Draws some rounds of one encounter. The data is checked after each, before the next can cover up a fault.
+pub fn draw(dice: &mut Dice) -> Plan {
+    let (operations, others, shapes, fits) = dice.pick(ENCOUNTERS);
+    let setup = draw_setup(dice.pick(shapes), fits, dice);
+    let (operation, others) =
+        (dice.pick(operations), [Client, dice.pick(others), dice.pick(others), dice.pick(others)]);
+    // What a move has left in the files shows only in a crash.
+    let crashes = MOVES.contains(&operation) && !setup.has_replicas() && dice.chance(50);
+    let rounds =
+        if MOVES.contains(&operation) && !crashes { dice.between(5, 10) } else { dice.between(2, 4) };
+    let mut steps = vec![step(Client, Duration::ZERO, Duration::from_millis(50), 0, dice)];
+    for _ in 0..rounds {
+        steps.push(step(Settle, Duration::ZERO, Duration::ZERO, 0, dice));
+        steps.extend(draw_round(&setup, operation, &others, crashes, dice));
+    }
+    Plan { setup, steps }
+}
+
+fn draw_round(
+    setup: &Setup,
+    operation: Action,
+    others: &[Action],
+    crashes: bool,
+    dice: &mut Dice,
+) -> Vec<Step> {
+    let part = |dice: &mut Dice, of: Duration| of * dice.below(100) as u32 / 100;
+    // About as long as the operation takes.
+    let window = dice.micros(4000, 40_000) + 10 * setup.link_delay + 4 * setup.fsync_delay;
+    let (at, machine) = (window + dice.micros(1000, 100_000), dice.below(setup.machines));
+    let length = if operation == Hang { 2 * setup.node_timeout } else { dice.micros(20_000, 600_000) };
+    let mut steps = vec![step(operation, at, length, machine, dice)];
+    // The end of a process is followed by a start.
+    for moment in [at].into_iter().chain(ENDS.contains(&operation).then_some(at + length)) {
+        for &action in others {
+            let (before, during) = (moment - part(dice, window / 4), moment + part(dice, window));
+            let (from, length) = match action {
+                SlowScript => (during, dice.micros(12_000, 200_000)),
+                Cut => (before, part(dice, 2 * setup.node_timeout)),
+                FullDisk | Delay | Stop => (before, 4 * window),
+                _ if action.client_length().is_some() => (before, window),
+                _ => (during, window),
+            };
+            let machine = if dice.chance(70) { machine } else { dice.below(setup.machines) };
+            steps.push(step(action, from, length, machine, dice));
+        }
+    }
+    if crashes {
+        let at = at + window * dice.scale(50, 800) as u32 / 100;
+        steps.push(step(dice.pick(&[Kill, PowerCut]), at, window, machine, dice));
+    }
+    steps.sort_by_key(|step| step.at);
+    steps
+}
+
+fn step(action: Action, at: Duration, length: Duration, machine: usize, dice: &mut Dice) -> Step {
+    Step { action, at, disk_events: 0, times: 1, length, machine, seed: dice.seed() }
+}
+
+fn draw_setup(shape: Shape, fits: fn(&Setup) -> bool, dice: &mut Dice) -> Setup {
+    // More nodes would only cost time.
+    let is_small = |setup: &Setup| match shape {
+        Masters => setup.machines == 2,
+        Pair => setup.cores == 2,
+        _ => (2..=3).contains(&setup.cores),
+    };
+    let mut setup = loop {
+        let is_synchronous = matches!(shape, Pair | Replicated) && dice.chance(50);
+        let setup = Setup::draw(dice, shape == Followed, is_synchronous);
+        if setup.shape == shape && is_small(&setup) && fits(&setup) {
+            break setup;
+        }
+    };
+    setup.is_crowded = true;
+    setup.fsync_delay /= 20;
+    setup.link_delay /= 10;
+    let tuning = TUNING.iter().filter(|_| dice.chance(50));
+    setup.tuning.extend(tuning.map(|&(name, value)| (name.to_owned(), value.to_owned())));
+    setup
+}
