@@ -263,6 +263,8 @@ marks! {
     ExportSendsDeletion,
     /// Writes to a key wait while an export encodes it in slices.
     ExportHoldsKey,
+    /// Keys have changed since they were sent for the copy that the target saves.
+    ExportCatchesUpEarly,
     /// An export holds writes, so that the copy which its target saves is of one moment.
     ExportCompletesCopy,
     /// An export queues a command for a large key that it has sent.

@@ -163,6 +163,11 @@ impl Outbox {
         mem::take(&mut self.dirty)
     }
 
+    /// Whether nothing has changed since it was encoded.
+    pub fn is_empty(&self) -> bool {
+        self.dirty.is_empty() && self.changes.is_empty()
+    }
+
     /// Whether what is left can be sent during a short pause of writes.
     pub fn is_nearly_empty(&self, keys: &Databases) -> bool {
         let size = |(db, key): &Key| keys.get_in(*db, key_slot(key), key).map_or(0, EntryRef::memory_usage);

@@ -60,7 +60,10 @@ impl<'a, H: ExportHost> Sender<'a, H> {
         }
         self.send_changes().await?;
         // Such a target may save what it has now, and start from that (`import_file`).
-        if !self.to_sibling && self.with_outbox(|outbox, _| outbox.peer())? == Peer::Ringmaster {
+        let may_be_torn =
+            self.with_outbox(|outbox, _| outbox.peer() == Peer::Ringmaster && !outbox.is_empty())?;
+        if may_be_torn && !self.to_sibling {
+            probe::mark(Mark::ExportCatchesUpEarly);
             self.catch_up().await?;
             self.complete_copy(slots).await?;
         }
