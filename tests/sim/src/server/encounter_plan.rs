@@ -23,14 +23,15 @@ const ENDS: &[Action] = &[Kill, PowerCut, Shutdown];
 
 const ENCOUNTERS: &[Encounter] = &[
     (MOVES, &[Census, Consumer, Scripts, SlowScript, Flush, Stall], &[Single], |_| true),
-    (MOVES, &[Census, BackgroundSave], &[Single], has_only_snapshots),
+    (MOVES, &[BackgroundSave], &[Single], has_only_snapshots),
     (MOVES, &[Scripts], &[Single], |setup| setup.appendonly && setup.scripts_block()),
     (&[MigrateKeys], &[Consumer], &[Single], |_| true),
-    (&[MigrateKeys], &[SlowScript], &[Pair], |setup| !setup.scripts_block()),
+    (&[MigrateKeys], &[SlowScript], &[Pair, Replicated], suspends_scripts_on_slow_links),
     (&[MoveSlots], &[Flush], &[Masters], |_| true),
-    (&[MoveSlots], &[Client, Onlookers], &[Masters], has_only_snapshots),
-    (&[MoveSlots], &[FullDisk], &[Masters], |setup| setup.appendonly),
-    (&[Failover, Resync], &[SlowScript, Workers, ReadReplica], &[Pair], |_| true),
+    (&[MoveSlots], &[Client], &[Masters], |setup| has_only_snapshots(setup) && setup.cores == 1),
+    (&[MoveSlots], &[FullDisk, FailingDisk], &[Masters], |setup| setup.appendonly && setup.cores == 1),
+    (&[Resync], &[SlowScript], &[Pair], suspends_scripts_on_slow_links),
+    (&[Failover], &[SlowScript, Workers, ReadReplica], &[Pair], |_| true),
     (&[Failover], &[Client, Delay], &[Replicated], |setup| setup.replicas() > 1),
     (ENDS, &[LimitMemory, Cache], &[Single], |setup| setup.appendonly),
     (&[Kill, Shutdown], &[Cache, Cut], &[Pair], |setup| has_only_snapshots(setup) && !setup.is_synchronous),
@@ -47,6 +48,10 @@ fn has_only_snapshots(setup: &Setup) -> bool {
     !setup.appendonly && setup.has_save_points
 }
 
+fn suspends_scripts_on_slow_links(setup: &Setup) -> bool {
+    !setup.scripts_block() && !setup.link_delay.is_zero()
+}
+
 /// Draws some rounds of one encounter. The data is checked after each, before the next can cover up a fault.
 pub fn draw(dice: &mut Dice) -> Plan {
     let (operations, others, shapes, fits) = dice.pick(ENCOUNTERS);
@@ -54,7 +59,9 @@ pub fn draw(dice: &mut Dice) -> Plan {
     let (operation, others) =
         (dice.pick(operations), [Client, dice.pick(others), dice.pick(others), dice.pick(others)]);
     // What a move has left in the files shows only in a crash.
-    let crashes = MOVES.contains(&operation) && !setup.has_replicas() && dice.chance(50);
+    let crashes = MOVES.contains(&operation)
+        && !setup.has_replicas()
+        && dice.chance(if has_only_snapshots(&setup) { 80 } else { 40 });
     let rounds =
         if MOVES.contains(&operation) && !crashes { dice.between(5, 10) } else { dice.between(2, 4) };
     let mut steps = vec![step(Client, Duration::ZERO, Duration::from_millis(50), 0, dice)];
@@ -83,9 +90,9 @@ fn draw_round(
         for &action in others {
             let (before, during) = (moment - part(dice, window / 4), moment + part(dice, window));
             let (from, length) = match action {
-                SlowScript => (during, dice.micros(12_000, 200_000)),
-                Cut => (before, part(dice, 2 * setup.node_timeout)),
-                FullDisk | Delay | Stop => (before, 4 * window),
+                SlowScript => (during, dice.micros(60_000, 300_000)),
+                Cut => (before, dice.micros(3_000_000, 4_000_000)),
+                BackgroundSave | FullDisk | FailingDisk | Delay | Stop => (before, 4 * window),
                 _ if action.client_length().is_some() => (before, window),
                 _ => (during, window),
             };
@@ -94,7 +101,7 @@ fn draw_round(
         }
     }
     if crashes {
-        let at = at + window * dice.scale(50, 800) as u32 / 100;
+        let at = at + window * dice.scale(100, 2000) as u32 / 100;
         steps.push(step(dice.pick(&[Kill, PowerCut]), at, window, machine, dice));
     }
     steps.sort_by_key(|step| step.at);
