@@ -89,14 +89,19 @@ fn open_path(path: &str, flags: c_int) -> Result<c_int> {
 fn describe(disk: &Disk, inode: usize) -> libc::stat64 {
     // SAFETY: `stat64` is plain data, for which all zeros are valid.
     let mut status: libc::stat64 = unsafe { std::mem::zeroed() };
-    status.st_mode = if disk.is_directory(inode) { libc::S_IFDIR | 0o755 } else { libc::S_IFREG | 0o644 };
+    status.st_mode = match disk.target(inode) {
+        Some(_) => libc::S_IFLNK | 0o777,
+        None if disk.is_directory(inode) => libc::S_IFDIR | 0o755,
+        None => libc::S_IFREG | 0o644,
+    };
     (status.st_ino, status.st_nlink) = (inode as u64 + 1, disk.link_count(inode) as _);
     (status.st_size, status.st_blksize) = (disk.content(inode).len() as off_t, 4096);
     status
 }
 
-fn describe_path(path: &str) -> Result<libc::stat64> {
-    with(|k| k.machine().disk.find(path).map(|inode| describe(&k.machine().disk, inode)))
+fn describe_path(path: &str, flags: c_int) -> Result<libc::stat64> {
+    let find = if flags & libc::AT_SYMLINK_NOFOLLOW == 0 { Disk::find } else { Disk::find_name };
+    with(|k| find(&k.machine().disk, path).map(|inode| describe(&k.machine().disk, inode)))
 }
 
 fn describe_open(fd: c_int) -> Result<libc::stat64> {
@@ -233,17 +238,17 @@ simulate! {
     }
 
     fn stat64(path: *const c_char, status: *mut libc::stat64) -> c_int {
-        status.write(describe_path(&resolve(path)?)?);
+        status.write(describe_path(&resolve(path)?, 0)?);
         Ok(0)
     }
 
     fn lstat64(path: *const c_char, status: *mut libc::stat64) -> c_int {
-        status.write(describe_path(&resolve(path)?)?);
+        status.write(describe_path(&resolve(path)?, libc::AT_SYMLINK_NOFOLLOW)?);
         Ok(0)
     }
 
-    fn fstatat64(at: c_int, path: *const c_char, status: *mut libc::stat64, _flags: c_int) -> c_int {
-        status.write(describe_path(&resolve_at(at, path)?)?);
+    fn fstatat64(at: c_int, path: *const c_char, status: *mut libc::stat64, flags: c_int) -> c_int {
+        status.write(describe_path(&resolve_at(at, path)?, flags)?);
         Ok(0)
     }
 
@@ -318,30 +323,33 @@ simulate! {
 
     fn realpath(path: *const c_char, buffer: *mut c_char) -> *mut c_char {
         let path = resolve(path)?;
-        describe_path(&path)?;
+        describe_path(&path, 0)?;
         Ok(copy_text(&path, if buffer.is_null() { libc::malloc(path.len() + 1).cast() } else { buffer }))
     }
 
-    fn symlink(_target: *const c_char, path: *const c_char) -> c_int {
-        // As on any file system that has no symbolic links.
-        resolve(path).and(Err(libc::EPERM))
+    fn symlink(target: *const c_char, path: *const c_char) -> c_int {
+        assert!(*target as u8 == b'/', "relative symbolic links are not simulated");
+        let (target, path) = (resolve(target)?, resolve(path)?);
+        change(format_args!("link {path} to {target}"), |disk| disk.symlink(target.clone(), &path)).map(|()| 0)
     }
 
-    fn readlink(path: *const c_char, _buffer: *mut c_char, _size: size_t) -> ssize_t {
-        describe_path(&resolve(path)?).and(Err(EINVAL))
+    fn readlink(path: *const c_char, buffer: *mut c_char, size: size_t) -> ssize_t {
+        let path = resolve(path)?;
+        with(|k| {
+            let disk = &k.machine().disk;
+            let target = disk.target(disk.find_name(&path)?).ok_or(EINVAL)?;
+            buffer.copy_from(target.as_ptr().cast(), target.len().min(size));
+            Ok(target.len().min(size) as ssize_t)
+        })
     }
 
-    fn chmod(path: *const c_char, _mode: mode_t) -> c_int { describe_path(&resolve(path)?).map(|_| 0) }
-
-    fn fchmod(fd: c_int, _mode: mode_t) -> c_int { with_inode(fd, |_, _| 0) }
-
-    fn statx(at: c_int, path: *const c_char, _flags: c_int, _mask: c_uint, status: *mut libc::statx) -> c_int {
+    fn statx(at: c_int, path: *const c_char, flags: c_int, _mask: c_uint, status: *mut libc::statx) -> c_int {
         // Rust's standard library asks in this way whether the call exists.
         if path.is_null() {
             return Err(libc::EFAULT);
         }
         let is_open = *path == 0 && at != libc::AT_FDCWD;
-        let found = if is_open { describe_open(at)? } else { describe_path(&resolve_at(at, path)?)? };
+        let found = if is_open { describe_open(at)? } else { describe_path(&resolve_at(at, path)?, flags)? };
         status.write_bytes(0, 1);
         let status = &mut *status;
         (status.stx_mask, status.stx_mode) = (libc::STATX_BASIC_STATS, found.st_mode as u16);

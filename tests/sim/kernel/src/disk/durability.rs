@@ -155,6 +155,7 @@ impl Disk {
     pub fn copy(&self) -> Disk {
         let copy = |inode: &Inode| Inode {
             is_directory: inode.is_directory,
+            target: inode.target.clone(),
             cached: inode.cached.clone(),
             durable: inode.cached.clone(),
             unsynced: Vec::new(),

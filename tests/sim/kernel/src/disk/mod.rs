@@ -1,6 +1,6 @@
 //! A file system: files and directories as programs see them. `durability` has what is on the disk.
 //!
-//! Paths are absolute. There are no symbolic links, owners or permissions.
+//! Paths are absolute. Symbolic links lead only to files. There are no owners or permissions.
 
 mod durability;
 
@@ -16,6 +16,8 @@ use crate::Result;
 /// The directory in which processes start.
 pub const WORKING_DIRECTORY: &str = "/data";
 const ROOT: usize = 0;
+/// Linux follows so many symbolic links in a path.
+const MOST_LINKS: usize = 40;
 
 /// What is wrong with a disk. By default nothing is.
 #[derive(Debug, Clone, Copy, Default)]
@@ -38,6 +40,8 @@ struct Content {
 #[derive(Clone, Default)]
 struct Inode {
     is_directory: bool,
+    /// The path that a symbolic link stands for.
+    target: Option<String>,
     /// What programs see.
     cached: Content,
     /// What a power cut leaves for certain.
@@ -74,16 +78,38 @@ pub fn absolute(directory: &str, path: &str) -> String {
 }
 
 impl Disk {
-    /// A disk with an empty working directory.
+    /// A disk with an empty working directory, and an empty `/mnt`.
     pub fn new() -> Disk {
         let mut disk =
             Disk { inodes: vec![Inode { is_directory: true, ..Inode::default() }], ..Disk::default() };
-        disk.create(WORKING_DIRECTORY, true).expect("the root is an empty directory");
+        for path in [WORKING_DIRECTORY, "/mnt"] {
+            disk.create(path, true).expect("the name is free");
+        }
         disk.copy()
     }
 
     /// The inode of `path`.
     pub fn find(&self, path: &str) -> Result<usize> {
+        let mut inode = self.find_name(path)?;
+        for _ in 0..MOST_LINKS {
+            let Some(target) = self.target(inode) else { return Ok(inode) };
+            inode = self.find_name(target)?;
+        }
+        Err(libc::ELOOP)
+    }
+
+    /// The path that `inode` stands for, if it is a symbolic link.
+    pub fn target(&self, inode: usize) -> Option<&str> {
+        self.inodes[inode].target.as_deref()
+    }
+
+    /// Makes a symbolic link.
+    pub fn symlink(&mut self, target: String, path: &str) -> Result<()> {
+        self.create(path, false).map(|inode| self.inodes[inode].target = Some(target))
+    }
+
+    /// Like [`Disk::find`], but does not follow a symbolic link.
+    pub fn find_name(&self, path: &str) -> Result<usize> {
         path.split('/')
             .filter(|name| !name.is_empty())
             .try_fold(ROOT, |directory, name| self.entries(directory)?.get(name).copied().ok_or(ENOENT))
