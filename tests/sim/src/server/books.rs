@@ -146,6 +146,10 @@ impl Write {
         matches!(self.effect, Effect::Add | Effect::Replace)
     }
 
+    pub fn has_two_keys(&self) -> bool {
+        self.sides == [true; 2] || matches!(self.effect, Effect::Advance(_))
+    }
+
     pub fn clears(&self) -> bool {
         matches!(self.effect, Effect::Clear | Effect::Replace) && self.outcome != Outcome::Refused
     }

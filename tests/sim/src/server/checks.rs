@@ -15,7 +15,7 @@ use super::books::{Books, Effect, Outcome, Reading, Sent, Source, Stamp, Write};
 use super::connection::{Command, Node, Value};
 use super::history::{Aof, End, Ending, Files, History};
 use super::setup::Setup;
-use super::tally::{AOF_HOLE, Exception, FIRST_AOFS, JUST_EXPIRED, OLD_TIME};
+use super::tally::{AOF_HOLE, Exception, FIRST_AOFS, JUST_EXPIRED, OLD_TIME, TWO_COPIES};
 use super::topology::View;
 
 pub const WRITES_STAY: &str = "acknowledged writes are there";
@@ -406,10 +406,11 @@ pub fn exit_has_a_reason(machine: usize, code: Option<i32>, is_asked: bool, file
 }
 
 /// Checks the replies to KEYS and, in the same transaction, to DBSIZE, which also counts keys that have just expired.
-pub fn keys_count_once(history: &History, keys: &[Value], size: i64) {
+pub fn keys_count_once(history: &History, sent: Duration, keys: &[Value], size: i64) {
     let mut distinct = BTreeSet::new();
     let twice = keys.iter().find(|key| !distinct.insert(key.text()));
-    require(KEYS_COUNT_ONCE, twice.is_none(), || format!("KEYS lists {twice:?} twice"));
+    let copies = TWO_COPIES.when(history.has_copies(sent));
+    require_or(KEYS_COUNT_ONCE, twice.is_none(), copies, || format!("KEYS lists {twice:?} twice"));
     let surplus = size - keys.len() as i64;
     let exception = JUST_EXPIRED.when((0..=history.other_keys.len() as i64).contains(&surplus));
     require_or(KEYS_COUNT_ONCE, surplus == 0, exception, || {
@@ -418,9 +419,12 @@ pub fn keys_count_once(history: &History, keys: &[Value], size: i64) {
 }
 
 /// Checks the reply to DBSIZE, for a database whose records have at `most` so many keys.
-pub fn size_is_possible(history: &History, size: i64, most: usize) {
+pub fn size_is_possible(history: &History, sent: Duration, size: i64, most: usize) {
     let most = most + history.other_keys.len();
-    require(KEYS_COUNT_ONCE, size <= most as i64, || format!("DBSIZE is {size}, of {most} possible keys"));
+    let copies = TWO_COPIES.when(history.has_copies(sent));
+    require_or(KEYS_COUNT_ONCE, size <= most as i64, copies, || {
+        format!("DBSIZE is {size}, of {most} possible keys")
+    });
 }
 
 /// Checks the reply to a GET that was sent after the key's time was over. A stalled core still has the time from before.

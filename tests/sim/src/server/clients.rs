@@ -134,7 +134,8 @@ impl Client {
         let mut connection = Connection::open(self.world, self.replica(record).await?, self.database).await?;
         connection.call("READONLY").await?;
         let key = self.world.books.borrow().records[record].keys[0].clone();
-        let length = self.world.setup.link_delay + Duration::from_millis(20);
+        let length = self.world.setup.link_delay
+            + Duration::from_millis(if self.world.setup.scripts_block() { 20 } else { 150 });
         let script =
             Command::from("EVAL_RO").with(SCRIPT).with("1").with(key).with(length.as_secs_f64().to_string());
         connection.send([&script]);

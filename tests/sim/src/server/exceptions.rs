@@ -215,8 +215,7 @@ impl Judge<'_> {
 
     /// Why a write may have reached only one of its keys.
     pub fn tear(&self, write: &Write) -> Option<Exception> {
-        let has_two_keys = write.sides == [true; 2] || matches!(write.effect, Effect::Advance(_));
-        if write.outcome == Outcome::Refused || !has_two_keys {
+        if write.outcome == Outcome::Refused || !write.has_two_keys() {
             return None;
         }
         let is_switching = |end: &End| {
@@ -242,8 +241,9 @@ impl Judge<'_> {
     fn may_lose_one_part(&self, write: &Write) -> bool {
         // Without the directive, such a write must be refused, unless a script hides it behind a declared hash tag.
         let is_allowed = self.setup.allows_cross_slot || write.hides_keys;
+        let are_parted = self.moves_with(write).any(|moved| moved.is_between_processes);
         let is_interrupted = self.setup.is_synchronous && write.outcome == Outcome::Unknown && is_allowed;
-        is_interrupted || self.setup.has_replicas() && self.loss(write).is_some()
+        is_interrupted || (self.setup.has_replicas() || are_parted) && self.loss(write).is_some()
     }
 
     /// Why a script may have failed after its first write. As in Redis Cluster, it must declare the keys that another node

@@ -44,6 +44,8 @@ pub struct Machine {
     pub appendonly: Cell<bool>,
     /// `replicaof` for the next start. The operator changes it before the order to the running process.
     pub follows: Cell<Option<usize>>,
+    /// `dir` for the next start.
+    pub dir: Cell<&'static str>,
     pub files: Cell<Files>,
     /// The number of steps that make the disk fail right now.
     pub disk_errors: Cell<usize>,
@@ -72,6 +74,7 @@ impl Machine {
             cores: Cell::new(cores),
             appendonly: Cell::new(setup.appendonly),
             follows: Cell::new(follows),
+            dir: Cell::new("/data"),
             files: Cell::new(files),
             disk_errors: Cell::new(0),
             demands_replicas: Cell::new(false),
@@ -111,6 +114,7 @@ impl Machine {
             files.failing_since = (self.disk_errors.get() > 0).then(kernel::now);
         });
         let mut arguments = setup.arguments(self.index, cores, appendonly, self.follows.get());
+        arguments.extend(["--dir", self.dir.get()].map(str::to_owned));
         if self.loads_as_is.take() {
             arguments.extend(["--load-mismatched-files", "as-is"].map(str::to_owned));
         }
@@ -170,7 +174,7 @@ impl Machine {
 
     /// Empties the `nodes.conf` of a core, if all cores have one from which it can be restored.
     fn lose_nodes_file(&self, core: usize) {
-        let path = |core: usize| format!("/data/{}/nodes.conf", FIRST_PORT + core as u16);
+        let path = |core: usize| format!("{}/{}/nodes.conf", self.dir.get(), FIRST_PORT + core as u16);
         let has_file = |core| self.host.read_file(&path(core)).is_some_and(|content| !content.is_empty());
         if (0..self.cores.get()).all(has_file) {
             kernel::note(format_args!("core {core} of machine {} loses its nodes.conf", self.index));

@@ -4,14 +4,16 @@ use std::time::Duration;
 
 use base::SLOT_COUNT;
 
+use super::books::Record;
 use super::checks::{self, HEALS, PATIENCE};
-use super::clients;
+use super::clients::{self, Client};
 use super::connection::{Command, Connection, Node, Value};
 use super::dice::Dice;
 use super::history::Ending;
 use super::machine::Restart;
 use super::operator::{POLL, set_for_a_while, shut_down};
 use super::plan::Step;
+use super::requests::{Operation, Request, ScriptCall};
 use super::setup::{FIRST_PORT, MOST_CORES, address};
 use super::topology::{View, survey};
 use super::world::World;
@@ -64,6 +66,28 @@ pub async fn move_slots(world: &'static World, step: Step, dice: &mut Dice) -> O
     }
     migrate_slots(world, &[range], source.node, &target).await;
     Some(())
+}
+
+/// Moves the undeclared key of a script that has begun on another core, if possible to a third one.
+pub async fn move_under_script(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
+    let views = survey(world, world.writable(step.machine)).await;
+    let owners =
+        |slots: [u16; 2]| slots.map(|slot| views.iter().find(|view| view.owns(slot)).map(|view| view.node));
+    let records = world
+        .books
+        .borrow()
+        .select(|record| clients::is_log(record.kind) && owners(record.slots)[0] != owners(record.slots)[1]);
+    let record = (!records.is_empty()).then(|| dice.pick(&records))?;
+    let Record { slots, database, .. } = world.books.borrow().records[record];
+    let [first, source] = owners(slots);
+    let target =
+        views.iter().filter(|view| Some(view.node) != source).min_by_key(|view| Some(view.node) == first)?;
+    let mut client = Client::new(world, dice.seed(), true, database);
+    let script = Operation::Script { micros: dice.scale(500, 20_000), call: ScriptCall::Eval, declared: 1 };
+    let script = kernel::spawn(async move { client.send(&[Request::new(record, script)]).await });
+    kernel::sleep(dice.micros(20, 500)).await;
+    migrate_slots(world, &[(slots[1], slots[1])], source?, target).await;
+    script.await.then_some(())
 }
 
 /// What is yet to interrupt a move by MIGRATE.
@@ -135,7 +159,8 @@ async fn advance(
     set(source.node, "MIGRATING", master).await?;
     for database in 0..world.setup.databases {
         let mut connection = Connection::open(world, source.node, database).await?;
-        let (count, pause) = (dice.pick(&[3, 10, 100]), dice.micros(10, 3000));
+        let (count, pause) =
+            (if mishaps.timeout { 200 } else { dice.pick(&[3, 10, 100]) }, dice.micros(10, 3000));
         loop {
             let Value::Array(keys) = connection.call(format!("CLUSTER GETKEYSINSLOT {slot} {count}")).await?
             else {
@@ -146,7 +171,9 @@ async fn advance(
             }
             let times_out = std::mem::take(&mut mishaps.timeout);
             if times_out {
-                world.history.borrow_mut().enter_outage(3 * POLL);
+                let history = &mut *world.history.borrow_mut();
+                history.enter_outage(3 * POLL);
+                history.moves.iter_mut().rfind(|moved| moved.is_key_by_key)?.has_copies = true;
                 world.machines[target.node.machine]
                     .running()?
                     .stall_core(usize::from(target.node.port - FIRST_PORT), 3 * POLL);

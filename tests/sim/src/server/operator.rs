@@ -10,6 +10,7 @@ use super::books::{Effect, Outcome, Sent};
 use super::checks::{self, HEALS, PATIENCE, STARTS_AND_EXITS};
 use super::connection::{Connection, Node, Value};
 use super::dice::Dice;
+use super::faults;
 use super::history::{Aof, Ending, Span};
 use super::machine::Restart;
 use super::plan::Step;
@@ -73,6 +74,25 @@ pub async fn switch_aof(world: &'static World, step: Step) -> Option<()> {
     Some(())
 }
 
+/// Moves an intact AOF to another directory. The process is often killed before the new files are complete.
+pub async fn change_dir(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
+    const DIR: &str = "/mnt";
+    let machine = &world.machines[step.machine];
+    let (process, files) = (machine.running()?, machine.files.get());
+    if files.aof != Aof::On || files.failing_since.is_some() {
+        return None;
+    }
+    let mut reply = None;
+    while reply.is_none() && process.exit().is_none() {
+        reply = world.order(Node::ingress(step.machine), format!("CONFIG SET dir {DIR}")).await;
+    }
+    reply.filter(Value::is_ok)?;
+    machine.dir.set(DIR);
+    machine.change_files(|files| files.saved_at = Duration::ZERO);
+    kernel::sleep(dice.micros(100, 50_000)).await;
+    dice.chance(60).then(|| faults::crash(world, step.machine, Ending::Crash, step.length))?
+}
+
 /// Sets directives for the length of a step. A restart undoes them as well.
 pub async fn set_for_a_while(world: &'static World, step: Step, settings: &str, usual: &str) {
     let node = Node::ingress(step.machine);
@@ -117,7 +137,7 @@ pub async fn refuse_writes(world: &'static World, step: Step) {
 /// Sets `maxmemory` to about what is used, again and again, so that the next writes reach it.
 pub async fn limit_memory(world: &'static World, step: Step, dice: &mut Dice) {
     let node = Node::ingress(step.machine);
-    let policy = match dice.below(10) {
+    let policy = match dice.below(if world.setup.is_crowded { 3 } else { 10 }) {
         0 => dice.pick(&["allkeys-lru", "allkeys-lfu", "allkeys-random"]),
         1..=3 => dice.pick(&["volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"]),
         _ => "noeviction",
@@ -183,8 +203,10 @@ pub async fn fail_over(world: &'static World, dice: &mut Dice) {
     }
     let is_forced = dice.chance(20);
     world.history.borrow_mut().has_forced_failovers |= is_forced;
-    world.history.borrow_mut().has_handovers = true;
-    world.history.borrow_mut().has_resyncs = true;
+    // With synchronous replication, one failover by itself leaves no replica behind and closes no client.
+    let is_alone =
+        !std::mem::replace(&mut world.history.borrow_mut().has_handovers, true) && replicas.len() == 1;
+    world.history.borrow_mut().has_resyncs |= !(is_alone && world.setup.is_synchronous);
     for node in replicas {
         if is_forced {
             // FORCE treats the master as if it could not be reached.
@@ -304,7 +326,8 @@ pub async fn abort_shutdown(world: &'static World, step: Step, dice: &mut Dice) 
     world.machines[step.machine].expect_end(Restart::after(Ending::Shutdown, step.length));
     let shutdown = kernel::spawn(ask_to_shut_down(world, process, node, Ending::Shutdown, false));
     kernel::sleep(dice.micros(20, 50_000)).await;
-    world.order(world.some_port(step.machine, dice), "SHUTDOWN ABORT").await;
+    let node = if dice.chance(50) { node } else { world.some_port(step.machine, dice) };
+    world.order(node, "SHUTDOWN ABORT").await;
     shutdown.await;
     Some(())
 }

@@ -49,8 +49,10 @@ pub enum Action {
     BackgroundSave,
     Rewrite,
     SwitchAof,
+    ChangeDir,
     Resync,
     MoveSlots,
+    MoveUnderScript,
     MigrateKeys,
     Balance,
     LimitMemory,
@@ -133,8 +135,10 @@ fn weights(setup: &Setup) -> Vec<(Action, usize)> {
         (Action::Rewrite, if setup.appendonly { 12 } else { 1 }),
         // A replica without an AOF never joins a master that has `appendfsync always`.
         (Action::SwitchAof, only(!setup.is_synchronous || !setup.syncs_always, 3)),
+        (Action::ChangeDir, only(is_single && setup.appendonly, 4)),
         (Action::Resync, only(has_replicas || has_followers, 25)),
         (Action::MoveSlots, only(has_masters, if setup.shape == Shape::Masters { 45 } else { 25 })),
+        (Action::MoveUnderScript, only(is_standalone && setup.cores > 2, 20)),
         (Action::MigrateKeys, only(has_masters, 7)),
         (Action::Balance, only(is_standalone && has_masters, 2)),
         (Action::LimitMemory, 7),
@@ -159,7 +163,7 @@ fn weights(setup: &Setup) -> Vec<(Action, usize)> {
         (Action::Delay, only(!is_single, 10)),
         (Action::Reset, if is_single { 2 } else { 5 }),
         (Action::Stall, 7),
-        (Action::Hang, only(is_standalone, 3)),
+        (Action::Hang, only(is_standalone && setup.cores > 1, 5)),
         (
             Action::Stop,
             if is_single {
@@ -191,14 +195,23 @@ impl Action {
     fn repeats(self) -> bool {
         matches!(
             self,
-            Action::MoveSlots | Action::BackgroundSave | Action::Rewrite | Action::Flush | Action::SlowScript
+            Action::MoveSlots
+                | Action::MoveUnderScript
+                | Action::BackgroundSave
+                | Action::Rewrite
+                | Action::Flush
+                | Action::SlowScript
         )
     }
 
     /// How many such steps a run has at most. Restarts take much CPU time, and many of them excuse too much.
     fn most(self) -> usize {
         match self {
-            Action::Balance | Action::KillWhileForming | Action::Subscribers | Action::Hang => 1,
+            Action::Balance
+            | Action::KillWhileForming
+            | Action::Subscribers
+            | Action::Hang
+            | Action::ChangeDir => 1,
             Action::Kill | Action::PowerCut | Action::LoseDisk | Action::ChangeCores => 2,
             Action::Flush | Action::Resync => 2,
             Action::MoveSlots | Action::BackgroundSave => 4,

@@ -3,8 +3,9 @@
 use kernel::fail;
 
 use super::books::{Outcome, Record, Write};
-use super::checks::{IN_ORDER, Judge, WHOLE, WRITES_STAY, require_or};
+use super::checks::{IN_ORDER, Judge, ONLY_SLOW, REFUSES, WHOLE, WRITES_STAY, require, require_or};
 use super::connection::{Command, Node};
+use super::tally::{CORES_APART, EMPTY_REPLICA};
 
 /// How the errors begin that any request may get.
 const USUAL: &[&str] = &[
@@ -28,6 +29,7 @@ const USUAL: &[&str] = &[
 const NOT_LOCAL: &[&str] = &[
     "ERR Script attempted to access a non local key",
     "ERR Script attempted to access a slot not served",
+    "ERR Unable to execute command",
     "ERR Script attempted to access keys that do not hash to the same slot",
 ];
 
@@ -35,6 +37,20 @@ const NOT_LOCAL: &[&str] = &[
 pub const HALFWAY: &str = "HALFWAY ";
 
 impl Judge<'_> {
+    /// Checks an acknowledged write: with synchronous replication, one that a failover could tear must be refused.
+    pub fn write_keeps_to_one_slot(&self, write: &Write) {
+        let (setup, history) = (self.setup, self.history);
+        // A process none of whose masters has a replica may take it.
+        let has_replicas =
+            history.disturbances() == 0 && !history.has_handovers && history.shard_changes == 0;
+        if setup.is_synchronous && !setup.allows_cross_slot && setup.cores > 1 && has_replicas {
+            let record = &self.books.records[write.record];
+            let is_at_risk = record.crosses_slots() && write.has_two_keys() && !write.is_split;
+            let exception = CORES_APART.when(write.hides_keys);
+            require_or(REFUSES, !is_at_risk, exception, || format!("{record}: {write} is accepted"));
+        }
+    }
+
     /// Checks the `error` of `node` in reply to a request for a record, which may be a `write`.
     pub fn error(
         &self,
@@ -45,6 +61,7 @@ impl Judge<'_> {
         error: &str,
     ) -> Outcome {
         let is_one_of = |starts: &[&str], error: &str| starts.iter().any(|start| error.starts_with(start));
+        let hides_keys = write.is_some_and(|write| write.hides_keys);
         if error.starts_with("UNBLOCKED") {
             return Outcome::Unknown;
         }
@@ -59,11 +76,22 @@ impl Judge<'_> {
             return Outcome::Unknown;
         }
         if error.starts_with("ERR Function not found") {
-            let exception = self.library_loss();
+            // A call without keys is not redirected.
+            let has_restarted = self.history.ends.iter().any(|end| end.machine == node.machine);
+            let exception = self
+                .library_loss()
+                .or(EMPTY_REPLICA.when(hides_keys && has_restarted && self.setup.has_replicas()));
             require_or(WRITES_STAY, false, exception, || format!("{request}: {error}"));
             return Outcome::Refused;
         }
-        let hides_keys = write.is_some_and(|write| write.hides_keys);
+        if self.setup.is_standalone() && error.starts_with("CLUSTERDOWN") {
+            let is_starting = self.history.ends.iter().any(|end| {
+                end.machine == node.machine
+                    && kernel::now() < end.down.until + self.time_to_settle() + self.history.outage()
+            });
+            require(ONLY_SLOW, is_starting, || format!("{node} answers {request} with {error}"));
+        }
+
         let is_expected = match error {
             _ if error.starts_with("CROSSSLOT") => {
                 record.crosses_slots() || hides_keys && node.is_ingress() && self.setup.is_synchronous

@@ -414,6 +414,9 @@ impl Pending {
             }
         };
         if let Some(number) = self.write {
+            if outcome == Outcome::Applied {
+                judge(world, |judge| judge.write_keeps_to_one_slot(&judge.books.writes[number]));
+            }
             let write = &mut world.books.borrow_mut().writes[number];
             match outcome {
                 Outcome::Applied => {

@@ -217,11 +217,24 @@ pub async fn consumers(world: &'static World, machine: usize) -> Result<String, 
     Ok(format!("the consumers {names:?}"))
 }
 
+/// Checks, by its reply to INFO, that a master hears from its replicas how far they are. WAIT depends on that.
+fn replicas_acknowledge(node: Node, info: &Value) -> Result<(), Unmet> {
+    match info
+        .text()
+        .lines()
+        .find(|line| line.contains(",offset=0,") && info.number("master_repl_offset") > 0)
+    {
+        Some(line) => Err((HEALS, format!("{node} gets no acknowledgement from {line}"))),
+        None => Ok(()),
+    }
+}
+
 async fn compare_replicas(world: &'static World, views: &[View]) -> Result<(), Unmet> {
     for replica in views.iter().filter(|view| !view.is_master()) {
         let is_its_master = |view: &&View| Some(&view.myself.id) == replica.myself.master.as_ref();
         let master =
             views.iter().find(is_its_master).ok_or((HEALS, format!("{} has no master", replica.node)))?;
+        replicas_acknowledge(master.node, &answer(world, master.node, "INFO replication").await?)?;
         let (wanted, found) = (digest(world, master.node).await?, digest(world, replica.node).await?);
         if wanted != found {
             return Err((
@@ -285,6 +298,7 @@ async fn compare_files(world: &'static World, index: usize) {
         spare.host.set_link(other.host, Link::Cut);
         other.host.set_link(spare.host, Link::Cut);
     }
+    spare.dir.set(machine.dir.get());
     spare.cores.set(machine.cores.get());
     spare.appendonly.set(machine.appendonly.get());
     let process = spare.start(&world.setup);

@@ -238,7 +238,7 @@ impl Setup {
         follows: Option<usize>,
     ) -> Vec<String> {
         let mut line = format!(
-            "--port {FIRST_PORT} --ingress-port {INGRESS_PORT} --bind {} --dir /data --cores {cores} --appendonly {} \
+            "--port {FIRST_PORT} --ingress-port {INGRESS_PORT} --bind {} --enable-protected-configs yes --cores {cores} --appendonly {} \
              --protected-mode no --enable-debug-command yes --cluster-allow-replica-migration no --storage-io buffered",
             address(machine),
             yes_or_no(appendonly),

@@ -72,6 +72,7 @@ exceptions! {
     }
     KEYS_COUNT_ONCE {
         JUST_EXPIRED: "DBSIZE counts keys that have just expired",
+        TWO_COPIES: "* the ingress counts both copies of a key after a failed MIGRATE",
     }
     HEALS {
         OLD_IMPORT: "a node that could not write nodes.conf starts with an old import",
