@@ -343,6 +343,10 @@ simulate! {
         })
     }
 
+    fn chmod(path: *const c_char, _mode: mode_t) -> c_int { describe_path(&resolve(path)?, 0).map(|_| 0) }
+
+    fn fchmod(fd: c_int, _mode: mode_t) -> c_int { with_inode(fd, |_, _| 0) }
+
     fn statx(at: c_int, path: *const c_char, flags: c_int, _mask: c_uint, status: *mut libc::statx) -> c_int {
         // Rust's standard library asks in this way whether the call exists.
         if path.is_null() {
