@@ -321,13 +321,21 @@ impl World {
             Effect::ResumeClients => self.nodes[i].paused_until = 0,
             Effect::Log { text, .. } => self.trace(|_| format!("node {i}: {text}")),
             Effect::DeleteKeys(slots) if self.options.moves => self.moves.delete(i, &slots),
+            Effect::ReportKeys { to, slot } => {
+                let has_keys = self.moves.count(i, slot) > 0;
+                self.with(i, |brain, now| brain.report_keys(to, slot, has_keys, now));
+            }
+            Effect::ReplicateSetSlot(slot, action) => {
+                for j in self.attached_to(i) {
+                    let keys = self.moves.count(j, slot);
+                    self.with(j, |brain, now| _ = brain.set_slot(slot, action, keys, true, now));
+                }
+            }
             Effect::DeleteKeys(_)
             | Effect::SlotsReleased(_)
             | Effect::SlotsMoved { .. }
             | Effect::FlushData
             | Effect::Publish { .. }
-            | Effect::ReportKeys { .. }
-            | Effect::ReplicateSetSlot(..)
             | Effect::Module { .. } => {}
         }
     }
