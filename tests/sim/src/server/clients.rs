@@ -130,12 +130,12 @@ impl Client {
     /// Writes to a key while a slow script on a replica reads it twice.
     async fn write_under_script(&mut self, record: usize) -> Option<()> {
         const SCRIPT: &str = "local before, last = redis.call('DUMP', KEYS[1]), os.clock() + ARGV[1] \
-                              while os.clock() < last do end return redis.call('DUMP', KEYS[1]) == before";
+                              while os.clock() < last do redis.call('EXISTS', KEYS[1]) end \
+                              return redis.call('DUMP', KEYS[1]) == before";
         let mut connection = Connection::open(self.world, self.replica(record).await?, self.database).await?;
         connection.call("READONLY").await?;
         let key = self.world.books.borrow().records[record].keys[0].clone();
-        let length = self.world.setup.link_delay
-            + Duration::from_millis(if self.world.setup.scripts_block() { 20 } else { 150 });
+        let length = self.world.setup.link_delay + Duration::from_millis(20);
         let script =
             Command::from("EVAL_RO").with(SCRIPT).with("1").with(key).with(length.as_secs_f64().to_string());
         connection.send([&script]);

@@ -25,6 +25,8 @@ const ENCOUNTERS: &[Encounter] = &[
     (MOVES, &[Census, Consumer, Scripts, SlowScript, Flush, Stall], &[Single], |_| true),
     (MOVES, &[BackgroundSave], &[Single], has_only_snapshots),
     (MOVES, &[Scripts], &[Single], |setup| setup.appendonly && setup.scripts_block()),
+    (&[MoveUnderScript, ChangeDir], &[Client], &[Single], |setup| setup.appendonly && setup.cores > 2),
+    (&[Workers], &[Workers, ReadReplica], &[Pair], |setup| setup.is_synchronous && !setup.allows_cross_slot),
     (&[MigrateKeys], &[Consumer], &[Single], |_| true),
     (&[MigrateKeys], &[SlowScript], &[Pair, Replicated], suspends_scripts_on_slow_links),
     (&[MoveSlots], &[Flush], &[Masters], |_| true),

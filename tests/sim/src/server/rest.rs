@@ -219,11 +219,13 @@ pub async fn consumers(world: &'static World, machine: usize) -> Result<String, 
 
 /// Checks, by its reply to INFO, that a master hears from its replicas how far they are. WAIT depends on that.
 fn replicas_acknowledge(node: Node, info: &Value) -> Result<(), Unmet> {
-    match info
-        .text()
-        .lines()
-        .find(|line| line.contains(",offset=0,") && info.number("master_repl_offset") > 0)
-    {
+    /// The pings since the last acknowledgement.
+    const SLACK: i64 = 50;
+    let is_behind = |line: &&str| {
+        let offset = line.split(',').find_map(|field| field.strip_prefix("offset=")?.parse::<i64>().ok());
+        offset.is_some_and(|offset| offset + SLACK < info.number("master_repl_offset"))
+    };
+    match info.text().lines().find(is_behind) {
         Some(line) => Err((HEALS, format!("{node} gets no acknowledgement from {line}"))),
         None => Ok(()),
     }
@@ -234,7 +236,10 @@ async fn compare_replicas(world: &'static World, views: &[View]) -> Result<(), U
         let is_its_master = |view: &&View| Some(&view.myself.id) == replica.myself.master.as_ref();
         let master =
             views.iter().find(is_its_master).ok_or((HEALS, format!("{} has no master", replica.node)))?;
-        replicas_acknowledge(master.node, &answer(world, master.node, "INFO replication").await?)?;
+        // This can take a second, and only a new link can fail it.
+        if world.history.borrow().disturbances() > 0 {
+            replicas_acknowledge(master.node, &answer(world, master.node, "INFO replication").await?)?;
+        }
         let (wanted, found) = (digest(world, master.node).await?, digest(world, replica.node).await?);
         if wanted != found {
             return Err((
