@@ -30,6 +30,15 @@ fn a_replica_gives_a_backup_only_while_it_follows_its_master() {
 }
 
 #[test]
+fn a_process_whose_first_slot_is_leaving_gives_no_backup() {
+    let ((old, _), new) = (whole_server(2, &["--repl-diskless-sync-delay", "0"]), ringmaster(1, &[]));
+    ask(&new, &format!("CLUSTER MEET 127.0.0.1 {}", old.port));
+    let migrating = format!("CLUSTER SETSLOT 0 MIGRATING {}", ask(&new, "CLUSTER MYID"));
+    wait_until("the slot is open", || ask(&old, &migrating) == "OK");
+    fails_with(old.port, &["--timeout", "1", "backup", text(&old.folder.join("backup"))], "1 slot to go");
+}
+
+#[test]
 fn a_master_that_does_not_know_of_its_successor_gives_no_backup() {
     let old = ringmaster(
         1,

@@ -143,7 +143,7 @@ impl Job<'_> {
     /// # Errors
     /// It has none now. Those of the cores would be no better, and could split a transaction.
     fn fetch_process(&mut self, session: &Session, ingress: &Address) -> Result<()> {
-        // Several cores refuse unless they have all slots. A single one may have lost some since the survey, and says so.
+        // Keys may have left for another process since the survey, and the snapshot says so.
         let fetched = self.fetch(session, ingress, 0).map(|summary| match summary.aux.get(WHOLE_SLOTS) {
             Some(text) => parse_slots(text.split_whitespace()).unwrap_or_default(),
             None => Slot::all().collect(),

@@ -31,6 +31,7 @@ use crate::keyspace::snapshots::{OnFlush, Pull, SnapshotId, SnapshotOptions};
 use crate::process::env::Env;
 use crate::replication::feed::write_to_replica;
 use crate::replication::process::snapshot::{JoinHost, JoinedSnapshot};
+use crate::replication::process::whole_slots_field;
 use crate::replication::replicas::{Filter, Replica, ReplicaState, Replicas};
 use crate::replication::{Replication, Scope, random_id};
 use crate::scheduler::Scheduler;
@@ -358,9 +359,7 @@ impl FullSyncSender<'_> {
         if is_backup {
             let whole =
                 self.cluster.shard_slots().iter().filter(|slot| self.cluster.migrating_to(*slot).is_none());
-            let ranges = whole.collect::<cluster::SlotSet>().ranges();
-            let text: String = ranges.iter().map(|(first, last)| format!("{first}-{last} ")).collect();
-            aux.push((rdb::file::WHOLE_SLOTS, text.into_bytes()));
+            aux.push(whole_slots_field(&whole.collect()));
         }
         let functions = self.scripting.library_codes().filter(|_| !filter.no_functions).cloned().collect();
         self.snapshotter().begin_for(

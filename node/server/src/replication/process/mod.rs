@@ -36,6 +36,12 @@ fn cores(cluster: &Cluster) -> impl Iterator<Item = &Node> {
     cluster.nodes().filter(|node| node.core.is_some() || node.is_myself())
 }
 
+/// The field of a snapshot that names the slots of which it has all keys.
+pub fn whole_slots_field(slots: &cluster::SlotSet) -> (&'static str, Vec<u8>) {
+    let text: String = slots.ranges().iter().map(|(first, last)| format!("{first}-{last} ")).collect();
+    (rdb::file::WHOLE_SLOTS, text.into_bytes())
+}
+
 /// Whether the cores of the process serve all slots.
 pub fn serves_all_slots(cluster: &Cluster) -> bool {
     cores(cluster).map(|core| core.slots.len()).sum::<usize>() >= SLOT_COUNT

@@ -18,6 +18,7 @@ use runtime::executor;
 use store::Keyspace;
 
 use crate::cluster_node::HasCluster;
+use crate::cluster_node::route::migrates_to_sibling;
 use crate::coordinator::Coordinate;
 use crate::keyspace::snapshots::{Pull, SnapshotId};
 use crate::mesh::sized_message::Parcel;
@@ -74,7 +75,7 @@ impl JoinedSnapshot {
         host: &mut H,
         family: Family,
         filter: Filter,
-        aux: Vec<(&'static str, Vec<u8>)>,
+        mut aux: Vec<(&'static str, Vec<u8>)>,
     ) -> JoinedSnapshot {
         probe::mark(Mark::FullSyncJoinsCores);
         let cores = host.all_cores();
@@ -94,6 +95,13 @@ impl JoinedSnapshot {
             core.data().keys().of(0).map_or((0, 0), |keys| (keys.len() as u64, keys.expires_len() as u64))
         });
         let (keys, expires) = counts.iter().fold((0, 0), |sum, count| (sum.0 + count.0, sum.1 + count.1));
+        let whole = host.on_cores(&cores, |core| {
+            let cluster = core.cluster();
+            let stays =
+                |slot: &Slot| cluster.migrating_to(*slot).is_none() || migrates_to_sibling(cluster, *slot);
+            Parcel::new(|| Vec::from_iter(cluster.myself().slots.iter().filter(stays)))
+        });
+        aux.push(super::whole_slots_field(&whole.into_iter().flat_map(Parcel::open).collect()));
         let codes = host.on_core(0, |core| {
             Parcel::new(|| Vec::from_iter(core.scripting().library_codes().map(|code| code.to_vec())))
         });
