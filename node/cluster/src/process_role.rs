@@ -48,10 +48,10 @@ impl Cluster {
         cores.filter_map(|core| self.nodes[core].master).any(|master| !self.is_in_process(master))
     }
 
-    /// Whether a replica could replace one core of this process and not the others.
-    pub fn fails_over_by_core(&self) -> bool {
-        let mut cores = [self.me].into_iter().chain(self.each_sibling());
-        self.each_sibling().next().is_some() && cores.any(|core| !self.nodes[core].replicas.is_empty())
+    /// Called when a request has written on several cores, although the configuration rules that out. It counts until the
+    /// configuration is set again.
+    pub fn note_write_across_cores(&mut self) {
+        self.config.writes_across_cores = true;
     }
 
     /// Whether `node` is this node or a sibling.

@@ -3,7 +3,6 @@
 //! The code of a library runs once, when it is loaded, and registers functions with `redis.register_function`. FCALL
 //! calls them by name. Function names are unique across all libraries, ignoring case.
 
-use std::cell::Cell;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::ffi::c_int;
@@ -13,6 +12,7 @@ use bytes::Bytes;
 
 use crate::flags::Flags;
 use crate::lua::{Kind, NativeError, RegistryRef, Stack};
+use crate::text::Text;
 
 const BAD_NAME: &str = "Library names can only contain letters, numbers, or underscores(_) and must be at least one character long";
 
@@ -34,8 +34,8 @@ pub struct Function {
     pub description: Option<Vec<u8>>,
     /// Its flags.
     pub flags: Flags,
-    /// It has written to a slot that its caller did not expect.
-    pub has_strayed: Cell<bool>,
+    /// The code of its library.
+    pub text: Text,
     pub(crate) callback: RegistryRef,
 }
 
@@ -116,14 +116,11 @@ fn check_name(name: &[u8]) -> Result<String, String> {
 impl Library {
     /// Creates a library from its code and the functions that it registered.
     pub(crate) fn new(name: String, code: Bytes, registered: Vec<Registered>) -> Library {
+        let code_at = Metadata::read(&code).map_or(0, |metadata| metadata.code_at);
         let functions = registered.into_iter().map(|Registered { name, description, flags, callback }| {
-            Rc::new(Function {
-                name: name.into(),
-                description,
-                flags,
-                has_strayed: Cell::new(false),
-                callback,
-            })
+            let name: Rc<str> = name.into();
+            let text = Text::new(code.slice(code_at..), Some(name.clone()));
+            Rc::new(Function { name, description, flags, text, callback })
         });
         let mut functions: Vec<Rc<Function>> = functions.collect();
         functions.sort_by(|a, b| a.name.cmp(&b.name));

@@ -25,6 +25,7 @@ mod rand48;
 mod sandbox;
 mod scripts;
 mod step;
+mod text;
 
 pub use engine::{Engine, Settings, Usage};
 pub use flags::Flags;
@@ -33,3 +34,4 @@ pub use outline::{Argument, Outline};
 pub use sandbox::Version;
 pub use scripts::Script;
 pub use step::{Answer, Call, Finished, LogLevel, PropagateTo, Step};
+pub use text::Text;

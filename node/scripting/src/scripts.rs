@@ -4,8 +4,7 @@
 //! their scripts would otherwise fill the memory. The least recently run one is evicted. Scripts from SCRIPT LOAD are
 //! never evicted.
 
-use std::any::Any;
-use std::cell::{Cell, OnceCell};
+use std::cell::Cell;
 use std::collections::HashMap;
 use std::rc::Rc;
 
@@ -15,7 +14,7 @@ use store::hash::Seeded;
 
 use crate::flags::{Flags, read_shebang};
 use crate::lua::{RegistryRef, Stack};
-use crate::outline::{self, Outline};
+use crate::text::Text;
 
 /// Maximum number of cached scripts that were not loaded by SCRIPT LOAD.
 const EVALUATED_MAX: usize = 500;
@@ -34,23 +33,8 @@ pub struct Script {
     pub flags: Option<Flags>,
     pub(crate) function: RegistryRef,
     last_run: Cell<u64>,
-    /// Where its code begins in `body`.
-    code_at: usize,
-    summary: OnceCell<Box<dyn Any>>,
-    /// It has written to a slot that its caller did not expect.
-    pub has_strayed: Cell<bool>,
-}
-
-impl Script {
-    /// What `summarize` makes of its outline. The first answer is kept.
-    ///
-    /// # Panics
-    /// If that was of another type.
-    pub fn summary<T: Any>(&self, summarize: fn(Option<Outline<'_>>) -> T) -> &T {
-        let summary =
-            self.summary.get_or_init(|| Box::new(summarize(outline::read(&self.body[self.code_at..]))));
-        summary.downcast_ref().expect("there is one kind of summary")
-    }
+    /// Its code.
+    pub text: Text,
 }
 
 /// All scripts of a core.
@@ -100,15 +84,14 @@ impl Scripts {
         let compiled = stack.compile(code, c"@user_script");
         compiled.map_err(|text| format!("Error compiling script (new function): {text}"))?;
         let digest = Sha1::from(body).digest();
+        let copy = Bytes::copy_from_slice(body);
         let script = Rc::new(Script {
             sha: digest.to_string().into(),
-            body: Bytes::copy_from_slice(body),
+            body: copy.clone(),
             flags: shebang.map(|(flags, _)| flags),
             function: stack.push_to_registry(),
             last_run: Cell::new(0),
-            code_at: body.len() - code.len(),
-            summary: OnceCell::new(),
-            has_strayed: Cell::new(false),
+            text: Text::new(copy.slice(body.len() - code.len()..), None),
         });
         if !keep {
             self.evict_oldest(stack);

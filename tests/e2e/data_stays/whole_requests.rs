@@ -144,6 +144,7 @@ fn a_slot_that_is_on_two_cores_tears_nothing() {
     for mut client in [server.client_on(0), server.client_on(1)] {
         for request in [
             "MULTI;INCR a;RPOPLPUSH {b}1 {b}2;EXEC",
+            "MULTI;INCR a;SORT {b}1 ALPHA GET {b}*;EXEC",
             "MULTI;RPUSH {b}1 more;MOVE {b}1 1;EXEC",
             r#"EVAL "redis.call('incr', 'a') redis.call('rpoplpush', KEYS[1], KEYS[2])" 2 {b}1 {b}2"#,
             r#"EVAL "redis.call('incr', 'a') redis.call('swapdb', 0, 1)" 0"#,
@@ -153,6 +154,32 @@ fn a_slot_that_is_on_two_cores_tears_nothing() {
         }
         expect(&mut client, r#"EVAL "redis.call('incr', 'c') return redis.call('incr', '{b}' .. 3)" 0"#, ":");
     }
+}
+
+#[test]
+fn a_move_that_cannot_go_on_refuses_scripts_that_may_use_its_keys() {
+    let server = Server::start(2, &[]);
+    let (mut source, mut client, id) =
+        (server.core(0), server.client_on(1), server.process.node_ids(2).remove(1));
+    expect(&mut source, &format!("SET b 1;CLUSTER SETSLOT {SLOT} MIGRATING {id}"), "+OK");
+    expect(
+        &mut client,
+        r#"EVAL "redis.call('incr', KEYS[1]) redis.call('incr', '{b}1')" 1 {a}"#,
+        "-TRYAGAIN",
+    );
+    open_slot(&mut source, &mut server.core(1));
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    expect(
+        &mut source,
+        &format!("MIGRATE 127.0.0.1 {} b 0 300", silent.local_addr().unwrap().port()),
+        "-IOERR",
+    );
+    expect(
+        &mut client,
+        r#"EVAL "redis.call('incr', KEYS[1]) redis.call('del', 'b' .. '')" 1 {a}"#,
+        "-TRYAGAIN",
+    );
+    expect(&mut client, "EXISTS {a}", ":0");
 }
 
 #[test]
@@ -218,6 +245,10 @@ fn with_synchronous_replicas_a_request_writes_one_slot() {
     let server = Server::start(2, &SYNCHRONOUS);
     let mut client = server.client();
     expect(&mut client, "MULTI;RPUSH b job;RENAME b {a};EXEC", "*[:1, +OK]");
+    let library = "#!lua name=jobs\nlocal function pop(key) return redis.call('rpop', key) end \
+        redis.register_function('take', function(keys) return pop(keys[1]) or 0 end) \
+        redis.register_function('pass', function(keys, args) redis.call('lpush', args[1], pop(keys[1])) end)";
+    assert_eq!(client.call(&["FUNCTION", "LOAD", library]).text(), "jobs");
     let _replica = add_replica(&server, &SYNCHRONOUS);
     let state = || ask(&server.process, "CLUSTER INFO");
     wait_until("it is in sync", || state().contains("synchronous_replication:ok"));
@@ -233,6 +264,7 @@ fn with_synchronous_replicas_a_request_writes_one_slot() {
         "SMOVE s b x",
         "MSET {a} 1 b 2",
         "SWAPDB 0 1",
+        "FCALL pass 1 {a} b",
         "MULTI;RPOP {a};LPUSH b job;EXEC",
         "MULTI;SET {a}state running;RPOPLPUSH {a} b;EXEC",
         r#"MULTI;RPOP {a};EVAL "redis.call('lpush', KEYS[1], 'job')" 1 b;EXEC"#,
@@ -249,10 +281,13 @@ fn with_synchronous_replicas_a_request_writes_one_slot() {
     expect(&mut client, "MULTI;GET b;RENAME {a}2 {a};EXEC", "*[");
     expect(&mut client, r#"EVAL "return redis.call('exists', KEYS[1], 'b' .. 1)" 2 {a} b"#, ":1");
     expect(&mut client, r#"EVAL "while redis.call('incr', KEYS[1]) < 3 do end return 3" 1 c"#, ":3");
+    expect(&mut client, "FCALL take 2 d b", ":0");
 
     let stray = r#"EVAL "redis.call('incr', KEYS[1]) return redis.call('incr', 'x' .. 1)" 1 {a}n"#;
     expect(&mut client, stray, ":1");
-    expect(&mut client, stray, "-CROSSSLOT");
+    assert!(state().contains("synchronous_replication:cross-slot"));
+    expect(&mut client, "CONFIG SET synchronous-replication-timeout 60000", "+OK");
+    wait_until("that is forgotten", || state().contains("synchronous_replication:ok"));
 
     expect(&mut client, "CONFIG SET synchronous-replication-cross-slot yes", "+OK");
     expect(&mut client, "MULTI;SET {a}state running;RPOPLPUSH {a} b;EXEC", "*[+OK, job]");

@@ -188,6 +188,10 @@ fn a_transaction_of_the_ingress_waits_for_the_replicas_of_all_its_cores() {
     let (master, replica) = (ringmaster(2, &[&args[..], &timeout].concat()), ringmaster(1, &args[2..]));
     attach(&replica, &master);
     wait_for_state(&master, "ok");
+    assert_eq!(
+        Client::connect(ingress).line("CONFIG SET synchronous-replication-cross-slot yes"),
+        Value::ok()
+    );
     // Either core may get a connection, and only the first has a replica.
     let mut clients = [(); 16].map(|()| Client::connect_when_ok(ingress));
     replica.freeze();

@@ -7,6 +7,7 @@
 //! It also notes whatever could make a script run without end: `while`, `repeat`, functions, and all loops but a single
 //! level of them over KEYS or ARGV.
 
+mod functions;
 #[cfg(test)]
 mod tests;
 mod tokens;
@@ -18,8 +19,8 @@ use tokens::Token::{self, End, Number, Symbol, Text, Word};
 pub enum Argument<'a> {
     /// This string.
     Literal(&'a [u8]),
-    /// An element of KEYS, or nil.
-    Key,
+    /// An element of KEYS, or nil; with its number, from 1, if that is known.
+    Key(Option<u32>),
     /// Any number of elements of KEYS. Only the last argument can be that.
     Keys,
     /// The element of ARGV with this number, from 1.
@@ -38,12 +39,27 @@ pub struct Outline<'a> {
     pub ends_soon: bool,
 }
 
-/// The outline of `code`; `None` if it cannot be told for certain.
-pub(crate) fn read(code: &[u8]) -> Option<Outline<'_>> {
-    let (tokens, outline) = (tokens::tokens(code)?, Outline { calls: Vec::new(), ends_soon: true });
-    let mut reader = Reader { rest: &tokens, locals: Vec::new(), is_in_loop: false, outline };
+/// How deeply blocks, expressions and the calls of functions may be nested. It is Lua's own limit for the first two.
+const DEPTH_MAX: usize = 200;
+
+/// How many times the length of a script may be read, because a function is read again for each call.
+const READINGS_MAX: usize = 32;
+
+/// The outline of a script, or of one `function` of a library; `None` if it cannot be told for certain.
+pub(crate) fn read<'a>(code: &'a [u8], function: Option<&'a str>) -> Option<Outline<'a>> {
+    let tokens = tokens::tokens(code)?;
+    let mut reader = Reader {
+        rest: &tokens,
+        locals: Vec::new(),
+        closures: Vec::new(),
+        wanted: function,
+        is_in_loop: false,
+        depth: 0,
+        fuel: (tokens.len() + 1) * READINGS_MAX,
+        outline: Outline { calls: Vec::new(), ends_soon: true },
+    };
     reader.block()?;
-    reader.rest.is_empty().then_some(reader.outline)
+    (reader.rest.is_empty() && reader.wanted.is_none()).then_some(reader.outline)
 }
 
 /// What is known of the value of an expression.
@@ -60,10 +76,16 @@ enum Value<'a> {
     Loop(Argument<'a>),
     Redis,
     RedisCall,
+    RegisterFunction,
+    /// The function with this index in [`Reader::closures`].
+    Closure(usize),
     Pairs,
     Unpack,
 }
 
+const KEY: Value<'_> = Value::Plain(Argument::Key(None));
+const KEYS: Value<'_> = Value::Table(Argument::Key(None));
+const ARGV: Value<'_> = Value::Table(Argument::Unknown);
 const UNKNOWN: Value<'_> = Value::Plain(Argument::Unknown);
 const UNKNOWNS: Value<'_> = Value::Plain(Argument::Unknowns);
 
@@ -79,14 +101,14 @@ impl<'a> Value<'a> {
         match self {
             Value::Plain(argument) => Some(argument),
             Value::Positive(_) | Value::Length | Value::Pairs | Value::Unpack => Some(Argument::Unknown),
-            Value::Table(_) | Value::Loop(_) | Value::Redis | Value::RedisCall => None,
+            _ => None,
         }
     }
 
     /// The first of the values that it stands for.
     fn first(self) -> Value<'a> {
         match self {
-            Value::Plain(Argument::Keys) => Value::Plain(Argument::Key),
+            Value::Plain(Argument::Keys) => KEY,
             Value::Plain(Argument::Unknowns) | Value::Loop(_) => UNKNOWN,
             value => value,
         }
@@ -106,7 +128,13 @@ struct Reader<'t, 'a> {
     rest: &'t [Token<'a>],
     /// The variables in scope, innermost last. Lua allows 200.
     locals: Vec<(&'a str, Value<'a>)>,
+    closures: Vec<functions::Closure<'t, 'a>>,
+    /// The function of a library to read, until it is found.
+    wanted: Option<&'a str>,
     is_in_loop: bool,
+    depth: usize,
+    /// How many more tokens of functions may be read.
+    fuel: usize,
     outline: Outline<'a>,
 }
 
@@ -143,10 +171,15 @@ impl<'a> Reader<'_, 'a> {
         matches!(self.peek(), End | Word("end" | "else" | "elseif" | "until"))
     }
 
+    fn nested<T>(&mut self, read: fn(&mut Self) -> Option<T>) -> Option<T> {
+        self.depth = Some(self.depth + 1).filter(|depth| *depth <= DEPTH_MAX)?;
+        read(self).inspect(|_| self.depth -= 1)
+    }
+
     fn block(&mut self) -> Option<()> {
         let outer = self.locals.len();
         while !self.is_at_end_of_block() {
-            self.statement()?;
+            self.nested(Self::statement)?;
         }
         // The condition of `repeat` sees the variables of its block.
         if self.skip(Word("until")) {
@@ -160,10 +193,12 @@ impl<'a> Reader<'_, 'a> {
         if self.skip(Symbol(";")) || self.skip(Word("break")) {
             Some(())
         } else if self.skip(Word("local")) {
-            if self.skip(Word("function")) {
-                let name = self.name()?;
-                self.locals.push((name, UNKNOWN));
-                return self.function();
+            if let [Word("function"), Word(name), rest @ ..]
+            | [Word(name), Symbol("="), Word("function"), rest @ ..] = self.rest
+            {
+                let sees_itself = self.peek() == Word("function");
+                self.rest = rest;
+                return self.local_function(name, sees_itself);
             }
             let names = self.list(Self::name)?;
             let values = if self.skip(Symbol("=")) { self.values(names.len())? } else { Vec::new() };
@@ -194,22 +229,6 @@ impl<'a> Reader<'_, 'a> {
         }
     }
 
-    /// The parameters and the body of a function.
-    fn function(&mut self) -> Option<()> {
-        let outer = self.locals.len();
-        self.outline.ends_soon = false;
-        self.expect(Symbol("("))?;
-        while !self.skip(Symbol(")")) {
-            // Lua 5.1 also has the further arguments in a variable.
-            let name = if self.skip(Symbol("...")) { "arg" } else { self.name()? };
-            self.locals.push((name, UNKNOWN));
-            self.skip(Symbol(","));
-        }
-        self.block()?;
-        self.locals.truncate(outer);
-        self.expect(Word("end"))
-    }
-
     /// The values that `count` variables get from a list of expressions.
     fn values(&mut self, count: usize) -> Option<Vec<Value<'a>>> {
         let mut values = self.list(Self::expression)?;
@@ -217,7 +236,7 @@ impl<'a> Reader<'_, 'a> {
             return None;
         }
         let are_keys = values.last() == Some(&Value::Plain(Argument::Keys));
-        values.resize(count, if are_keys { Value::Plain(Argument::Key) } else { UNKNOWN });
+        values.resize(count, if are_keys { KEY } else { UNKNOWN });
         Some(values.into_iter().map(Value::in_variable).collect())
     }
 
@@ -283,6 +302,10 @@ impl<'a> Reader<'_, 'a> {
     }
 
     fn operand(&mut self) -> Option<Value<'a>> {
+        self.nested(Self::unary)
+    }
+
+    fn unary(&mut self) -> Option<Value<'a>> {
         let value = match self.peek() {
             Symbol("#" | "-") | Word("not") => {
                 let is_length = self.next() == Symbol("#");
@@ -294,7 +317,8 @@ impl<'a> Reader<'_, 'a> {
             Symbol("{") => return self.table(),
             Word("function") => {
                 self.next();
-                return self.function().map(|()| UNKNOWN);
+                let closure = self.define()?;
+                return self.enter(closure, &[]).map(|()| UNKNOWN);
             }
             Number(digits) => {
                 digits.parse().ok().filter(|number| *number > 0).map_or(UNKNOWN, Value::Positive)
@@ -329,7 +353,7 @@ impl<'a> Reader<'_, 'a> {
         index.escape().and(self.expect(Symbol("]"))).map(|()| index)
     }
 
-    /// A variable or parentheses, with indexes and calls. Also returns whether that is a part of KEYS, ARGV or `redis`.
+    /// A variable or parentheses, with indexes and calls. Also returns whether that must not be assigned to.
     fn suffixed(&mut self) -> Option<(Value<'a>, bool)> {
         let mut value = match self.next() {
             Symbol("(") => {
@@ -346,14 +370,14 @@ impl<'a> Reader<'_, 'a> {
             value = if self.skip(Symbol(".")) {
                 match (value, self.name()?) {
                     (Value::Redis, "call" | "pcall") => Value::RedisCall,
+                    (Value::Redis, "register_function") => Value::RegisterFunction,
                     (Value::Redis, _) => UNKNOWN,
                     _ => value.escape().map(|_| UNKNOWN)?,
                 }
             } else if self.skip(Symbol("[")) {
                 match (value, self.index()?) {
-                    (Value::Table(Argument::Unknown), Value::Positive(at)) => {
-                        Value::Plain(Argument::Element(at))
-                    }
+                    (KEYS, Value::Positive(at)) => Value::Plain(Argument::Key(Some(at))),
+                    (ARGV, Value::Positive(at)) => Value::Plain(Argument::Element(at)),
                     (Value::Table(element), _) => Value::Plain(element),
                     _ => value.escape().map(|_| UNKNOWN)?,
                 }
@@ -362,6 +386,9 @@ impl<'a> Reader<'_, 'a> {
                 self.call(UNKNOWN)?
             } else if matches!(self.peek(), Symbol("(" | "{") | Text(_)) {
                 self.call(value)?
+            } else if let Value::Closure(closure) = value {
+                // It is passed on, so it may be called with anything.
+                return self.enter(closure, &[]).map(|()| (UNKNOWN, true));
             } else {
                 return Some((value, is_element));
             };
@@ -374,8 +401,8 @@ impl<'a> Reader<'_, 'a> {
             return Some(*value);
         }
         Some(match name {
-            "KEYS" => Value::Table(Argument::Key),
-            "ARGV" => Value::Table(Argument::Unknown),
+            "KEYS" => KEYS,
+            "ARGV" => ARGV,
             "redis" | "server" => Value::Redis,
             "ipairs" | "pairs" => Value::Pairs,
             "unpack" => Value::Unpack,
@@ -386,6 +413,9 @@ impl<'a> Reader<'_, 'a> {
 
     /// The arguments of a call of `function`. Returns its results.
     fn call(&mut self, function: Value<'a>) -> Option<Value<'a>> {
+        if function == Value::RegisterFunction {
+            return self.registration().map(|()| UNKNOWNS);
+        }
         let values = match self.rest {
             [Symbol("("), Symbol(")"), rest @ ..] => {
                 self.rest = rest;
@@ -400,10 +430,9 @@ impl<'a> Reader<'_, 'a> {
             _ => vec![self.operand()?],
         };
         let (result, others) = match (function, &values[..]) {
+            (Value::Closure(closure), _) => return self.enter(closure, &values).map(|()| UNKNOWNS),
             (Value::Pairs, [Value::Table(element)]) => return Some(Value::Loop(*element)),
-            (Value::Unpack, [Value::Table(Argument::Key), range @ ..]) => {
-                (Value::Plain(Argument::Keys), range)
-            }
+            (Value::Unpack, [KEYS, range @ ..]) => (Value::Plain(Argument::Keys), range),
             (Value::Unpack, [Value::Table(_), range @ ..]) => (UNKNOWNS, range),
             (_, all) => (UNKNOWNS, all),
         };

@@ -3,16 +3,20 @@
 use super::{Argument, read};
 
 fn outline(code: &str) -> Option<String> {
+    outline_of(code, None)
+}
+
+fn outline_of(code: &str, function: Option<&str>) -> Option<String> {
     let word = |argument: &Argument<'_>| match argument {
         Argument::Literal(text) => String::from_utf8_lossy(text).into_owned(),
-        Argument::Key => "K".into(),
+        Argument::Key(_) => "K".into(),
         Argument::Keys => "K*".into(),
         Argument::Element(at) => format!("ARGV{at}"),
         Argument::Unknown => "?".into(),
         Argument::Unknowns => "?*".into(),
     };
     let line = |call: &Vec<Argument<'_>>| Vec::from_iter(call.iter().map(word)).join(" ");
-    Some(Vec::from_iter(read(code.as_bytes())?.calls.iter().map(line)).join("; "))
+    Some(Vec::from_iter(read(code.as_bytes(), function)?.calls.iter().map(line)).join("; "))
 }
 
 #[test]
@@ -49,8 +53,9 @@ fn what_only_looks_like_a_key_is_none() {
         "redis.call('get', KEYS[1] .. ':x')",
         "redis.call('get', KEYS[2] or 'x')",
         "redis.call('get', (KEYS[1]:sub(2)))",
-        "local key = KEYS[1] local function f(key) redis.call('get', key) end",
-        "local arg = KEYS local f = function(...) redis.call('get', arg[1]) end",
+        "local key = KEYS[1] local function f(key) redis.call('get', key) end f('x')",
+        "local function f(key) redis.call('get', key) end pcall(f, KEYS[1])",
+        "local arg = KEYS local f = function(...) redis.call('get', arg[1]) end f()",
         "local key = KEYS[1] repeat local key = 'x' until redis.call('get', key)",
         "local KEYS = {'x'} redis.call('get', KEYS[1])",
         "local key = KEYS[1] do local key = 'x' redis.call('get', key) end",
@@ -87,8 +92,11 @@ fn the_reader_gives_up_where_it_could_be_wrong() {
         "_G.redis.call('get', 'x')",
         "getfenv().redis.call('get', 'x')",
         "loadstring(ARGV[1])()",
-        "local function f() return KEYS end",
-        "local key = KEYS[1] local function f() key = 'x' end",
+        "local function f() return KEYS end f()",
+        "local key = KEYS[1] local function f() key = 'x' end f()",
+        "local function f() f() f() end f()",
+        "local function f() end f = rawset",
+        "local function f(...) rawset(...) end f(KEYS, 1, 'x')",
         "local call = redis.call function call() end",
         "for _ in rawset, KEYS, 1 do end",
         "for _ in ipairs(ARGV) do ARGV[#ARGV + 1] = 1 end",
@@ -98,8 +106,19 @@ fn the_reader_gives_up_where_it_could_be_wrong() {
 }
 
 #[test]
+fn each_function_of_a_library_has_its_own_outline() {
+    let library = "local function get(key) return redis.call('get', key) end
+        local second = function(keys) if keys[1] then return get(keys[1]) end end
+        redis.register_function('first', function(k, a) redis.call('rename', k[1], a[1]) end)
+        redis.register_function{function_name = 'second', callback = second, flags = {'no-writes'}}
+        local name = 'third' redis.register_function(name, second)";
+    let outlines = ["first", "second", "third"].map(|name| outline_of(library, Some(name)));
+    assert_eq!(outlines, [Some("rename K ARGV1".into()), Some("get K".into()), None]);
+}
+
+#[test]
 fn only_one_level_of_loops_over_the_arguments_ends_soon() {
-    assert!(read(b"for i = 1, #ARGV do end for _ in ipairs(KEYS) do end").unwrap().ends_soon);
+    assert!(read(b"for i = 1, #ARGV do end for _ in ipairs(KEYS) do end", None).unwrap().ends_soon);
     for code in [
         "while true do end",
         "repeat until false",
@@ -110,6 +129,6 @@ fn only_one_level_of_loops_over_the_arguments_ends_soon() {
         "for i = 1, #ARGV do for j = 1, #ARGV do end end",
         "for _ in pairs({}) do end",
     ] {
-        assert!(!read(code.as_bytes()).unwrap().ends_soon, "{code}");
+        assert!(!read(code.as_bytes(), None).unwrap().ends_soon, "{code}");
     }
 }

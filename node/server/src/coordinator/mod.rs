@@ -86,6 +86,8 @@ pub struct Coordinator {
     holds_writes: bool,
     /// The process counts this core among those that refuse some commands.
     refuses: bool,
+    /// The process counts this core among those with replicas.
+    has_replicas: bool,
 }
 
 part!(pub trait HasCoordinator { fn coordinator / coordinator_mut -> Coordinator });
@@ -164,6 +166,14 @@ impl Coordinator {
     pub fn retry_postponed(&mut self, mesh: &mut Mesh) {
         for core in mem::take(&mut self.postponed) {
             mesh.send(core, || Message::RetryTransactions);
+        }
+    }
+
+    /// Lets the process know whether this core has replicas.
+    #[inline]
+    pub fn publish_replicas(&mut self, process: &Process, has_replicas: bool) {
+        if mem::replace(&mut self.has_replicas, has_replicas) != has_replicas {
+            process.count_core_with_replicas(has_replicas);
         }
     }
 

@@ -96,6 +96,7 @@ impl Core {
             || self.cluster.has_open_slots() && self.cluster.myself().is_master();
         let refuses = self.admission().owner_refuses_commands();
         self.coordinator.publish_obstacles(self.env.process(), holds, refuses);
+        self.coordinator.publish_replicas(self.env.process(), self.cluster.has_replicas());
     }
 
     /// Continues eviction, and holds back writes while siblings are behind with their messages.

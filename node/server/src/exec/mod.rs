@@ -280,7 +280,7 @@ impl Core {
                 if let Some(transaction) = client.transaction().filter(|_| self.cluster.has_open_slots())
                     && !transaction.has_errors()
                     && let Err(error) =
-                        Reach::of_queue(self, transaction.queue()).check_open_slots(&self.cluster)
+                        Reach::of_queue(self, transaction.queue()).check_open_slots(&self.cluster, &[])
                 {
                     return self.turn_away(client, command, Obstacle::Route(error));
                 }

@@ -219,7 +219,7 @@ fn admit_forwarded(host: &mut impl RunForwarded, request: Forwarded<'_>) -> Resu
                 for (queued, words) in each_frame(queue).filter(|(queued, _)| queued.kind != Kind::Refused) {
                     reach.add_command(queued.command(), &Args::new(&words));
                 }
-                reach.check_open_slots(host.cluster()).map_err(Obstacle::Route)?;
+                reach.check_open_slots(host.cluster(), &[]).map_err(Obstacle::Route)?;
             }
             Ok(None)
         }

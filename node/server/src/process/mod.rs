@@ -120,6 +120,8 @@ pub struct Process {
     cores_holding_writes: AtomicUsize,
     /// The number of cores with slots whose state forbids some commands.
     cores_refusing: AtomicUsize,
+    /// The number of cores that have replicas.
+    cores_with_replicas: AtomicUsize,
     memory: SharedMemory,
     /// The subscriptions of each core.
     directories: Vec<Arc<Directory>>,
@@ -159,6 +161,7 @@ impl Process {
             coordinator_lock: CoordinatorLock::new(cores.len(), threads),
             transactions: AtomicU64::new(0),
             cores_holding_writes: AtomicUsize::new(0),
+            cores_with_replicas: AtomicUsize::new(0),
             cores_refusing: AtomicUsize::new(0),
             memory: SharedMemory::new(cores.len()),
             directories: cores.iter().map(|_| Arc::default()).collect(),
@@ -353,6 +356,17 @@ impl Process {
     #[inline]
     pub fn any_core_refuses(&self) -> bool {
         self.cores_refusing.load(Ordering::Relaxed) > 0
+    }
+
+    /// Whether any core has replicas. Its siblings may hear that on the bus only after the replica is in sync.
+    #[inline]
+    pub fn any_core_has_replicas(&self) -> bool {
+        self.cores_with_replicas.load(Ordering::Relaxed) > 0
+    }
+
+    /// Counts a core that has got its first replica, or has lost its last.
+    pub fn count_core_with_replicas(&self, has_replicas: bool) {
+        count(&self.cores_with_replicas, has_replicas)
     }
 
     /// Counts a core that has begun to refuse commands, or no longer does.

@@ -25,7 +25,7 @@ impl Scripting {
             }
             _ => None,
         };
-        script.filter(|script| Summary::of(script).is_confined)
+        script.filter(|script| Summary::of(&script.text).is_confined)
     }
 
     /// Loads a script that a sibling has sent along with its SHA-1, unless this core has it.

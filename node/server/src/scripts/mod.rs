@@ -70,7 +70,7 @@ use crate::pubsub::monitor::FeedMonitors;
 use crate::scheduler::tasks::Spawn;
 pub use crate::scripts::internal_client::{HasInternalClient, with_internal_client};
 pub use crate::scripts::prepare::run_script;
-pub use crate::scripts::reach::{Reach, note_stray};
+pub use crate::scripts::reach::Reach;
 pub use crate::scripts::resume::{DEMOTED, ResumeScripts, end_killed_script, run_slice, set_siblings_busy};
 pub use crate::scripts::running::{Caller, RemainingExec, ScriptKind};
 use crate::scripts::running::{RunningScript, SuspendedScript};

@@ -2,7 +2,6 @@
 //!
 //! The order of checks and the error texts follow Redis and its scripting manual, "Script flags".
 
-use std::cell::Cell;
 use std::rc::Rc;
 
 use base::key_slot;
@@ -10,7 +9,7 @@ use bytes::Bytes;
 use commands::table::{CommandRef, Flags as CommandFlags, Run, ServerCommand};
 use commands::{Args, CommandResult, Error, table};
 use resp::Reply;
-use scripting::{Flags, Function, Script, Step};
+use scripting::{Flags, Function, Script, Step, Text};
 
 use crate::coordinator::Coordinate;
 use crate::mesh::sized_message::Parcel;
@@ -56,10 +55,10 @@ impl Code {
         self.flags().is_some_and(|flags| flags.has(flag))
     }
 
-    pub(super) fn has_strayed(&self) -> &Cell<bool> {
+    pub(super) fn text(&self) -> &Text {
         match self {
-            Code::Script(script) => &script.has_strayed,
-            Code::Function(function) => &function.has_strayed,
+            Code::Script(script) => &script.text,
+            Code::Function(function) => &function.text,
         }
     }
 
@@ -100,7 +99,7 @@ pub fn run_script(
     // A cross-core transaction follows its keys, and EXEC has been checked as a whole.
     let meets_open_slots = host.script_calls().cluster.has_open_slots() && !host.coordinator().is_open();
     if meets_open_slots && is_alone {
-        Reach::of_command(host, command, args).check_open_slots(host.script_calls().cluster)?;
+        Reach::of_command(host, command, args).check_open_slots(host.script_calls().cluster, &[])?;
     }
     if !caller.is_confined && !host.coordinator().has_lock() {
         // It may be suspended.
@@ -131,8 +130,8 @@ pub(super) fn find_code(
 ) -> Result<(Code, usize), Error> {
     // For scripts a malformed number of keys is reported before an unknown script, for functions after it.
     if matches!(command.run, Run::Server(ServerCommand::Fcall | ServerCommand::FcallRo)) {
-        let function = host.scripting().code_named(ScriptKind::Function, args[1]).ok_or(NO_FUNCTION)?;
-        return Ok((function, count_keys(args, BAD_KEYS)?));
+        let function = host.scripting().engine.find_function(args[1]).ok_or(NO_FUNCTION)?;
+        return Ok((Code::Function(function), count_keys(args, BAD_KEYS)?));
     }
     let keys = count_keys(args, commands::error::NOT_INTEGER)?;
     Ok((Code::Script(find_script(host, command, args)?), keys))
@@ -192,13 +191,6 @@ fn count_keys(args: &Args<'_>, malformed: Error) -> Result<usize, Error> {
 }
 
 impl Scripting {
-    pub(super) fn code_named(&self, kind: ScriptKind, name: &[u8]) -> Option<Code> {
-        match kind {
-            ScriptKind::Script => self.engine.script_of_sha(name).map(Code::Script),
-            ScriptKind::Function => self.engine.find_function(name).map(Code::Function),
-        }
-    }
-
     /// The flags of a command that runs now: those of its table row, or those that a script declares.
     #[inline]
     pub fn flags_of(&self, command: CommandRef, args: &Args<'_>) -> CommandFlags {

@@ -2,8 +2,8 @@
 //! commands must refuse the request before it begins.
 //!
 //! Where the text of a script does not show a key, the convention of Redis Cluster is assumed: a script whose declared
-//! keys have a hash tag stays with that tag, and so does any script on a core's own port. A function is assumed to stay
-//! in the slots of its keys, unless it has the flag `allow-cross-slot-keys`. Other scripts can reach any slot.
+//! keys have a hash tag stays with that tag, and so does any script on a core's own port. Other scripts, and those with the
+//! flag `allow-cross-slot-keys`, can reach any slot.
 
 use base::{Slot, hash_tag, key_slot};
 use cluster::Cluster;
@@ -12,7 +12,7 @@ use commands::{Args, CommandResult, Error};
 use scripting::Flags;
 
 use crate::client::transaction::Queued;
-use crate::cluster_node::route::{self, TRY_AGAIN};
+use crate::cluster_node::route::TRY_AGAIN;
 use crate::coordinator::Coordinate;
 use crate::scripts::HasScripts;
 use crate::scripts::prepare::{Code, find_code};
@@ -35,6 +35,8 @@ struct Access {
 pub struct Reach {
     accesses: Vec<Access>,
     is_cross_core: bool,
+    /// Some of the slots are only assumed.
+    is_assumed: bool,
 }
 
 fn has_tag(key: &[u8]) -> bool {
@@ -53,7 +55,7 @@ impl Reach {
     }
 
     pub fn of_queue(host: &mut (impl Coordinate + HasScripts), queue: &[Queued]) -> Reach {
-        let mut reach = Reach { accesses: Vec::new(), is_cross_core: host.coordinator().is_open() };
+        let mut reach = Reach { is_cross_core: host.coordinator().is_open(), ..Reach::default() };
         queue.iter().for_each(|queued| reach.add(host, queued.command, &Args::new(&queued.words())));
         reach
     }
@@ -75,6 +77,9 @@ impl Reach {
         if command.name == "swapdb" {
             self.add_any_slot(Usage::SWAP);
         }
+        if command.has_patterns(args) {
+            self.add_pattern();
+        }
         let joins = matches!(command.cross_core, CrossCore::Lend(_));
         let crosses_databases = commands::other_database(&command, args).is_some();
         // A command with a malformed number of keys names none. Its handler refuses it.
@@ -85,25 +90,25 @@ impl Reach {
     }
 
     fn add_script(&mut self, code: &Code, keys: &[&[u8]], rest: &[&[u8]]) {
-        let is_free = keys.is_empty() || code.has(Flags::ALLOW_CROSS_SLOT) || code.has_strayed().get();
-        let script = match code {
-            Code::Script(script) => script,
-            Code::Function(_) if is_free => return self.add_any_slot(Usage::UNKNOWN),
-            Code::Function(_) => {
-                return keys.iter().for_each(|key| self.add_key(key, has_tag(key), Usage::UNKNOWN));
-            }
-        };
+        let is_free = keys.is_empty() || code.has(Flags::ALLOW_CROSS_SLOT);
         let stays = !is_free && (!self.is_cross_core || keys.iter().all(|key| has_tag(key)));
-        for &(ref source, usage) in &Summary::of(script).keys {
+        for &(ref source, usage) in &Summary::of(code.text()).keys {
             match source {
-                Source::Declared => keys.iter().for_each(|key| self.add_key(key, false, usage)),
+                Source::Declared(Some(number)) => {
+                    keys.get(*number as usize - 1).into_iter().for_each(|key| self.add_key(key, false, usage))
+                }
+                Source::Pattern => self.add_pattern(),
+                Source::Declared(None) => keys.iter().for_each(|key| self.add_key(key, false, usage)),
                 Source::Literal(key) => self.add_key(key, !keys.contains(&&key[..]), usage),
                 Source::Element(number) => {
                     if let Some(key) = rest.get(*number as usize - 1) {
                         self.add_key(key, !keys.contains(key), usage);
                     }
                 }
-                Source::Unknown if stays => keys.iter().for_each(|key| self.add_key(key, true, usage)),
+                Source::Unknown if stays => {
+                    keys.iter().for_each(|key| self.add_key(key, true, usage));
+                    self.is_assumed = true;
+                }
                 Source::Unknown | Source::All => {
                     keys.iter().for_each(|key| self.add_key(key, false, usage));
                     self.add_any_slot(usage);
@@ -116,6 +121,13 @@ impl Reach {
         // Only keys of the same slot are hard to join, and only if they can be on two cores.
         let usage = Usage { joins: usage.joins && self.is_cross_core && has_tag(key), ..usage };
         self.accesses.push(Access { slot: Some(key_slot(key)), is_undeclared, usage });
+    }
+
+    /// On a core's own port, the patterns of SORT must have the hash tag of its key.
+    fn add_pattern(&mut self) {
+        if self.is_cross_core {
+            self.accesses.push(Access { slot: None, is_undeclared: true, usage: Usage::PATTERN });
+        }
     }
 
     fn add_any_slot(&mut self, usage: Usage) {
@@ -143,15 +155,17 @@ impl Reach {
     }
 
     /// Refuses the request if one of its commands could fail because MIGRATE has moved a slot of this node in part.
-    pub fn check_open_slots(&self, cluster: &Cluster) -> CommandResult {
+    /// `imported` are the slots that cores of its cross-core transaction are importing.
+    pub fn check_open_slots(&self, cluster: &Cluster, imported: &[Slot]) -> CommandResult {
         // For a cross-core transaction, the source of a slot speaks for its target.
         let slots = cluster.open_slots().filter(|slot| !self.is_cross_core || cluster.serves(*slot));
         for slot in slots.filter(|_| cluster.myself().is_master()) {
-            let follows_keys = self.is_cross_core
-                && route::migrates_to_sibling(cluster, slot)
-                && !cluster.config().synchronous
-                && !cluster.is_move_interrupted(slot)
-                && !cluster.is_collected(slot);
+            let is_frozen = cluster.is_move_interrupted(slot) || cluster.is_collected(slot);
+            // A wrong assumption would bring a deleted key back.
+            if is_frozen && self.is_assumed && self.is_cross_core && self.vital().next().is_some() {
+                return Err(UNDECLARED_KEY_MIGRATING);
+            }
+            let follows_keys = imported.contains(&slot) && !cluster.config().synchronous && !is_frozen;
             for access in self.vital().filter(|access| access.slot.is_none_or(|own| own == slot)) {
                 if access.usage.joins || access.usage.crosses_databases {
                     return Err(TRY_AGAIN);
@@ -162,22 +176,5 @@ impl Reach {
             }
         }
         Ok(())
-    }
-}
-
-/// Tells all cores that the running script has left the slots that were assumed for it, so that this is not assumed again.
-pub fn note_stray(host: &mut (impl Coordinate + HasScripts)) {
-    let Some(running) = host.scripting().running() else { return };
-    let (kind, name) = (running.origin, running.name.to_string());
-    let is_news = host.on_cores(&host.all_cores(), |core| {
-        core.scripting()
-            .code_named(kind, name.as_bytes())
-            .is_some_and(|code| !code.has_strayed().replace(true))
-    });
-    if is_news.contains(&true) {
-        runtime::log::warning!(
-            "Script {name} has written outside the slot of its keys, which synchronous-replication cannot protect. \
-             Its further calls are refused."
-        );
     }
 }

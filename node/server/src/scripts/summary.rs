@@ -3,18 +3,21 @@
 use std::collections::BTreeSet;
 
 use commands::table::{self, Begin, CommandRef, CrossCore, Find, KeySpec, Run, ServerCommand};
-use scripting::{Argument, Outline, Script};
+use scripting::{Argument, Outline, Text};
 
 /// Where a script gets the name of a key.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Source {
-    Declared,
+    /// The element of KEYS with this number, from 1, or any of them.
+    Declared(Option<u32>),
     Literal(Vec<u8>),
     /// The element of ARGV with this number, from 1.
     Element(u32),
     Unknown,
     /// The command changes whole databases.
     All,
+    /// A pattern of SORT.
+    Pattern,
 }
 
 /// What a command does with a key.
@@ -30,6 +33,7 @@ pub(super) struct Usage {
 impl Usage {
     /// What is assumed of a command that is not known.
     pub const UNKNOWN: Usage = Usage { writes: true, joins: true, crosses_databases: false };
+    pub const PATTERN: Usage = Usage { writes: false, ..Usage::UNKNOWN };
     pub const SWAP: Usage = Usage { crosses_databases: true, ..Usage::UNKNOWN };
 }
 
@@ -41,13 +45,14 @@ pub(super) struct Summary {
 }
 
 impl Summary {
-    pub fn of(script: &Script) -> &Summary {
-        script.summary(|outline| {
+    pub fn of(text: &Text) -> &Summary {
+        text.summary(|outline| {
             let unknown = || Outline { calls: vec![vec![Argument::Unknowns]], ends_soon: false };
             let Outline { calls, ends_soon } = outline.unwrap_or_else(unknown);
             let mut summary = Summary { keys: BTreeSet::new(), is_confined: ends_soon };
             calls.iter().for_each(|call| summary.add(call));
-            summary.is_confined &= summary.keys.iter().all(|(source, _)| *source == Source::Declared);
+            summary.is_confined &=
+                summary.keys.iter().all(|(source, _)| matches!(source, Source::Declared(_)));
             summary
         })
     }
@@ -62,6 +67,9 @@ impl Summary {
         if command.is_on_all_keys() && command.has(table::WRITE) {
             self.keys
                 .insert((Source::All, if command.name == "swapdb" { Usage::SWAP } else { Usage::UNKNOWN }));
+        }
+        if command.reads_unnamed_keys() {
+            self.keys.insert((Source::Pattern, Usage::PATTERN));
         }
         let is_called = |row: &&table::Command| match call.get(1) {
             Some(Argument::Literal(name)) => name.eq_ignore_ascii_case(row.name.as_bytes()),
@@ -97,10 +105,10 @@ fn sources(spec: &KeySpec, call: &[Argument<'_>]) -> Vec<Source> {
     let end = usize::try_from(last).map_or(usize::MAX, |last| first + last);
     let source = |(at, argument): (usize, &Argument<'_>)| match argument {
         _ if at > end => None,
-        Argument::Keys => Some(Source::Declared),
+        Argument::Keys => Some(Source::Declared(None)),
         Argument::Unknowns => Some(Source::Unknown),
         _ if at < first || !(at - first).is_multiple_of(step) => None,
-        Argument::Key => Some(Source::Declared),
+        Argument::Key(number) => Some(Source::Declared(*number)),
         Argument::Literal(key) => Some(Source::Literal(key.to_vec())),
         Argument::Element(number) => Some(Source::Element(*number)),
         Argument::Unknown => Some(Source::Unknown),

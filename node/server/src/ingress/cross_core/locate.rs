@@ -196,7 +196,7 @@ pub fn admit_across_cores(
     if spans || command.is_on_all_keys() || command.is_search() || counts_moving_keys(host.env(), command) {
         return ask_all_cores(host, question);
     }
-    if command.is_script()
+    if (command.is_script() || command.has_patterns(args) && demand.may_wait)
         && (host.env().process().any_core_holds_writes() || host.env().process().is_shutdown_requested())
     {
         ask_all_cores(host, question)?;
@@ -209,16 +209,17 @@ pub fn admit_across_cores(
 
 fn ask_all_cores(host: &mut impl LocateKeys, question: Question) -> Result<(), Obstacle> {
     let answers = host.visit_cores(&host.all_cores(), |core| {
-        // A script cannot wait later, not even to read.
-        let writes = question.demand.command.flags & MAY_WRITE != 0 || question.demand.command.is_script();
+        // A script or SORT can come to any key, and cannot wait then, not even to read.
+        let roams = question.demand.command.is_script() || question.demand.command.reads_unnamed_keys();
+        let writes = question.demand.command.flags & MAY_WRITE != 0 || roams;
         let is_migrating = core.locator().has_keys_in_transit(writes);
         // A write that is on its way after its key would arrive in the other database, beside a key of the same name.
         if question.demand.command.name == "swapdb" && core.locator().cluster.has_open_slots() {
             return Parcel::new(|| Err(Obstacle::Route(SWAP_DURING_MIGRATE)));
         }
         let answer = match obstacle(core, question, is_migrating) {
-            // The script may never come to this core.
-            Err(Obstacle::State(_)) if question.demand.command.is_script() => Ok(()),
+            // It may never come to this core.
+            Err(Obstacle::State(_)) if roams => Ok(()),
             answer => answer,
         };
         Parcel::new(|| answer.clone())

@@ -5,12 +5,12 @@ use commands::table::{self, CommandRef, CrossCore, Lend};
 use commands::{Args, CommandResult, Error};
 
 use crate::client::transaction::Queued;
-use crate::cluster_node::route;
+use crate::cluster_node::{HasCluster, route};
 use crate::command::Demand;
 use crate::ingress::cross_core::LocateKeys;
 use crate::ingress::split::split_of;
 use crate::mesh::sized_message::Parcel;
-use crate::scripts::{Reach, note_stray};
+use crate::scripts::Reach;
 
 const SEVERAL_SLOTS: Error = Error::new(
     "CROSSSLOT With synchronous-replication, a request can only write keys of the same slot. Declare its keys and \
@@ -94,8 +94,18 @@ fn check<H: LocateKeys>(host: &mut H, reach: impl FnOnce(&mut H) -> Reach) -> Co
     if lacks_slots && reach.undeclared_slots().any(|slot| slot.and_then(core_of).is_none()) {
         return Err(KEYS_ELSEWHERE);
     }
-    let answers = host.visit_cores(&host.cores_of_transaction(), |core| {
-        Parcel::new(|| reach.check_open_slots(core.locator().cluster()))
+    if !may_move {
+        return Ok(());
+    }
+    let cores = host.cores_of_transaction();
+    let imports = host.visit_cores(&cores, |core| {
+        let cluster = core.locator().cluster();
+        let is_imported = |slot: &_| cluster.myself().is_master() && cluster.importing_from(*slot).is_some();
+        Parcel::new(|| Vec::from_iter(cluster.open_slots().filter(is_imported)))
+    });
+    let imported = Vec::from_iter(imports.into_iter().flat_map(Parcel::open));
+    let answers = host.visit_cores(&cores, |core| {
+        Parcel::new(|| reach.check_open_slots(core.locator().cluster(), &imported))
     });
     let answers: Vec<_> = answers.into_iter().map(Parcel::open).collect();
     answers.into_iter().collect()
@@ -104,14 +114,25 @@ fn check<H: LocateKeys>(host: &mut H, reach: impl FnOnce(&mut H) -> Reach) -> Co
 /// Checks a command of a script against what was assumed of the script. If that was wrong after a write, the script goes
 /// on: to stop it would do for certain what a failover might.
 #[inline]
-pub fn check_script_write(host: &mut impl LocateKeys, demand: Demand, args: &Args<'_>) -> CommandResult {
+pub fn check_script_write(
+    host: &mut (impl LocateKeys + HasCluster),
+    demand: Demand,
+    args: &Args<'_>,
+) -> CommandResult {
     check_databases(host, demand.command)?;
     if demand.command.has(table::WRITE) && allows_one_slot(host) {
         let reach = Reach::of_command(host, demand.command, args);
         match keeps_to_one_slot(host, &reach) {
             true => {}
             false if demand.may_refuse => return Err(SEVERAL_SLOTS),
-            false => note_stray(host),
+            false if host.cluster().config().writes_across_cores => {}
+            false => {
+                runtime::log::warning!(
+                    "A script has written outside the slot of its hash tag, so a failover could apply it in part. \
+                     The state of synchronous-replication is now cross-slot."
+                );
+                host.visit_cores(&host.all_cores(), |core| core.cluster_mut().note_write_across_cores());
+            }
         }
     }
     Ok(())
@@ -124,7 +145,8 @@ fn allows_one_slot(host: &impl LocateKeys) -> bool {
     let config = &host.env().config().ringmaster;
     config.synchronous_replication
         && !config.synchronous_replication_cross_slot
-        && host.locator().cluster().fails_over_by_core()
+        && host.env().process().core_count() > 1
+        && host.env().process().any_core_has_replicas()
 }
 
 fn keeps_to_one_slot(host: &mut impl LocateKeys, reach: &Reach) -> bool {
