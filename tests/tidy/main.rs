@@ -2,6 +2,7 @@
 //! comments.
 
 mod cycles;
+mod mutations;
 mod pages;
 mod reference;
 mod server;

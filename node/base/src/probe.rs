@@ -83,6 +83,8 @@ marks! {
     TransactionFollowsKey,
     /// A core makes a cross-core transaction wait.
     TransactionIsPostponed,
+    /// A migration or a pause takes the lock first, so that no script is halfway.
+    ObstacleTakesLock,
     /// A cross-core transaction makes a core take slots ahead of its other messages.
     SlotIsTakenEarly,
     /// A command on all keys needs a further round to find the slots that are between two cores.
@@ -143,6 +145,8 @@ marks! {
     ScriptDelaysExport,
     /// A command of an import waits for a suspended script.
     ScriptDelaysImport,
+    /// A replica keeps what its master sends until a suspended script has ended.
+    ScriptDelaysStream,
     /// A SETSLOT that the replicas have confirmed waits for a script.
     ScriptDelaysSetSlot,
     /// The pause of a manual failover waits for a suspended script.
@@ -233,6 +237,8 @@ marks! {
     PartialResyncSucceeds,
     /// A replica cannot continue from the backlog.
     PartialResyncFails,
+    /// A replica will try PSYNC again, because its master is loading, busy or has no link.
+    PsyncIsPutOff,
     /// A snapshot waits until a replica has taken its earlier bytes.
     FullSyncWaitsForReplica,
     /// All receivers of a snapshot have disconnected.
@@ -251,6 +257,8 @@ marks! {
     StartTakesBackFullSync,
     /// A replica that is empty or was not in step does not stand for election.
     ReplicaAwaitsMaster,
+    /// A silent core is not suspected, because nothing could replace it.
+    SlowCoreIsAwaited,
     /// A restarted master waits for a replica that does not answer.
     RestartAwaitsSilentReplica,
 

@@ -7,6 +7,8 @@
 //! A process that has all votes is one server, and a core of it that nothing could replace is only slow. To flag it would
 //! take all keys down, and end the waits of all blocked clients.
 
+use base::probe::{self, Mark};
+
 use crate::node::NodeIndex;
 use crate::siblings::SiblingMessage;
 use crate::state::Cluster;
@@ -86,6 +88,9 @@ impl Cluster {
         if now > alive_at + self.config.node_timeout && !self.is_only_slow(node) {
             self.suspect(node, now);
         } else {
+            if now > alive_at + self.config.node_timeout {
+                probe::mark(Mark::SlowCoreIsAwaited);
+            }
             self.nodes[node].pong_received = now;
             self.reachable_again(node, now);
         }

@@ -11,6 +11,8 @@
 use std::collections::VecDeque;
 use std::fmt;
 
+use base::probe::{self, Mark};
+
 use crate::history::Id;
 use crate::payload::{Framing, SnapshotReceiver};
 
@@ -258,6 +260,7 @@ impl Handshake {
             return Err(Failure(format!("Failover target rejected psync request: {text}")));
         }
         if ["-NOMASTERLINK", "-LOADING", "-BUSY"].iter().any(|code| text.starts_with(code)) {
+            probe::mark(Mark::PsyncIsPutOff);
             return Err(Failure(format!(
                 "Primary is currently unable to PSYNC but should be in the future: {text}"
             )));

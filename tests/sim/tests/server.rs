@@ -1,4 +1,4 @@
-//! The server in the simulator: some seeds, all that once failed, and that a seed repeats exactly.
+//! The server in the simulator: some seeds, the stored scenarios, and that a seed repeats exactly.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -56,11 +56,26 @@ fn the_first_seeds_with_synchronous_replication_pass() {
 }
 
 #[test]
-fn seeds_that_once_failed_pass() {
-    let lines = include_str!("failed_seeds.txt").lines().filter(|line| !line.starts_with('#'));
-    let seeds: BTreeSet<&str> = lines.filter_map(|line| line.split_whitespace().next()).collect();
-    assert!(!seeds.is_empty());
-    seeds.iter().for_each(|seed| _ = digest(&mut Command::new(SIM), &format!("--seed {seed}")));
+fn scenarios_pass_and_reach_their_marks() {
+    let folder = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios")).expect("it exists");
+    let files: BTreeSet<_> = folder.map(|entry| entry.expect("it is readable").path()).collect();
+    assert!(!files.is_empty());
+    for file in files {
+        print!("{}", output(Command::new(SIM).args(["server", "--scenario"]).arg(file)));
+    }
+}
+
+#[test]
+fn a_saved_seed_repeats_as_a_scenario() {
+    let file = concat!(env!("CARGO_TARGET_TMPDIR"), "/saved-seed.toml");
+    let of_seed = output(Command::new(SIM).args(["server", "--seed", "201", "--save", file]));
+    let mut scenario = Command::new(SIM);
+    scenario.args(["server", "--scenario", file]);
+    assert!(!scenario.output().expect("it starts").status.success(), "it names no mark yet");
+    let text = std::fs::read_to_string(file).expect("it was saved");
+    std::fs::write(file, text.replace("marks = []", "marks = ['the cluster heals']"))
+        .expect("it is writable");
+    assert_eq!(output(&mut scenario).lines().last(), of_seed.lines().last());
 }
 
 #[test]

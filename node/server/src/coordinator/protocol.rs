@@ -6,6 +6,7 @@ use std::any::Any;
 use std::mem;
 use std::sync::{Mutex, PoisonError};
 
+use base::probe::{self, Mark};
 use cluster::Cluster;
 use commands::{Error, ExpiredKeys};
 use resp::Reply;
@@ -131,6 +132,7 @@ pub trait Coordinate:
             announce(self);
             Ok(())
         } else {
+            probe::mark(Mark::ObstacleTakesLock);
             self.between_transactions(announce).ok_or_else(|| self.busy_script_error().unwrap_or(STOPPING))
         }
     }

@@ -9,6 +9,7 @@
 
 use std::mem;
 
+use base::probe::{self, Mark};
 use cluster::Cluster;
 use commands::table::{CommandRef, Run, ServerCommand, WRITE};
 use commands::{Args, ExpiredKeys};
@@ -203,6 +204,9 @@ fn run_stream(host: &mut impl ApplyHost, client: &mut Client, inbound: &mut Inbo
         }
         host.stream_reader().replication.relay(inbound, input);
         input.advance();
+    }
+    if client.is_open() {
+        probe::mark(Mark::ScriptDelaysStream);
     }
 }
 
