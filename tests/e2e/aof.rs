@@ -402,7 +402,7 @@ fn waitaof_ends_when_the_file_is_turned_off() {
     let (mut admin, mut clients) = (server.client(), [server.client(), server.core(0)]);
     clients.iter_mut().for_each(|client| expect(client, "INCR b", ":"));
     clients.iter_mut().for_each(|client| send(client, "WAITAOF 1 1 0"));
-    wait_until("both wait", || server.core(0).info("blocked_clients") == "2");
+    wait_until("both wait", || admin.info("blocked_clients") == "2");
     expect(&mut admin, "CONFIG SET appendonly no", "+OK");
     clients.iter_mut().for_each(|client| assert!(next(client).starts_with("-ERR WAITAOF cannot be used")));
     expect(&mut admin, "WAIT 1 9223372036854775807", "-ERR timeout is out of range");

@@ -60,9 +60,10 @@ fn forwarded_writes_keep_their_order_when_a_pause_expires() {
 #[test]
 fn forwarded_writes_keep_their_order_when_their_slot_is_copied() {
     let server = Server::start(3, &["--appendonly", "yes"]);
-    for core in 0..2 {
+    // Each round has a new list. One that grew through all moves would make each of them longer than the last.
+    for core in [0, 1].repeat(4) {
         stream_while(&server, core, || {
-            for _ in 0..8 {
+            for _ in 0..2 {
                 for (from, to) in [(2, 1), (1, 2)] {
                     server.move_slot("a", from, to);
                     let mut giver = server.core(from);
