@@ -5,12 +5,12 @@ WORKDIR /source
 COPY . .
 # The copy has no .git, from which the programs would take their commit.
 ARG RINGMASTER_COMMIT
-RUN cargo build --release --locked --bin ringmaster --bin ringmaster-ctl
+RUN cargo build --profile dist --locked --bin ringmaster --bin ringmaster-ctl
 
 FROM debian:bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends curl redis-tools && rm -r /var/lib/apt/lists \
     && install -d -o 6379 -g 6379 -m 750 /data
-COPY --from=build /source/target/release/ringmaster /source/target/release/ringmaster-ctl /usr/local/bin/
+COPY --from=build /source/target/dist/ringmaster /source/target/dist/ringmaster-ctl /usr/local/bin/
 USER 6379:6379
 WORKDIR /data
 ENTRYPOINT ["ringmaster"]
