@@ -19,11 +19,12 @@ fn server_with_a_bad_file(policy: &str) -> Process {
 
 #[test]
 fn nothing_is_confirmed_between_a_failed_fsync_and_a_rewrite() {
-    let mut server = server_with_a_bad_file("everysec");
+    let mut server = server_with_a_bad_file("no");
     let in_the_way = server.folder.join("appendonlydir/appendonly.aof.2.base.rdb");
     fs::create_dir(&in_the_way).unwrap();
     let mut client = server.connect_when_ok();
     assert_eq!(client.line("INCR n").to_string(), ":1");
+    assert_eq!(client.line("CONFIG SET appendfsync everysec").text(), "OK");
     wait_until("a rewrite has failed", || client.info("aof_last_bgrewrite_status") == "err");
     assert_eq!(client.line("WAITAOF 1 0 1200").to_string(), "*[:0, :0]");
     assert!(client.line("INCR n").text().starts_with("MISCONF Errors writing to the AOF file"));
