@@ -238,11 +238,15 @@ impl Execute for Core {
             let is_move =
                 |slot: &Slot| route::moves_key_of_sibling(&self.cluster, command.has(table::ASKING), *slot);
             let moved = slot.filter(|slot| self.propagation.journal().is_on() && is_move(slot));
+            // A key that comes from a sibling, or returns from it, carries writes of ingress clients.
+            let is_shared = |slot| is_move(&slot) || route::migrates_to_sibling(&self.cluster, slot);
+            let is_ordered = context.origin == Origin::Ingress
+                || command.has(table::ASKING) && slot.is_some_and(is_shared);
             self.batch_writer().add_effects(command, args, moved.is_some());
             if let Some(slot) = moved.filter(|_| command.has(table::ASKING)) {
                 self.propagate_expiry(slot, args[1]);
             }
-            if context.origin == Origin::Ingress {
+            if is_ordered {
                 self.aof.order_after_siblings();
             }
         }
