@@ -26,6 +26,15 @@ pub fn has_lone_master(processes: &[Process], cores: usize) -> bool {
     })
 }
 
+/// Whether a script was sent that leaves the slot of its declared key. The server then reports that state.
+fn has_hidden_cross_slot_write(world: &World) -> bool {
+    let books = world.books.borrow();
+    books
+        .writes
+        .iter()
+        .any(|write| write.hides_keys && write.is_to_ingress && books.records[write.record].crosses_slots())
+}
+
 /// Checks that all replicas are in the sets of their masters, and know it.
 pub async fn all_are_in_sync(world: &'static World, views: &[View]) -> Result<(), Unmet> {
     for view in views {
@@ -44,7 +53,9 @@ pub async fn all_are_in_sync(world: &'static World, views: &[View]) -> Result<()
         let found = (info.field("cluster_synchronous_replication"), info.number("cluster_in_sync_replicas"));
         let is_right = match found.0 {
             "ok" => is_spread,
-            "cross-slot" => is_spread && world.setup.allows_cross_slot,
+            "cross-slot" => {
+                is_spread && (world.setup.allows_cross_slot || has_hidden_cross_slot_write(world))
+            }
             "no-replica" => !is_spread,
             _ => false,
         };
