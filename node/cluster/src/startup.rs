@@ -55,7 +55,10 @@ impl Cluster {
     /// slot to the old master just before the failover.
     pub fn unowned_slots(&self, with_keys: &SlotSet, since: u64) -> UnownedSlots {
         let mut strays = UnownedSlots::default();
-        for slot in with_keys.iter().filter(|slot| self.importing_from(*slot).is_none()) {
+        // `redis-cli --cluster fix` ends the import for a moment, while the owner still waits for these keys.
+        let is_closed =
+            |slot: &Slot| self.importing_from(*slot).is_none() && self.collector_of(*slot).is_none();
+        for slot in with_keys.iter().filter(is_closed) {
             let Owner::Node(owner) = self.owner(slot) else { continue };
             let owner = &self.nodes[owner];
             let heard = owner.sibling || owner.data_received > since;

@@ -278,3 +278,11 @@ fn keys_of_anothers_slots_are_strays_once_it_has_said_so() {
     let confirmed = UnownedSlots { confirmed: vec![numbers[1]], has_unconfirmed: false };
     assert_eq!(net.nodes[0].unowned_slots(&with_keys, 0), confirmed);
 }
+
+#[test]
+fn keys_that_their_owner_collects_are_no_strays() {
+    let (mut net, slot) = (Net::cluster(2, 0), Slot::new(16000).unwrap());
+    let owner = net.id(1);
+    net.with(0, |node, now| node.report_keys(owner, slot, true, now));
+    assert_eq!(net.nodes[0].unowned_slots(&[slot].into_iter().collect(), 0), UnownedSlots::default());
+}
