@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use kit::{Client, Process, Value, encode, free_ports, ringmaster, wait_until};
+use kit::{Client, Process, Value, encode, ringmaster, wait_until};
+
+use crate::one_server::Server;
 
 fn slot_of(client: &mut Client, key: &str) -> u16 {
     match client.call(&["CLUSTER", "KEYSLOT", key]) {
@@ -48,11 +50,9 @@ fn moves(server: &Process) -> usize {
 
 #[test]
 fn a_skewed_load_is_spread_and_then_stays() {
-    let ingress = free_ports(1);
-    let server = ringmaster(
-        2,
-        &["--bootstrap", "yes", "--ingress-port", &ingress.to_string(), "--slot-balance", "auto"],
-    );
+    let server = Server::start(2, &["--slot-balance", "auto"]);
+    // A forwarded request costs more than a local one. With a client on each core, all keys cost the same.
+    let (mut loaders, server) = ([0, 1].map(|core| server.client_on(core)), server.process);
     let mut client = Client::connect(server.port);
     // All keys are requested equally often, so the first core has three quarters of the load.
     let keys = keys(&mut client, 60, 20);
@@ -60,10 +60,11 @@ fn a_skewed_load_is_spread_and_then_stays() {
     let (stop, count) = (Arc::new(AtomicBool::new(false)), keys.len());
     let stopped = stop.clone();
     let loader = thread::spawn(move || {
-        let mut client = Client::connect(ingress);
         while !stopped.load(Ordering::Relaxed) {
-            client.send(&requests);
-            (0..count).for_each(|_| assert_eq!(client.read(), Some(Value::Null)));
+            for client in &mut loaders {
+                client.send(&requests);
+                (0..count).for_each(|_| assert_eq!(client.read(), Some(Value::Null)));
+            }
         }
     });
     let first_has = || {
