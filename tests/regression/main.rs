@@ -1,5 +1,6 @@
 //! Regression tests, one for each bug that was found. The comments describe the correct behaviour.
 
+mod budgets;
 mod deletion;
 mod ingress;
 mod json_paths;

@@ -7,8 +7,9 @@
 //! - `parse`: makes the compact text. `text` finds its parts again.
 //! - `node`: the stored form, and changes. [`Value`] reads both forms.
 //! - `number`, `write`: numbers, and text with indentation or in parts.
-//! - [`path`]: finds values.
+//! - [`path`]: finds values. `budget` limits what that may cost.
 
+mod budget;
 mod node;
 mod number;
 mod parse;
@@ -21,6 +22,7 @@ mod write;
 
 use std::fmt;
 
+pub use budget::Budget;
 pub use node::{Container, Node, Place};
 pub use number::Number;
 pub use path::Path;

@@ -10,8 +10,11 @@ fn node(text: &str) -> Node {
 }
 
 fn select(document: &str, path: &str) -> String {
-    let (document, path) = (node(document), Path::parse(path.as_bytes()).unwrap());
-    Vec::from_iter(path.select(document.value()).unwrap().iter().map(|found| found.value.text())).join(" ")
+    let (document, path) = (node(document), Path::parse(path.as_bytes(), &Budget::for_parsing()).unwrap());
+    Vec::from_iter(
+        path.select(document.value(), &Budget::for_running()).unwrap().iter().map(|found| found.value.text()),
+    )
+    .join(" ")
 }
 
 fn random_value(random: &mut Random, depth: u64) -> serde_json::Value {
@@ -82,8 +85,13 @@ fn paths_find_what_they_name() {
 #[test]
 fn a_path_that_would_never_end_is_refused() {
     let deep = node(&("[1,".repeat(100) + "1" + &"]".repeat(100)));
-    assert!(Path::parse(b"$..*..*..*..*..*..*").unwrap().select(deep.value()).is_err());
-    assert!(Path::parse(format!("$[?{}", "(".repeat(100_000)).as_bytes()).is_err());
+    assert!(
+        Path::parse(b"$..*..*..*..*..*..*", &Budget::for_parsing())
+            .unwrap()
+            .select(deep.value(), &Budget::for_running())
+            .is_err()
+    );
+    assert!(Path::parse(format!("$[?{}", "(".repeat(100_000)).as_bytes(), &Budget::for_parsing()).is_err());
 }
 
 #[test]
@@ -97,8 +105,8 @@ fn any_text_is_a_path_or_an_error() {
         let text = String::from_iter(
             (0..random.below(9)).map(|_| pieces[random.below(pieces.len() as u64) as usize]),
         );
-        if let Ok(path) = Path::parse(text.as_bytes()) {
-            path.select(node(&random_value(random, 3).to_string()).value()).unwrap();
+        if let Ok(path) = Path::parse(text.as_bytes(), &Budget::for_parsing()) {
+            path.select(node(&random_value(random, 3).to_string()).value(), &Budget::for_running()).unwrap();
             parsed += 1;
         }
     }

@@ -3,7 +3,7 @@
 use crate::{Kind, TEXT_MAX, Value};
 
 /// The options INDENT, NEWLINE and SPACE of JSON.GET. By default the text is compact.
-#[derive(Default, Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Layout<'a> {
     /// Before each line, once for each level.
     pub indent: &'a str,
@@ -11,6 +11,14 @@ pub struct Layout<'a> {
     pub newline: &'a str,
     /// After each colon.
     pub space: &'a str,
+    /// Writing stops early once the text has more bytes than this.
+    pub limit: usize,
+}
+
+impl Default for Layout<'_> {
+    fn default() -> Self {
+        Layout { indent: "", newline: "", space: "", limit: TEXT_MAX }
+    }
 }
 
 fn brackets(value: Value<'_>) -> [char; 2] {
@@ -18,7 +26,7 @@ fn brackets(value: Value<'_>) -> [char; 2] {
 }
 
 impl Layout<'_> {
-    /// Appends the text of a value at this `level`. It stops early once `out` is longer than [`TEXT_MAX`].
+    /// Appends the text of a value at this `level`.
     pub fn write(&self, value: Value<'_>, level: usize, out: &mut String) {
         match value {
             Value::Text(text) if self.is_compact() || !value.is_container() => out.push_str(text),
@@ -42,16 +50,16 @@ impl Layout<'_> {
         mut write: impl FnMut(T, &mut String),
     ) {
         let begin_line = |level: usize, out: &mut String| {
-            if !self.is_compact() {
+            if !self.is_compact() && out.len() <= self.limit {
                 out.push_str(self.newline);
-                let room = TEXT_MAX.saturating_sub(out.len()) / self.indent.len().max(1) + 1;
+                let room = self.limit.saturating_sub(out.len()) / self.indent.len().max(1) + 1;
                 (0..level.min(room)).for_each(|_| out.push_str(self.indent));
             }
         };
         out.push(open);
         let start = out.len();
         for (name, child) in children {
-            if out.len() > TEXT_MAX {
+            if out.len() > self.limit {
                 return;
             }
             if out.len() > start {

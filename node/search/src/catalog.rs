@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use json::Budget;
 use store::Keyspace;
 
 use crate::index::Index;
@@ -93,7 +94,7 @@ impl Indexes {
             "FT.ALTER" if words.take("SKIPINITIALSCAN") => return Err(Error::unsupported("SKIPINITIALSCAN")),
             "FT.ALTER" if words.take("SCHEMA") && words.take("ADD") => {
                 let old = self.get(name).ok_or_else(|| error!("Unknown index name"))?;
-                self.insert(old.definition().with_fields(words.0)?);
+                self.insert(old.definition().with_fields(words.0, &Budget::unlimited())?);
             }
             "FT.DROPINDEX" => {
                 let name =

@@ -1,7 +1,7 @@
 //! Reads the fields of a key: for an index, and for results.
 
 use base::Slot;
-use json::{Number, Value, quote};
+use json::{Budget, Number, Value, quote};
 use smallvec::SmallVec;
 use store::Keyspace;
 use store::types::int::IntText;
@@ -17,8 +17,11 @@ use crate::{Result, shown};
 const LATITUDE_MAX: f64 = 85.051_128_78;
 
 /// The value of a key that an index covers.
-#[derive(Clone, Copy)]
 pub(crate) struct Document<'a> {
+    /// For all that is read from it.
+    budget: Budget,
+    /// The budget has the share for the content. A hash is measured only if that is needed.
+    is_measured: std::cell::Cell<bool>,
     content: Content<'a>,
     expires_ms: Option<u64>,
     now_ms: u64,
@@ -72,11 +75,17 @@ impl<'a> Document<'a> {
             true => Content::Json(entry.get::<Json>()?.value()),
             false => Content::Hash(entry.get::<Hash>().filter(|hash| hash.iter(now_ms).next().is_some())?),
         };
-        Some(Document { content, expires_ms: entry.expire_at(), now_ms })
+        Some(Document {
+            budget: Budget::for_each(),
+            is_measured: false.into(),
+            content,
+            expires_ms: entry.expire_at(),
+            now_ms,
+        })
     }
 
     /// When it may read differently without a change: the key or a field expires then. Unix ms.
-    pub(crate) fn valid_until_ms(self) -> Option<u64> {
+    pub(crate) fn valid_until_ms(&self) -> Option<u64> {
         let of_field = match self.content {
             // A replica keeps expired fields until its master deletes them.
             Content::Hash(hash) if hash.next_expiry().is_some_and(|at_ms| at_ms <= self.now_ms) => {
@@ -88,26 +97,56 @@ impl<'a> Document<'a> {
         self.expires_ms.into_iter().chain(of_field).min()
     }
 
-    fn with_field<R>(self, hash: &Hash, name: &[u8], read: impl FnOnce(&[u8]) -> R) -> Option<R> {
-        hash.get(name, self.now_ms).map(|field| read(field.value.as_bytes(&mut IntText::default())))
+    fn measure(&self) {
+        if !self.is_measured.replace(true) {
+            self.budget.grant(match self.content {
+                Content::Json(root) => root.text_len(),
+                Content::Hash(hash) => hash
+                    .iter(self.now_ms)
+                    .map(|field| field.value.as_bytes(&mut IntText::default()).len())
+                    .sum(),
+            });
+        }
     }
 
-    fn select(root: Value<'a>, source: &Source) -> SmallVec<[Value<'a>; 1]> {
-        let found = source.path.as_ref().and_then(|path| path.select(root).ok());
-        found.into_iter().flatten().map(|found| found.value).collect()
+    /// Takes the memory for a copy from the budget.
+    fn copy(&self, bytes: usize) -> Result<()> {
+        if bytes > self.budget.bytes_left() {
+            self.measure();
+        }
+        Ok(self.budget.take(bytes)?)
+    }
+
+    fn with_field<R>(&self, hash: &Hash, name: &[u8], read: impl FnOnce(&[u8]) -> R) -> Result<Option<R>> {
+        let Some(field) = hash.get(name, self.now_ms) else { return Ok(None) };
+        let digits = &mut IntText::default();
+        let text = field.value.as_bytes(digits);
+        self.copy(text.len()).map(|()| Some(read(text)))
+    }
+
+    /// The first `most` values of a path.
+    fn select(&self, root: Value<'a>, source: &Source, most: usize) -> Result<SmallVec<[Value<'a>; 1]>> {
+        self.measure();
+        let found = source.path.as_ref().map(|path| path.select(root, &self.budget)).transpose()?;
+        found
+            .into_iter()
+            .flatten()
+            .take(most)
+            .map(|found| self.copy(found.value.text_len() + 1).map(|()| found.value))
+            .collect()
     }
 
     /// # Errors
     /// Why the value does not fit the field.
-    pub(crate) fn cell(self, definition: &Definition, field: &Field) -> Result<Cell> {
+    pub(crate) fn cell(&self, definition: &Definition, field: &Field) -> Result<Cell> {
         let mut cell = Cell::Missing;
         match self.content {
             Content::Hash(hash) => {
                 let add = |text: &[u8]| cell.add_text(definition, field, text);
-                self.with_field(hash, &field.source.identifier, add).transpose()?;
+                self.with_field(hash, &field.source.identifier, add)?.transpose()?;
             }
             Content::Json(root) => {
-                for value in Document::select(root, &field.source) {
+                for value in self.select(root, &field.source, usize::MAX)? {
                     match (value.kind(), field.kind) {
                         (json::Kind::Array, Kind::Vector(options)) => {
                             cell.add_vector(vector_of(value, &options))?
@@ -127,7 +166,7 @@ impl<'a> Document<'a> {
     }
 
     /// A value for a result; `None` if there is none.
-    pub(crate) fn load(self, source: &Source, form: Form) -> Option<Scalar> {
+    pub(crate) fn load(&self, source: &Source, form: Form) -> Result<Option<Scalar>> {
         let of_text = |text: &[u8]| match form {
             Form::Number => parse_float(text).map_or_else(|| Scalar::of_text(text), Scalar::Number),
             Form::Folded => Scalar::Text(text::fold(text)),
@@ -135,25 +174,26 @@ impl<'a> Document<'a> {
         };
         let values = match self.content {
             Content::Hash(hash) => return self.with_field(hash, &source.identifier, of_text),
-            Content::Json(root) => Document::select(root, source),
+            Content::Json(root) => {
+                self.select(root, source, if form == Form::Array { usize::MAX } else { 1 })?
+            }
         };
-        let first = *values.first()?;
-        Some(match (first.kind(), first.as_number().map(Number::as_f64)) {
+        Ok(values.first().map(|first| match (first.kind(), first.as_number().map(Number::as_f64)) {
             _ if form == Form::Array => Scalar::of_text(format!(
                 "[{}]",
                 Vec::from_iter(values.iter().map(|value| value.text())).join(",")
             )),
             (json::Kind::Null, _) => Scalar::Null,
             (json::Kind::Boolean, _) => (first.as_bool() == Some(true)).into(),
-            (json::Kind::String, _) => Scalar::of_text(&*first.as_str()?),
+            (json::Kind::String, _) => Scalar::of_text(&*first.as_str().unwrap_or_default()),
             (_, Some(number)) if form == Form::Number => Scalar::Number(number),
             (_, Some(_)) => Scalar::of_text(first.text().trim_end_matches(".0")),
             (_, None) => Scalar::of_text(&*first.text()),
-        })
+        }))
     }
 
     /// Adds all fields of a hash, or the text of a JSON document under the name `$`.
-    pub(crate) fn load_all(self, form: Form, row: &mut Row) {
+    pub(crate) fn load_all(&self, form: Form, row: &mut Row) {
         let earlier = row.len();
         let mut add = |name: &[u8], value: &[u8]| {
             if row[..earlier].iter().all(|(own, _)| **own != *name) {

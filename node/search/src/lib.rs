@@ -39,7 +39,7 @@ pub use catalog::Indexes;
 pub use index::Index;
 pub use info::Summary;
 pub use job::{Job, Scope, Statistics};
-pub use request::Request;
+pub use request::{OUT_OF_MEMORY, Request};
 pub use results::Results;
 pub use schema::Definition;
 

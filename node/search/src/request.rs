@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+
+use json::Budget;
 
 use crate::aggregate::{self, Stage};
 use crate::document::Form;
@@ -15,14 +18,13 @@ use crate::{Error, Result, shown};
 pub(crate) const RESULTS_MAX: usize = 1_000_000;
 
 /// The most memory that results may take on one core, in bytes.
-pub(crate) const RESULT_BYTES_MAX: usize = 1 << 30;
+const RESULT_BYTES_MAX: usize = 1 << 30;
 
 /// The most values that a result may be asked for.
 const LOADS_MAX: usize = 4096;
 
-pub(crate) fn too_large() -> Error {
-    error!("ERR the results need more than 1GB of memory")
-}
+/// The error for searches that need more memory than the server may use.
+pub const OUT_OF_MEMORY: &str = "OOM the running searches need more memory than 'maxmemory'.";
 
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Scorer {
@@ -38,7 +40,7 @@ pub(crate) enum Scorer {
 /// What a value of a result is made from.
 #[derive(Clone)]
 pub(crate) enum Origin {
-    Stored(Source, Form),
+    Stored(Arc<Source>, Form),
     /// The first number in the column of this field.
     Column(usize),
     /// An index in [`Query::targets`].
@@ -83,6 +85,10 @@ pub struct Request {
     pub(crate) output: Output,
     /// TIMEOUT in milliseconds; 0 for none.
     pub timeout_ms: u64,
+    /// The most memory for its results on all cores, in bytes; 0 for no limit.
+    maxmemory: usize,
+    /// About the sum of the most memory that each of its jobs has had for results.
+    pub(crate) kept_bytes: AtomicUsize,
 }
 
 /// The options before the query is read.
@@ -185,13 +191,15 @@ impl Request {
     ///
     /// # Errors
     /// It is malformed, or asks for something that is not supported.
-    pub fn parse(definition: &Arc<Definition>, command: &[&[u8]]) -> Result<Request> {
+    pub fn parse(definition: &Arc<Definition>, command: &[&[u8]], maxmemory: usize) -> Result<Request> {
+        let budget = &Budget::for_parsing();
         let words = &mut Words(command);
         let is_search = words.keyword("the command")? == "FT.SEARCH";
         let text = words.next("the index").and_then(|_| words.next("the query"))?;
         let parameters = BTreeMap::new();
         let mut options = Options {
             context: Context {
+                budget,
                 language: definition.language,
                 definition,
                 parameters,
@@ -221,7 +229,11 @@ impl Request {
         while !words.is_empty() {
             let option = &words.keyword("")?;
             let is_known = options.parse_common(option, words)?
-                || if is_search { options.parse_search(option, words)? } else { plan.parse(option, words)? };
+                || if is_search {
+                    options.parse_search(option, words)?
+                } else {
+                    plan.parse(option, words, budget)?
+                };
             if !is_known {
                 return Err(error!("Unknown argument `{option}`"));
             }
@@ -238,7 +250,7 @@ impl Request {
         if !options.filters.is_empty() {
             query.root = Node::And([query.root].into_iter().chain(options.filters.drain(..)).collect());
         }
-        let names = Names { definition, query: &query, dialect: options.context.dialect };
+        let names = Names { budget, definition, query: &query, dialect: options.context.dialect };
         let (scorer, timeout_ms, keys) =
             (options.scorer, options.timeout_ms, std::mem::take(&mut options.keys));
         let (loads, output) = if is_search { names.page(options)? } else { plan.finish(&names)? };
@@ -259,7 +271,20 @@ impl Request {
             loads,
             output,
             timeout_ms,
+            maxmemory,
+            kept_bytes: AtomicUsize::new(0),
         })
+    }
+
+    /// Checks the memory of results: that on this core, and that on all.
+    pub(crate) fn check_bytes(&self, here: usize, everywhere: usize) -> Result<()> {
+        if here > RESULT_BYTES_MAX {
+            Err(error!("ERR the results need more than 1GB of memory"))
+        } else if self.maxmemory > 0 && everywhere > self.maxmemory {
+            Err(error!("{OUT_OF_MEMORY}"))
+        } else {
+            Ok(())
+        }
     }
 
     /// The definition of its index.
@@ -272,6 +297,7 @@ impl Request {
 pub(crate) struct Names<'a> {
     pub(crate) definition: &'a Definition,
     query: &'a Query,
+    budget: &'a Budget,
     dialect: usize,
 }
 
@@ -298,7 +324,7 @@ impl Names<'_> {
             _ if name == b"__key" => return Ok(Some(Origin::Key)),
             Some(field) => field.source.clone(),
             None if is_json && !name.starts_with(b"$") => return Ok(None),
-            None => Source::new(name, is_json)?,
+            None => Source::new(name, is_json, self.budget)?,
         };
         Ok(Some(Origin::Stored(source, self.form(if is_number { Form::Number } else { Form::Stored }))))
     }

@@ -54,7 +54,7 @@ impl Results {
         }
         let Output::Stages(stages) = &request.output else { return Ok(true) };
         self.pipeline.waiting.extend(self.hits.drain(..).map(|hit| hit.row));
-        self.pipeline.work(stages, has_all, goes_on)
+        self.pipeline.work(request, stages, has_all, goes_on)
     }
 
     /// Writes the reply, when the work is done.

@@ -79,11 +79,13 @@ impl Process {
     fn run(&mut self, command: &[Vec<u8>], mut between: impl FnMut(&mut Process)) -> Result<String> {
         self.settle(false);
         let definition = self.cores[0].1.get(b"i").unwrap().definition().clone();
-        let request = Request::parse(&definition, &Vec::from_iter(command.iter().map(Vec::as_slice)))?;
+        let request = Request::parse(&definition, &Vec::from_iter(command.iter().map(Vec::as_slice)), 0)?;
         let (mut statistics, mut results, mut reply) =
             (Statistics::default(), Results::new(&request), Reply::default());
-        let begun = (0..self.cores.len()).map(|core| Job::begin(self.scope(core, &request)));
-        let mut jobs = Vec::from_iter(begun.map(|(job, own)| (job, statistics.add(own)).0));
+        let begun = (0..self.cores.len())
+            .map(|core| Job::begin(self.scope(core, &request)))
+            .collect::<Result<Vec<_>>>()?;
+        let mut jobs = Vec::from_iter(begun.into_iter().map(|(job, own)| (job, statistics.add(own)).0));
         while !results.work(&request, jobs.iter().all(Job::is_done), &mut || false)? {
             let runs = if results.is_behind() { 0 } else { jobs.len() };
             for (core, job) in jobs.iter_mut().enumerate().take(runs) {

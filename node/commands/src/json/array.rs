@@ -5,7 +5,7 @@ use ::json::{Kind, Layout, Node, Value};
 use resp::Reply;
 
 use super::get::Format;
-use super::{NO_KEY, Room, Target, integer, write_count, wrong_type};
+use super::{NO_KEY, Room, Target, copy_bytes, integer, write_count, wrong_type};
 use crate::args::Args;
 use crate::ctx::Ctx;
 use crate::effects::CommandResult;
@@ -42,6 +42,8 @@ fn add(
 ) -> CommandResult {
     let elements = texts.iter().map(|text| Node::parse(text)).collect::<Result<Vec<_>, _>>()?;
     let bytes = elements.iter().map(|element| element.value().text_len() + 1).sum();
+    let memory =
+        elements.iter().map(|element| copy_bytes(element) + 1).sum::<usize>() + size_of_val(&elements[1..]);
     let depth = 1 + elements.iter().map(|element| element.value().depth()).max().unwrap_or(0);
     let plan = |found: &Match<'_>, room: &mut Room| {
         if found.value.kind() != Kind::Array {
@@ -50,6 +52,7 @@ fn add(
         if index.is_some_and(|index| index.unsigned_abs() > found.value.count() as u64) {
             return Err(Error::new("ERR index out of bounds"));
         }
+        room.copy(memory)?;
         room.take(bytes, found.place.len() + depth).map(Some)
     };
     let lengths = target.change(ctx, event, plan, |array, ()| {

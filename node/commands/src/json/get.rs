@@ -1,11 +1,13 @@
 //! JSON.GET, MGET, RESP, TYPE, OBJKEYS, OBJLEN and DEBUG MEMORY.
 
+use std::collections::BTreeSet;
+
 use ::json::path::Matches;
-use ::json::{Kind, Layout, Node, Path, TEXT_MAX, Value, quote, unquote};
+use ::json::{Budget, Kind, Layout, Node, Path, TEXT_MAX, Value, quote, unquote};
 use resp::{Proto, Reply};
 use store::types::Json;
 
-use super::{NO_KEY, Target, write_count, write_each, wrong_type};
+use super::{NO_KEY, Target, budget_on, write_count, write_each, write_values, wrong_type};
 use crate::args::Args;
 use crate::ctx::Ctx;
 use crate::effects::CommandResult;
@@ -86,8 +88,13 @@ pub(super) fn write_resp(value: Value<'_>, reply: &mut Reply) {
 }
 
 /// Finds values for a reply, and refuses more of them than `room` bytes of text.
-fn select<'a>(path: &Path, document: &'a Node, room: &mut usize) -> Result<Matches<'a>, Error> {
-    let mut found = path.select(document.value())?;
+fn select<'a>(
+    path: &Path,
+    document: &'a Node,
+    room: &mut usize,
+    budget: &Budget,
+) -> Result<Matches<'a, ()>, Error> {
+    let mut found = path.select(document.value(), budget)?;
     found.truncate(if path.is_legacy() { 1 } else { usize::MAX });
     let bytes = found.iter().map(|found| found.value.text_len()).sum();
     *room = room.checked_sub(bytes).ok_or_else(::json::Error::too_long)?;
@@ -100,10 +107,11 @@ fn write_text(
     document: &Node,
     layout: Layout<'_>,
     level: usize,
+    budget: &Budget,
     out: &mut String,
 ) -> CommandResult {
     let mut room = TEXT_MAX.saturating_sub(out.len());
-    let found = select(&target.path, document, &mut room)?;
+    let found = select(&target.path, document, &mut room, budget)?;
     out.reserve(found.first().map_or(0, |first| first.value.text_len() + 2));
     if target.path.is_legacy() {
         layout.write(found.first().ok_or_else(|| target.not_found(""))?.value, level, out);
@@ -132,8 +140,11 @@ pub(crate) fn get(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
         }
     }
     let texts: &[&[u8]] = if texts.is_empty() { &[b"."] } else { &texts };
-    let mut targets =
-        texts.iter().map(|text| Target::new(ctx.settings, args[1], text)).collect::<Result<Vec<_>, _>>()?;
+    let parsing = &Budget::for_parsing();
+    let mut targets = texts
+        .iter()
+        .map(|text| Target::within(parsing, ctx.settings, args[1], text))
+        .collect::<Result<Vec<_>, _>>()?;
     let Some(document) = ctx.db.read::<Json>(args[1])? else {
         ctx.reply.null();
         return Ok(());
@@ -141,36 +152,54 @@ pub(crate) fn get(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     if format != Format::Text || targets.iter().any(|target| !target.path.is_legacy()) {
         targets.iter_mut().for_each(|target| target.path.end_legacy());
     }
+    let budget = &budget_on(ctx.settings, document);
     if format == Format::Text {
-        ctx.reply.bulk(text_of(&targets, document, layout)?.as_bytes());
+        ctx.reply.bulk(text_of(&targets, document, layout, budget)?.as_bytes());
         return Ok(());
     }
     let mut room = TEXT_MAX;
-    let all = targets
-        .iter()
-        .map(|target| select(&target.path, document, &mut room))
-        .collect::<Result<Vec<_>, _>>()?;
-    ctx.reply.array(all.len());
-    for found in all {
-        write_each(ctx.reply, found.iter().map(Some), |found, reply| {
-            format.write(found.value, layout, reply)
-        });
+    ctx.reply.array(targets.len());
+    for target in &targets {
+        let found = select(&target.path, document, &mut room, budget)?;
+        write_values(ctx.reply, &found, budget, |value, reply| {
+            format.write(value, Layout { limit: budget.bytes_left(), ..layout }, reply)
+        })?;
     }
     Ok(())
 }
 
+fn text_of(
+    targets: &[Target<'_>],
+    document: &Node,
+    layout: Layout<'_>,
+    budget: &Budget,
+) -> Result<String, Error> {
+    let text = joined_text(
+        targets,
+        document,
+        Layout { limit: budget.bytes_left().min(TEXT_MAX), ..layout },
+        budget,
+    )?;
+    Ok(budget.take(text.len()).map(|()| text)?)
+}
+
 /// For several paths the text is an object, with the paths as names.
-fn text_of(targets: &[Target<'_>], document: &Node, layout: Layout<'_>) -> Result<String, Error> {
+fn joined_text(
+    targets: &[Target<'_>],
+    document: &Node,
+    layout: Layout<'_>,
+    budget: &Budget,
+) -> Result<String, Error> {
     let (mut text, mut outcome) = (String::new(), Ok(()));
     if let [target] = targets {
-        return write_text(target, document, layout, 0, &mut text).map(|()| text);
+        return write_text(target, document, layout, 0, budget, &mut text).map(|()| text);
     }
-    let mut seen = std::collections::BTreeSet::new();
+    let mut seen = BTreeSet::new();
     let distinct = targets.iter().filter(|target| seen.insert(target.text));
     let named = distinct.map(|target| (quote(&String::from_utf8_lossy(target.text)), target));
     layout.write_list(['{', '}'], named, 0, &mut text, |target, out| {
         if outcome.is_ok() {
-            outcome = write_text(target, document, layout, 1, out);
+            outcome = write_text(target, document, layout, 1, budget, out);
         }
     });
     if text.len() > TEXT_MAX { Err(::json::Error::too_long().into()) } else { outcome.map(|()| text) }
@@ -180,9 +209,13 @@ fn text_of(targets: &[Target<'_>], document: &Node, layout: Layout<'_>) -> Resul
 pub(crate) fn mget(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     let (target, keys) = ([Target::new(ctx.settings, b"", args[args.len() - 1])?], &args[1..args.len() - 1]);
     ctx.reply.array(keys.len());
+    let (budget, mut seen) = (&Budget::for_running(), BTreeSet::new());
     for key in keys {
         let document = ctx.db.read::<Json>(key).ok().flatten();
-        match document.and_then(|document| text_of(&target, document, Layout::default()).ok()) {
+        budget.grant(document.filter(|_| seen.insert(key)).map_or(0, |document| document.value().text_len()));
+        let text = document.and_then(|document| text_of(&target, document, Layout::default(), budget).ok());
+        budget.check()?;
+        match text {
             Some(text) => ctx.reply.bulk(text.as_bytes()),
             None => ctx.reply.null(),
         }
@@ -201,9 +234,12 @@ fn describe(
         no_key(ctx.reply);
         return Ok(());
     };
-    let found = select(&target.path, document, &mut { TEXT_MAX })?;
-    let values = Vec::from_iter(found.iter().map(|found| Some(found.value)));
-    target.reply(ctx.reply, &values, "", |value, reply| write(*value, reply))
+    let budget = &budget_on(ctx.settings, document);
+    let found = select(&target.path, document, &mut { TEXT_MAX }, budget)?;
+    match target.path.is_legacy() {
+        true => found.first().map(|first| write(first.value, ctx.reply)).ok_or_else(|| target.not_found("")),
+        false => write_values(ctx.reply, &found, budget, write),
+    }
 }
 
 /// JSON.RESP key [path]
@@ -221,10 +257,14 @@ pub(crate) fn memory(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
 /// JSON.TYPE key [path]
 pub(crate) fn kind(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     let target = Target::of(ctx.settings, args)?;
-    let found =
-        ctx.db.read::<Json>(target.key)?.map(|document| target.path.select(document.value())).transpose()?;
-    let write =
-        |found: &::json::path::Match<'_>, reply: &mut Reply| reply.bulk(found.value.kind().name().as_bytes());
+    let found = ctx
+        .db
+        .read::<Json>(target.key)?
+        .map(|document| target.path.select(document.value(), &budget_on(ctx.settings, document)))
+        .transpose()?;
+    let write = |found: &::json::path::Match<'_, ()>, reply: &mut Reply| {
+        reply.bulk(found.value.kind().name().as_bytes())
+    };
     if ctx.reply.proto == Proto::Resp3 {
         ctx.reply.array(1);
     }

@@ -16,7 +16,7 @@ pub(crate) mod set;
 use std::cell::Cell;
 
 use ::json::path::{Match, Matches};
-use ::json::{DEPTH_MAX, Kind, Node, Path, Place, TEXT_MAX, Value};
+use ::json::{Budget, DEPTH_MAX, Kind, Node, Path, Place, TEXT_MAX, Value};
 use resp::Reply;
 use smallvec::SmallVec;
 use store::types::Json;
@@ -48,11 +48,37 @@ struct Target<'a> {
 /// For each value that a path has found: what came of it, or `None` if it has the wrong type.
 type Outcomes<T> = SmallVec<[Option<T>; 1]>;
 
+/// Whether the command comes from an AOF or a master.
+fn is_repeated(settings: &Settings) -> bool {
+    settings.expired_keys == ExpiredKeys::Keep
+}
+
+/// The `usual` budget, unless the command has been accepted before.
+fn budget(settings: &Settings, usual: fn() -> Budget) -> Budget {
+    if is_repeated(settings) { Budget::unlimited() } else { usual() }
+}
+
+/// The budget of a command on one document.
+fn budget_on(settings: &Settings, document: &Node) -> Budget {
+    let budget = budget(settings, Budget::for_running);
+    budget.grant(document.value().text_len());
+    budget
+}
+
 impl<'a> Target<'a> {
     fn new(settings: &Settings, key: &'a [u8], text: &'a [u8]) -> Result<Target<'a>, Error> {
-        let is_repeated = settings.expired_keys == ExpiredKeys::Keep;
-        let parse = if is_repeated { Path::parse_stored } else { Path::parse };
-        Ok(Target { key, path: parse(text)?, text, differs: Cell::new(false) })
+        Target::within(&budget(settings, Budget::for_parsing), settings, key, text)
+    }
+
+    /// One of several, which share a budget.
+    fn within(
+        budget: &Budget,
+        settings: &Settings,
+        key: &'a [u8],
+        text: &'a [u8],
+    ) -> Result<Target<'a>, Error> {
+        let parse = if is_repeated(settings) { Path::parse_stored } else { Path::parse };
+        Ok(Target { key, path: parse(text, budget)?, text, differs: Cell::new(false) })
     }
 
     /// The first two arguments. The path may be left out.
@@ -75,8 +101,9 @@ impl<'a> Target<'a> {
     }
 
     /// The values that a write changes.
-    fn select<'d>(&self, document: &'d Node) -> Result<Matches<'d>, Error> {
-        let (found, differs) = self.path.select_for_write(document.value())?;
+    fn select<'d>(&self, document: &'d Node, budget: &Budget) -> Result<Matches<'d>, Error> {
+        let (found, differs) = self.path.select_for_write(document.value(), budget)?;
+        budget.read(found.iter().map(|found| found.value.text_len()).sum())?;
         self.differs.update(|before| before || differs);
         Ok(found)
     }
@@ -97,9 +124,10 @@ impl<'a> Target<'a> {
         mut apply: impl FnMut(&mut Node, &P) -> R,
     ) -> Result<Outcomes<R>, Error> {
         let document = ctx.db.write::<Json>(self.key)?.ok_or(NO_KEY)?;
-        let (mut room, mut outcomes) = (Room::of(document), Outcomes::new());
+        let budget = &budget_on(ctx.settings, document);
+        let (mut room, mut outcomes) = (Room::of(document, budget), Outcomes::new());
         let (mut places, mut plans) = (SmallVec::<[Place; 1]>::new(), SmallVec::<[(usize, P); 1]>::new());
-        for found in self.select(document)? {
+        for found in self.select(document, budget)? {
             if let Some(planned) = plan(&found, &mut room)? {
                 plans.push((outcomes.len(), planned));
                 places.push(found.place);
@@ -141,13 +169,15 @@ impl<'a> Target<'a> {
         let Some(document) = ctx.db.read::<Json>(self.key)? else {
             return self.path.is_legacy().then(|| ctx.reply.null()).ok_or(NO_KEY);
         };
-        let found = self.path.select(document.value())?;
-        let mut values = found.iter().map(|found| found.value);
+        let budget = &budget_on(ctx.settings, document);
+        let found = self.path.select(document.value(), budget)?;
+
         if !self.path.is_legacy() {
-            write_each(ctx.reply, values.map(|value| (value.kind() == kind).then_some(value)), write);
-            return Ok(());
+            return write_values(ctx.reply, &found, budget, |value, reply| {
+                if value.kind() == kind { write(value, reply) } else { reply.null() }
+            });
         }
-        match values.next() {
+        match found.first().map(|found| found.value) {
             Some(value) if value.kind() == kind => write(value, ctx.reply),
             other => otherwise(other.map(Value::kind)).map_or(Ok(()), Err).map(|()| ctx.reply.null())?,
         }
@@ -166,12 +196,26 @@ fn propagate_document(ctx: &mut Ctx<'_>, key: &[u8]) {
     }
 }
 
-/// By how many bytes the text of a document may still grow.
-struct Room(usize);
+/// How much a document may still grow.
+struct Room<'a> {
+    /// In bytes of text.
+    left: usize,
+    budget: &'a Budget,
+    /// The value of the request has not added its share to the budget yet.
+    is_first: bool,
+}
 
-impl Room {
-    fn of(document: &Node) -> Room {
-        Room(TEXT_MAX.saturating_sub(document.value().text_len()))
+impl<'a> Room<'a> {
+    fn of(document: &Node, budget: &'a Budget) -> Room<'a> {
+        Room { left: TEXT_MAX.saturating_sub(document.value().text_len()), budget, is_first: true }
+    }
+
+    /// Takes the memory for one more copy of what the request has brought.
+    fn copy(&mut self, bytes: usize) -> Result<(), Error> {
+        if std::mem::take(&mut self.is_first) {
+            self.budget.grant(bytes);
+        }
+        Ok(self.budget.take(bytes)?)
     }
 
     /// Takes the room for `bytes` more, which make the document this deep.
@@ -179,9 +223,31 @@ impl Room {
         if depth > DEPTH_MAX {
             return Err(::json::Error::too_deep().into());
         }
-        self.0 = self.0.checked_sub(bytes).ok_or_else(::json::Error::too_long)?;
+        self.left = self.left.checked_sub(bytes).ok_or_else(::json::Error::too_long)?;
         Ok(())
     }
+}
+
+/// The memory that a copy of `value` adds in the place of another value, in bytes.
+fn copy_bytes(value: &Node) -> usize {
+    value.value().memory_bytes() - size_of::<Node>()
+}
+
+/// An array with what `write` says of each value.
+fn write_values(
+    reply: &mut Reply,
+    found: &[Match<'_, ()>],
+    budget: &Budget,
+    write: impl Fn(Value<'_>, &mut Reply),
+) -> CommandResult {
+    budget.read(found.iter().map(|found| found.value.memory_bytes()).sum())?;
+    reply.array(found.len());
+    for found in found {
+        let before = reply.len();
+        write(found.value, reply);
+        budget.take(reply.len() - before)?;
+    }
+    Ok(())
 }
 
 /// An array with a null for each `None`.

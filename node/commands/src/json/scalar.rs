@@ -1,7 +1,7 @@
 //! The commands for numbers, booleans and strings in documents.
 
 use ::json::path::Match;
-use ::json::{Kind, Node, Number, Value};
+use ::json::{Kind, Node, Number, Place, Value};
 use resp::{Proto, Reply};
 
 use super::get::write_resp;
@@ -110,11 +110,18 @@ pub(crate) fn append(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
         if more.kind() != Kind::String {
             return Err(wrong_type("string", &String::from_iter(more.text().chars().take(64))));
         }
-        room.take(more.text_len(), 0).map(|()| Some(more))
+        room.copy(more.text_len())?;
+        room.take(more.text_len(), 0).map(|()| Some((more, found.place.clone())))
     };
-    let lengths = target.change(ctx, "json.strappend", plan, |string, more| {
+    // A path can name one string very often, which must not be measured each time.
+    let mut last: Option<(Place, usize)> = None;
+    let lengths = target.change(ctx, "json.strappend", plan, |string, (more, place)| {
         string.append_string(*more);
-        string_len(string.value())
+        let len = match last.take() {
+            Some((earlier, len)) if earlier == *place => len + string_len(*more),
+            _ => string_len(string.value()),
+        };
+        last.insert((place.clone(), len)).1
     })?;
     target.reply(ctx.reply, &lengths, "not a string", write_count)
 }

@@ -5,14 +5,16 @@
 //!
 //! - `parse`: from the text to steps.
 //! - `select`: follows the steps through a document.
+//! - `pattern`: regular expressions.
 
 mod parse;
+mod pattern;
 mod select;
 
-use regex_lite::Regex;
+use pattern::Pattern;
 use smallvec::SmallVec;
 
-use crate::{Error, Node, Place, Value};
+use crate::{Budget, Error, Node, Place, Value};
 
 /// The longest path, in bytes.
 pub const PATH_MAX: usize = 1 << 20;
@@ -63,7 +65,7 @@ enum Filter {
     Exists(Operand),
     Compare(Operand, Comparison, Operand),
     /// `=~`, with the compiled pattern if that is a constant.
-    Matches(Operand, Operand, Option<Regex>),
+    Matches(Operand, Operand, Option<Pattern>),
 }
 
 #[derive(Clone, Copy)]
@@ -86,15 +88,15 @@ enum Operand {
 }
 
 /// A value that a path has found.
-pub struct Match<'a> {
+pub struct Match<'a, P = Place> {
     /// The value.
     pub value: Value<'a>,
-    /// Where it is.
-    pub place: Place,
+    /// Where it is. A read does without that.
+    pub place: P,
 }
 
 /// The values that a path has found, in the order of the path.
-pub type Matches<'a> = SmallVec<[Match<'a>; 1]>;
+pub type Matches<'a, P = Place> = SmallVec<[Match<'a, P>; 1]>;
 
 /// What a path that finds nothing asks for.
 pub enum Missing<'a> {
@@ -110,9 +112,9 @@ impl Path {
     /// Parses a path of either form.
     ///
     /// # Errors
-    /// It is malformed, too long or too deeply nested.
-    pub fn parse(text: &[u8]) -> Result<Path, Error> {
-        Path::read(text, false)
+    /// It is malformed, too long or too deeply nested, or exceeds `budget`.
+    pub fn parse(text: &[u8], budget: &Budget) -> Result<Path, Error> {
+        Path::read(text, false, budget)
     }
 
     /// Parses a path from an AOF or a master. These do not tell their version, so their paths keep the meaning that they
@@ -120,25 +122,27 @@ impl Path {
     ///
     /// # Errors
     /// As for [`Path::parse`].
-    pub fn parse_stored(text: &[u8]) -> Result<Path, Error> {
-        Path::read(text, true)
+    pub fn parse_stored(text: &[u8], budget: &Budget) -> Result<Path, Error> {
+        Path::read(text, true, budget)
     }
 
     /// Parses the path of an indexed field. It may come from a file, so nothing is refused that 0.2.0 accepted.
     ///
     /// # Errors
     /// As for [`Path::parse`].
-    pub fn parse_indexed(text: &[u8]) -> Result<Path, Error> {
-        Path::parse(text).map(|path| Path { is_lenient: true, ..path }).or_else(|_| Path::parse_stored(text))
+    pub fn parse_indexed(text: &[u8], budget: &Budget) -> Result<Path, Error> {
+        Path::parse(text, budget)
+            .map(|path| Path { is_lenient: true, ..path })
+            .or_else(|_| Path::parse_stored(text, budget))
     }
 
-    fn read(text: &[u8], is_stored: bool) -> Result<Path, Error> {
+    fn read(text: &[u8], is_stored: bool, budget: &Budget) -> Result<Path, Error> {
         let after_root =
             text.strip_prefix(b"$").map(|rest| if is_stored { rest } else { rest.trim_ascii_start() });
         let is_legacy = text != b"$" && !matches!(after_root, Some([b'.' | b'[', ..]));
         let (steps, differs) = match str::from_utf8(text) {
             Ok("$" | ".") => (Vec::new(), false),
-            Ok(text) if text.len() <= PATH_MAX => parse::steps(text, is_legacy, is_stored)?,
+            Ok(text) if text.len() <= PATH_MAX => parse::steps(text, is_legacy, is_stored, budget)?,
             Ok(_) => return Err(Error("ERR the path is longer than 1MB".into())),
             Err(e) => return Err(Error(format!("ERR the path is not UTF-8: {e}"))),
         };
@@ -163,27 +167,35 @@ impl Path {
     /// The values that it finds in a document.
     ///
     /// # Errors
-    /// It visits far more values than the document has, or compares something that is several values.
-    pub fn select<'a>(&self, root: Value<'a>) -> Result<Matches<'a>, Error> {
-        self.select_for_write(root).map(|(found, _)| found)
+    /// It visits far more values than the document has, exceeds `budget`, or compares something that is several values.
+    pub fn select<'a>(&self, root: Value<'a>, budget: &Budget) -> Result<Matches<'a, ()>, Error> {
+        select::all(self, root, budget).map(|(found, _)| found)
     }
 
-    /// Likewise, and whether the same text may find other values after [`Path::parse_stored`].
+    /// Likewise with their places, and whether the same text may find other values after [`Path::parse_stored`].
     ///
     /// # Errors
     /// As for [`Path::select`].
-    pub fn select_for_write<'a>(&self, root: Value<'a>) -> Result<(Matches<'a>, bool), Error> {
-        select::all(self, root)
+    pub fn select_for_write<'a>(
+        &self,
+        root: Value<'a>,
+        budget: &Budget,
+    ) -> Result<(Matches<'a>, bool), Error> {
+        select::all(self, root, budget)
+    }
+
+    /// Whether it can find only one value.
+    pub fn is_definite(&self) -> bool {
+        self.steps.iter().all(|step| match &step.selector {
+            Selector::Names(names) => !step.is_recursive && names.len() == 1,
+            Selector::Indexes(indexes) => !step.is_recursive && indexes.len() == 1,
+            _ => false,
+        })
     }
 
     /// What would have to be added to a document in which it finds nothing.
     pub fn missing(&self) -> Missing<'_> {
-        let is_definite = |step: &Step| match &step.selector {
-            Selector::Names(names) => !step.is_recursive && names.len() == 1,
-            Selector::Indexes(indexes) => !step.is_recursive && indexes.len() == 1,
-            _ => false,
-        };
-        match self.steps.split_last().filter(|_| self.steps.iter().all(is_definite)) {
+        match self.steps.split_last().filter(|_| self.is_definite()) {
             Some((Step { selector: Selector::Names(names), .. }, parent)) => {
                 Missing::Member(Path { steps: parent.to_vec(), ..*self }, &names[0])
             }

@@ -10,16 +10,17 @@
 //!
 //! Strings and blanks are those of RFC 9535. A stored path has only the space, and escapes only its quote and the backslash.
 
-use regex_lite::Regex;
-
-use super::{Comparison, Filter, Operand, Selector, Step};
-use crate::{Error, Node, number, quote};
+use super::{Comparison, Filter, Operand, Pattern, Selector, Step};
+use crate::{Budget, Error, Node, number, quote};
 
 /// The most filters and parentheses that may be nested.
 const NESTING_MAX: usize = 32;
 
 /// The most steps in a row.
 const STEPS_MAX: usize = 256;
+
+/// About the memory of a test or a step in a filter, in bytes.
+const PART_BYTES: usize = 256;
 
 /// The characters that end a name, besides blanks.
 const NOT_IN_NAME: &str = ".,[]()<>=!&|*?@'\"";
@@ -34,10 +35,16 @@ const COMPARISONS: [(&str, Comparison); 6] = [
 ];
 
 /// The steps, and whether they may depend on `is_stored`.
-pub(super) fn steps(text: &str, is_legacy: bool, is_stored: bool) -> Result<(Vec<Step>, bool), Error> {
+pub(super) fn steps(
+    text: &str,
+    is_legacy: bool,
+    is_stored: bool,
+    budget: &Budget,
+) -> Result<(Vec<Step>, bool), Error> {
+    budget.grant_text(text.as_bytes());
     let rest = if is_legacy { text } else { &text[1..] };
     let differs = text.starts_with("$ ") || text.bytes().any(|byte| byte < b' ');
-    let mut parser = Parser { text, rest, differs, nesting: 0, is_stored, filters: Vec::new() };
+    let mut parser = Parser { budget, text, rest, differs, nesting: 0, is_stored, filters: Vec::new() };
     if is_legacy && text.trim_ascii_start().split(|c| parser.ends_name(c)).next() == Some("$") {
         parser.object("'$' at the start, and then '.' or '['")?;
     }
@@ -50,6 +57,7 @@ pub(super) fn steps(text: &str, is_legacy: bool, is_stored: bool) -> Result<(Vec
 }
 
 struct Parser<'a> {
+    budget: &'a Budget,
     text: &'a str,
     rest: &'a str,
     nesting: usize,
@@ -99,6 +107,7 @@ impl Parser<'_> {
                 (false, true) => self.name()?,
                 (false, false) => return Ok(steps),
             };
+            self.budget.take(if self.filters.is_empty() { 0 } else { PART_BYTES })?;
             steps.push(Step { is_recursive, selector });
         }
         Err(self.expected(&format!("at most {STEPS_MAX} steps")))
@@ -200,6 +209,7 @@ impl Parser<'_> {
     }
 
     fn test(&mut self) -> Result<Filter, Error> {
+        self.budget.take(PART_BYTES)?;
         if self.take("!") {
             return Ok(Filter::Not(Box::new(self.nested(Parser::test)?)));
         }
@@ -210,9 +220,8 @@ impl Parser<'_> {
         if self.take("=~") {
             let right = self.operand(true)?;
             let pattern = if let Operand::Constant(node) = &right { node.value().as_str() } else { None };
-            let compiled = pattern.map(|pattern| Regex::new(&pattern)).transpose();
-            let compiled =
-                compiled.map_err(|e| Error(format!("ERR the path has a bad regular expression: {e}")))?;
+            let compiled = pattern.map(|pattern| Pattern::compile(&pattern, self.budget)).transpose()?;
+            self.budget.take(compiled.as_ref().map_or(0, Pattern::bytes))?;
             return Ok(Filter::Matches(left, right, compiled));
         }
         match COMPARISONS.iter().find(|(token, _)| self.take(token)) {

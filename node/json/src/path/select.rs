@@ -2,17 +2,78 @@
 
 use std::cmp::Ordering;
 
-use regex_lite::Regex;
-
-use super::{Comparison, Filter, Match, Matches, Operand, Path, Selector, Step};
-use crate::{Error, Kind, Number, Place, Value};
+use super::{Comparison, Filter, Match, Matches, Operand, Path, Pattern, Selector, Step};
+use crate::{Budget, Error, Kind, Number, Place, Value};
 
 /// A path may visit this many values, and further ones for each byte of the document. `$..*..*..*` would never end.
+/// Unlike a budget this also holds for stored paths, because JSON.MSET is logged with the paths that it has given up.
 const VISITS_BASE: usize = 1 << 16;
 const VISITS_PER_BYTE: usize = 8;
 
-pub(super) fn all<'a>(path: &Path, root: Value<'a>) -> Result<(Matches<'a>, bool), Error> {
+/// What a match knows of its place: all, or nothing.
+pub(super) trait Trail: Clone + Default {
+    /// The matches may take [`Budget::BASE`], and this many bytes for each value of the document.
+    const BYTES_PER_VALUE: usize;
+
+    fn child(&self, at: usize) -> Self;
+
+    fn heap_bytes(&self) -> usize;
+}
+
+impl Trail for () {
+    const BYTES_PER_VALUE: usize = 32;
+
+    fn child(&self, _: usize) {}
+
+    fn heap_bytes(&self) -> usize {
+        0
+    }
+}
+
+impl Trail for Place {
+    const BYTES_PER_VALUE: usize = 128;
+
+    fn child(&self, at: usize) -> Place {
+        let mut place = Place::with_capacity(self.len() + 1);
+        place.extend_from_slice(self);
+        place.push(at as u32);
+        place
+    }
+
+    fn heap_bytes(&self) -> usize {
+        if self.spilled() { size_of_val(&self[..]) } else { 0 }
+    }
+}
+
+/// At least the number of values in `value`.
+fn count_values(value: Value<'_>) -> usize {
+    1 + match value {
+        Value::Open(_) => value.children().map(|(_, child)| count_values(child)).sum(),
+        Value::Text(text) if value.is_container() => {
+            memchr::memchr3_iter(b',', b'[', b'{', text.as_bytes()).count()
+        }
+        Value::Text(_) => 0,
+    }
+}
+
+/// The steps for finding a child. A packed text is read for that, but seldom to its end.
+fn lookup_steps(value: Value<'_>) -> usize {
+    match value {
+        Value::Text(text) if value.is_container() => 1 + text.len() / 32,
+        _ => 1,
+    }
+}
+
+pub(super) fn all<'a, P: Trail>(
+    path: &Path,
+    root: Value<'a>,
+    budget: &Budget,
+) -> Result<(Matches<'a, P>, bool), Error> {
     let mut walk = Walk {
+        budget,
+        held: 0,
+        values: None,
+        bytes_per_value: P::BYTES_PER_VALUE,
         root,
         visits_left: VISITS_BASE + VISITS_PER_BYTE * root.text_len(),
         is_ambiguous: false,
@@ -20,6 +81,7 @@ pub(super) fn all<'a>(path: &Path, root: Value<'a>) -> Result<(Matches<'a>, bool
         differs: path.differs,
     };
     let found = walk.select(&path.steps, root);
+    budget.check()?;
     if walk.visits_left == 0 {
         Err(Error("ERR the path is too complex for this document".into()))
     } else if walk.is_ambiguous && !path.is_lenient {
@@ -29,7 +91,13 @@ pub(super) fn all<'a>(path: &Path, root: Value<'a>) -> Result<(Matches<'a>, bool
     }
 }
 
-struct Walk<'a> {
+struct Walk<'a, 'r> {
+    budget: &'r Budget,
+    /// The memory of the matches that exist now, in bytes.
+    held: usize,
+    /// Those of the document. They are counted only if there are very many matches.
+    values: Option<usize>,
+    bytes_per_value: usize,
     root: Value<'a>,
     visits_left: usize,
     /// An operand of a comparison has found several values.
@@ -39,15 +107,40 @@ struct Walk<'a> {
     differs: bool,
 }
 
-impl<'a> Walk<'a> {
-    fn select(&mut self, steps: &[Step], from: Value<'a>) -> Matches<'a> {
-        let mut found = Matches::from_buf([Match { value: from, place: Place::new() }]);
+impl<'a> Walk<'a, '_> {
+    fn select<P: Trail>(&mut self, steps: &[Step], from: Value<'a>) -> Matches<'a, P> {
+        let (mut found, outer) = (Matches::from_buf([Match { value: from, place: P::default() }]), self.held);
         for step in steps {
-            for Match { value, mut place } in std::mem::take(&mut found) {
-                self.step(step, value, &mut place, &mut found);
+            let earlier = self.held - outer;
+            for Match { value, place } in std::mem::take(&mut found) {
+                self.step(step, value, &place, &mut found);
+            }
+            self.held -= earlier;
+            if found.is_empty() {
+                break;
             }
         }
+        self.held = outer;
         found
+    }
+
+    fn add<P: Trail>(&mut self, new: Match<'a, P>, found: &mut Matches<'a, P>) {
+        self.held += size_of_val(&new) + new.place.heap_bytes();
+        found.push(new);
+        if self.held > Budget::BASE && self.budget.is_limited() {
+            let values = *self.values.get_or_insert_with(|| count_values(self.root));
+            if self.held > Budget::BASE + self.bytes_per_value * values {
+                // That fails, and ends the walk.
+                let _ = self.budget.take(usize::MAX);
+            }
+        }
+    }
+
+    fn may_spend(&mut self, steps: usize) -> bool {
+        if self.visits_left > 0 && self.budget.spend(steps).is_err() {
+            self.visits_left = 0;
+        }
+        self.visits_left > 0
     }
 
     /// Called where RFC 9535 and a stored path have different results. Returns whether that of the RFC counts.
@@ -57,18 +150,24 @@ impl<'a> Walk<'a> {
     }
 
     fn exists(&mut self, steps: &[Step], from: Value<'a>) -> bool {
-        let count = self.select(steps, from).len();
+        let count = self.select::<()>(steps, from).len();
         count == 1 || count > 1 && self.follows_rfc()
     }
 
     fn may_visit(&mut self) -> bool {
         self.visits_left = self.visits_left.saturating_sub(1);
-        self.visits_left > 0
+        self.may_spend(1)
     }
 
     /// Adds what `step` finds at `value`, which is at `place`.
-    fn step(&mut self, step: &Step, value: Value<'a>, place: &mut Place, found: &mut Matches<'a>) {
-        if !self.may_visit() {
+    fn step<P: Trail>(&mut self, step: &Step, value: Value<'a>, place: &P, found: &mut Matches<'a, P>) {
+        let lookups = match &step.selector {
+            Selector::Names(names) => names.iter().map(|name| 1 + name.len() / 256).sum(),
+            Selector::Indexes(indexes) => indexes.len(),
+            _ => 1,
+        };
+        let passed = if step.is_recursive && matches!(value, Value::Open(_)) { value.count() } else { 0 };
+        if !self.may_visit() || !self.may_spend(lookups * lookup_steps(value) + passed) {
             return;
         }
         if let Selector::Filter { filter, tests_scalar } = &step.selector
@@ -76,20 +175,18 @@ impl<'a> Walk<'a> {
             && (*tests_scalar || !self.follows_rfc())
             && self.passes(filter, value)
         {
-            found.push(Match { value, place: place.clone() });
+            self.add(Match { value, place: place.clone() }, found);
         }
         self.choose(&step.selector, value, &mut |walk, at, child| {
             if walk.may_visit() {
-                found.push(Match { value: child, place: place.iter().copied().chain([at as u32]).collect() });
+                walk.add(Match { value: child, place: place.child(at) }, found);
             }
         });
         if step.is_recursive {
             for (at, (_, child)) in
                 value.children().enumerate().filter(|(_, (_, child))| child.is_container())
             {
-                place.push(at as u32);
-                self.step(step, child, place, found);
-                place.pop();
+                self.step(step, child, &place.child(at), found);
             }
         }
     }
@@ -172,11 +269,15 @@ impl<'a> Walk<'a> {
             Filter::Matches(text, pattern, compiled) => {
                 let Some(text) = self.value_of(text, current).and_then(Value::as_str) else { return false };
                 match compiled {
-                    Some(compiled) => compiled.is_match(&text),
+                    Some(compiled) => compiled.matches(&text, self.budget),
                     None => {
-                        (self.value_of(pattern, current).and_then(Value::as_str)).is_some_and(|pattern| {
-                            Regex::new(&pattern).is_ok_and(|compiled| compiled.is_match(&text))
-                        })
+                        self.budget.read(text.len()).is_ok()
+                            && (self.value_of(pattern, current).and_then(Value::as_str)).is_some_and(
+                                |pattern| {
+                                    Pattern::compile(&pattern, self.budget)
+                                        .is_ok_and(|compiled| compiled.matches(&text, self.budget))
+                                },
+                            )
                     }
                 }
             }
@@ -190,8 +291,8 @@ impl<'a> Walk<'a> {
     {
         let found = match operand {
             Operand::Constant(node) => return Some(node.value()),
-            Operand::Current(steps) => self.select(steps, current),
-            Operand::Root(steps) => self.select(steps, self.root),
+            Operand::Current(steps) => self.select::<()>(steps, current),
+            Operand::Root(steps) => self.select::<()>(steps, self.root),
         };
         self.is_ambiguous |= found.len() > 1;
         if let [only] = &found[..] { Some(only.value) } else { None }
@@ -199,6 +300,10 @@ impl<'a> Walk<'a> {
 
     /// `None` if the values have no order and differ.
     fn compare(&mut self, one: Value<'_>, comparison: Comparison, other: Value<'_>) -> Option<Ordering> {
+        // Texts are read to their end, and two lists of children as far as the shorter one.
+        let packed = |value| if let Value::Text(text) = value { text.len() } else { 0 };
+        let common = if one.is_container() { one.text_len().min(other.text_len()) } else { 0 };
+        self.budget.spend((packed(one) + packed(other)) / 64 + common).ok()?;
         if let Some((one, other)) = one.as_number().zip(other.as_number()) {
             return one.compare(other);
         }

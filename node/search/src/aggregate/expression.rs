@@ -1,6 +1,10 @@
 //! The expressions of APPLY and FILTER. A calculation with a missing value gives null.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
+use std::ops::Index;
+
+use json::Budget;
 
 use super::value_of;
 use crate::scalar::{Row, Scalar};
@@ -12,21 +16,35 @@ use crate::{Error, Result, shown};
 const NESTING_MAX: usize = 128;
 const TEXT_MAX: usize = 1 << 20;
 
-/// The longest text that `format` makes, in bytes.
-const FORMATTED_MAX: usize = 16 << 20;
+/// About the memory of a parsed term, in bytes.
+const TERM_BYTES: usize = 128;
 
 /// The binary operators, from those that bind least tightly.
 const LEVELS: [&[&str]; 6] =
     [&["||"], &["&&"], &["==", "!=", "<=", ">=", "<", ">"], &["+", "-"], &["*", "/", "%"], &["^"]];
 
-type Function = fn(&[Scalar]) -> Option<Scalar>;
+/// What a function gets. One that can cost much more than its values are long stops at the end of the budget.
+struct Arguments<'a> {
+    values: Vec<Cow<'a, Scalar>>,
+    budget: &'a Budget,
+}
 
-fn number(arguments: &[Scalar], calculate: fn(f64) -> f64) -> Option<Scalar> {
+impl Index<usize> for Arguments<'_> {
+    type Output = Scalar;
+
+    fn index(&self, at: usize) -> &Scalar {
+        &self.values[at]
+    }
+}
+
+type Function = fn(&Arguments<'_>) -> Option<Scalar>;
+
+fn number(arguments: &Arguments<'_>, calculate: fn(f64) -> f64) -> Option<Scalar> {
     arguments[0].number().map(calculate).map(Scalar::Number)
 }
 
-fn text_at(arguments: &[Scalar], at: usize) -> Option<Bytes> {
-    arguments.get(at)?.text()
+fn text_at(arguments: &Arguments<'_>, at: usize) -> Option<Bytes> {
+    arguments.values.get(at)?.text()
 }
 
 /// The functions, with their least and their most arguments.
@@ -36,6 +54,7 @@ const FUNCTIONS: &[(&str, usize, usize, Function)] = &[
     ("ceil", 1, 1, |all| number(all, f64::ceil)),
     ("contains", 2, 2, |all| {
         let (text, part) = (text_at(all, 0)?, text_at(all, 1)?);
+        all.budget.spend(text.len().saturating_sub(part.len()) * part.len() / 1024).ok()?;
         let count = if part.is_empty() {
             text.len() + 1
         } else {
@@ -74,29 +93,38 @@ const FUNCTIONS: &[(&str, usize, usize, Function)] = &[
 ];
 
 /// `format("%s and %s", one, other)`
-fn format(arguments: &[Scalar]) -> Option<Scalar> {
-    let (pattern, mut values, mut text) = (text_at(arguments, 0)?, arguments[1..].iter(), Bytes::new());
+fn format(arguments: &Arguments<'_>) -> Option<Scalar> {
+    let (pattern, mut values, mut text) =
+        (text_at(arguments, 0)?, arguments.values[1..].iter(), Bytes::new());
     let mut bytes = pattern.iter();
-    while let Some(byte) = bytes.next().filter(|_| text.len() <= FORMATTED_MAX) {
+    while let Some(byte) = bytes.next().filter(|_| text.len() <= arguments.budget.bytes_left()) {
         match (byte, (*byte == b'%').then(|| bytes.next())) {
-            (_, Some(Some(b's'))) => text.extend(values.next()?.text().unwrap_or(b"(null)"[..].into())),
+            (_, Some(Some(b's'))) => {
+                text.extend_from_slice(&values.next()?.text().unwrap_or(b"(null)"[..].into()))
+            }
             (_, None | Some(Some(b'%'))) => text.push(*byte),
             _ => return None,
         }
     }
-    (text.len() <= FORMATTED_MAX).then_some(Scalar::Text(text))
+    Some(Scalar::Text(text))
 }
 
 /// `split(text, separators, stripped)`
-fn split(arguments: &[Scalar]) -> Option<Scalar> {
+fn split(arguments: &Arguments<'_>) -> Option<Scalar> {
     let text = text_at(arguments, 0)?;
-    let [separators, stripped] =
-        [(1, b","), (2, b" ")].map(|(at, usual)| text_at(arguments, at).unwrap_or(usual[..].into()));
-    let parts = text.split(|byte| separators.contains(byte)).filter_map(|part| {
-        let is_kept = |byte: &u8| !stripped.contains(byte);
+    let [separators, stripped] = [(1, b","), (2, b" ")].map(|(at, usual)| {
+        let mut set = [false; 256];
+        text_at(arguments, at)
+            .unwrap_or(usual[..].into())
+            .iter()
+            .for_each(|byte| set[usize::from(*byte)] = true);
+        set
+    });
+    let parts = text.split(|byte| separators[usize::from(*byte)]).filter_map(|part| {
+        let is_kept = |byte: &u8| !stripped[usize::from(*byte)];
         Some(Scalar::of_text(&part[part.iter().position(is_kept)?..=part.iter().rposition(is_kept)?]))
     });
-    Some(Scalar::List(parts.collect()))
+    Some(Scalar::List(parts.take(arguments.budget.bytes_left() / size_of::<Scalar>() + 1).collect()))
 }
 
 enum Term {
@@ -115,8 +143,9 @@ pub(crate) struct Expression {
 }
 
 impl Expression {
-    pub(super) fn parse(text: &[u8]) -> Result<Expression> {
-        let mut parser = Parser { text, rest: text, properties: Vec::new() };
+    pub(super) fn parse(text: &[u8], budget: &Budget) -> Result<Expression> {
+        budget.grant_text(text);
+        let mut parser = Parser { budget, text, rest: text, properties: Vec::new() };
         if text.len() > TEXT_MAX {
             return Err(error!("ERR the expression is longer than 1MB"));
         }
@@ -128,29 +157,38 @@ impl Expression {
         }
     }
 
-    pub(super) fn evaluate(&self, row: &Row) -> Result<Scalar> {
-        self.root.evaluate(row)
+    pub(super) fn evaluate(&self, row: &Row, budget: &Budget) -> Result<Scalar> {
+        let value = self.root.evaluate(row, budget)?;
+        if let Cow::Borrowed(copied) = value {
+            budget.take(copied.bytes())?;
+        }
+        Ok(value.into_owned())
     }
 }
 
 impl Term {
-    fn evaluate(&self, row: &Row) -> Result<Scalar> {
-        Ok(match self {
-            Term::Constant(value) => value.clone(),
-            Term::Property(name) => value_of(row, name).clone(),
-            Term::Not(term) => (!term.evaluate(row)?.is_true()).into(),
-            Term::Chain(first, rest) => {
-                rest.iter().try_fold(first.evaluate(row)?, |left, (operator, right)| match *operator {
-                    "||" => Ok((left.is_true() || right.evaluate(row)?.is_true()).into()),
-                    "&&" => Ok((left.is_true() && right.evaluate(row)?.is_true()).into()),
-                    _ => operate(&left, operator, &right.evaluate(row)?),
-                })?
-            }
+    fn evaluate<'a>(&'a self, row: &'a Row, budget: &Budget) -> Result<Cow<'a, Scalar>> {
+        let of = |term: &'a Term| term.evaluate(row, budget);
+        let value = match self {
+            Term::Constant(value) => Cow::Borrowed(value),
+            Term::Property(name) => budget.read(row.len()).map(|()| Cow::Borrowed(value_of(row, name)))?,
+            Term::Not(term) => Cow::Owned((!of(term)?.is_true()).into()),
+            Term::Chain(first, rest) => rest.iter().try_fold(of(first)?, |left, (operator, right)| {
+                Ok::<_, Error>(Cow::Owned(match *operator {
+                    "||" => (left.is_true() || of(right)?.is_true()).into(),
+                    "&&" => (left.is_true() && of(right)?.is_true()).into(),
+                    _ => operate(&left, operator, &*of(right)?)?,
+                }))
+            })?,
             Term::Call(function, terms) => {
-                function(&terms.iter().map(|term| term.evaluate(row)).collect::<Result<Vec<_>>>()?)
-                    .unwrap_or(Scalar::Null)
+                let values = terms.iter().map(of).collect::<Result<_>>()?;
+                let value = function(&Arguments { values, budget }).unwrap_or(Scalar::Null);
+                budget.take(value.bytes())?;
+                Cow::Owned(value)
             }
-        })
+        };
+        budget.read(value.bytes())?;
+        Ok(value)
     }
 }
 
@@ -182,6 +220,7 @@ fn operate(left: &Scalar, operator: &str, right: &Scalar) -> Result<Scalar> {
 }
 
 struct Parser<'a> {
+    budget: &'a Budget,
     text: &'a [u8],
     rest: &'a [u8],
     properties: Vec<Bytes>,
@@ -211,6 +250,7 @@ impl Parser<'_> {
     }
 
     fn term(&mut self, nesting: usize) -> Result<Term> {
+        self.budget.take(TERM_BYTES)?;
         if nesting > NESTING_MAX {
             return Err(error!("ERR the expression has more than {NESTING_MAX} nested parts"));
         }

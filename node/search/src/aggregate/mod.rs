@@ -10,6 +10,7 @@ mod reduce;
 use std::collections::BTreeSet;
 
 use expression::Expression;
+use json::Budget;
 pub(crate) use pipeline::Pipeline;
 use reduce::Reducer;
 
@@ -56,7 +57,7 @@ pub(crate) struct Plan<'a> {
 
 impl<'a> Plan<'a> {
     /// Returns false if it is no option of FT.AGGREGATE.
-    pub(crate) fn parse(&mut self, option: &str, words: &mut Words<'a>) -> Result<bool> {
+    pub(crate) fn parse(&mut self, option: &str, words: &mut Words<'a>, budget: &Budget) -> Result<bool> {
         match option {
             "LOAD" if self.stages.iter().any(|stage| matches!(stage, Stage::Group(..))) => {
                 return Err(error!("LOAD cannot be applied after projectors or reducers"));
@@ -64,11 +65,11 @@ impl<'a> Plan<'a> {
             "LOAD" if words.take("*") => self.loads_everything = true,
             "LOAD" => self.loads.extend(Names::list(words.counted(option)?)?),
             "ADDSCORES" => self.adds_scores = true,
-            "FILTER" => self.stages.push(Stage::Filter(Expression::parse(words.next(option)?)?)),
+            "FILTER" => self.stages.push(Stage::Filter(Expression::parse(words.next(option)?, budget)?)),
             "APPLY" => {
                 let text = words.next(option)?;
                 let name = if words.take("AS") { words.next("AS")? } else { text };
-                self.stages.push(Stage::Apply(Expression::parse(text)?, name.into()));
+                self.stages.push(Stage::Apply(Expression::parse(text, budget)?, name.into()));
             }
             "GROUPBY" => {
                 let keys = Vec::from_iter(words.counted(option)?.0.iter().map(|word| property(word)));

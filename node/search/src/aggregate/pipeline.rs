@@ -1,12 +1,15 @@
 //! Passes rows through the steps of FT.AGGREGATE.
 
 use std::cmp::Ordering;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
-use super::reduce::Accumulator;
+use json::Budget;
+
+use super::reduce::{Accumulator, Reducer};
 use super::{Stage, value_of};
 use crate::Result;
-use crate::request::{RESULT_BYTES_MAX, too_large};
+use crate::request::Request;
 use crate::scalar::{Row, Scalar, row_bytes};
 use crate::text::Bytes;
 
@@ -30,6 +33,8 @@ pub(crate) struct Pipeline {
     /// The rows for the step at the index `first`. The steps before it have passed on all that they had.
     pub(crate) waiting: VecDeque<Row>,
     first: usize,
+    /// The memory of all rows as they were loaded. What the steps have added earns no further budget.
+    loaded_bytes: usize,
     /// The number of rows before LIMIT, if that is not the number of those in the reply.
     total: Option<u64>,
 }
@@ -45,23 +50,70 @@ fn arrange(held: &mut Held, keys: &[(Bytes, bool)], count: usize) {
     held.bytes = held.rows.iter().map(row_bytes).sum();
 }
 
+/// Adds a row to its group. A row with a list is in the group of each element.
+fn group(held: &mut Held, keys: &[Bytes], reducers: &[Reducer], row: &Row, budget: &Budget) -> Result<()> {
+    let lists = Vec::from_iter(keys.iter().map(|name| match value_of(row, name) {
+        Scalar::List(list) => &list[..],
+        value => std::slice::from_ref(value),
+    }));
+    let count = lists.iter().fold(1_usize, |count, list| count.saturating_mul(list.len()));
+    if count > 1 {
+        let inputs: usize = reducers
+            .iter()
+            .flat_map(Reducer::properties)
+            .map(|name| row.len() + value_of(row, name).bytes())
+            .sum();
+        budget.spend(count.saturating_mul(keys.len() + reducers.len() + inputs / 64))?;
+    }
+    for mut rest in 0..count {
+        let (mut group, mut bytes) = (Vec::with_capacity(keys.len()), 0);
+        for list in &lists {
+            let value = &list[rest % list.len()];
+            (rest, bytes) = (rest / list.len(), bytes + value.bytes());
+            if bytes > budget.bytes_left() {
+                budget.take(bytes)?;
+            }
+            group.push(value.clone());
+        }
+        budget.read(bytes)?;
+        let before = budget.bytes_left();
+        let accumulators = match held.groups.entry(group) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => {
+                // Its row gets a copy of each name.
+                let names: usize =
+                    keys.iter().chain(reducers.iter().map(|reducer| &reducer.name)).map(Bytes::len).sum();
+                budget.take(bytes + names + reducers.len() * size_of::<Accumulator>())?;
+                new.insert(reducers.iter().map(|_| Accumulator::default()).collect())
+            }
+        };
+        reducers
+            .iter()
+            .zip(accumulators)
+            .try_for_each(|(reducer, state)| budget.take(reducer.add(state, row)))?;
+        held.bytes += before - budget.bytes_left();
+    }
+    Ok(())
+}
+
 impl Pipeline {
     pub(crate) fn new(stages: &[Stage]) -> Pipeline {
         let held = (0..=stages.len()).map(|_| Held::default()).collect();
-        Pipeline { held, waiting: VecDeque::new(), first: 0, total: None }
+        Pipeline { held, waiting: VecDeque::new(), first: 0, loaded_bytes: 0, total: None }
     }
 
     /// Passes on a waiting row, and further ones as long as `goes_on` says so. If it `has_all` rows, the steps then pass on
     /// what they have collected. Returns whether that is done.
     pub(crate) fn work(
         &mut self,
+        request: &Request,
         stages: &[Stage],
         has_all: bool,
         goes_on: &mut dyn FnMut() -> bool,
     ) -> Result<bool> {
         loop {
             match self.waiting.pop_front() {
-                Some(row) => self.push(stages, row)?,
+                Some(row) => self.push(request, stages, row)?,
                 None if has_all && self.first < stages.len() => self.end_step(&stages[self.first]),
                 None => return Ok(has_all),
             }
@@ -71,65 +123,36 @@ impl Pipeline {
         }
     }
 
-    fn push(&mut self, stages: &[Stage], mut row: Row) -> Result<()> {
+    fn push(&mut self, request: &Request, stages: &[Stage], mut row: Row) -> Result<()> {
+        let (budget, bytes) = (&Budget::for_running(), row_bytes(&row));
+        self.loaded_bytes += if self.first == 0 { bytes } else { 0 };
+        budget.grant(bytes.min(self.loaded_bytes));
         for (stage, held) in stages.iter().map(Some).chain([None]).zip(&mut self.held).skip(self.first) {
             held.seen += 1;
             match stage {
                 Some(Stage::Apply(expression, name)) => {
-                    let value = expression.evaluate(&row)?;
+                    let value = expression.evaluate(&row, budget)?;
                     match row.iter_mut().find(|(own, _)| own == name) {
                         Some((_, old)) => *old = value,
                         None => row.push((name.clone(), value)),
                     }
                     continue;
                 }
-                Some(Stage::Filter(expression)) if expression.evaluate(&row)?.is_true() => continue,
+                Some(Stage::Filter(expression)) if expression.evaluate(&row, budget)?.is_true() => continue,
                 Some(Stage::Filter(_)) => {}
-                Some(Stage::Group(keys, reducers)) => {
-                    // A row with a list is in the group of each element.
-                    let mut groups = vec![Vec::new()];
-                    for value in keys.iter().map(|name| value_of(&row, name)) {
-                        let values = if let Scalar::List(list) = value {
-                            &list[..]
-                        } else {
-                            std::slice::from_ref(value)
-                        };
-                        if groups.len() * values.len() * keys.len() > RESULT_BYTES_MAX / 1024 {
-                            return Err(too_large());
-                        }
-                        let longer = |group: &Vec<Scalar>| {
-                            values
-                                .iter()
-                                .map(|value| [&group[..], std::slice::from_ref(value)].concat())
-                                .collect::<Vec<_>>()
-                        };
-                        groups = groups.iter().flat_map(longer).collect();
-                    }
-                    for group in groups {
-                        let accumulators = held.groups.entry(group).or_insert_with_key(|group| {
-                            held.bytes += group.iter().map(Scalar::bytes).sum::<usize>()
-                                + reducers.len() * size_of::<Accumulator>();
-                            reducers.iter().map(|_| Accumulator::default()).collect()
-                        });
-                        held.bytes += reducers
-                            .iter()
-                            .zip(accumulators)
-                            .map(|(reducer, state)| reducer.add(state, &row))
-                            .sum::<usize>();
-                    }
-                }
+                Some(Stage::Group(keys, reducers)) => group(held, keys, reducers, &row, budget)?,
                 Some(Stage::Arrange { .. }) | None => {
                     held.bytes += size_of::<Row>() + row_bytes(&row);
                     held.rows.push(row);
                     if let Some(Stage::Arrange { keys, offset, count }) = stage
                         && let kept = offset + count.unwrap_or(SORTED_BY_DEFAULT)
-                        && held.rows.len() >= 2 * kept.max(32)
+                        && held.rows.len() >= 2 * kept.max(if held.bytes < 1 << 20 { 32 } else { 1 })
                     {
                         arrange(held, keys, kept);
                     }
                 }
             }
-            return if held.bytes > RESULT_BYTES_MAX { Err(too_large()) } else { Ok(()) };
+            return request.check_bytes(held.bytes, held.bytes);
         }
         Ok(())
     }

@@ -99,8 +99,9 @@ impl Reducer {
                     .as_ref()
                     .map_or((&Scalar::Null, false), |(name, descends)| (value_of(row, name), *descends));
                 if state.first.as_ref().is_none_or(|first| rank.order(&first.0, descends).is_lt()) {
-                    let is_new = state.first.replace(Box::new((rank.clone(), value.clone()))).is_none();
-                    return if is_new { rank.bytes() + value.bytes() } else { 0 };
+                    let old = state.first.replace(Box::new((rank.clone(), value.clone())));
+                    return (rank.bytes() + value.bytes())
+                        .saturating_sub(old.map_or(0, |old| old.0.bytes() + old.1.bytes()));
                 }
             }
             (_, None) => return 0,

@@ -1,9 +1,11 @@
 //! Finds the documents that may match a query, and checks single ones.
 
+use json::Budget;
 use roaring::{MultiOps, RoaringBitmap};
 use smallvec::SmallVec;
 
 use super::{Scope, is_within};
+use crate::Result;
 use crate::index::{DocId, GAP};
 use crate::query::{Node, Pattern};
 
@@ -43,10 +45,14 @@ pub(super) struct Matcher {
 }
 
 impl Matcher {
-    pub(super) fn new(Scope { request, index, .. }: Scope<'_>) -> Matcher {
+    pub(super) fn new(Scope { request, index, .. }: Scope<'_>) -> Result<Matcher> {
+        // Each pattern may stand for all terms of the index, and each word for all documents.
+        let budget = Budget::for_each();
+        let terms: u64 = (0..index.columns.len()).filter_map(|at| Some(index.terms(at)?.count())).sum();
+        budget.grant((16 * (terms + index.all.len()) + index.total_length) as usize);
         let words = request.query.words.iter().map(|word| {
-            let columns = || word.fields.iter().filter_map(|field| Some((*field, index.terms(*field)?)));
-            let forms: SmallVec<[Forms; 1]> = columns()
+            let columns = word.fields.iter().filter_map(|field| Some((*field, index.terms(*field)?)));
+            let forms: SmallVec<[Forms; 1]> = columns
                 .map(|(field, terms)| {
                     let (mut ids, exact): (SmallVec<_>, _) = match &word.pattern {
                         Pattern::Exact(text) => (terms.id_of(text).into_iter().collect(), None),
@@ -65,17 +71,21 @@ impl Matcher {
                     ids.dedup();
                     Forms { field, ids, exact }
                 })
+                .filter(|forms| !forms.ids.is_empty())
                 .collect();
-            let docs = columns()
-                .zip(&forms)
-                .flat_map(|((_, terms), forms)| forms.ids.iter().map(|id| terms.docs(*id)))
+            let docs = forms
+                .iter()
+                .filter_map(|forms| Some((index.terms(forms.field)?, forms)))
+                .flat_map(|(terms, forms)| forms.ids.iter().map(|id| terms.docs(*id)))
                 .union();
-            Expansion { forms, docs }
+            budget.take(forms.iter().map(|forms| size_of_val(forms) + size_of_val(&forms.ids[..])).sum())?;
+            budget.take(docs.serialized_size())?;
+            Ok(Expansion { forms, docs })
         });
-        Matcher {
-            words: words.collect(),
+        Ok(Matcher {
+            words: words.collect::<Result<_>>()?,
             keys: request.keys.iter().filter_map(|key| index.id_of(key)).collect(),
-        }
+        })
     }
 
     /// All documents that match and perhaps others, and whether there are no others. Only those `within` matter. `effort`

@@ -8,8 +8,10 @@
 mod matcher;
 mod score;
 
+use std::cell::LazyCell;
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
+use std::sync::atomic::Ordering::Relaxed;
 
 use roaring::RoaringBitmap;
 pub use score::Statistics;
@@ -20,7 +22,7 @@ use crate::document::{Cell, Document};
 use crate::index::{DocId, Index, exact_distance};
 use crate::job::matcher::{EFFORT_MAX, Matcher};
 use crate::query::Nearest;
-use crate::request::{Origin, Output, RESULT_BYTES_MAX, Request, too_large};
+use crate::request::{Origin, Output, Request};
 use crate::scalar::{Row, Scalar, row_bytes};
 use crate::text::Bytes;
 
@@ -38,6 +40,9 @@ const LOADED_LATE_MAX: usize = 128;
 
 /// The most vectors that a search of a graph may be expected to compare. It cannot pause.
 const GRAPH_VISITS_MAX: usize = 50_000;
+
+/// A job that hands its rows over pauses when it has this many bytes. A job also reports its memory in such steps.
+const BATCH_BYTES: usize = 256 << 10;
 
 /// What a job works on. The index must agree with the keys.
 #[derive(Clone, Copy)]
@@ -75,7 +80,7 @@ impl<'a> Scope<'a> {
 
     fn value(self, origin: &Origin, id: DocId, score: f64) -> Option<Scalar> {
         match origin {
-            Origin::Stored(source, form) => self.document(id)?.load(source, *form),
+            Origin::Stored(source, form) => self.document(id)?.load(source, *form).ok()?,
             Origin::Column(field) => self.index.numbers(*field).of(id).first().copied().map(Scalar::Number),
             Origin::Distance(target) => self.distance(*target, id).map(Scalar::Number),
             Origin::Key => Some(Scalar::of_text(self.index.doc(id).key())),
@@ -91,18 +96,27 @@ impl<'a> Scope<'a> {
         Rank(value.unwrap_or(Scalar::Null), page.is_descending)
     }
 
-    fn load(self, hit: &mut Hit) {
-        let (Some(id), loads) = (hit.unloaded.take(), &self.request.loads) else { return };
+    /// Returns the memory that this has taken, in bytes.
+    fn load(self, hit: &mut Hit) -> Result<usize> {
+        let (Some(id), loads) = (hit.unloaded.take(), &self.request.loads) else { return Ok(0) };
         let nearest = self.request.query.nearest.as_ref();
         // The rank of a hit is this distance, which is slow to compute.
         let is_known = |origin: &Origin| matches!(origin, Origin::Distance(target) if nearest.is_some_and(|nearest| nearest.target == *target));
-        let value = |(name, origin): &(Bytes, Origin)| {
-            let value =
-                if is_known(origin) { hit.rank.0.clone() } else { self.value(origin, id, hit.score)? };
-            Some((name.clone(), value))
-        };
-        hit.row = loads.named.iter().filter_map(value).collect();
-        if let Some((form, document)) = loads.everything.and_then(|form| Some((form, self.document(id)?))) {
+        let document = LazyCell::new(|| self.document(id));
+        hit.row.reserve_exact(loads.named.len().min(16));
+        for (name, origin) in &loads.named {
+            let value = match origin {
+                Origin::Stored(source, form) => {
+                    document.as_ref().map_or(Ok(None), |document| document.load(source, *form))?
+                }
+                _ if is_known(origin) => Some(hit.rank.0.clone()),
+                _ => self.value(origin, id, hit.score),
+            };
+            hit.row.extend(value.map(|value| (name.clone(), value)));
+        }
+        if let Some(form) = loads.everything
+            && let Some(document) = &*document
+        {
             document.load_all(form, &mut hit.row);
         }
         hit.later_rank = nearest.map(|_| match &self.request.output {
@@ -111,6 +125,7 @@ impl<'a> Scope<'a> {
             }
             _ => self.rank(id, hit.score),
         });
+        Ok(row_bytes(&hit.row))
     }
 }
 
@@ -164,6 +179,8 @@ pub struct Job {
     keeps: Option<usize>,
     hits: BinaryHeap<Hit>,
     bytes: usize,
+    /// Its part of [`Request::kept_bytes`].
+    reported_bytes: usize,
     is_done: bool,
     /// The number of documents that match, without KNN.
     pub(crate) total: u64,
@@ -171,9 +188,12 @@ pub struct Job {
 
 impl Job {
     /// Finds the candidates. Also returns what scores need to know of this core.
-    pub fn begin(scope: Scope<'_>) -> (Job, Statistics) {
+    ///
+    /// # Errors
+    /// The words of the query stand for too many terms.
+    pub fn begin(scope: Scope<'_>) -> Result<(Job, Statistics)> {
         let (query, version) = (&scope.request.query, scope.index.version);
-        let matcher = Matcher::new(scope);
+        let matcher = Matcher::new(scope)?;
         let (candidates, is_exact) = matcher.candidates(scope, &query.root, None, &mut { EFFORT_MAX });
         let keeps = match (&query.nearest, &scope.request.output) {
             (Some(nearest), _) => Some(nearest.count),
@@ -192,6 +212,7 @@ impl Job {
             keeps,
             hits,
             bytes: 0,
+            reported_bytes: 0,
             is_done: false,
             total: 0,
         };
@@ -200,7 +221,7 @@ impl Job {
         } else if keeps == Some(0) && is_exact {
             job.total = std::mem::take(&mut job.candidates).len();
         }
-        (job, statistics)
+        Ok((job, statistics))
     }
 
     /// Leaves only the candidates that the graph finds or does not have, if that is faster than comparing all.
@@ -248,7 +269,7 @@ impl Job {
     ) -> Result<()> {
         if !self.is_done && self.versions.1 != scope.index.version {
             (self.matcher, self.versions.1, self.is_exact) =
-                (Matcher::new(scope), scope.index.version, false);
+                (Matcher::new(scope)?, scope.index.version, false);
         }
         let step = match &scope.request.query.nearest {
             Some(nearest) if self.is_exact => {
@@ -272,22 +293,29 @@ impl Job {
             self.is_done = self.first.is_empty() && self.candidates.max().is_none_or(|last| last < self.next);
             ids.retain(|id| self.accepts(scope, *id));
             match &scope.request.query.nearest {
-                Some(nearest) => self.visit_near(scope, statistics, nearest, &ids),
-                None => self.visit(scope, statistics, &ids),
+                Some(nearest) => self.visit_near(scope, statistics, nearest, &ids)?,
+                None => self.visit(scope, statistics, &ids)?,
             }
-            if self.bytes > RESULT_BYTES_MAX {
-                return Err(too_large());
-            }
-            if !goes_on() {
+            if self.keeps.is_none() && self.bytes > BATCH_BYTES || !goes_on() {
                 break;
             }
         }
         if self.keeps.is_some_and(|keeps| keeps <= LOADED_LATE_MAX) {
             let mut hits = std::mem::take(&mut self.hits).into_vec();
-            hits.iter_mut().for_each(|hit| scope.load(hit));
+            hits.iter_mut().try_for_each(|hit| self.load(scope, hit))?;
             self.hits = hits.into();
         }
         Ok(())
+    }
+
+    fn load(&mut self, scope: Scope<'_>, hit: &mut Hit) -> Result<()> {
+        self.bytes += scope.load(hit)?;
+        let (more, mut everywhere) = (self.bytes.saturating_sub(self.reported_bytes), self.bytes);
+        if more > BATCH_BYTES {
+            everywhere = scope.request.kept_bytes.fetch_add(more, Relaxed) + more;
+            self.reported_bytes = self.bytes;
+        }
+        scope.request.check_bytes(self.bytes, everywhere)
     }
 
     /// The hit that a new one must beat, if it has as many as it keeps.
@@ -296,18 +324,25 @@ impl Job {
         self.hits.peek().filter(|_| Some(self.hits.len()) == self.keeps)
     }
 
-    fn visit(&mut self, scope: Scope<'_>, statistics: &Statistics, ids: &[DocId]) {
+    fn visit(&mut self, scope: Scope<'_>, statistics: &Statistics, ids: &[DocId]) -> Result<()> {
         self.total += ids.len() as u64;
         if self.keeps != Some(0) {
             ids.iter().for_each(|id| base::prefetch::read(scope.index.doc(*id).key().as_ptr()));
             for id in ids {
                 let score = self.matcher.score(scope, statistics, *id);
-                self.offer(scope, *id, scope.rank(*id, score), score);
+                self.offer(scope, *id, scope.rank(*id, score), score)?;
             }
         }
+        Ok(())
     }
 
-    fn visit_near(&mut self, scope: Scope<'_>, statistics: &Statistics, nearest: &Nearest, ids: &[DocId]) {
+    fn visit_near(
+        &mut self,
+        scope: Scope<'_>,
+        statistics: &Statistics,
+        nearest: &Nearest,
+        ids: &[DocId],
+    ) -> Result<()> {
         let target = &scope.request.query.targets[nearest.target];
         let vectors = scope.index.vectors(target.field);
         let most = |job: &Job| job.worst().and_then(|worst| worst.rank.0.number()).unwrap_or(f64::MAX);
@@ -327,17 +362,18 @@ impl Job {
                 && let Some(distance) = scope.distance(nearest.target, *id)
             {
                 let score = self.matcher.score(scope, statistics, *id);
-                self.offer(scope, *id, Rank(Scalar::Number(distance), false), score);
+                self.offer(scope, *id, Rank(Scalar::Number(distance), false), score)?;
             }
         }
+        Ok(())
     }
 
     #[inline]
-    fn offer(&mut self, scope: Scope<'_>, id: DocId, rank: Rank, score: f64) {
+    fn offer(&mut self, scope: Scope<'_>, id: DocId, rank: Rank, score: f64) -> Result<()> {
         if let Some(worst) = self.worst() {
             let by_key = || scope.index.doc(id).key().cmp(&worst.key);
             if rank.0.order(&worst.rank.0, rank.1).then_with(by_key).is_ge() {
-                return;
+                return Ok(());
             }
             self.bytes = self.bytes.saturating_sub(row_bytes(&worst.row));
             self.hits.pop();
@@ -345,10 +381,10 @@ impl Job {
         let key = scope.index.doc(id).key().into();
         let mut hit = Hit { rank, later_rank: None, key, score, row: Row::new(), unloaded: Some(id) };
         if self.keeps.is_none_or(|keeps| keeps > LOADED_LATE_MAX) {
-            scope.load(&mut hit);
-            self.bytes += row_bytes(&hit.row);
+            self.load(scope, &mut hit)?;
         }
         self.hits.push(hit);
+        Ok(())
     }
 
     /// The hits that cannot be displaced any more on this core.

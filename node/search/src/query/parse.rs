@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use json::Budget;
+
 use super::{Node, Pattern, Query, Word};
 use crate::schema::{Definition, Kind};
 use crate::text::{self, Bytes, Language, is_in_word};
@@ -30,6 +32,7 @@ const OPERATORS: &[u8] = b"@:()[]{}|-~*%\"$\\";
 
 /// The options that affect how a query is read.
 pub(crate) struct Context<'a> {
+    pub(crate) budget: &'a Budget,
     pub(crate) definition: &'a Definition,
     pub(crate) parameters: BTreeMap<&'a [u8], &'a [u8]>,
     pub(crate) dialect: usize,
@@ -62,6 +65,7 @@ pub(crate) fn parse(text: &[u8], context: &Context<'_>) -> Result<Query> {
     if text.len() > QUERY_MAX {
         return Err(error!("ERR the query is longer than 1MB"));
     }
+    context.parameters.values().chain([&text]).for_each(|text| context.budget.grant_text(text));
     let is_searched = |at: &usize| {
         let field = &context.definition.fields[*at];
         matches!(field.kind, Kind::Text { .. })
@@ -143,11 +147,14 @@ impl<'a> Parser<'a> {
     /// The value of the parameter whose `$` was just taken.
     pub(super) fn parameter(&mut self) -> Result<&'a [u8]> {
         let name = self.name()?;
-        self.context
+        let value = self
+            .context
             .parameters
             .get(&name[..])
-            .copied()
-            .ok_or_else(|| error!("No such parameter `{}`", shown(&name)))
+            .ok_or_else(|| error!("No such parameter `{}`", shown(&name)))?;
+        // A word is kept with its stem, both in the query and among the known words.
+        self.context.budget.take(4 * value.len())?;
+        Ok(value)
     }
 
     /// A parameter, or the text up to a space or a bracket.
@@ -354,6 +361,7 @@ impl<'a> Parser<'a> {
     }
 
     pub(super) fn add_word(&mut self, fields: Vec<usize>, pattern: Pattern, is_text: bool) -> Result<usize> {
+        self.context.budget.read(fields.len())?;
         let word = Word { fields, pattern, is_text };
         if let Some(at) = self.known_words.get(&word) {
             return Ok(*at);
@@ -365,6 +373,7 @@ impl<'a> Parser<'a> {
         } else if self.patterns > PATTERNS_MAX {
             return Err(error!("ERR the query has more than {PATTERNS_MAX} patterns"));
         }
+        self.context.budget.take(2 * size_of_val(&word.fields[..]))?;
         self.known_words.insert(word.clone(), at);
         self.query.words.push(word);
         Ok(at)
@@ -391,6 +400,7 @@ impl<'a> Parser<'a> {
         if self.take(b"[") {
             return self.bracket(field).map(Some);
         }
+        self.context.budget.read(names.len() * self.fields.len())?;
         let is_named =
             |at: &usize| names.iter().any(|name| **name == *self.context.definition.fields[*at].name);
         let narrowed = self.fields.iter().copied().filter(is_named).collect();

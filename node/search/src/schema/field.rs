@@ -1,6 +1,8 @@
 //! The fields of a schema.
 
-use json::Path;
+use std::sync::Arc;
+
+use json::{Budget, Path};
 
 use crate::words::Words;
 use crate::{Error, Result, shown};
@@ -9,7 +11,6 @@ use crate::{Error, Result, shown};
 const DIMENSIONS_MAX: usize = 32_768;
 
 /// Where a value is in a document.
-#[derive(Clone)]
 pub(crate) struct Source {
     /// The field of a hash, or the text of the path.
     pub(crate) identifier: Vec<u8>,
@@ -19,7 +20,7 @@ pub(crate) struct Source {
 pub(crate) struct Field {
     /// What queries call it.
     pub(crate) name: Vec<u8>,
-    pub(crate) source: Source,
+    pub(crate) source: Arc<Source>,
     pub(crate) kind: Kind,
     /// The options without a value, in the order of FT.INFO.
     pub(crate) flags: Vec<&'static str>,
@@ -123,11 +124,11 @@ impl Element {
 }
 
 impl Source {
-    pub(crate) fn new(identifier: &[u8], is_json: bool) -> Result<Source> {
-        Ok(Source {
+    pub(crate) fn new(identifier: &[u8], is_json: bool, budget: &Budget) -> Result<Arc<Source>> {
+        Ok(Arc::new(Source {
             identifier: identifier.to_vec(),
-            path: is_json.then(|| Path::parse_indexed(identifier)).transpose()?,
-        })
+            path: is_json.then(|| Path::parse_indexed(identifier, budget)).transpose()?,
+        }))
     }
 }
 
@@ -145,7 +146,7 @@ const FLAGS: [(&str, &str); 8] = [
 ];
 
 impl Field {
-    pub(super) fn parse(words: &mut Words<'_>, is_json: bool) -> Result<Field> {
+    pub(super) fn parse(words: &mut Words<'_>, is_json: bool, budget: &Budget) -> Result<Field> {
         let identifier = words.next("SCHEMA")?;
         let name = if words.take("AS") { words.next("AS")? } else { identifier };
         let type_name =
@@ -191,7 +192,7 @@ impl Field {
             .zip(is_given)
             .filter_map(|((flag, _), is_given)| is_given.then_some(*flag))
             .collect();
-        Ok(Field { name: name.to_vec(), source: Source::new(identifier, is_json)?, kind, flags })
+        Ok(Field { name: name.to_vec(), source: Source::new(identifier, is_json, budget)?, kind, flags })
     }
 
     pub(crate) fn has(&self, flag: &str) -> bool {

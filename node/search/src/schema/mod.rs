@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 
 pub(crate) use field::{Element, Field, GraphOptions, Kind, Metric, Source, VectorOptions};
 
+use json::Budget;
+
 use crate::text::{self, Bytes, Language};
 use crate::words::Words;
 use crate::{Command, Error, Result, shown};
@@ -28,11 +30,33 @@ pub struct Definition {
 }
 
 impl Definition {
-    /// Parses a whole FT.CREATE.
+    /// Parses a whole FT.CREATE. It may come from a file, so there is no limit on what its paths cost.
     ///
     /// # Errors
     /// It is malformed, or has an option that is not supported.
     pub fn parse(command: &[impl AsRef<[u8]>]) -> Result<Definition> {
+        Definition::parse_within(command, &Budget::unlimited())
+    }
+
+    /// Parses the FT.CREATE of a client.
+    ///
+    /// # Errors
+    /// As for [`Definition::parse`], or its paths are too complex.
+    pub fn parse_new(command: &[&[u8]]) -> Result<Definition> {
+        Definition::parse_within(command, &Budget::for_parsing())
+    }
+
+    /// Checks the cost of the paths after the FT.ALTER of a client. Other faults are left to the command.
+    ///
+    /// # Errors
+    /// They are too complex.
+    pub fn check_alteration(&self, command: &[&[u8]]) -> Result<()> {
+        let budget = Budget::for_parsing();
+        let _ = self.with_fields(command.get(4..).unwrap_or_default(), &budget);
+        Ok(budget.check()?)
+    }
+
+    fn parse_within(command: &[impl AsRef<[u8]>], budget: &Budget) -> Result<Definition> {
         let all = Vec::from_iter(command.iter().map(AsRef::as_ref));
         let words = &mut Words(&all[1..]);
         words.next("the index")?;
@@ -56,7 +80,7 @@ impl Definition {
             this.prefixes.push(Vec::new());
         }
         while !words.is_empty() {
-            let field = Field::parse(words, this.is_json)?;
+            let field = Field::parse(words, this.is_json, budget)?;
             if this.field(&field.name).is_some() {
                 return Err(error!("Duplicate field in schema - {}", shown(&field.name)));
             }
@@ -98,14 +122,14 @@ impl Definition {
     }
 
     /// This one with the fields of FT.ALTER.
-    pub(crate) fn with_fields(&self, fields: &[&[u8]]) -> Result<Definition> {
+    pub(crate) fn with_fields(&self, fields: &[&[u8]], budget: &Budget) -> Result<Definition> {
         let (mut words, mut added) = (Words(fields), 0);
         while !words.is_empty() {
-            Field::parse(&mut words, self.is_json)?;
+            Field::parse(&mut words, self.is_json, budget)?;
             added += 1;
         }
         let own = self.command.iter().map(Vec::as_slice);
-        let longer = Definition::parse(&Vec::from_iter(own.chain(fields.iter().copied())))?;
+        let longer = Definition::parse_within(&Vec::from_iter(own.chain(fields.iter().copied())), budget)?;
         match longer.fields.len() == self.fields.len() + added {
             true => Ok(longer),
             false => Err(error!("ERR a new field must not have the name of an option")),

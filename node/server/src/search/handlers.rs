@@ -56,11 +56,16 @@ pub fn define(host: &mut impl UseIndexes, call: &mut Call<'_>) -> CommandResult 
     }
     let cores = answering_cores(host)?;
     if name == "ft.alter" {
-        agreed_definition(host, &cores, args[1]).ok_or(UNKNOWN_INDEX)?;
+        let old = agreed_definition(host, &cores, args[1]).ok_or(UNKNOWN_INDEX)?;
+        if !host.data().is_replaying() {
+            old.check_alteration(args).map_err(refusal)?;
+        }
     }
     let replaces_remains = name == "ft.create" && agreed_definition(host, &cores, args[1]).is_none();
     if replaces_remains {
-        Definition::parse(args).map_err(refusal)?;
+        let parsed =
+            if host.data().is_replaying() { Definition::parse(args) } else { Definition::parse_new(args) };
+        parsed.map_err(refusal)?;
     }
     host.begin_batch();
     if replaces_remains {

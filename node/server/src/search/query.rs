@@ -42,7 +42,7 @@ const RESTARTS_MAX: u32 = 3;
 /// How long to wait for a core that holds commands back.
 const RETRY: Duration = Duration::from_millis(1);
 
-const TOO_LARGE: Error = Error::new("OOM the running searches need more memory than 'maxmemory'.");
+const TOO_LARGE: Error = Error::new(::search::OUT_OF_MEMORY);
 
 /// What it takes to run a search.
 pub trait RunSearches: UseIndexes + Execute + Spawn {
@@ -234,20 +234,23 @@ impl RunningSearch {
             self.restarts += 1;
         }
         let asker = Asker { user: &self.user, command: self.command, words: args, now_ms };
+        let maxmemory = host.env().config().limits.maxmemory as usize;
         let held_before = allocator::held_bytes();
         let attempt = match &mut self.attempt {
             Some(attempt) => attempt,
             none => none.insert(asker.begin(
                 host,
-                Request::parse(&definition, args).map_err(refusal)?,
+                Request::parse(&definition, args, maxmemory).map_err(refusal)?,
                 cores,
                 stamps,
-            )),
+            )?),
         };
         let slice_ns = slice_ns.filter(|_| self.restarts < RESTARTS_MAX);
-        if !asker.run(host, attempt, slice_ns)? {
-            attempt.bytes += allocator::held_bytes() - held_before;
-            return Ok(false);
+        while !asker.run(host, attempt, slice_ns)? {
+            if slice_ns.is_some() {
+                attempt.bytes += allocator::held_bytes() - held_before;
+                return Ok(false);
+            }
         }
         let Attempt { request, results, .. } = self.attempt.take().expect("it has just run");
         results.write(&request, reply);
@@ -298,14 +301,21 @@ impl Asker<'_> {
         Parcel::new(|| work(Scope { request, index, keys, now_ms: self.now_ms, may_read }))
     }
 
-    fn begin(&self, host: &mut impl UseIndexes, request: Request, cores: Cores, stamps: Stamps) -> Attempt {
+    fn begin(
+        &self,
+        host: &mut impl UseIndexes,
+        request: Request,
+        cores: Cores,
+        stamps: Stamps,
+    ) -> Result<Attempt, Error> {
         let (mut jobs, mut statistics) = (Vec::new(), Statistics::default());
-        for begun in host.visit_cores(&cores, |core| self.in_scope(core, &request, Job::begin)) {
-            let (job, own) = begun.open();
+        let begun = host.visit_cores(&cores, |core| self.in_scope(core, &request, Job::begin));
+        for begun in Vec::from_iter(begun.into_iter().map(Parcel::open)) {
+            let (job, own) = begun.map_err(refusal)?;
             jobs.push(Mutex::new(job));
             statistics.add(own);
         }
-        Attempt { results: Results::new(&request), request, cores, stamps, jobs, statistics, bytes: 0 }
+        Ok(Attempt { results: Results::new(&request), request, cores, stamps, jobs, statistics, bytes: 0 })
     }
 
     /// Returns whether the reply can be written.

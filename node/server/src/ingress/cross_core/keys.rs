@@ -183,11 +183,15 @@ fn run_in_pieces<H: RunAcrossCores>(
     if is_conditional {
         // If the condition fails on one core, the reply of that core is the whole outcome.
         let fails = |core: &mut H| {
-            items_of(core.env().index()).any(|item| match (key_exists(core, item[0]), split.condition) {
-                (_, Condition::Assignable) => {
-                    commands::fails_to_assign(core.data().keys(), core.data().settings(), item)
-                }
-                (exists, _) => exists != (split.condition == Condition::ByOption && has(b"xx")),
+            let mut items = items_of(core.env().index());
+            if matches!(split.condition, Condition::Assignable) {
+                // Looking for a key removes it if it has expired.
+                let words =
+                    Vec::from_iter(items.inspect(|item| _ = key_exists(core, item[0])).flatten().copied());
+                return commands::fails_to_assign(core.data().keys(), core.data().settings(), &words);
+            }
+            items.any(|item| {
+                key_exists(core, item[0]) != (split.condition == Condition::ByOption && has(b"xx"))
             })
         };
         let failed = host.visit_cores(&cores, |core| in_database(core, request.context.db, fails));
