@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use commands::Args;
-use commands::table::{self, Command};
+use commands::table::{self, Command, Reach};
 use resp::parse_integer;
 
 use crate::rule::RuleError;
@@ -26,18 +26,19 @@ pub fn denied(allowed: &BTreeSet<u32>, selected: u32, command: &Command, args: &
         let number = parse_integer(args[*at]).and_then(|number| u32::try_from(number).ok());
         number.is_some_and(|number| !allowed.contains(&number))
     };
-    let named = match command.name {
-        "select" | "swapdb" => return (1..args.len()).find(is_denied),
-        // These reach all databases.
-        "flushall" | "flushslot" | "trimslots" | "migrateslots" | "cancelslotmigrations" | "migration" => {
-            return Some(0);
+    let in_selected = (!allowed.contains(&selected)).then_some(0);
+    match command.reach {
+        Reach::Implied => {
+            let has_keys = command.keys.iter().any(|spec| spec.flags & table::NOT_KEY == 0);
+            in_selected.filter(|_| has_keys || command.acl & table::KEYSPACE != 0)
         }
-        "move" => (2..args.len()).find(is_denied),
-        "copy" => (4..args.len()).filter(|at| args.is(at - 1, "db")).find(is_denied),
-        _ => None,
-    };
-    let has_keys = command.keys.iter().any(|spec| spec.flags & table::NOT_KEY == 0);
-    let uses_selected =
-        has_keys || command.acl & table::KEYSPACE != 0 || command.name.ends_with("keysinslot");
-    named.or((uses_selected && !allowed.contains(&selected)).then_some(0))
+        Reach::Selected => in_selected,
+        Reach::Named => (1..args.len()).find(is_denied),
+        Reach::AlsoAt(at) => (at..args.len()).find(is_denied).or(in_selected),
+        Reach::AlsoAfter(option) => {
+            (4..args.len()).filter(|at| args.is(at - 1, option)).find(is_denied).or(in_selected)
+        }
+        Reach::All => Some(0),
+        Reach::Index(_) => (!allowed.contains(&0)).then_some(0),
+    }
 }

@@ -5,6 +5,8 @@
 
 use commands::glob::{self, Case};
 
+const SPECIAL: &[u8] = b"*?[\\";
+
 /// A glob pattern, classified once so that most matches do not need the glob matcher.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pattern {
@@ -24,7 +26,7 @@ enum Kind {
 impl Pattern {
     /// Creates a pattern from its text.
     pub fn new(text: &[u8]) -> Pattern {
-        let kind = match text.iter().position(|byte| b"*?[\\".contains(byte)) {
+        let kind = match text.iter().position(|byte| SPECIAL.contains(byte)) {
             None => Kind::Name,
             Some(at) if text[at] == b'*' && at + 1 == text.len() => Kind::Prefix,
             Some(_) => Kind::Glob,
@@ -35,6 +37,28 @@ impl Pattern {
     /// The text of the pattern.
     pub fn text(&self) -> &[u8] {
         &self.text
+    }
+
+    /// Whether it certainly matches all texts that begin with `prefix`.
+    pub(crate) fn matches_all_with(&self, prefix: &[u8]) -> bool {
+        // The star at its end takes the rest, unless it is escaped or in brackets.
+        let (mut bytes, mut in_brackets, mut takes_rest) = (self.text.iter(), false, false);
+        while let Some(byte) = bytes.next() {
+            takes_rest = *byte == b'*' && !in_brackets;
+            match byte {
+                b'\\' => _ = bytes.next(),
+                b'-' if in_brackets => _ = bytes.next(),
+                b'[' | b']' => in_brackets = *byte == b'[',
+                _ => {}
+            }
+        }
+        takes_rest && self.matches(prefix)
+    }
+
+    /// Whether it may match a text that begins with `prefix`.
+    pub(crate) fn may_match_some_with(&self, prefix: &[u8]) -> bool {
+        let start = self.text.split(|byte| SPECIAL.contains(byte)).next().unwrap_or_default();
+        start.starts_with(prefix) || self.kind != Kind::Name && prefix.starts_with(start)
     }
 
     /// Whether the pattern matches `text`.
@@ -82,6 +106,13 @@ impl KeyPattern {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_star_at_the_end_covers_a_prefix() {
+        let covers = |pattern: &str| Pattern::new(pattern.as_bytes()).matches_all_with(b"a*");
+        assert_eq!(["*", "a*", "[a-c]?*", r"a\**"].map(covers), [true; 4]);
+        assert_eq!(["a?", "ab*", r"a\*", "a[*", r"a[\]*"].map(covers), [false; 5]);
+    }
 
     #[test]
     fn kinds_agree_with_the_matcher() {

@@ -142,25 +142,17 @@ impl Selector {
         Ok(())
     }
 
-    /// Whether a key may be read, or with `writes` written.
-    pub fn allows_key(&self, key: &[u8], writes: bool) -> bool {
-        let needed = if writes { WRITE } else { READ };
+    /// Whether all keys are allowed, or some pattern with this access `fits`.
+    pub(crate) fn has_key_pattern(&self, needed: Access, fits: impl Fn(&Pattern) -> bool) -> bool {
         match &self.keys {
             Allowed::All => true,
-            Allowed::Listed(keys) => {
-                keys.iter().any(|one| one.access & needed != 0 && one.pattern.matches(key))
-            }
+            Allowed::Listed(keys) => keys.iter().any(|one| one.access & needed != 0 && fits(&one.pattern)),
         }
     }
 
     /// Whether all keys may be read.
     pub fn reads_every_key(&self) -> bool {
-        match &self.keys {
-            Allowed::All => true,
-            Allowed::Listed(keys) => {
-                keys.iter().any(|key| key.access & READ != 0 && key.pattern.text() == b"*")
-            }
-        }
+        self.has_key_pattern(READ, |pattern| pattern.text() == b"*")
     }
 
     /// Whether `channel` may be used. If it is a pattern, the selector must have exactly the same pattern.

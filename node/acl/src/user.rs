@@ -7,7 +7,7 @@ use commands::table::CommandRef;
 
 use crate::check::{Denial, Reason};
 use crate::password::Password;
-use crate::pattern::Pattern;
+use crate::pattern::{Pattern, READ};
 use crate::rule::{RuleError, SetError, join_selectors};
 use crate::selector::{Defaults, Selector};
 
@@ -153,7 +153,7 @@ impl User {
         &self.additional
     }
 
-    fn selectors(&self) -> impl Iterator<Item = &Selector> {
+    pub(crate) fn selectors(&self) -> impl Iterator<Item = &Selector> {
         std::iter::once(&self.own).chain(&self.additional)
     }
 
@@ -181,10 +181,12 @@ impl User {
         selectors.any(|selector| selector.check(database, found, args).is_ok() && selector.reads_every_key())
     }
 
-    /// Whether the user may read a key of database 0 that a command finds by itself, or with `writes` delete it.
-    pub fn may_use_unnamed_key(&self, found: &CommandRef, args: &Args<'_>, key: &[u8], writes: bool) -> bool {
-        self.selectors()
-            .any(|selector| selector.allows_key(key, writes) && selector.check(0, found, args).is_ok())
+    /// Whether the user may read a key of database 0 that a command finds by itself.
+    pub fn may_use_unnamed_key(&self, found: &CommandRef, args: &Args<'_>, key: &[u8]) -> bool {
+        self.selectors().any(|selector| {
+            selector.has_key_pattern(READ, |pattern| pattern.matches(key))
+                && selector.check(0, found, args).is_ok()
+        })
     }
 
     /// Whether the user may use a channel. If it is a pattern, the user must have exactly the same pattern.

@@ -55,7 +55,16 @@ impl Indexes {
         self.indexes.get(name).or_else(|| self.indexes.get(self.aliases.get(name)?))
     }
 
-    /// The same, for [`Index::scan`].
+    /// The prefixes of the index with this name, and those of the index with this alias.
+    pub fn prefixes_of(&self, name: &[u8]) -> Vec<Vec<u8>> {
+        let names = [name].into_iter().chain(self.aliases.get(name).map(Vec::as_slice));
+        names
+            .filter_map(|name| self.indexes.get(name))
+            .flat_map(|index| index.definition().prefixes.clone())
+            .collect()
+    }
+
+    /// Like [`Indexes::get`], for [`Index::scan`].
     pub fn get_mut(&mut self, name: &[u8]) -> Option<&mut Index> {
         let alias = self.aliases.get(name).filter(|_| !self.indexes.contains_key(name));
         self.indexes.get_mut(alias.map_or(name, Vec::as_slice))

@@ -4,6 +4,7 @@
 use resp::{Proto, Reply};
 use store::Keyspace;
 
+use crate::KeyFilter;
 use crate::index::{Failures, Index, Terms};
 use crate::schema::{Definition, Element, Field, Kind, Metric};
 use crate::text::Language;
@@ -106,10 +107,9 @@ fn attribute(field: &Field) -> Item<'_> {
 }
 
 impl Summary {
-    /// That of one core. It names a failure only if the user `may_read` its key.
-    pub fn of(index: &Index, keys: &Keyspace, may_read: impl Fn(&[u8]) -> bool) -> Summary {
-        let last = index.failures.last.clone().filter(|(_, key, _)| may_read(key));
-        Summary {
+    /// That of one core. If the user `may_read` only some keys, it counts only those, and no terms.
+    pub fn of(index: &Index, keys: &Keyspace, may_read: Option<KeyFilter<'_>>) -> Summary {
+        let whole = Summary {
             documents: index.all.len(),
             max_doc_id: index.all.max().map_or(0, |id| u64::from(id) + 1),
             terms: (0..index.columns.len()).filter_map(|at| index.terms(at)).map(Terms::count).sum(),
@@ -118,8 +118,15 @@ impl Summary {
             unread_keys: index.unread_keys(keys).min(keys.len()),
             unlinked_vectors: index.unlinked_vectors(),
             is_busy: index.has_work(),
-            failures: Failures { count: index.failures.count, last },
-        }
+            failures: index.failures.clone(),
+        };
+        let Some(may_read) = may_read else { return whole };
+        let own = index.all.iter().map(|id| index.doc(id)).filter(|doc| may_read(doc.key()));
+        let (documents, words) =
+            own.fold((0, 0), |(count, words), doc| (count + 1, words + u64::from(doc.length)));
+        let last = whole.failures.last.filter(|(_, key, _)| may_read(key));
+        let failures = Failures { count: last.is_some().into(), last };
+        Summary { documents, max_doc_id: documents, terms: 0, words, unlinked_vectors: 0, failures, ..whole }
     }
 
     /// Adds that of another core.

@@ -38,7 +38,7 @@ use std::fmt;
 pub use catalog::Indexes;
 pub use index::Index;
 pub use info::Summary;
-pub use job::{Job, Scope, Statistics};
+pub use job::{Job, KeyFilter, Scope, Statistics};
 pub use request::{OUT_OF_MEMORY, Request};
 pub use results::Results;
 pub use schema::Definition;

@@ -7,6 +7,7 @@ mod databases;
 mod health;
 mod import;
 mod introspection;
+mod permissions;
 mod replicas;
 mod roles;
 mod scripts;

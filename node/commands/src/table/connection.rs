@@ -99,6 +99,7 @@ pub(super) const ROWS: &[Command] = &[
         acl: CONNECTION,
         group: Group::Connection,
         since: "1.0.0",
+        reach: Reach::Named,
         summary: "Chooses database 0, the only one of a cluster node.",
         cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Select),

@@ -23,6 +23,7 @@ pub(super) const ROWS: &[Command] = &[
         keys: &[one(1, RO | ACCESS), one(2, OW | UPDATE)],
         acl: KEYSPACE,
         since: "6.2.0",
+        reach: Reach::AlsoAfter("db"),
         summary: "Copies a value and its expiry to another key.",
         cross_core: CrossCore::Lend(Lend::Destination),
         run: Run::Data(generic::copy),
@@ -144,6 +145,7 @@ pub(super) const ROWS: &[Command] = &[
         keys: &[one(1, RW | ACCESS | UPDATE)],
         acl: KEYSPACE,
         since: "1.0.0",
+        reach: Reach::AlsoAt(2),
         summary: "Moves a key to another database.",
         run: Run::Data(generic::move_key),
         ..ROW
@@ -329,6 +331,7 @@ pub(super) const ROWS: &[Command] = &[
         acl: KEYSPACE | DANGEROUS,
         group: Group::Generic,
         since: "8.4.0",
+        reach: Reach::All,
         summary: "Deletes the keys of slots that this node does not serve.",
         cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Trimslots),

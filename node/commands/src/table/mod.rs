@@ -22,6 +22,7 @@ mod list;
 mod logs;
 mod lookup;
 mod pubsub;
+mod reach;
 mod replication;
 mod scripting;
 mod search;
@@ -42,6 +43,7 @@ pub use keys::{
     UPDATE, first_key,
 };
 pub use lookup::{CommandRef, Names, find, find_called, row_count};
+pub use reach::{IndexUse, Reach};
 pub use server_command::ServerCommand;
 pub use syntax::Argument;
 
@@ -193,6 +195,8 @@ pub struct Command {
     pub acl: Acl,
     /// The arguments that are channels.
     pub channels: Channels,
+    /// The databases and indexes that it uses.
+    pub reach: Reach,
     /// Documentation group.
     pub group: Group,
     /// The Redis version that introduced it.
@@ -219,6 +223,7 @@ pub(crate) const ROW: Command = Command {
     element: 0,
     acl: 0,
     channels: Channels::None,
+    reach: Reach::Implied,
     group: Group::Generic,
     since: "1.0.0",
     summary: "",

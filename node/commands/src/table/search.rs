@@ -10,6 +10,7 @@ pub(super) const ROWS: &[Command] = &[
         name: "ft._list",
         arity: 1,
         flags: READONLY,
+        reach: Reach::Index(IndexUse::Filters),
         summary: "Lists the indexes.",
         run: Run::Server(ServerCommand::FtList),
         ..SEARCH_ROW
@@ -19,6 +20,7 @@ pub(super) const ROWS: &[Command] = &[
         arity: -3,
         syntax: "index query [option...]",
         flags: READONLY,
+        reach: Reach::Index(IndexUse::Filters),
         summary: "Groups, sorts and transforms the results of a query.",
         run: Run::Server(ServerCommand::FtAggregate),
         ..SEARCH_ROW
@@ -28,6 +30,7 @@ pub(super) const ROWS: &[Command] = &[
         arity: 3,
         syntax: "alias index",
         flags: WRITE | DENYOOM,
+        reach: Reach::Index(IndexUse::Changes(2)),
         summary: "Gives an index another name.",
         run: Run::Server(ServerCommand::FtDefine),
         ..SEARCH_ROW
@@ -37,6 +40,7 @@ pub(super) const ROWS: &[Command] = &[
         arity: 2,
         syntax: "alias",
         flags: WRITE,
+        reach: Reach::Index(IndexUse::Changes(1)),
         summary: "Removes another name of an index.",
         run: Run::Server(ServerCommand::FtDefine),
         ..SEARCH_ROW
@@ -46,6 +50,7 @@ pub(super) const ROWS: &[Command] = &[
         arity: 3,
         syntax: "alias index",
         flags: WRITE | DENYOOM,
+        reach: Reach::Index(IndexUse::Changes(2)),
         summary: "Gives an index another name, which may have been that of another index.",
         run: Run::Server(ServerCommand::FtDefine),
         ..SEARCH_ROW
@@ -55,6 +60,7 @@ pub(super) const ROWS: &[Command] = &[
         arity: -6,
         syntax: "index SCHEMA ADD (field type)...",
         flags: WRITE | DENYOOM,
+        reach: Reach::Index(IndexUse::Changes(1)),
         summary: "Adds fields to an index.",
         run: Run::Server(ServerCommand::FtDefine),
         ..SEARCH_ROW
@@ -64,6 +70,7 @@ pub(super) const ROWS: &[Command] = &[
         arity: -5,
         syntax: "index [option...] SCHEMA (field type)...",
         flags: WRITE | DENYOOM,
+        reach: Reach::Index(IndexUse::Creates),
         summary: "Creates an index of hashes or JSON documents.",
         run: Run::Server(ServerCommand::FtDefine),
         ..SEARCH_ROW
@@ -74,6 +81,7 @@ pub(super) const ROWS: &[Command] = &[
         syntax: "index [DD]",
         flags: WRITE,
         acl: SEARCH | DANGEROUS,
+        reach: Reach::Index(IndexUse::Changes(1)),
         summary: "Deletes an index, and with DD its documents.",
         run: Run::Server(ServerCommand::FtDropindex),
         ..SEARCH_ROW
@@ -83,6 +91,7 @@ pub(super) const ROWS: &[Command] = &[
         arity: 2,
         syntax: "index",
         flags: READONLY,
+        reach: Reach::Index(IndexUse::Describes),
         summary: "Describes an index and its progress.",
         run: Run::Server(ServerCommand::FtInfo),
         ..SEARCH_ROW
@@ -92,6 +101,7 @@ pub(super) const ROWS: &[Command] = &[
         arity: -3,
         syntax: "index query [option...]",
         flags: READONLY,
+        reach: Reach::Index(IndexUse::Filters),
         summary: "Finds documents by text, tags, numbers, places or vectors.",
         run: Run::Server(ServerCommand::FtSearch),
         ..SEARCH_ROW
@@ -102,6 +112,7 @@ pub(super) const ROWS: &[Command] = &[
         syntax: "index field",
         flags: READONLY,
         acl: SEARCH | DANGEROUS,
+        reach: Reach::Index(IndexUse::Filters),
         summary: "Lists the tags in a field of an index.",
         run: Run::Server(ServerCommand::FtTagvals),
         ..SEARCH_ROW

@@ -59,7 +59,8 @@ pub struct Scope<'a> {
     pub may_read: Option<KeyFilter<'a>>,
 }
 
-type KeyFilter<'a> = &'a dyn Fn(&[u8]) -> bool;
+/// Whether the user may read a key.
+pub type KeyFilter<'a> = &'a dyn Fn(&[u8]) -> bool;
 
 impl<'a> Scope<'a> {
     fn document(self, id: DocId) -> Option<Document<'a>> {

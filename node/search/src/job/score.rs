@@ -1,5 +1,7 @@
 //! Scores. They depend on the documents of all cores, so the cores first add up their [`Statistics`].
 
+use roaring::{MultiOps, RoaringBitmap};
+
 use super::Scope;
 use super::matcher::Matcher;
 use crate::index::DocId;
@@ -26,7 +28,15 @@ pub struct Statistics {
 impl Statistics {
     pub(super) fn of(scope: Scope<'_>, matcher: &Matcher) -> Statistics {
         let words = matcher.words.iter().filter(|_| scope.request.scorer.is_some());
-        let having = words.map(|word| word.docs.len()).collect();
+        // Otherwise the score of a user's own document would tell whether others have a word.
+        let readable = scope.may_read.map(|may_read| {
+            let docs = words.clone().map(|word| &word.docs).union();
+            RoaringBitmap::from_iter(docs.iter().filter(|id| may_read(scope.index.doc(*id).key())))
+        });
+        let count = |docs: &RoaringBitmap| {
+            readable.as_ref().map_or_else(|| docs.len(), |own| own.intersection_len(docs))
+        };
+        let having = words.map(|word| count(&word.docs)).collect();
         Statistics { documents: scope.index.all.len(), words: scope.index.total_length, having }
     }
 

@@ -20,7 +20,8 @@ pub struct Definition {
     /// The FT.CREATE that makes it.
     pub command: Command,
     pub(crate) is_json: bool,
-    pub(crate) prefixes: Vec<Vec<u8>>,
+    /// Each of its keys begins with one of them.
+    pub prefixes: Vec<Vec<u8>>,
     pub(crate) language: Language,
     /// The factor of all scores.
     pub(crate) score: f64,

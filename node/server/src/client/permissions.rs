@@ -13,6 +13,7 @@ use config::Allowed;
 use store::DbIndex;
 
 use crate::client::Clients;
+use crate::client::call::Call;
 use crate::client::connection::Client;
 use crate::client::details::ClientDetails;
 use crate::client::exec_context::ExecContext;
@@ -352,6 +353,18 @@ pub fn permit_in_script(
     let line = session_line(host, session);
     host.authorizer().note_denial(denial, &user, command, args, Context::Script, line);
     Err(Error::text(format!("ERR ACL failure in script: {}", denial.message(&user, &command))))
+}
+
+/// Counts and logs a denial that is found only when the command runs. Returns its error.
+pub fn refuse_call(host: &mut impl Authorize, call: &Call<'_>, denial: Denial) -> Error {
+    let context = match () {
+        () if call.client.is_internal() => Context::Script,
+        () if call.may_block => Context::TopLevel,
+        () => Context::Multi,
+    };
+    let (user, line) = (call.client.user(), host.describe_client(call.client));
+    host.authorizer().note_denial(denial, user, call.command, call.args, context, line);
+    Error::text(format!("NOPERM {}", denial.message(user, &call.command)))
 }
 
 /// The description of a client for ACL LOG; empty for the client whose command is running.

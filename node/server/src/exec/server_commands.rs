@@ -9,6 +9,7 @@ use commands::table::{self, Run, ServerCommand};
 use crate::admin::{command, config, debug, help, memory, modules, report, server};
 use crate::client::call::Call;
 use crate::client::handlers::{acl, client, connection};
+use crate::client::permissions;
 use crate::cluster_node::maintenance;
 use crate::coordinator::Coordinate;
 use crate::core::Core;
@@ -19,6 +20,9 @@ use crate::telemetry::{commandlog, hotkeys, latency};
 use crate::{cluster_node, keyspace, migration, pubsub, replication, scripts, search, storage, tracking};
 
 pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    if let Some(denial) = search::access::find_denial(core, call)? {
+        return Err(permissions::refuse_call(core, call, denial));
+    }
     if may_break_promise(call, core.coordinator.has_lock()) {
         if may_obstruct_scripts(call.kind) && core.cluster.myself().is_master() && !core.data.is_replaying() {
             core.announce_obstacle()?;

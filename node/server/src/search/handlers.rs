@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use ::search::{Definition, Summary, shown};
+use ::acl::Need;
+use ::search::{Definition, KeyFilter, Summary, shown};
 use commands::table::{self, CommandRef};
 use commands::{Args, CommandResult, Error};
 use resp::Reply;
@@ -101,22 +102,14 @@ fn complete_now(host: &mut impl UseIndexes, cores: &[u16], name: &[u8]) -> Comma
     if progress.contains(&Progress::OutOfMemory) { Err(INDEX_DOES_NOT_FIT) } else { Ok(()) }
 }
 
-/// Deletes the documents of the index, if the user may write all of them.
+/// Deletes the documents of the index.
 fn delete_documents(host: &mut (impl UseIndexes + Execute), cores: &[u16], call: &Call<'_>) -> CommandResult {
     let unlink: CommandRef = table::find(b"unlink").expect("the table has UNLINK");
     let context = ExecContext { db: 0, may_block: false, counts: false, ..host.exec_context(call.client) };
     // A slot that is about to move takes no writes.
     admit_across_cores(host, Demand::step(call.command), call.args, context).map_err(Obstacle::into_error)?;
     complete_now(host, cores, call.args[1])?;
-    let (user, command, words): (_, _, &[&[u8]]) = (&**call.client.user(), call.command, call.args);
-    let answers = host.on_cores(cores, |core| {
-        core.data().indexes().get(words[1]).map(|index| {
-            index.keys().all(|(_, key)| user.may_use_unnamed_key(&command, &Args::new(words), key, true))
-        })
-    });
-    if answers.contains(&Some(false)) {
-        return Err(Error::new("NOPERM No permissions to access a key"));
-    }
+    let words: &[&[u8]] = call.args;
     host.on_cores(cores, |core| {
         let mut reply = Reply::default();
         let keys = core
@@ -138,11 +131,13 @@ pub fn info(host: &mut impl UseIndexes, call: &mut Call<'_>) -> CommandResult {
     let (name, cores) = (call.args[1], answering_cores(host)?);
     let definition = agreed_definition(host, &cores, name).ok_or(UNKNOWN_INDEX)?;
     let (user, command, words): (_, _, &[&[u8]]) = (&**call.client.user(), call.command, call.args);
+    let is_restricted = !user.may_use_prefixes(&command, call.args, &definition.prefixes, Need::ReadAll);
     let parts = host.visit_cores(&cores, |core| {
         // A small index is complete at once, and keys that have just expired are not counted.
         let (now_ms, mut steps) = (core.env().now_ms(), 1..INFO_STEPS);
         complete(core, name, now_ms, || steps.next().is_some());
-        let may_read = |key: &[u8]| user.may_use_unnamed_key(&command, &Args::new(words), key, false);
+        let may_read = |key: &[u8]| user.may_use_unnamed_key(&command, &Args::new(words), key);
+        let may_read = is_restricted.then_some::<KeyFilter<'_>>(&may_read);
         let summary = core
             .data_mut()
             .update_indexes(now_ms, |indexes, keys| Some(Summary::of(indexes.get(name)?, keys, may_read)));
@@ -164,7 +159,10 @@ pub fn list(host: &mut impl UseIndexes, call: &mut Call<'_>) -> CommandResult {
         Parcel::new(|| Vec::from_iter(core.data().indexes().names().map(<[u8]>::to_vec)))
     });
     let mut names = names.open();
-    names.retain(|name| agreed_definition(host, &cores, name).is_some());
+    let may_see = |prefixes: &[Vec<u8>]| {
+        call.client.user().may_use_prefixes(&call.command, call.args, prefixes, Need::ReadSome)
+    };
+    names.retain(|name| agreed_definition(host, &cores, name).is_some_and(|index| may_see(&index.prefixes)));
     write_set(names.into_iter().collect(), call.client.reply_mut());
     Ok(())
 }
@@ -175,7 +173,7 @@ pub fn tag_values(host: &mut impl UseIndexes, call: &mut Call<'_>) -> CommandRes
     complete_now(host, &cores, call.args[1])?;
     let (user, command, words): (_, _, &[&[u8]]) = (&**call.client.user(), call.command, call.args);
     let parts = host.on_cores(&cores, |core| {
-        let may_read = |key: &[u8]| user.may_use_unnamed_key(&command, &Args::new(words), key, false);
+        let may_read = |key: &[u8]| user.may_use_unnamed_key(&command, &Args::new(words), key);
         let index = core.data().indexes().get(words[1]);
         Parcel::new(|| index.map(|index| index.tags(words[2], &may_read)))
     });

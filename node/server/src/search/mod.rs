@@ -5,8 +5,10 @@
 //!
 //! - This file: which cores answer, and for which definition.
 //! - `handlers`: the commands that end at once. `query`: FT.SEARCH and FT.AGGREGATE, in slices.
+//! - `access`: which users may see and change an index.
 //! - `upkeep`: keeps the indexes of a core up to date.
 
+pub mod access;
 pub mod handlers;
 pub mod query;
 mod upkeep;

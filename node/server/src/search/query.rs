@@ -9,7 +9,7 @@ use std::cell::RefCell;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use ::acl::User;
+use ::acl::{Need, User};
 use ::search::{Job, Request, Results, Scope, Statistics, shown};
 use base::probe::{self, Mark};
 use commands::table::CommandRef;
@@ -293,8 +293,9 @@ impl Asker<'_> {
         work: impl Fn(Scope<'_>) -> R,
     ) -> Parcel<R> {
         let args = &Args::new(self.words);
-        let may_read = |key: &[u8]| self.user.may_use_unnamed_key(&self.command, args, key, false);
-        let is_restricted = !self.user.check_reading_every_key(0, &self.command, args);
+        let may_read = |key: &[u8]| self.user.may_use_unnamed_key(&self.command, args, key);
+        let is_restricted =
+            !self.user.may_use_prefixes(&self.command, args, &request.definition().prefixes, Need::ReadAll);
         let index = core.data().indexes().get(self.words[1]).expect("all cores have agreed on the index");
         let keys = core.data().keys().of(0).expect("the index has just read these keys");
         let may_read = is_restricted.then_some::<&dyn Fn(&[u8]) -> bool>(&may_read);

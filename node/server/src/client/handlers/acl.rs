@@ -14,8 +14,10 @@ use runtime::log::warning;
 use crate::client::call::Call;
 use crate::client::handlers::describe::HasInspector;
 use crate::client::permissions::{Authorize, HasAuthorizer, adopt_users};
+use crate::keyspace::HasData;
 use crate::process::env::{Env, HasEnv};
 use crate::process::random_u64;
+use crate::search;
 
 const BAD_USER_NAME: Error = Error::new("ERR Usernames can't contain spaces or null characters");
 
@@ -310,11 +312,11 @@ fn write_entry(reply: &mut Reply, entry: &Entry, now_ms: u64) {
 }
 
 /// ACL DRYRUN user command [argument ...]. A missing permission is reported as a bulk string, not as an error.
-pub fn dryrun(host: &mut impl HasAuthorizer, call: &mut Call<'_>) -> CommandResult {
+pub fn dryrun(host: &mut (impl HasAuthorizer + HasData), call: &mut Call<'_>) -> CommandResult {
     let (name, args) = (call.args[2], Args::new(&call.args[3..]));
     let shown = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let user = host.authorizer().access().users.get(name);
-    let user = user.ok_or_else(|| Error::text(format!("ERR User '{}' not found", shown(name))))?;
+    let user = host.authorizer().access().users.get(name).cloned();
+    let user = &user.ok_or_else(|| Error::text(format!("ERR User '{}' not found", shown(name))))?;
     let unknown = || Error::text(format!("ERR Command '{}' not found", shown(args[0])));
     let mut command = table::find(args[0]).ok_or_else(unknown)?;
     if let (Some(sub), false) = (args.get(1), command.subcommands.is_empty()) {
@@ -323,7 +325,10 @@ pub fn dryrun(host: &mut impl HasAuthorizer, call: &mut Call<'_>) -> CommandResu
     if !command.arity_fits(args.len()) {
         return Err(error::wrong_arity(&command.full_name()));
     }
-    match user.check(&command, &args) {
+    match user
+        .check(&command, &args)
+        .and_then(|()| search::access::check(host.data().indexes(), user, command, &args))
+    {
         Ok(()) => call.client.reply.ok(),
         Err(denial) => call.client.reply.bulk(denial.full_message(user, &command, &args).as_bytes()),
     }

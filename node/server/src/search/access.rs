@@ -1,0 +1,49 @@
+//! Applies the key rules of a user to the indexes that a command names, as its row says.
+//!
+//! The other rules are checked when a command is admitted. These wait until it runs, because an earlier command of the
+//! same transaction may define the index.
+
+use ::acl::{Denial, Need, Reason, User};
+use ::search::{Definition, Indexes};
+use commands::table::{CommandRef, IndexUse, Reach};
+use commands::{Args, Error};
+
+use crate::client::call::Call;
+use crate::search::{UseIndexes, answering_cores};
+
+/// Checks a command against the indexes of one core.
+pub fn check(indexes: &Indexes, user: &User, command: CommandRef, args: &Args<'_>) -> Result<(), Denial> {
+    let permit = |index, prefixes: &[Vec<u8>], need| {
+        user.may_use_prefixes(&command, args, prefixes, need)
+            .then_some(())
+            .ok_or(Denial { reason: Reason::Key, index })
+    };
+    let change = |at: usize| permit(at, &indexes.prefixes_of(args[at]), Need::WriteAll);
+    let Reach::Index(usage) = command.reach else { return Ok(()) };
+    // An unknown index and a malformed definition are left to the command, which refuses them.
+    match usage {
+        IndexUse::Filters => Ok(()),
+        IndexUse::Describes => indexes
+            .get(args[1])
+            .map_or(Ok(()), |index| permit(1, &index.definition().prefixes, Need::ReadSome)),
+        IndexUse::Changes(count) => (1..=count).try_for_each(change),
+        IndexUse::Creates => {
+            change(1)?;
+            Definition::parse_new(args).map_or(Ok(()), |new| permit(1, &new.prefixes, Need::WriteAll))
+        }
+    }
+}
+
+/// Checks a call on all cores: after a failover, only some may have an index.
+pub fn find_denial(host: &mut impl UseIndexes, call: &Call<'_>) -> Result<Option<Denial>, Error> {
+    if !matches!(call.command.reach, Reach::Index(usage) if usage != IndexUse::Filters)
+        || call.client.may_run_everything()
+    {
+        return Ok(None);
+    }
+    let (user, command, words): (_, _, &[&[u8]]) = (&**call.client.user(), call.command, call.args);
+    let cores = answering_cores(host)?;
+    let answers =
+        host.visit_cores(&cores, |core| check(core.data().indexes(), user, command, &Args::new(words)));
+    Ok(answers.into_iter().find_map(Result::err))
+}
