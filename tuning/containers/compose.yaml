@@ -1,5 +1,6 @@
 # Three processes of two cores: three masters, each with a replica in another container.
 # node/docs/operations.md, "Containers", has the steps and the reason for each setting.
+# secret.conf sets requirepass and masterauth, and cluster-secret, which closes the cluster bus.
 name: ringmaster
 
 x-process: &process

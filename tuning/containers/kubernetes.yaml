@@ -1,5 +1,6 @@
 # Three processes of two cores on three hosts: three masters, each with a replica on another host.
 # node/docs/operations.md, "Containers", has the steps and the reason for each setting.
+# secret.conf sets requirepass and masterauth, and cluster-secret, which closes the cluster bus.
 apiVersion: v1
 kind: Service
 metadata:

@@ -10,8 +10,6 @@
 //!   name, learns the caller's address from it, and pings back. Nothing is concluded from a call, because the name may be
 //!   out of date, or lead to a load balancer for clients.
 
-use std::net::IpAddr;
-
 use base::NodeId;
 
 use crate::census::Count;
@@ -125,14 +123,16 @@ impl Cluster {
 
     /// Whether this replica may ask for data at its master's address, after it has waited `waited_ms` for this. Another
     /// node may have that address by now, and its data would replace the right ones. So the master must answer there on
-    /// the bus. If nobody does for a node timeout, only the bus is cut.
+    /// the bus. If nobody does for a node timeout, only the bus is cut, unless a closed bus keeps the answer back.
     pub fn trusts_master_address(&self, waited_ms: u64) -> bool {
         let Some(master) = self.myself().master.map(|master| &self.nodes[master]) else { return true };
         let answers = master.sibling || (master.link.is_some() && master.ping_sent == 0);
-        answers || (waited_ms > self.config.node_timeout && !master.flags.has(Flags::NOADDR))
+        let may_be_another = master.flags.has(Flags::NOADDR) || master.is_behind_guard;
+        answers || (waited_ms > self.config.node_timeout && !may_be_another)
     }
 }
 
-fn is_loopback(ip: &str) -> bool {
-    ip.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+/// Does not parse, because the census asks at every change of a node.
+pub(crate) fn is_loopback(ip: &str) -> bool {
+    ip.starts_with("127.") || ip == "::1"
 }

@@ -1,6 +1,7 @@
 //! Sums over the node table. They are kept up to date, because a scan for each packet costs too much with a thousand
 //! nodes.
 
+use crate::addresses::is_loopback;
 use crate::node::{Flags, Node};
 
 /// What is counted.
@@ -19,6 +20,12 @@ pub(crate) enum Count {
     Unreachable,
     /// Nodes outside this process.
     Peers,
+    /// Peers with an address and a complete handshake. The former ID of a sibling that was reset has no address.
+    Members,
+    /// Those whose address is not a loopback address.
+    RemoteMembers,
+    /// See [`Node::is_introduced`].
+    Introduced,
     /// Peers without a link, or in a handshake.
     Unlinked,
     /// Nodes with an unanswered ping.
@@ -45,6 +52,10 @@ impl Census {
         set(Count::Suspects, node.flags.has(Flags::PFAIL));
         set(Count::Unreachable, node.is_unreachable());
         set(Count::Peers, is_peer);
+        let is_member = is_peer && !node.in_handshake() && !node.address.ip.is_empty();
+        set(Count::Members, is_member);
+        set(Count::RemoteMembers, is_member && !is_loopback(&node.address.ip));
+        set(Count::Introduced, node.is_introduced);
         set(Count::Unlinked, is_peer && (node.link.is_none() || node.in_handshake()));
         set(Count::Pinged, node.ping_sent != 0);
         Census(counts)

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::access::Frame;
 use crate::effects::Effect;
 use crate::links::{ConnectFailure, Link, LinkId};
 use crate::node::{Flags, NodeIndex};
@@ -20,7 +21,8 @@ impl Cluster {
     /// Opens the link to a node that has none.
     pub(crate) fn open_link(&mut self, node: NodeIndex, now: u64) {
         let address = self.nodes[node].address.clone();
-        let link = self.links.add(Link::outbound(node, address.ip.clone(), now));
+        let is_introduced = self.nodes[node].is_introduced;
+        let link = self.links.add(Link { is_introduced, ..Link::outbound(node, address.ip.clone(), now) });
         self.nodes[node].link = Some(link);
         self.start_node_timeout(node, now);
         self.queued_sends.push(Effect::Connect { link, ip: address.ip, port: address.ports.bus });
@@ -45,28 +47,40 @@ impl Cluster {
     /// Handles a connection requested by [`Effect::Connect`] that is now open.
     pub fn link_connected(&mut self, id: LinkId, local_ip: &str, now: u64) {
         let Some(link) = self.links.get_mut(id) else { return };
-        link.connected = true;
+        link.is_established = true;
         link.local_ip = local_ip.into();
+        if let Some(node) = link.node {
+            self.reset_refusals(node);
+        }
+        self.serve_guard(id, now);
+        self.finish(now);
+    }
+
+    /// Sends the first packets on a link that this node has opened.
+    pub(crate) fn begin_to_use(&mut self, id: LinkId, now: u64) {
+        let Some(link) = self.links.get_mut(id) else { return };
+        link.connected = true;
         link.held_bytes = 0;
-        let held = std::mem::take(&mut link.held);
-        let (node, called) = (link.node, self.links.called(id));
-        self.queued_sends.extend(held.into_iter().map(|bytes| Effect::Send { link: id, bytes }));
-        if let Some(called) = called {
+        std::mem::take(&mut link.held).into_iter().for_each(|bytes| self.send_through_guard(id, bytes));
+        self.greet(id, now);
+    }
+
+    /// Sends the PING or MEET with which a link begins.
+    pub(crate) fn greet(&mut self, id: LinkId, now: u64) {
+        if let Some(called) = self.links.called(id) {
             let ping = self.heartbeat(HeartbeatKind::Ping, self.nodes.find(called), now);
             self.send_on(id, ping);
         }
-        if let Some(node) = node {
+        if let Some(node) = self.links.get(id).and_then(|link| link.node) {
             if !self.nodes[node].in_handshake() {
                 self.learn_my_ip(id, false);
             }
-            self.reset_refusals(node);
             // Ping at once, so that a healthy node is not taken for a silent one. An older ping that is still
             // unanswered keeps its time, because a new connection does not prove that the process is alive.
             let meet = self.nodes[node].flags.has(Flags::MEET);
             let kind = if meet { HeartbeatKind::Meet } else { HeartbeatKind::Ping };
             self.send_heartbeat_on(id, kind, now);
         }
-        self.finish(now);
     }
 
     /// Handles a connection requested by [`Effect::Connect`] that could not be opened.
@@ -83,6 +97,7 @@ impl Cluster {
     pub fn link_closed(&mut self, id: LinkId, now: u64) {
         let Some(link) = self.links.remove(id) else { return };
         self.unlink(id, &link);
+        self.note_rejection(&link, now);
         if let Some(node) = link.node {
             self.connection_lost(node, link.inbound, now);
         }
@@ -119,20 +134,25 @@ impl Cluster {
         self.finish(now);
     }
 
-    /// Processes the whole packets at the start of `input` and returns their total length.
+    /// Processes the whole frames at the start of `input` and returns their total length.
     fn handle_packets(&mut self, id: LinkId, input: &[u8], now: u64) -> usize {
         let mut used = 0;
-        while self.links.get(id).is_some() {
-            let rest = &input[used..];
-            let len = match wire::frame_len(rest) {
-                Ok(Some(len)) if len <= rest.len() => len,
-                Ok(_) => break,
-                Err(error) => {
-                    self.refuse_packet(id, error);
+        while let Some(link) = self.links.get_mut(id) {
+            let (rest, terms) = (&input[used..], self.access.terms(link));
+            let (frame, len) = match link.guard.read(rest, &terms) {
+                Ok(Some(read)) => read,
+                Ok(None) => break,
+                Err(refusal) => {
+                    self.refuse_link(id, refusal, now);
                     break;
                 }
             };
-            self.handle_packet(id, &rest[..len], now);
+            match frame {
+                Frame::Packet => self.handle_packet(id, &rest[..len], now),
+                Frame::Challenge(invitation) => self.challenged(id, invitation, now),
+                Frame::Other => {}
+            }
+            self.serve_guard(id, now);
             used += len;
         }
         used
@@ -186,7 +206,7 @@ impl Cluster {
     }
 
     /// Closes a link whose next packet cannot be found.
-    fn refuse_packet(&mut self, id: LinkId, error: WireError) {
+    pub(crate) fn refuse_packet(&mut self, id: LinkId, error: WireError) {
         self.stats.malformed += 1;
         let peer = self.links.get(id).map(|link| link.peer_ip.clone()).unwrap_or_default();
         self.log_warning(match error {

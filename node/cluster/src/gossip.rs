@@ -2,6 +2,7 @@
 
 use base::NodeId;
 
+use crate::access::Restriction;
 use crate::effects::Save;
 use crate::node::{Flags, Node, NodeIndex};
 use crate::state::Cluster;
@@ -109,7 +110,9 @@ impl Cluster {
 
     /// The passwords for [`REDIS_NODE`] that Redis nodes have announced. In time, they all adopt the least one.
     pub fn redis_secrets(&self) -> impl Iterator<Item = &NodeId> {
-        self.nodes.iter().filter_map(|(_, node)| node.secret.as_deref())
+        // A Redis node that is still in the table cannot be on a closed bus.
+        let is_closed = matches!(self.restriction(), Restriction::Secret | Restriction::Strangers);
+        self.nodes().filter_map(move |node| node.secret.as_deref().filter(|_| !is_closed))
     }
 
     /// Updates `sender` from its ping extensions. A value that it no longer sends is cleared.

@@ -34,6 +34,7 @@ impl Cluster {
             node.in_handshake() && there && node.main_port(tls) == port
         });
         if !under_way && let Some(node) = self.add_handshake(Flags::HANDSHAKE.with(Flags::MEET), now) {
+            self.nodes[node].is_introduced = true;
             let address = &mut self.nodes[node].address;
             address.ip = ip;
             address.ports.bus = bus_port;
@@ -56,7 +57,9 @@ impl Cluster {
             return; // An earlier MEET on this link has started the handshake.
         }
         let ip = announced_or_seen_ip(header, &known.peer_ip);
+        let is_proven = known.guard.is_proven();
         let Some(node) = self.add_handshake(Flags::HANDSHAKE, now) else { return };
+        self.nodes[node].is_introduced = is_proven;
         self.nodes[node].address.ip = ip;
         self.set_ports(node, header);
         let reads = header.message_flags & message_flag::EXTENSIONS != 0;
@@ -105,15 +108,20 @@ impl Cluster {
             "{:?} contains mismatching sender ID. About node {label} added {age} ms ago",
             beat.kind
         ));
+        self.lose_address(node, now);
+        self.close_link(id);
+        false
+    }
+
+    /// Notes that another node has the address of `node` now.
+    pub(crate) fn lose_address(&mut self, node: NodeIndex, now: u64) {
         self.nodes[node].flags.set(Flags::NOADDR, true);
         // A call by its host name needs the bus port.
         let bus = if self.nodes[node].hostname.is_empty() { 0 } else { self.nodes[node].address.ports.bus };
         self.nodes[node].address = Default::default();
         self.nodes[node].address.ports.bus = bus;
         self.start_node_timeout(node, now);
-        self.close_link(id);
         self.todo.request_save(Save::Soon);
-        false
     }
 
     /// Completes a handshake: the first answer of a node contains its real ID.
@@ -135,6 +143,7 @@ impl Cluster {
         let roles = Flags::MASTER.with(Flags::REPLICA);
         let row = &mut self.nodes[node];
         row.flags.set(Flags::HANDSHAKE, false);
+        row.is_introduced = false;
         row.flags.set(Flags(header.flags.0 & roles.0), true);
         self.todo.request_save(Save::Soon);
         self.todo.update_state = true;

@@ -14,6 +14,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod access;
 mod addresses;
 mod announced;
 mod bans;

@@ -9,6 +9,7 @@ use base::NodeId;
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 
+use crate::access::Guard;
 use crate::node::NodeIndex;
 
 /// The ID of a link. The driver maps it to a socket.
@@ -31,6 +32,11 @@ pub(crate) struct Link {
     pub(crate) node: Option<NodeIndex>,
     /// Whether the other end opened it.
     pub(crate) inbound: bool,
+    /// Whether this node opened it to a node that was introduced (see `access`).
+    pub(crate) is_introduced: bool,
+    /// Whether the connection exists.
+    pub(crate) is_established: bool,
+    pub(crate) guard: Guard,
     /// Whether it can carry packets yet.
     pub(crate) connected: bool,
     /// When it was created.
@@ -58,7 +64,15 @@ impl Link {
     /// Creates a link that the other end opened.
     pub(crate) fn inbound(peer_ip: &str, local_ip: &str, now: u64) -> Link {
         let (peer_ip, local_ip) = (peer_ip.into(), local_ip.into());
-        Link { inbound: true, connected: true, created: now, peer_ip, local_ip, ..Link::default() }
+        Link {
+            inbound: true,
+            is_established: true,
+            connected: true,
+            created: now,
+            peer_ip,
+            local_ip,
+            ..Link::default()
+        }
     }
 }
 

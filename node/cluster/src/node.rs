@@ -182,6 +182,10 @@ pub struct Node {
     pub(crate) lacks_sets: bool,
     /// The [`crate::wire::revision`] in its last packet.
     pub(crate) revision: u8,
+    /// Whether it is in a handshake that the operator, or a node with a proof, has asked for.
+    pub(crate) is_introduced: bool,
+    /// Whether a link to its address has begun with a challenge, and no pong has come since.
+    pub(crate) is_behind_guard: bool,
     /// Whether its last packet had [`crate::wire::own_flag::DOUBTS`].
     pub(crate) has_doubts: bool,
     /// Plain port announced to clients; 0 means the real one (Valkey 9).
@@ -233,6 +237,8 @@ impl Node {
             is_unready: false,
             lacks_sets: false,
             revision: 0,
+            is_introduced: false,
+            is_behind_guard: false,
             has_doubts: false,
             reports: Vec::new(),
             probe: crate::fast_failure::Probe::default(),

@@ -266,6 +266,7 @@ impl Cluster {
         }
         let node = &mut self.nodes[sender];
         node.pong_received = now;
+        node.is_behind_guard = false;
         let ping_sent = std::mem::take(&mut node.ping_sent);
         self.pong_on_own_link(sender, now);
         if self.myself().master == Some(sender) && ping_sent != 0 {

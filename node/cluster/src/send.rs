@@ -43,7 +43,7 @@ impl Cluster {
             process: self.process,
             plan: self.formation.digest,
             own_flags: if self.config.standard_elections { 0 } else { self.own_flags() },
-            revision: wire::revision::SPLIT_SLOTS,
+            revision: wire::revision::PROOFS,
         }
     }
 
@@ -101,7 +101,7 @@ impl Cluster {
             link.held_bytes += bytes.len();
             link.held.push(bytes.clone());
         } else {
-            self.queued_sends.push(Effect::Send { link: id, bytes: bytes.clone() });
+            self.send_through_guard(id, bytes.clone());
         }
         self.count_sent(&bytes);
     }

@@ -99,6 +99,9 @@ impl Cluster {
         let cores = ids.into_iter().zip(0..);
         self.siblings.ids = cores.filter(|(id, _)| *id != self.my_id()).collect();
         for node in self.nodes.indexes() {
+            if self.nodes[node].sibling && !self.siblings.ids.contains_key(&self.nodes[node].id) {
+                self.lose_address(node, now); // It would count as a peer, and open the bus.
+            }
             (self.nodes[node].sibling, self.nodes[node].core) = (false, None);
             self.recognise_sibling(node, now);
         }

@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 
 use base::{NodeId, Slot};
 
+use crate::access::Access;
 use crate::announced::can_announce;
 use crate::bans::Bans;
 use crate::candidacy::Progress;
@@ -111,6 +112,7 @@ pub struct Cluster {
     pub(crate) role_balance: RoleBalance,
     pub(crate) bans: Bans,
     pub(crate) links: Links,
+    pub(crate) access: Access,
     pub(crate) siblings: Siblings,
     /// The ID of this node's process; set only when the process has several cores.
     pub(crate) process: Option<ProcessId>,
@@ -176,6 +178,7 @@ impl Cluster {
             role_balance: RoleBalance::default(),
             bans: Bans::default(),
             links: Links::default(),
+            access: Access::default(),
             siblings: Siblings::default(),
             process: None,
             stats: Stats::default(),
@@ -385,6 +388,7 @@ impl Cluster {
     /// Ends an event: runs the deferred work, then saves the configuration, then releases the packets.
     pub(crate) fn finish(&mut self, now: u64) {
         self.clock = now;
+        self.follow_membership(now);
         self.send_verdicts(now);
         self.continue_restart(now);
         if std::mem::take(&mut self.todo.manual_failover) && self.myself().is_replica() {

@@ -39,6 +39,8 @@ pub struct Stats {
     pub buffer_limit_exceeded: u64,
     /// Packets rejected as malformed.
     pub malformed: u64,
+    /// Links that were closed for lack of a proof.
+    pub refused_links: u64,
 }
 
 impl crate::Cluster {

@@ -66,6 +66,7 @@ impl Cluster {
             self.gossip_to_next_sibling(&siblings, self.random_pings, now);
             self.check_placement();
             self.call_lost_nodes(now);
+            self.close_unproven_links(now);
             self.migrate_replica(now);
             self.forget_old_sets();
         }

@@ -139,6 +139,16 @@ const HZ: std::ops::RangeInclusive<u32> = 1..=500;
 const DATABASES_MAX: u32 = 1 << 16;
 
 impl Config {
+    /// The addresses of the cluster bus.
+    pub fn bus_bind(&self) -> &[String] {
+        if self.cluster.bind.is_empty() { &self.network.bind } else { &self.cluster.bind }
+    }
+
+    /// Whether `cluster-bus-port-protected-mode` forbids this configuration.
+    fn lacks_bus_protection(&self) -> bool {
+        self.cluster.bus_port_protected_mode && !self.tls.cluster && self.cluster.secret.is_empty()
+    }
+
     /// The port that identifies the first core: `port`, or `tls-port` if `port` is 0.
     pub fn main_port(&self) -> u16 {
         if self.network.port == 0 { self.tls.port } else { self.network.port }

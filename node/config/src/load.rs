@@ -15,6 +15,7 @@ use acl::{Defaults, Users};
 use commands::table::Names;
 use std::collections::HashSet;
 use std::fmt;
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 /// The deepest nesting of `include`.
@@ -319,6 +320,11 @@ impl Loader<'_> {
             // The keys of the master need all slots.
             self.config.ringmaster.bootstrap = true;
         }
+        if self.config.lacks_bus_protection() {
+            let reason = "cluster-bus-port-protected-mode is enabled but tls-cluster is disabled and cluster-secret is empty. \
+                Set one of them, or 'cluster-bus-port-protected-mode no' if a firewall protects the cluster bus";
+            return Err(ConfigError { line: None, reason: reason.to_owned() });
+        }
         if !self.used.contains(DIR) {
             let here = self.files.resolve_dir(".");
             self.config.general.dir = here.map_err(|e| ConfigError { line: None, reason: reason(&e) })?;
@@ -328,6 +334,7 @@ impl Loader<'_> {
             self.warnings.push(format!("{} is accepted and has no effect: {reason}", row.name));
         }
         self.warnings.extend(self.config.normalize());
+        self.warnings.extend(bus_without_client_port(&self.config));
         let users = self.users()?;
         let names_users = !self.user_lines.is_empty();
         Ok(Loaded {
@@ -339,6 +346,19 @@ impl Loader<'_> {
             warnings: self.warnings,
         })
     }
+}
+
+/// A warning if `bind` lacks an address of the bus that other hosts can reach.
+fn bus_without_client_port(config: &Config) -> Option<String> {
+    let ip =
+        |word: &String| word.trim_start_matches('-').parse::<IpAddr>().ok().filter(|ip| !ip.is_unspecified());
+    // A wildcard or a host name may stand for any address.
+    let bound: Vec<IpAddr> = config.network.bind.iter().map(ip).collect::<Option<_>>()?;
+    let missing =
+        config.cluster.bind.iter().filter_map(ip).find(|ip| !ip.is_loopback() && !bound.contains(ip))?;
+    Some(format!(
+        "Add {missing} to bind: replicas and redirected clients connect to the address in cluster-bind"
+    ))
 }
 
 /// The name of the directive for the data directory, which must exist.

@@ -100,6 +100,9 @@ impl Config {
             parse_into(&mut config, row, text).map_err(|e| SetError::Failed(name.to_ascii_lowercase(), e))?;
         }
         config.normalize();
+        if config.lacks_bus_protection() {
+            return Err(unprotected_bus(self));
+        }
         let named: Vec<&'static str> = rows.iter().map(|(row, _)| row.name).collect();
         let differs = |row: &Row| row.read(self) != row.read(&config);
         let changed = rows.iter().filter(|(row, _)| differs(row)).map(|(row, _)| row.name).collect();
@@ -111,6 +114,17 @@ impl Config {
 /// no such directive.
 pub fn is_secret(name: &[u8]) -> Option<bool> {
     std::str::from_utf8(name).ok().and_then(directives::find).map(|row| row.secret)
+}
+
+/// The error for a change of `old` that `cluster-bus-port-protected-mode` forbids.
+fn unprotected_bus(old: &Config) -> SetError {
+    const MODE: &str = "cluster-bus-port-protected-mode";
+    if !old.cluster.bus_port_protected_mode {
+        let reason = format!("can't enable {MODE} while tls-cluster is disabled and cluster-secret is empty");
+        return SetError::Failed(MODE.to_owned(), reason);
+    }
+    let name = if old.tls.cluster { "tls-cluster" } else { "cluster-secret" };
+    SetError::Failed(name.to_owned(), format!("can't disable {name} while {MODE} is enabled"))
 }
 
 fn may_set(name: &str, context: SetContext) -> Result<&'static Row, SetError> {

@@ -13,6 +13,8 @@ use crate::survey::{Group, Node, Survey};
 /// The names of the exit statuses.
 const STATES: [&str; 3] = ["ok", "warning", "critical"];
 
+const OPEN_BUS: &str = "The cluster bus is open to other hosts. Set cluster-secret on all nodes, or use tls-cluster or a firewall";
+
 /// The totals of a machine: the name in JSON, the column, and the share of a node that answers.
 type Total = (&'static str, &'static str, fn(&Node) -> u64);
 
@@ -64,15 +66,23 @@ pub fn show(survey: &Survey, as_json: bool) -> Result<u8> {
             .for_each(|problem| _ = problems.entry(problem).or_default().insert(index));
     }
     let worst = problems.keys().next_back().map_or(0, |problem| problem.severity);
+    // A firewall may protect them, so this does not change the state.
+    let is_open = |machine: &&Group| {
+        answering(survey, machine).any(|node| node.info.text("ringmaster_bus_access") == "open")
+    };
+    let open: Vec<String> = machines.iter().filter(is_open).map(|machine| machine.name.clone()).collect();
     if as_json {
         let problems = problems.iter().rev().map(|(Problem { severity, check, text }, nodes)| {
             let nodes: Vec<String> = nodes.iter().map(|node| survey.nodes[*node].name()).collect();
             json!({ "severity": STATES[*severity], "check": check, "text": text, "nodes": nodes })
         });
         let machines: Vec<Value> = machines.iter().map(|machine| describe(survey, machine)).collect();
+        let notes = Vec::from_iter(
+            (!open.is_empty()).then(|| json!({ "check": "open_bus", "text": OPEN_BUS, "machines": open })),
+        );
         say!(
             "{:#}",
-            json!({ "state": STATES[worst], "problems": problems.collect::<Vec<_>>(), "machines": machines })
+            json!({ "state": STATES[worst], "problems": problems.collect::<Vec<_>>(), "notes": notes, "machines": machines })
         );
         return Ok(worst as u8);
     }
@@ -93,6 +103,9 @@ pub fn show(survey: &Survey, as_json: bool) -> Result<u8> {
             STATES[*severity],
             some_of(&Vec::from_iter(machines.iter().flat_map(places)))
         );
+    }
+    if !open.is_empty() {
+        say!("  note: {OPEN_BUS}\n    on {}", some_of(&open));
     }
     let names =
         ["MACHINE", "CORES"].into_iter().chain(TOTALS.map(|(_, column, _)| column)).chain(["VERSION"]);

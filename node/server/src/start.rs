@@ -164,7 +164,10 @@ fn prepare_cores(
         let options = listen::Options::new(config);
         let (mut bus, mut metrics) = (Vec::new(), Vec::new());
         if config.main_port() != 0 {
-            bus = listen::listen_tcp(location.bus_port(), &options)?;
+            bus = listen::listen_tcp(
+                location.bus_port(),
+                &listen::Options { bind: config.bus_bind(), ..options },
+            )?;
         }
         if i == 0 && config.ringmaster.metrics_port != 0 {
             let options = listen::Options { bind: &config.ringmaster.metrics_bind, ..options };

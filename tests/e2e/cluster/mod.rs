@@ -1,5 +1,6 @@
 //! Clusters of several processes: managed by redis-cli, mixed with Redis and Valkey, and following the tutorial.
 
+mod access;
 mod guide;
 mod mixed;
 mod newer_commands;

@@ -40,6 +40,7 @@ user replication on >replication-1 +psync +replconf +ping
 user tools on >tools-1 ~* &* +@all
 masteruser replication
 masterauth replication-1
+cluster-secret bus-1
 """
 TLS = f"""
 port 0

@@ -122,6 +122,8 @@ pub mod own_flag {
 pub mod revision {
     /// It tells whether it has keys of a slot.
     pub const SPLIT_SLOTS: u8 = 1;
+    /// It answers a challenge (see [`crate::access`]).
+    pub const PROOFS: u8 = 2;
 }
 
 /// The packet header, which describes the sender.

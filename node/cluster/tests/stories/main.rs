@@ -1,6 +1,7 @@
 //! Scenario tests with a few nodes on a network without faults.
 
 mod absent;
+mod access;
 mod addresses;
 mod announced;
 mod candidacy;

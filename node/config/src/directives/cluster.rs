@@ -4,8 +4,8 @@ use crate::announced_ports::AnnouncedPorts;
 use crate::checks;
 use crate::kind::Kind;
 use crate::row::{
-    INT_MAX, LONG_MAX, PORT_MAX, ULONG_MAX, checked, group, memory, number, one_of, optional_checked,
-    special, yes_no,
+    INT_MAX, LONG_MAX, PORT_MAX, ULONG_MAX, checked, group, memory, number, one_of, optional,
+    optional_checked, special, yes_no,
 };
 use crate::value::{EndpointType, NoFailover};
 
@@ -19,6 +19,14 @@ group! {
     config_file: String = checked("cluster-config-file", "nodes.conf", checks::cluster_config_file).fixed();
     /// Cluster bus port of the first core. 0 means its client port plus 10000.
     port: u16 = number("cluster-port", 0, PORT_MAX, "0").fixed();
+    /// Addresses that the cluster bus listens on and connects from, in the syntax of `bind`. If empty, it uses `bind`.
+    bind: Vec<String> = special("cluster-bind", Kind::Bind, "").fixed().hidden();
+    /// Secret that nodes must prove to each other on the cluster bus. Redis and Valkey nodes cannot. If empty, none is required.
+    secret: String = optional("cluster-secret").secret();
+    /// Another secret that this node proves and accepts, but does not require. Use it to change `cluster-secret` without downtime.
+    secondary_secret: String = optional("cluster-secondary-secret").secret();
+    /// Refuse to run unless `tls-cluster` or `cluster-secret` authenticates the cluster bus.
+    bus_port_protected_mode: bool = yes_no("cluster-bus-port-protected-mode", "no");
     /// Milliseconds for which a node must be unreachable before it is flagged as possibly failing.
     node_timeout: u64 = number("cluster-node-timeout", 0, LONG_MAX, "15000");
     /// Milliseconds between pings to random nodes. 0 means the default interval of the protocol.

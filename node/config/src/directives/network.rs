@@ -14,7 +14,8 @@ group! {
     bind_source_addr: String = optional("bind-source-addr");
     /// TCP port of the first core. The other cores use the ports that follow. 0 disables plaintext connections.
     port: u16 = number("port", 0, PORT_MAX, "6379");
-    /// Reject clients from other hosts while the default user has no password.
+    /// Reject clients from other hosts while the default user has no password. It also
+    /// rejects their nodes, unless the cluster already spans hosts.
     protected_mode: bool = yes_no("protected-mode", "yes");
     /// Maximum number of connections that wait to be accepted.
     tcp_backlog: u32 = number("tcp-backlog", 0, INT_MAX, "511").fixed();

@@ -22,8 +22,6 @@ pub const ROWS: &[Row] = &[
     text("backupdirname", "backupdir").fixed().hidden().without_effect(BACKUP),
     number("backup-sealed-ttl", 0, LONG_MAX, "0").without_effect(BACKUP),
     yes_no("bitmap-default-roaring", "no").without_effect("bitmaps are strings"),
-    yes_no("cluster-bus-port-protected-mode", "no")
-        .without_effect("protect the bus with tls-cluster or a firewall"),
     number("cluster-compatibility-sample-ratio", 0, 100, "0")
         .without_effect("see the count of CROSSSLOT errors in INFO errorstats"),
     memory("cluster-slot-migration-handoff-max-lag-bytes", 0, LONG_MAX, "1mb").without_effect(HANDOFF),

@@ -8,6 +8,7 @@ mod restart;
 mod steps;
 mod turn;
 
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 pub use restart::restart;
@@ -298,12 +299,15 @@ fn join(session: &mut Session, nodes: &[&Node]) -> Result<()> {
         };
         if !std::mem::replace(&mut has_sent, true) {
             for node in nodes.iter().filter(is_alone) {
-                let (address, ports) = (
-                    &node.line.address,
-                    [node.line.address.port, node.line.bus_port].map(|it| it.to_string()),
-                );
-                session
-                    .call(&host.line.address, &["CLUSTER", "MEET", &address.host, &ports[0], &ports[1]])?;
+                introduce(session, host, node)?;
+                let is_local =
+                    |it: &Node| it.line.address.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+                // Redis, Valkey and earlier versions cannot prove the password to a standalone server.
+                if [host, node].map(|it| it.info.text("ringmaster_bus_access")) == ["", "password"]
+                    && is_local(host) == is_local(node)
+                {
+                    introduce(session, node, host)?;
+                }
             }
         }
         let unknown = nodes.iter().find(|node| survey.index_of(&node.line.id).is_none());
@@ -312,6 +316,14 @@ fn join(session: &mut Session, nodes: &[&Node]) -> Result<()> {
         }))
     };
     session.wait(meet).map(drop)
+}
+
+/// Has `node` meet `other`.
+fn introduce(session: &Session, node: &Node, other: &Node) -> Result<()> {
+    let [port, bus_port] = [other.line.address.port, other.line.bus_port].map(|it| it.to_string());
+    session
+        .call(&node.line.address, &["CLUSTER", "MEET", &other.line.address.host, &port, &bus_port])
+        .map(drop)
 }
 
 /// Removes nodes from the tables of all others.

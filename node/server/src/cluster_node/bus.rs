@@ -11,6 +11,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, VecDeque};
 use std::future::poll_fn;
 use std::io;
+use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use runtime::executor;
 use runtime::executor::Listener;
 use runtime::log::{verbose, warning};
 use rustls::ClientConfig;
+use socket2::SockRef;
 
 use crate::cluster_node::{ClusterEvents, ClusterNode};
 use crate::process::env::Env;
@@ -43,6 +45,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 #[derive(Default)]
 pub struct Bus {
     links: HashMap<LinkId, Rc<Outgoing>>,
+    /// The addresses that it listens on.
+    addresses: Vec<IpAddr>,
 }
 
 /// The send queue of a link, read by the link's write task.
@@ -109,6 +113,10 @@ impl Outgoing {
 }
 
 impl Bus {
+    pub(super) fn listens_to_other_hosts(&self) -> bool {
+        self.addresses.iter().any(|ip| !ip.is_loopback())
+    }
+
     /// Adds a link, or an attempt to connect one. Returns its send queue.
     pub fn add(&mut self, link: LinkId) -> Rc<Outgoing> {
         let outgoing = Rc::new(Outgoing::default());
@@ -154,6 +162,16 @@ view! {
 }
 
 impl BusDriver<'_> {
+    /// The address from which to connect to `peer`, which connects back to the address that it sees.
+    fn source_address(&self, peer: IpAddr) -> Option<IpAddr> {
+        let config = self.env.config();
+        let fits = |ip: &IpAddr| ip.is_ipv4() == peer.is_ipv4() && ip.is_loopback() == peer.is_loopback();
+        let bound = self.node.bus.addresses.iter().copied().find(fits);
+        bound
+            .filter(|ip| !config.cluster.bind.is_empty() && !ip.is_unspecified())
+            .or(settings::source_address(config))
+    }
+
     /// Ends the sleep of an idle core if the state machine has a deadline before its end.
     fn wake_cron(&mut self) {
         self.scheduler.wake_cron_before(self.cluster.next_deadline());
@@ -177,6 +195,8 @@ pub fn connect_link(host: &mut impl BusHost, link: LinkId, ip: String, port: u16
 /// Accepts bus connections on `listeners`.
 pub fn open(host: &Rc<RefCell<impl BusHost>>, listeners: Vec<OwnedFd>) {
     for listener in listeners {
+        let address = SockRef::from(&listener).local_addr().ok().and_then(|address| address.as_socket());
+        host.borrow_mut().bus_driver().node.bus.addresses.extend(address.map(|address| address.ip()));
         executor::spawn_local(accept(host.clone(), Listener::new(listener)));
     }
 }
@@ -212,9 +232,11 @@ async fn connect(
     limit: Duration,
     tls: Option<Arc<ClientConfig>>,
 ) {
-    let source = settings::source_address(host.borrow_mut().bus_driver().env.config());
     let connected = match executor::resolve(&ip, port).await {
-        Ok(address) => Channel::connect(address, source, limit, tls).await,
+        Ok(address) => {
+            let source = host.borrow_mut().bus_driver().source_address(address.ip());
+            Channel::connect(address, source, limit, tls).await
+        }
         Err(e) => Err(e),
     };
     let mut borrowed = host.borrow_mut();

@@ -15,9 +15,11 @@ view! {
 }
 
 impl ClusterInfo<'_> {
-    /// The number of bus links.
+    /// The number of bus links, and who may open one.
     pub fn add_connections(&self, fields: &mut Fields) {
         fields.sum("cluster_connections", self.cluster.links_view().len());
+        fields.first("ringmaster_bus_access", self.cluster.bus_access());
+        fields.sum("ringmaster_bus_refused_links", self.cluster.refused_links());
     }
 
     /// Section Cluster. `for_ingress`: the client that asks is connected to the ingress port.

@@ -1,7 +1,7 @@
 //! A core as a cluster node: the I/O and the commands around the state machine in the crate `cluster`.
 //!
 //! - `route`: decides whether a command runs on this node, and builds all redirections.
-//! - `bus`: the links to other nodes.
+//! - `bus`: the links to other nodes. `access`: who may use them.
 //! - `nodes_file`: saves `nodes.conf`, and holds back what announces a change until it is on disk.
 //! - `unsynced_file`: the changes that are not in `nodes.conf` yet, for a start after a crash.
 //! - `quick_file`: saves the state with one fsync in place of two, while slots are moved one by one.
@@ -13,6 +13,7 @@
 //!
 //! What the state machine decides concerns many subjects, so the core applies it: see [`ClusterEvents`].
 
+mod access;
 pub mod bus;
 pub mod debug;
 pub mod handlers;
@@ -44,6 +45,9 @@ pub struct ClusterNode {
     nodes_file: NodesFile,
     /// Links to other nodes.
     bus: Bus,
+    /// The versions of the configuration and of the users that the policy of the bus comes from.
+    policy_versions: Option<(u64, u64)>,
+    has_warned_of_open_bus: bool,
     /// When this replica was promoted, in bus time (ms). Reset to `None` once all keys in slots that this node does not
     /// own are accounted for.
     promoted_at: Option<u64>,
@@ -96,6 +100,6 @@ pub trait ClusterEvents {
     /// Applies the effects, then updates everything that depends on the owners of slots or on the node's ID.
     fn cluster_changed(&mut self);
 
-    /// Tells the state machine how far replication has come.
+    /// Tells the state machine how far replication has come, and who may use the bus.
     fn update_cluster_facts(&mut self);
 }

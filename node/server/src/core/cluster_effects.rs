@@ -32,6 +32,9 @@ impl Core {
             self.cluster.tick(now);
         }
         self.place_node(now);
+        if self.env.index() == 0 {
+            self.node.warn_of_open_bus(&self.cluster);
+        }
         self.cluster_changed();
         self.nodes_writer().sync_nodes_conf();
         cluster_node::meet_seeds(self);
@@ -219,6 +222,7 @@ impl Core {
         }
         let on = config.persistence.appendonly;
         self.apply_config(version, config);
+        self.node.update_policy(&self.env, &mut self.cluster);
         if storage::set_aof_enabled(self, on).is_err() {
             storage::retry_aof(self);
         }
@@ -266,6 +270,7 @@ impl ClusterEvents for Core {
 
     fn update_cluster_facts(&mut self) {
         self.cluster.set_replication(self.replication.facts());
+        self.node.update_policy(&self.env, &mut self.cluster);
     }
 }
 

@@ -1,8 +1,10 @@
 //! Packets of the cluster bus: each is decoded or refused, and a decoded packet can be encoded and decoded again.
+//! No input passes the guard of a link without the key.
 
 use std::fs;
 use std::path::Path;
 
+use cluster::access::{Frame, Guard, Key, Terms};
 use cluster::wire::{Packet, WireError, decode, encode, frame_len};
 
 use super::Target;
@@ -10,8 +12,8 @@ use crate::answer;
 
 pub(super) const TARGET: Target = Target {
     name: "bus",
-    about: "packets of the cluster bus",
-    words: &["RCmb", "\0\0\0\0", "127.0.0.1", "::1"],
+    about: "packets and proofs of the cluster bus",
+    words: &["RCmb", "RMch", "RMpr", "\0\0\0\0", "127.0.0.1", "::1"],
     seeds,
     run,
     brief_runs: 20_000,
@@ -24,7 +26,45 @@ fn seeds() -> Vec<Vec<u8>> {
     let mut paths: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
     paths.retain(|path| path.extension().is_some_and(|ending| ending == "bin"));
     paths.sort();
-    paths.iter().filter_map(|path| fs::read(path).ok()).filter(|bytes| bytes.len() < 16 * 1024).collect()
+    let packets: Vec<_> =
+        paths.iter().filter_map(|path| fs::read(path).ok()).filter(|bytes| bytes.len() < 16 * 1024).collect();
+    [packets.iter().step_by(3).map(|packet| with_handshake(packet)).collect(), packets].concat()
+}
+
+fn terms(keys: &[Key], is_dialer: bool, needs_proof: bool) -> Terms<'_> {
+    Terms {
+        is_dialer,
+        needs_proof,
+        wants_proof: true,
+        accepted: keys,
+        offered: keys,
+        invitation: None,
+        random: || 7,
+    }
+}
+
+/// All that a dialer sends to get `packet` through. The nonces are constant, so that it stays valid.
+fn with_handshake(packet: &[u8]) -> Vec<u8> {
+    let keys = [Key::of("known")];
+    let (mut guard, terms) = (Guard::default(), terms(&keys, true, true));
+    let challenge = guard.due(&terms);
+    guard.read(&challenge, &terms).expect("the acceptor's challenge is the same");
+    [challenge, guard.due(&terms), guard.prove(packet, &terms).expect("it has a key"), packet.to_vec()]
+        .concat()
+}
+
+/// The numbers of frames and of packets that an acceptor reads.
+fn pass_guard(mut input: &[u8], secret: &str, needs_proof: bool) -> (u8, u8) {
+    let keys = [Key::of(secret)];
+    let (mut guard, terms, mut frames, mut packets) =
+        (Guard::default(), terms(&keys, false, needs_proof), 0, 0);
+    while let Ok(Some((frame, len))) = guard.read(input, &terms) {
+        assert!(len > 0 && (frame != Frame::Packet || frame_len(input) == Ok(Some(len))));
+        (frames, packets) = (5.min(frames + 1), 2.min(packets + u8::from(frame == Frame::Packet)));
+        input = &input[len..];
+        guard.due(&terms);
+    }
+    (frames, packets)
 }
 
 fn run(input: &[u8]) -> u64 {
@@ -38,7 +78,9 @@ fn run(input: &[u8]) -> u64 {
         fitting[4..8].copy_from_slice(&len.to_be_bytes());
         fitting[8..10].copy_from_slice(&1u16.to_be_bytes());
     }
-    answer((framed.is_ok(), as_it_is, check(&fitting)))
+    assert_eq!(pass_guard(input, "unknown", true).1, 0);
+    let passed = [true, false].map(|needs_proof| pass_guard(input, "known", needs_proof));
+    answer((framed.is_ok(), passed, as_it_is, check(&fitting)))
 }
 
 /// Decodes a packet. Returns its type, or a number for the error.

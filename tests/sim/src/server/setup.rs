@@ -141,6 +141,10 @@ impl Setup {
             tuning.push(("synchronous-replication", "yes"));
             tuning.push(("synchronous-replication-timeout", dice.pick(&["100", "300", "1000"])));
         }
+        // Not by the dice, so that the other draws of a seed stay the same.
+        if machines > 1 && tuning.len().is_multiple_of(3) {
+            tuning.push(("cluster-secret", "shared"));
+        }
         let delay = |dice: &mut Dice, most| {
             if dice.chance(35) { dice.micros(most / 10, most) } else { Duration::ZERO }
         };

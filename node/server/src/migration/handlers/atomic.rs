@@ -178,6 +178,12 @@ pub fn sync_slots(
     host: &mut (impl SyncSlotsHost + HandoverHost + HasClients),
     call: &mut Call<'_>,
 ) -> CommandResult {
+    // Its login must not outlast the secrets.
+    if call.client.user().name() == cluster::REDIS_NODE.as_bytes()
+        && host.cluster().redis_secrets().next().is_none()
+    {
+        return Err(Error::new("NOPERM No Redis node is admitted to this cluster"));
+    }
     let word = String::from_utf8_lossy(call.args[2]).to_ascii_lowercase();
     match word.as_str() {
         "establish" => establish(host, call),
