@@ -362,19 +362,15 @@ pub fn unix_seconds(time: SystemTime) -> u64 {
 
 /// The arguments on one line, without the password.
 pub fn command_line(arguments: impl Iterator<Item = String>) -> String {
-    let mut words: Vec<String> = Vec::new();
-    let mut hide = false;
-    for word in arguments {
-        let is_password = word == "-a" || word == "--password";
-        let glued = word.starts_with("--password=") || (word.starts_with("-a") && !is_password);
-        words.push(match word {
-            _ if hide || glued => "***".into(),
-            word if word.contains(' ') => format!("'{word}'"),
-            word => word,
-        });
-        hide = is_password;
-    }
-    words.join(" ")
+    let words = Vec::from_iter(arguments);
+    let options = <Options as clap::Args>::augment_args(clap::Command::default());
+    let passwords = client::find_passwords(&options, &words);
+    let shown = words.into_iter().zip(passwords).map(|(word, password)| match password {
+        Some(start) => format!("{}***", &word[..start]),
+        None if word.contains(' ') => format!("'{word}'"),
+        None => word,
+    });
+    Vec::from_iter(shown).join(" ")
 }
 
 #[cfg(test)]
@@ -385,6 +381,6 @@ mod tests {
     fn passwords_are_not_kept() {
         let line = |words: &[&str]| command_line(words.iter().map(|w| w.to_string()));
         assert_eq!(line(&["-p", "1", "-a", "secret", "--command", "GET x"]), "-p 1 -a *** --command 'GET x'");
-        assert_eq!(line(&["--password=secret", "-asecret"]), "*** ***");
+        assert_eq!(line(&["--password=secret", "-qasecret", "-tcache"]), "--password=*** -qa*** -tcache");
     }
 }

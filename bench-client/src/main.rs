@@ -46,7 +46,7 @@ mod workload;
 
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{CommandFactory, Parser};
 
 fn main() -> ExitCode {
     let cli = match cli::Cli::try_parse() {
@@ -57,11 +57,14 @@ fn main() -> ExitCode {
             return fail(&cli::habit(&e, &arguments).unwrap_or_else(|| cli::one_line(&e)));
         }
     };
+    private::hide_arguments(&client::find_passwords(&cli::Cli::command(), &private::arguments()));
     ring::insist_on(cli.multiplexing_api);
     commands::execute(cli).map_or_else(|message| fail(&message), ExitCode::from)
 }
 
 fn fail(message: &str) -> ExitCode {
+    // It may have the text of a server, which must not control the terminal.
+    let message = message.replace(|c: char| c.is_control() && c != '\n', "?");
     console::note(&format!("ringmaster-bench: {message}\n"));
     ExitCode::FAILURE
 }

@@ -1,6 +1,5 @@
 //! Recording traffic from a running server, and preparing it for a replay.
 
-use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -30,7 +29,7 @@ pub fn record(options: &Options, target: &Target, path: &Path) -> Result<(), Str
     let output: Box<dyn Write + Send> = if path.as_os_str() == "-" {
         Box::new(std::io::stdout())
     } else {
-        Box::new(File::create(path).map_err(failed)?)
+        Box::new(private::create_file(path).map_err(failed)?)
     };
     let (output, lines) = (Mutex::new(BufWriter::new(output)), AtomicU64::new(0));
     let masters: Vec<SocketAddr> =

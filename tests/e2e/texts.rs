@@ -62,3 +62,16 @@ fn a_peer_may_call_itself_what_it_likes() {
     let mut client = Client::connect(server.port);
     wait_until("they know each other again", || knows(&mut client));
 }
+
+#[test]
+fn no_text_becomes_a_field_of_info() {
+    let server = ringmaster(1, &["--bootstrap", "yes"]);
+    let (mut client, mut replica) = (server.connect_when_ok(), server.connect_when_ok());
+    ok(&mut replica, &[b"REPLCONF", b"ip-address", b"a,port=1\r\nrole:slave"]);
+    replica.send(b"PSYNC ? -1\r\n");
+    client.call(&["EVAL", "return {err=ARGV[1]}", "0", "A\x0bB\u{85}C\u{2028}D text"]);
+    wait_until("the replica is listed", || client.info("connected_slaves") == "1");
+    let info = client.line("INFO").text();
+    assert!(info.contains("slave0:ip=a_port_1__role_slave,port=0,"), "{info}");
+    assert!(info.contains("errorstat_A_B_C_D:count=1"), "{info}");
+}

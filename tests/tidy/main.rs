@@ -44,15 +44,29 @@ const EDGES: &[(&str, &[&str])] = &[
             "runtime",
             "config",
             "version",
+            "private",
         ],
     ),
     ("node/version", &[]),
+    ("node/private", &[]),
     ("node/client", &["resp"]),
     (
         "node/ctl",
-        &["base", "resp", "aof", "store", "rdb", "cluster", "replication", "config", "version", "client"],
+        &[
+            "base",
+            "resp",
+            "aof",
+            "store",
+            "rdb",
+            "cluster",
+            "replication",
+            "config",
+            "version",
+            "private",
+            "client",
+        ],
     ),
-    ("bench-client", &["base", "resp", "version", "client"]),
+    ("bench-client", &["base", "resp", "version", "private", "client"]),
     ("tuning", &["base", "version"]),
 ];
 const OWN: &[&str] = &[
@@ -72,6 +86,7 @@ const OWN: &[&str] = &[
     "config",
     "server",
     "version",
+    "private",
     "client",
 ];
 /// Crates that must not use the clock, randomness or sockets.

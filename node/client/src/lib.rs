@@ -3,9 +3,11 @@
 #![forbid(unsafe_code)]
 
 mod admin;
+mod password;
 mod tls;
 
 pub use admin::{Admin, Login, Value, resolve, resolve_all};
+pub use password::find_passwords;
 pub use tls::{Tls, TlsOptions};
 
 /// A command as it is sent.

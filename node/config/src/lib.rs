@@ -58,7 +58,7 @@ pub use directives::tls::Tls;
 pub use files::{Disk, Files, read_text, reason};
 pub use help::help;
 pub use kind::{Kind, Unit};
-pub use load::{ConfigError, Loaded, load};
+pub use load::{ConfigError, Loaded, find_secrets, load};
 pub use rewrite::rewrite;
 pub use row::Row;
 pub use run_time::{Change, SetContext, SetError, is_secret};

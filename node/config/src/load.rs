@@ -86,7 +86,7 @@ pub fn load(args: &[String], files: &mut dyn Files) -> Result<Loaded, ConfigErro
         let text = loader.files.read_stdin().map_err(|e| cannot_open("stdin", &e, None))?;
         loader.load_text(&text, "stdin", 0)?;
     }
-    for (i, line) in option_lines(options).iter().enumerate() {
+    for (i, (_, line)) in option_lines(options).iter().enumerate() {
         loader.load_line(&SourceLine {
             origin: "command line",
             number: i + 1,
@@ -97,11 +97,31 @@ pub fn load(args: &[String], files: &mut dyn Files) -> Result<Loaded, ConfigErro
     loader.finish(file.map(PathBuf::from))
 }
 
-/// Converts options into lines of a configuration file. The name of an option is not quoted, so that `"--port 6380"`
+/// For each of the process's arguments, the byte at which a secret begins.
+pub fn find_secrets(args: &[String]) -> Vec<Option<usize>> {
+    let (mut secrets, mut end) = (vec![None; args.len()], args.len());
+    for (first, line) in option_lines(args).into_iter().rev() {
+        let name = line.split_whitespace().next().unwrap_or_default();
+        // What has no row may be secret too: `user`, `rename-command`, or a misspelled name.
+        let is_secret =
+            directives::find(name).map_or(!name.eq_ignore_ascii_case("include"), |row| row.secret);
+        if is_secret && args[first].starts_with("--") {
+            secrets[first..end].fill(Some(0));
+            secrets[first] =
+                args[first].bytes().position(|byte| byte <= b' ' || byte == b'=').map(|at| at + 1);
+        }
+        end = first;
+    }
+    secrets
+}
+
+/// Converts options into lines of a configuration file, each with the index of its first option.
+///
+/// The name of an option is not quoted, so that `"--port 6380"`
 /// as a single argument works too; its arguments are quoted. The argument after a name is a value even if it starts
 /// with `--`. Only `--save` may have no value.
-fn option_lines(options: &[String]) -> Vec<String> {
-    let mut lines: Vec<String> = Vec::new();
+fn option_lines(options: &[String]) -> Vec<(usize, String)> {
+    let mut lines: Vec<(usize, String)> = Vec::new();
     let mut has_value = true;
     for (i, option) in options.iter().enumerate() {
         let is_edge = i == 0 || i == options.len() - 1;
@@ -112,13 +132,13 @@ fn option_lines(options: &[String]) -> Vec<String> {
             let alone = resp::split_line(option.as_bytes()).is_some_and(|words| words.len() == 1);
             let next_is_option = options.get(i + 1).is_none_or(|next| next.starts_with("--"));
             let empty_save = alone && name.eq_ignore_ascii_case("save") && next_is_option;
-            lines.push(if empty_save { format!("{name} \"\" ") } else { format!("{name} ") });
+            lines.push((i, if empty_save { format!("{name} \"\" ") } else { format!("{name} ") }));
             has_value = !alone || empty_save;
         } else {
             if lines.is_empty() {
-                lines.push(String::new());
+                lines.push((i, String::new()));
             }
-            let line = lines.last_mut().expect("pushed above");
+            let (_, line) = lines.last_mut().expect("pushed above");
             line.push_str(&String::from_utf8_lossy(&resp::quote(option.as_bytes())));
             line.push(' ');
             has_value = true;

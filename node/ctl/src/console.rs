@@ -14,10 +14,13 @@ macro_rules! say {
 /// Time between two lines of progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
+/// A line may have texts of a server or a file, which must not control the terminal.
+pub fn printable(line: &str) -> String {
+    line.replace(|c: char| c.is_control() && c != '\n', "?")
+}
+
 pub fn write_line(line: &str) {
-    // The line may have texts of a server, which must not control the terminal.
-    let line = line.replace(|c: char| c.is_control() && c != '\n', "?");
-    let _ = writeln!(stdout(), "{line}");
+    let _ = writeln!(stdout(), "{}", printable(line));
 }
 
 /// Whether to carry out the plan that was just shown.

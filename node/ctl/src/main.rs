@@ -26,7 +26,7 @@ mod survey;
 
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{CommandFactory, Parser};
 
 use crate::change::Change;
 use crate::cli::{Cli, Command};
@@ -43,9 +43,10 @@ fn main() -> ExitCode {
         let _ = e.print();
         std::process::exit(if e.use_stderr() { UNKNOWN.into() } else { 0 })
     });
+    private::hide_arguments(&client::find_passwords(&Cli::command(), &private::arguments()));
     let failure = if matches!(cli.command, Command::Status { .. }) { UNKNOWN } else { 1 };
     ExitCode::from(run(cli).unwrap_or_else(|why| {
-        eprintln!("ringmaster-ctl: {why}");
+        eprintln!("ringmaster-ctl: {}", console::printable(&why));
         failure
     }))
 }

@@ -45,6 +45,13 @@ fn version() -> String {
     format!("Ringmaster v={number} sha={commit} (Redis {} compatible)", process::REDIS_VERSION)
 }
 
+/// The arguments of the process for [`run`]. Their secrets are gone from the process list afterwards.
+pub fn take_arguments() -> Vec<String> {
+    let args = private::arguments();
+    private::hide_arguments(&config::find_secrets(&args));
+    args
+}
+
 /// Runs the server until it shuts down. `args` are the arguments of the process, without the name of the program.
 pub fn run(args: &[String]) {
     // A core that unwound would leave its siblings serving a part of the keys.

@@ -4,7 +4,5 @@
 static ALLOCATOR: server::Allocator = server::Allocator;
 
 fn main() {
-    let args: Vec<String> =
-        std::env::args_os().skip(1).map(|arg| arg.to_string_lossy().into_owned()).collect();
-    server::run(&args);
+    server::run(&server::take_arguments());
 }

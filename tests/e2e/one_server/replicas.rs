@@ -518,7 +518,7 @@ fn a_replica_stops_before_a_transaction_that_it_cannot_repeat() {
     let (mut link, _) = master.accept().unwrap();
     link.write_all(&bytes).unwrap();
     wait_until("it has stopped", || {
-        client.line("INFO replication").text().contains("stop_reason:NOSUCH fails here")
+        client.line("INFO replication").text().contains("stop_reason:NOSUCH fails here\r\n")
     });
     expect(&mut client, "KEYS *", "*[a]");
     assert_eq!(client.info("slave_priority"), "0", "Sentinel must not promote it");

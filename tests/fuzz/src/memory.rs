@@ -51,3 +51,13 @@ pub fn peak_of<T>(work: impl FnOnce() -> T) -> (T, usize) {
     let result = work();
     (result, (PEAK.get() - before).max(0) as usize)
 }
+
+/// Runs work that has a budget of its own, and checks that its peak stays below `most` bytes. That peak does not count
+/// toward an enclosing [`peak_of`].
+pub fn capped<T>(most: usize, work: impl FnOnce() -> T) -> T {
+    let outer = PEAK.get();
+    let (result, bytes) = peak_of(work);
+    assert!(bytes <= most, "{bytes} bytes of memory");
+    PEAK.set(outer.max(HELD.get()));
+    result
+}

@@ -1,6 +1,6 @@
 //! `export`: the keys of a backup as one RDB file.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::Path;
 
 use config::durable;
@@ -18,7 +18,7 @@ pub fn export(backup: &Path, path: &Path, family: Family) -> Result<()> {
     let backup = Backup::open(backup)?;
     let temporary = &path.with_added_extension("incomplete");
     let write = || {
-        let file = File::create(temporary).map_err(failed(temporary))?;
+        let file = private::create_file(temporary).map_err(failed(temporary))?;
         let mut output = Output::begin(&file, family, &backup.summary, Vec::new());
         backup.read(|database, entry| output.add(database, entry).map_err(failed(temporary)))?;
         output

@@ -61,7 +61,10 @@ pub fn take(session: &mut Session, folder: &Path) -> Result<()> {
     let parts = Vec::from_iter(job.parts.iter().map(describe));
     let write = |name, text: String| {
         let path = folder.join(name);
-        durable::write_atomically(&path, text.as_bytes()).map_err(failed(&path))
+        // The content gets the permissions of the file that it replaces.
+        private::create_file(&path)
+            .and_then(|_| durable::write_atomically(&path, text.as_bytes()))
+            .map_err(failed(&path))
     };
     write(
         INDEX,
@@ -88,7 +91,7 @@ pub fn take(session: &mut Session, folder: &Path) -> Result<()> {
 
 /// Makes an empty folder with the mark of an incomplete backup. Only the files of such a backup are deleted.
 fn prepare(folder: &Path) -> Result<()> {
-    fs::create_dir_all(folder).and_then(|()| durable::sync_folder_of(folder)).map_err(failed(folder))?;
+    private::create_folder(folder).and_then(|()| durable::sync_folder_of(folder)).map_err(failed(folder))?;
     let names = fs::read_dir(folder).map_err(failed(folder))?.flatten();
     let names = Vec::from_iter(names.map(|entry| entry.file_name().to_string_lossy().into_owned()));
     let mark = folder.join(INCOMPLETE);
@@ -178,7 +181,7 @@ impl Job<'_> {
             || format!("{source} refuses SYNC: {}", String::from_utf8_lossy(line[1..].trim_ascii()));
         let mut receiver = SnapshotReceiver::new(Framing::parse(line.trim_ascii()).ok_or_else(refusal)?);
         let (mut file, mut image, mut is_done) =
-            (File::create(&path).map_err(failed(&path))?, Vec::new(), false);
+            (private::create_file(&path).map_err(failed(&path))?, Vec::new(), false);
         while !is_done {
             let bytes = admin.input().fill_buf().ok().filter(|bytes| !bytes.is_empty());
             let bytes = bytes.ok_or_else(|| format!("{source} has stopped in the middle of its snapshot"))?;

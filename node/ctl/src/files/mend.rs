@@ -93,7 +93,7 @@ fn keep(path: &Path) -> io::Result<PathBuf> {
         false => fs::copy(from, to).and_then(|_| sync_like(&File::open(to)?, from)),
     };
     if let Some(folder) = folder {
-        fs::create_dir(&kept)?;
+        private::create_folder(&kept)?;
         for file in fs::read_dir(folder)?.flatten().filter(|entry| entry.path().is_file()) {
             link(&file.path(), &kept.join(file.file_name()))?;
         }
@@ -108,7 +108,7 @@ fn keep(path: &Path) -> io::Result<PathBuf> {
 fn replace(path: &Path, write: impl FnOnce(&File) -> Result<()>) -> Result<()> {
     let path = &path.canonicalize().map_err(failed(path))?;
     let temporary = path.with_added_extension("incomplete");
-    let new = File::create(&temporary).map_err(failed(&temporary))?;
+    let new = private::create_file(&temporary).map_err(failed(&temporary))?;
     let put = || sync_like(&new, path).and_then(|()| durable::rename(&temporary, path));
     write(&new).and_then(|()| put().map_err(failed(path))).inspect_err(|_| drop(fs::remove_file(&temporary)))
 }

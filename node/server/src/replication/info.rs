@@ -1,7 +1,5 @@
 //! Replication in INFO and in the metrics: the role, the master, the replicas and the stream.
 
-use std::fmt::Write as _;
-
 use cluster::Cluster;
 use resp::Reply;
 
@@ -10,6 +8,7 @@ use crate::replication::process::{Failover, first_replica_core, is_whole};
 use crate::replication::replicas::Replica;
 use crate::replication::{Link, MasterReport, Replication, Scope, Stream};
 use crate::telemetry::{Fields, Sample, Samples};
+use crate::telemetry::{shown_host, write_field};
 
 view! {
     /// Reads the state of replication.
@@ -136,7 +135,7 @@ impl ReplicationInfo<'_> {
         let is_required = config.min_replicas_to_write > 0 && config.min_replicas_max_lag > 0;
         fields.min("min_slaves_good_slaves", is_required.then_some(report.good_replicas));
         let lines = report.replicas.iter().map(|replica| {
-            let (ip, port, state) = (&replica.ip, replica.port, replica.state());
+            let (ip, port, state) = (shown_host(&replica.ip), replica.port, replica.state());
             let (offset, lag) = (replica.acked(), self.lag_s(replica));
             format!("ip={ip},port={port},state={state},offset={offset},lag={lag},type=replica")
         });
@@ -151,7 +150,7 @@ impl ReplicationInfo<'_> {
         let silence = master.map(|master| self.seconds_since(master.heard_ms));
         let is_up = master.map(|master| master.link.is_up());
         fields.first("role", if master.is_some() { "slave" } else { "master" });
-        fields.first("master_host", master.map(|master| master.host.clone()));
+        fields.first("master_host", master.map(|master| shown_host(&master.host)));
         fields.first("master_port", master.map(|master| master.port));
         fields.first("master_link_status", is_up.map(|is_up| if is_up { "up" } else { "down" }));
         fields.first("master_last_io_seconds_ago", if is_up == Some(false) { Some(-1) } else { silence });
@@ -245,7 +244,7 @@ impl ReplicaLines {
     /// Appends the lines.
     pub fn write(&self, text: &mut String) {
         for (number, line) in self.0.iter().enumerate() {
-            let _ = write!(text, "slave{number}:{line}\r\n");
+            write_field(text, format_args!("slave{number}"), line);
         }
     }
 }

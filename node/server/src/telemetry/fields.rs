@@ -3,6 +3,9 @@
 //! Each subject adds its own fields in its `info.rs`. The method by which a field is added is the rule that merges the
 //! values of several cores.
 
+use std::fmt::{Display, Write as _};
+use std::net::IpAddr;
+
 use crate::telemetry::value::{MergeRule, Value};
 
 /// A list of fields. All cores must add the same fields in the same order, so a field that does not apply is added as
@@ -60,12 +63,38 @@ impl Fields {
     /// Appends the fields that are present as lines of INFO.
     pub fn write(&self, text: &mut String) {
         for (name, value) in self.shown() {
-            text.push_str(name);
-            text.push(':');
+            let start = text.len();
+            text.extend([name, ":"]);
             value.write(text);
-            text.push_str("\r\n");
+            end_line(text, start);
         }
     }
+}
+
+/// Appends a line of INFO whose name depends on the data.
+pub fn write_field(text: &mut String, name: impl Display, value: impl Display) {
+    let start = text.len();
+    let _ = write!(text, "{name}:{value}");
+    end_line(text, start);
+}
+
+/// Ends the line of INFO that begins at `start`. Nothing in it may begin another line, and some clients split at all
+/// line breaks of Unicode.
+fn end_line(text: &mut String, start: usize) {
+    let breaks = |c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}');
+    if text[start..].contains(breaks) {
+        let line = text.split_off(start).replace(breaks, "_");
+        text.push_str(&line);
+    }
+    text.push_str("\r\n");
+}
+
+/// A host that a client has named. It must not look like a further part of its field, or like `role:master`, which load
+/// balancers look for anywhere in the reply.
+pub fn shown_host(host: &str) -> String {
+    let address =
+        host.split('%').next().filter(|address| address.parse::<IpAddr>().is_ok()).unwrap_or_default();
+    address.to_owned() + &host[address.len()..].replace([':', ',', '='], "_")
 }
 
 #[cfg(test)]

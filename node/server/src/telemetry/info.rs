@@ -1,7 +1,6 @@
 //! The counters of a core as INFO fields and as samples of metrics.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
 use commands::table::CommandRef;
 
@@ -11,6 +10,7 @@ use crate::telemetry::commandlog::LogReason;
 use crate::telemetry::cpu::Cpu;
 use crate::telemetry::run_times::RunTimes;
 use crate::telemetry::stats::{ByCommand, CommandStats};
+use crate::telemetry::write_field;
 use crate::telemetry::{Fields, Sample, Samples, Telemetry, Value};
 
 const BYTES_PER_KILOBYTE: f64 = 1024.0;
@@ -274,9 +274,9 @@ impl ErrorCounts {
     /// Writes section Errorstats.
     pub fn write(&self, text: &mut String) {
         for (code, count) in &self.0 {
-            // Scripts can return any error code, so replace characters that would break the line.
-            let code = code.replace(['#', ':', '\n', '\r'], "_");
-            let _ = write!(text, "errorstat_{code}:count={count}\r\n");
+            // Scripts can return any error code.
+            let code = code.replace(['#', ':'], "_");
+            write_field(text, format_args!("errorstat_{code}"), format_args!("count={count}"));
         }
     }
 }
@@ -286,14 +286,11 @@ pub fn write_commands(commands: &ByCommand, text: &mut String) {
     for (command, stats) in resolve_rows(commands) {
         let us = stats.microseconds;
         let us_per_call = if stats.calls == 0 { 0.0 } else { us as f64 / stats.calls as f64 };
-        let _ = write!(
-            text,
-            "cmdstat_{}:calls={},usec={us},usec_per_call={us_per_call:.2},rejected_calls={},failed_calls={}\r\n",
-            command.full_name(),
-            stats.calls,
-            stats.rejected,
-            stats.failed
+        let counts = format!(
+            "calls={},usec={us},usec_per_call={us_per_call:.2},rejected_calls={},failed_calls={}",
+            stats.calls, stats.rejected, stats.failed
         );
+        write_field(text, format_args!("cmdstat_{}", command.full_name()), counts);
     }
 }
 
@@ -304,8 +301,11 @@ pub fn write_latencies(commands: &ByCommand, percentiles: &[f64], text: &mut Str
         let at =
             |percentile: &f64| format!("p{percentile}={}.000", histogram.value_at_percentile(*percentile));
         let percentiles: Vec<String> = percentiles.iter().map(at).collect();
-        let _ =
-            write!(text, "latency_percentiles_usec_{}:{}\r\n", command.full_name(), percentiles.join(","));
+        write_field(
+            text,
+            format_args!("latency_percentiles_usec_{}", command.full_name()),
+            percentiles.join(","),
+        );
     }
 }
 

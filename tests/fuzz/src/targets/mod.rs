@@ -7,6 +7,7 @@ mod collections;
 mod config;
 mod http;
 mod hyperloglog;
+mod languages;
 mod nodes_conf;
 mod operations;
 mod rdb_file;
@@ -50,4 +51,7 @@ pub const TARGETS: &[Target] = &[
     collections::ZSET,
     stream::TARGET,
     hyperloglog::TARGET,
+    languages::PATH,
+    languages::QUERY,
+    languages::EXPRESSION,
 ];

@@ -16,6 +16,7 @@ use crate::ingress::follow::commands::Commands;
 use crate::ingress::follow::failover::end_failover;
 use crate::ingress::follow::install::install;
 use crate::ingress::follow::{FollowHost, with_cores};
+use crate::ingress::import::without_error;
 use crate::process::settings;
 use crate::replication::process::{Failover, Shared, Source, is_whole};
 use crate::replication::{Link, MasterReport};
@@ -64,7 +65,8 @@ pub(super) async fn run(host: Rc<RefCell<impl FollowHost>>, id: u64) {
         notice!("Connecting to PRIMARY {name}:{port}");
         let start = Instant::now();
         let Err(ended) = follower.link(&name, port).await;
-        let stopped = if let Ended::Unusable(why) = &ended { Some(why.clone()) } else { None };
+        let stopped =
+            if let Ended::Unusable(why) = &ended { Some(without_error(why).to_owned()) } else { None };
         let is_current = follower.with_source(|source| {
             source.disconnect();
             let master = &mut source.master;

@@ -92,7 +92,12 @@ pub(super) fn takes_writes(core: &impl ApplyImport) -> bool {
 /// Says that the command with this `name` has failed, as part of a sentence.
 pub(super) fn describe_failure(name: &[u8], error: &Error) -> String {
     let hint = if name.eq_ignore_ascii_case(b"select") { "; see the directive databases" } else { "" };
-    format!("{} fails here ({error}){hint}", name[..name.len().min(64)].escape_ascii())
+    format!("{} fails here{hint} ({error})", name[..name.len().min(64)].escape_ascii())
+}
+
+/// The same without the error, which may quote keys and values.
+pub(super) fn without_error(failure: &str) -> &str {
+    failure.split_once(" (").map_or(failure, |(start, _)| start)
 }
 
 /// The row for a command of another server; `None` if it only frames or serves the stream.
