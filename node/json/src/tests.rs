@@ -183,7 +183,7 @@ fn random_changes_give_what_they_give_on_a_tree() {
 #[test]
 fn a_layout_indents_each_level() {
     let mut text = String::new();
-    Layout { indent: "_", newline: "/", space: "+" }.write(
+    Layout { indent: "_", newline: "/", space: "+", ..Layout::default() }.write(
         node(r#"{"a":[1,[]],"b":{}}"#).value(),
         0,
         &mut text,
