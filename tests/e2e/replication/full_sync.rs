@@ -1,6 +1,6 @@
 //! Full synchronization as seen by clients, and the state that it transfers in addition to keys.
 
-use kit::{Client, Process, run, wait_until};
+use kit::{Client, Process, ringmaster, run, wait_until};
 
 use crate::nodes::{Implementation, ask, attach};
 
@@ -111,4 +111,19 @@ fn a_new_replica_knows_what_moves() {
     client.line("READONLY");
     client.line("ASKING");
     assert!(client.line("MGET {foo}here {foo}gone").text().starts_with("TRYAGAIN "));
+}
+
+#[test]
+fn a_replica_that_lost_power_while_loading_is_listed_once_when_it_is_back() {
+    let master = ringmaster(1, &["--bootstrap", "yes", "--repl-diskless-sync-delay", "0"]);
+    let _silent = [1, 2].map(|count| {
+        let mut replica = Client::connect(master.port);
+        replica.line(&format!("REPLCONF listening-port {count} capa eof capa node:{}", "a".repeat(40)));
+        replica.send(b"PSYNC ? -1\r\n");
+        wait_until("it has the snapshot", || {
+            master.log().matches("Waiting for REPLCONF ACK").count() == count
+        });
+        replica
+    });
+    wait_until("only the new connection is left", || master.info("slave0").contains("port=2,"));
 }

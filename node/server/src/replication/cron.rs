@@ -128,7 +128,9 @@ impl Heartbeat<'_> {
             stream
                 .replicas
                 .of_core(self.env.index())
-                .filter(|replica| replica.is_dead(now_ms, timeout_ms))
+                .filter(|replica| {
+                    replica.is_dead(now_ms, timeout_ms) || stream.replicas.is_abandoned(replica)
+                })
                 .cloned()
                 .collect()
         });

@@ -238,6 +238,11 @@ impl Replicas {
         replica.node.and_then(|id| self.of_node(id)).is_some_and(|newest| !std::ptr::eq(newest, replica))
     }
 
+    /// Whether that has happened while it was loading. Nothing is sent to it then, so no error would end the connection.
+    pub(super) fn is_abandoned(&self, replica: &Replica) -> bool {
+        replica.stage == ReplicaState::Loading && self.is_superseded(replica)
+    }
+
     /// See [`Replicas::find`].
     pub fn get(&mut self, core: u16, index: u32) -> Option<&mut Replica> {
         self.all.iter_mut().find(|replica| (replica.core, replica.index) == (core, index))
