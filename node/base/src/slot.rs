@@ -11,6 +11,7 @@ pub struct Slot(u16);
 
 impl Slot {
     /// The slot with this number, or `None` when it is not below [`SLOT_COUNT`].
+    #[inline]
     pub const fn new(number: u16) -> Option<Slot> {
         if (number as usize) < SLOT_COUNT { Some(Slot(number)) } else { None }
     }
@@ -19,11 +20,13 @@ impl Slot {
     pub const ZERO: Slot = Slot(0);
 
     /// The slot's number, below [`SLOT_COUNT`], as an index.
+    #[inline]
     pub const fn index(self) -> usize {
         self.0 as usize
     }
 
     /// The slot's number as used in packets and replies.
+    #[inline]
     pub const fn number(self) -> u16 {
         self.0
     }

@@ -136,10 +136,11 @@ pub fn resolve_handovers(siblings: &mut [Cluster], now: u64) {
     let ids: Vec<NodeId> = siblings.iter().map(Cluster::my_id).collect();
     let mut orphans: BTreeMap<(usize, usize), Vec<Slot>> = BTreeMap::new();
     for slot in Slot::all() {
-        let named = |node: &Cluster| {
-            let owner = node.nodes[node.slots.owner(slot)?].id;
-            ids.iter().position(|id| *id == owner)
-        };
+        let owner = |node: &Cluster| node.slots.owner(slot).map(|owner| node.nodes[owner].id);
+        if siblings.windows(2).all(|pair| owner(&pair[0]) == owner(&pair[1])) {
+            continue;
+        }
+        let named = |node: &Cluster| owner(node).and_then(|owner| ids.iter().position(|id| *id == owner));
         let named: Vec<Option<usize>> = siblings.iter().map(named).collect();
         let epoch = |i: &usize| siblings[*i].myself().config_epoch;
         let claimers: Vec<usize> = (0..ids.len()).filter(|i| named[*i] == Some(*i)).collect();

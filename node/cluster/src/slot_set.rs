@@ -42,7 +42,11 @@ fn slots_in(words: impl Iterator<Item = u64>, skipped: u16) -> impl Iterator<Ite
 
 /// The slots of `bits` that are not in `others`.
 pub(crate) fn without(bits: &SlotBits, others: &SlotBits) -> SlotBits {
-    std::array::from_fn(|i| bits[i] & !others[i])
+    let mut rest = *bits;
+    for (bytes, other) in rest.as_chunks_mut().0.iter_mut().zip(words_of(others)) {
+        *bytes = (u64::from_le_bytes(*bytes) & !other).to_le_bytes();
+    }
+    rest
 }
 
 fn numbered(number: u16) -> Slot {
@@ -51,11 +55,9 @@ fn numbered(number: u16) -> Slot {
 
 impl FromIterator<Slot> for SlotSet {
     fn from_iter<I: IntoIterator<Item = Slot>>(slots: I) -> SlotSet {
-        let mut set = SlotSet::default();
-        for slot in slots {
-            set.insert(slot);
-        }
-        set
+        let mut words = [0; SLOT_COUNT / 64];
+        slots.into_iter().for_each(|slot| words[slot.index() / 64] |= 1 << (slot.index() % 64));
+        SlotSet::from_words(&words, 0)
     }
 }
 

@@ -160,15 +160,22 @@ const NOTED_PACKED: usize = 16;
 impl<F: Format> Snapshot<F> {
     /// Starts a snapshot of the current keys in `slots`. If `compress` is set, strings are compressed.
     pub fn new(mut format: F, keys: &Databases, slots: SlotSet, compress: bool) -> Snapshot<F> {
-        let chosen = || Slot::all().filter(|slot| slots.contains(*slot));
-        let count = keys.sum(|keys| chosen().map(|slot| keys.slot_len(slot)).sum()) as u64;
-        let tables = keys.of(0).into_iter().flat_map(|keys| chosen().map(|slot| keys.slot(slot)));
-        let first =
-            tables.fold((0, 0), |(len, expires), table| (len + table.len(), expires + table.expires()));
+        let (mut parts, mut count, mut first) = (Vec::new(), 0, (0, 0));
+        for (db, id) in keys.ids() {
+            let Some(keys) = keys.by_id(id) else { continue };
+            // A slot that is empty now has nothing to write, whatever it gets later.
+            let mut slots_left = SlotSet::new();
+            for slot in keys.slots_with_keys().filter(|slot| slots.contains(*slot)) {
+                slots_left.set(slot, true);
+                count += keys.slot_len(slot) as u64;
+                if db == 0 {
+                    first = (first.0 + keys.slot_len(slot), first.1 + keys.slot_expires(slot));
+                }
+            }
+            parts.push(Part { id, db, slots_left, keys_to_skip: HashMap::new() });
+        }
         let mut out = Writer::new(compress);
         format.begin(first.0 as u64, first.1 as u64, &mut out);
-        let part = |(db, id)| Part { id, db, slots_left: slots.clone(), keys_to_skip: HashMap::new() };
-        let mut parts: Vec<Part> = keys.ids().map(part).collect();
         parts.sort_by_key(|part| Reverse(part.db));
         let noted_limits =
             Limits { set_max_listpack_entries: NOTED_PACKED, set_max_intset_entries: 0, ..Limits::default() };

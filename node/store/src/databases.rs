@@ -149,6 +149,11 @@ impl Databases {
         self.sum(|keys| keys.slot_len(slot))
     }
 
+    /// The slots that have keys, once for each database that has some.
+    pub fn all_slots_with_keys(&self) -> impl Iterator<Item = Slot> {
+        self.each().flat_map(|(_, keys)| keys.slots_with_keys())
+    }
+
     /// The keyspace of a database, if it has one.
     pub fn of(&self, db: DbIndex) -> Option<&Keyspace> {
         match db == self.selected_index {

@@ -279,7 +279,7 @@ impl Index {
     }
 
     pub(crate) fn doubt_all_slots(&mut self) {
-        Slot::all().for_each(|slot| self.doubt_slot(slot));
+        (self.doubted, self.is_complete, self.scanning) = (SlotSet::full(), false, None);
     }
 
     /// Whether it has read all slots.
@@ -332,9 +332,9 @@ impl Index {
         while let Some(slot) = self.doubted.next(from) {
             self.doubted.set(slot, false);
             from = slot.index();
-            let start = name_of(slot, b"");
-            if keys.slot_len(slot) > 0 || self.first_name(&start).is_some() {
-                return Some((slot, Scan::Documents(start)));
+            let start = slot.number().to_be_bytes();
+            if keys.slot_len(slot) > 0 || !self.ids.is_empty() && self.first_name(&start).is_some() {
+                return Some((slot, Scan::Documents(name_of(slot, b""))));
             }
         }
         self.is_complete = true;

@@ -118,9 +118,7 @@ pub fn delete_slots(host: &mut impl ChangeKeys, slots: &SlotSet) {
 /// own. The slots that this node is `importing` stay. Returns whether the owner of every slot with keys is now certain.
 pub fn delete_unowned_keys(host: &mut impl ChangeKeys, since: u64, importing: &SlotSet) -> bool {
     let KeyReader { cluster, data, .. } = host.key_reader();
-    let mut with_keys = SlotSet::default();
-    let slots = Slot::all().filter(|slot| data.keys.total_in_slot(*slot) > 0 && !importing.contains(*slot));
-    slots.for_each(|slot| with_keys.extend(slot, slot));
+    let with_keys = data.keys.all_slots_with_keys().filter(|slot| !importing.contains(*slot)).collect();
     let unowned = cluster.unowned_slots(&with_keys, since);
     if !unowned.confirmed.is_empty() {
         probe::mark(Mark::SuccessorDeletesImportedKeys);

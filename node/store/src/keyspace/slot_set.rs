@@ -20,7 +20,13 @@ impl SlotSet {
         SlotSet(Box::new([0; WORDS]))
     }
 
+    /// The set of all slots.
+    pub fn full() -> SlotSet {
+        SlotSet(Box::new([u64::MAX; WORDS]))
+    }
+
     /// Adds or removes `slot`.
+    #[inline]
     pub fn set(&mut self, slot: Slot, member: bool) {
         let bit = 1 << (slot.index() % 64);
         let word = &mut self.0[slot.index() / 64];

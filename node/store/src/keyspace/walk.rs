@@ -61,6 +61,16 @@ impl Keyspace {
         self.totals.keys.next_filled(from)
     }
 
+    /// The slots that have keys, in no particular order. Hidden slots are among them.
+    pub fn slots_with_keys(&self) -> impl Iterator<Item = Slot> {
+        let hidden = self.totals.hidden.as_ref().map(|hidden| &hidden.totals);
+        [&self.totals].into_iter().chain(hidden).flat_map(|totals| {
+            std::iter::successors(totals.keys.next_filled(0), |slot| {
+                totals.keys.next_filled(slot.index() + 1)
+            })
+        })
+    }
+
     /// A uniformly random key. `random` returns 64 random bits per call.
     pub fn random_key(&self, random: &mut impl FnMut() -> u64) -> Option<(Slot, EntryRef<'_>)> {
         let rank = (u128::from(random()) * u128::from(self.totals.keys.total())) >> 64;

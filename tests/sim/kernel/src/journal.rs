@@ -70,11 +70,9 @@ impl Journal {
 
     /// Adds bytes to the digest.
     pub fn digest(&mut self, bytes: &[u8]) {
-        for chunk in bytes.chunks(8) {
-            let mut word = [0xff; 8];
-            word[..chunk.len()].copy_from_slice(chunk);
-            self.digest_number(u64::from_le_bytes(word));
-        }
+        let (words, rest) = bytes.as_chunks();
+        words.iter().for_each(|word| self.digest_number(u64::from_le_bytes(*word)));
+        self.digest_number(rest.iter().fold(1, |word, byte| word << 8 | u64::from(*byte)));
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::NodeId;
 use cluster::wire::{Body, HEADER_LEN, Packet, decode};
-use cluster::{Cluster, Flags, SLOT_BYTES, SlotBits, slots_of};
+use cluster::{Cluster, Flags, SLOT_BYTES, SlotBits, SlotSet, slots_of};
 
 use crate::world::World;
 
@@ -20,6 +20,8 @@ pub struct Checks {
     claims: BTreeMap<u64, Vec<(NodeId, Box<SlotBits>)>>,
     /// The last claim of each node.
     last: BTreeMap<NodeId, (u64, Box<SlotBits>)>,
+    /// The same with its moved slots. Most events leave it as it is.
+    checked: BTreeMap<NodeId, (u64, SlotSet)>,
     broken: Option<String>,
     /// Slots that were migrated. Their owners are only checked at the end. The target of a migration chooses a new
     /// epoch without asking others. Another node may do the same, even its own replica in an election, so epochs can be
@@ -39,6 +41,7 @@ impl Default for Checks {
             votes: BTreeSet::new(),
             claims: BTreeMap::new(),
             last: BTreeMap::new(),
+            checked: BTreeMap::new(),
             broken: None,
             moved: [0; SLOT_BYTES],
             longest_in_minority: 0,
@@ -66,6 +69,11 @@ impl Checks {
 
     /// Checks the claim of a node.
     pub(crate) fn claims(&mut self, Claim { id, epoch, slots }: Claim) {
+        if self.checked.get(&id).is_some_and(|checked| checked.0 == epoch && checked.1 == slots) {
+            return;
+        }
+        self.checked.insert(id, (epoch, slots.clone()));
+        let slots = slots.bits();
         let serves: &SlotBits = &std::array::from_fn(|i| slots[i] & !self.moved[i]);
         if let Some((before_epoch, before)) = self.last.get(&id) {
             if *before_epoch == epoch && **before == *serves {
@@ -104,14 +112,14 @@ impl Checks {
 pub struct Claim {
     id: NodeId,
     epoch: u64,
-    slots: Box<SlotBits>,
+    slots: SlotSet,
 }
 
 impl Claim {
     pub(crate) fn of(brain: &Cluster) -> Claim {
         let me = brain.myself();
-        let slots = if me.is_master() { me.slots.bits() } else { [0; SLOT_BYTES] };
-        Claim { id: me.id, epoch: me.config_epoch, slots: Box::new(slots) }
+        let slots = if me.is_master() { me.slots.clone() } else { SlotSet::default() };
+        Claim { id: me.id, epoch: me.config_epoch, slots }
     }
 }
 
@@ -154,6 +162,9 @@ impl World {
             owners.map(|node| node.master.and_then(|master| brain.node(master)).unwrap_or(node).id).collect();
         let serves = brain.is_ok() && brain.myself().is_master();
         let (here, away): (Vec<NodeId>, Vec<NodeId>) = voters.iter().partition(|id| talks_to(id));
+        if away.is_empty() && self.nodes[i].unreachable_voters.is_empty() {
+            return Ok(());
+        }
         let answered = |id: &NodeId| {
             let at = brain.find_node(*id).map_or(0, |node| node.pong_received.min(node.data_received));
             self.nodes[i].world_time(at)

@@ -40,9 +40,9 @@ impl World {
             let keys: Vec<_> = KEYS
                 .map(|key| (slot, key))
                 .into_iter()
-                .filter(|key| self.moves.keys[from].remove(key))
+                .filter(|key| self.moves.keys_mut(from).remove(key))
                 .collect();
-            self.moves.keys[heir].extend(keys);
+            self.moves.keys_mut(heir).extend(keys);
             self.share_keys(from);
         }
         self.share_keys(heir);
@@ -74,6 +74,9 @@ impl World {
                 let (all, lacking) =
                     self.outcome.moved_slots.entry(exception.unwrap_or(&"no exception")).or_default();
                 (*all, *lacking) = (*all + 1, *lacking + u64::from(lacks_keys));
+                if lacks_keys {
+                    self.trace(|_| format!("node {i}: slot {slot} lacks keys: {exception:?}"));
+                }
                 if lacks_keys && exception.is_none() {
                     let who: Vec<usize> =
                         (0..self.nodes.len()).filter(|i| self.moves.count(*i, slot) > 0).collect();

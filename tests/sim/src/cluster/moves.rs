@@ -12,6 +12,7 @@
 //! Migrations have their own random generator, so that they do not change the course of a seed otherwise.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use base::{NodeId, Slot};
 use cluster::{Cluster, MoveNote, Owner, Random, SetSlot, SlotSet};
@@ -37,8 +38,8 @@ pub struct Moves {
     pub(crate) touched: SlotSet,
     /// Slots among them that may lose keys, with the first reason.
     pub(crate) exceptions: BTreeMap<Slot, &'static str>,
-    /// The keys of these slots, by node.
-    pub(crate) keys: Vec<BTreeSet<(Slot, u8)>>,
+    /// The keys of these slots, by node. A replica shares the set of its master, which it takes at every tick.
+    pub(crate) keys: Vec<Rc<BTreeSet<(Slot, u8)>>>,
     /// For each node: the master whose open slots it knows as a replica, and since when.
     pub(crate) informed: Vec<Option<(NodeId, u64)>>,
     /// For each node: the slots that moved into or out of its shard without waiting for it, since it was last in sync.
@@ -52,7 +53,7 @@ impl Moves {
     /// No migrations yet, for this number of nodes.
     pub(crate) fn new(random: Random, nodes: usize) -> Moves {
         let [touched, busy] = std::array::from_fn(|_| SlotSet::default());
-        let (keys, informed) = (vec![BTreeSet::new(); nodes], vec![None; nodes]);
+        let (keys, informed) = ((0..nodes).map(|_| Rc::default()).collect(), vec![None; nodes]);
         Moves {
             random,
             touched,
@@ -92,11 +93,16 @@ impl Moves {
         KEYS.iter().filter(|key| self.keys[i].contains(&(slot, **key))).count() as u64
     }
 
+    /// The keys of node `i`, to change them.
+    pub(crate) fn keys_mut(&mut self, i: usize) -> &mut BTreeSet<(Slot, u8)> {
+        Rc::make_mut(&mut self.keys[i])
+    }
+
     /// Deletes the keys of `slots` on node `i`.
     pub(crate) fn delete(&mut self, i: usize, slots: &[Slot]) {
         if !self.keys[i].is_empty() {
             let gone: BTreeSet<&Slot> = slots.iter().collect();
-            self.keys[i].retain(|(slot, _)| !gone.contains(slot));
+            self.keys_mut(i).retain(|(slot, _)| !gone.contains(slot));
         }
     }
 }
@@ -267,7 +273,7 @@ impl World {
             };
             let up = (0..self.nodes.len()).filter(|i| self.nodes[*i].cluster.as_ref().is_some_and(has));
             for i in up.chain(down.iter().copied()) {
-                self.moves.keys[i].extend(KEYS.map(|key| (slot, key)));
+                self.moves.keys_mut(i).extend(KEYS.map(|key| (slot, key)));
             }
             for (keys, missed) in self.moves.keys.iter().zip(&mut self.moves.missed) {
                 if !keys.contains(&(slot, KEYS[0])) {
@@ -362,9 +368,9 @@ impl World {
             return false;
         }
         if self.moves.keys[source].contains(&(slot, key)) {
-            self.moves.keys[target].insert((slot, key));
+            self.moves.keys_mut(target).insert((slot, key));
             self.share_keys(target);
-            self.moves.keys[source].remove(&(slot, key));
+            self.moves.keys_mut(source).remove(&(slot, key));
             self.share_keys(source);
         }
         true
@@ -427,9 +433,9 @@ impl World {
             }
             TransferStep::Paused(since) => {
                 self.moves.delete(target, slots);
-                let had = self.moves.keys[source].iter().filter(|(slot, _)| slots.contains(slot));
-                let had: Vec<(Slot, u8)> = had.copied().collect();
-                self.moves.keys[target].extend(had);
+                let keys = slots.iter().flat_map(|slot| KEYS.map(|key| (*slot, key)));
+                let had: Vec<(Slot, u8)> = keys.filter(|key| self.moves.keys[source].contains(key)).collect();
+                self.moves.keys_mut(target).extend(had);
                 self.share_keys(target);
                 self.tell_replicas(target, MoveNote::Offered(from), slots);
                 TransferStep::Requested(since, now)

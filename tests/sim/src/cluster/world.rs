@@ -141,7 +141,12 @@ impl World {
             self.run(self.now + 500)?;
             match self.not_converged() {
                 None if !self.moves.under_way() => return Ok(()),
-                Some(why) if self.now >= deadline => return Err(format!("no convergence: {why}")),
+                Some(why) if self.now >= deadline => {
+                    for (i, node) in self.nodes.iter().enumerate() {
+                        self.trace(|_| format!("node {i} ends with:\n{}", node.conf));
+                    }
+                    return Err(format!("no convergence: {why}"));
+                }
                 None | Some(_) => {}
             }
         }

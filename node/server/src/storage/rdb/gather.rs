@@ -164,7 +164,7 @@ impl Gathered {
 pub fn reconcile_slots(host: &mut (impl HasGatherer + ClusterEvents)) {
     let mut gatherer = host.gatherer();
     gatherer.keep_aside(&gatherer.ownership().foreign_slots(), "of other nodes, and are left out");
-    let with_keys = Slot::all().filter(|slot| gatherer.ownership().has_keys_in(*slot)).collect();
+    let with_keys = gatherer.data.keys().all_slots_with_keys().collect();
     gatherer.cluster.reconcile_keys(&with_keys, gatherer.env.bus_now());
     host.apply_cluster_effects();
 }
@@ -186,8 +186,7 @@ impl Gatherer<'_> {
         if let Some(Dump { holding, .. }) = stamped.filter(|_| !is_from_aof) {
             return (holding.clone(), holding.all_slots());
         }
-        let mut own =
-            Holding::whole(0, Slot::all().filter(|slot| self.ownership().has_keys_in(*slot)).collect());
+        let mut own = Holding::whole(0, self.data.keys().all_slots_with_keys().collect());
         // Even about empty slots: a sibling may have a part of a copy, with keys that were deleted since.
         if is_from_aof && !is_adopted && (!own.slots.is_empty() || self.data.dirty() > 0) {
             own = Holding::whole(FROM_AOF, Slot::all().collect());
