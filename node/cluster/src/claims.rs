@@ -31,6 +31,15 @@ impl Cluster {
         let doubted = &self.slots.not_claimed;
         self.nodes[sender].slots.bits() != *claimed
             || !doubted.is_empty() && slots_of(claimed).any(|slot| doubted.contains(slot))
+            || self.slots_left_with_replicas(sender).next().is_some()
+    }
+
+    /// The slots that still count as claimed by a former master which now follows `master`, in another shard than this.
+    fn slots_left_with_replicas(&self, master: NodeIndex) -> impl Iterator<Item = Slot> {
+        let replicas =
+            self.nodes[master].replicas.iter().filter(|replica| !self.same_shard(**replica, self.me));
+        let slots = replicas.flat_map(|replica| self.nodes[*replica].slots.iter());
+        slots.filter(|slot| !self.slots.not_claimed.contains(*slot))
     }
 
     /// The slots of `node`, without those that it has stopped claiming.
@@ -54,11 +63,15 @@ impl Cluster {
         if self.loses_to_set(claimer, owners) {
             return self.claim_lost_to_set(claimer);
         }
-        // A slot in doubt goes to any claimer, but one that has been replaced may remember it from long ago.
+        // A slot in doubt goes to any claimer, but one that has been replaced may remember it from long ago. That
+        // matters only where its keys are. Other nodes would never learn the slots of a shard's second master.
         let row = &self.nodes[claimer];
         let is_replaced = !self.slots.not_claimed.is_empty() && row.is_ringmaster && self.has_successor(row);
         let is_outdated = |slot: Slot| {
-            is_replaced && self.slots.not_claimed.contains(slot) && self.slots.owner(slot) != Some(claimer)
+            is_replaced
+                && self.slots.not_claimed.contains(slot)
+                && (self.is_in_doubt(slot) || self.is_arriving(slot))
+                && self.slots.owner(slot) != Some(claimer)
         };
         for slot in slots_of(&new).filter(|slot| !is_outdated(*slot)).collect::<Vec<_>>() {
             self.apply_claim(claimer, epoch, slot, my_master, &mut taken);
@@ -67,6 +80,9 @@ impl Cluster {
         for slot in slots_of(&without(&expected.bits(), claimed)) {
             self.handle_missing_claim(claimer, epoch, slot);
         }
+        // A replica claims nothing, so it would keep them for ever, with the epoch of its master.
+        let left: Vec<Slot> = self.slots_left_with_replicas(claimer).collect();
+        left.into_iter().for_each(|slot| _ = self.slots.not_claimed.insert(slot));
         // The new epoch of a master that has been replaced would take all slots from its successor.
         if taken.contested && !self.may_be_replaced() {
             self.bump_epoch();
@@ -107,8 +123,7 @@ impl Cluster {
         if !wins {
             return;
         }
-        let is_arriving = self.importing_from(slot).is_some() || self.is_offered(slot);
-        let kept_keys = self.myself().is_master() && self.is_in_doubt(slot) && !is_arriving;
+        let kept_keys = self.myself().is_master() && self.is_in_doubt(slot) && !self.is_arriving(slot);
         if owner == Some(self.me) && self.is_claimed_to_collect(slot, claimer) {
             self.slots.importing.insert(slot, claimer);
         } else if owner == Some(self.me) || kept_keys {
@@ -130,6 +145,10 @@ impl Cluster {
         self.slots.rebind(&mut self.nodes, slot, claimer);
         self.todo.update_state = true;
         self.save_later(is_ours);
+    }
+
+    fn is_arriving(&self, slot: Slot) -> bool {
+        self.importing_from(slot).is_some() || self.is_offered(slot)
     }
 
     /// Whether `claimer` may not know yet that this node imported `slot` from its shard: it may have taken a new epoch

@@ -39,6 +39,8 @@ pub enum CommandError {
     SlotHasKeys(Slot),
     /// SETSLOT NODE on a target that has not heard the claim of its source.
     SourceUnheard(Slot),
+    /// SETSLOT MIGRATING or IMPORTING with another master of this shard.
+    TargetInMyShard,
     /// SETSLOT sent to a replica.
     SetSlotOnReplica,
     /// SETSLOT with an unknown action or too few arguments.
@@ -117,6 +119,9 @@ impl fmt::Display for CommandError {
                 f,
                 "ERR Can't assign hashslot {slot} to a different node while I still hold keys for this hash slot."
             ),
+            E::TargetInMyShard => {
+                f.write_str("ERR Both nodes are in one shard. Move the slot with CLUSTER MIGRATESLOTS")
+            }
             E::SourceUnheard(slot) => {
                 write!(f, "TRYAGAIN I have not heard yet that the source owns hash slot {slot}")
             }

@@ -233,6 +233,13 @@ impl Cluster {
         if slots.is_empty() || !self.has_lapsed(0) {
             return;
         }
+        // A second master of the shard has the keys of what it has granted, and gets the time to claim them again.
+        let mut owners = slots.iter().filter_map(|slot| Some(&self.nodes[self.slots.owner(*slot)?]));
+        if owners.any(|owner| owner.is_master() && !owner.is_failed())
+            && !self.has_heard_all_for(0, 2 * self.config.manual_failover_timeout)
+        {
+            return;
+        }
         for &slot in &slots {
             self.slots.rebind(&mut self.nodes, slot, self.me);
         }

@@ -16,6 +16,7 @@ use base::{NodeId, Slot};
 
 use crate::command_error::CommandError;
 use crate::effects::{Effect, Save};
+use crate::key_moves::suspend_undone_imports;
 use crate::node::NodeIndex;
 use crate::slots::Owner;
 use crate::state::Cluster;
@@ -161,6 +162,7 @@ pub fn resolve_handovers(siblings: &mut [Cluster], now: u64) {
     for ((taker, giver), slots) in orphans {
         siblings[taker].take_slots(&slots, ids[giver], now);
     }
+    suspend_undone_imports(siblings);
 }
 
 pub(crate) fn slot_count_text(slots: &[Slot]) -> String {

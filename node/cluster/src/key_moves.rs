@@ -10,6 +10,19 @@ use base::{NodeId, Slot};
 
 use crate::state::Cluster;
 
+/// Called at a start. An ASK from before it is wrong if the source has forgotten the move, or has got its keys back from a
+/// snapshot. MIGRATE would overwrite what a client then writes on the target, so that waits for the next SETSLOT IMPORTING.
+pub(crate) fn suspend_undone_imports(siblings: &mut [Cluster]) {
+    for target in 0..siblings.len() {
+        for slot in siblings[target].slots.importing.clone().into_keys() {
+            let source = siblings.iter().find(|sibling| sibling.serves(slot));
+            if source.is_some_and(|source| source.migrating_to(slot).is_none() || !source.config.has_aof) {
+                siblings[target].note_interrupted_move(slot);
+            }
+        }
+    }
+}
+
 impl Cluster {
     /// Called when a MIGRATE has failed that may have left copies of keys of `slot` on its target, and when one sends
     /// keys of an imported slot back.
@@ -25,6 +38,12 @@ impl Cluster {
     /// The slots of which that is true.
     pub fn interrupted_moves(&self) -> impl Iterator<Item = Slot> {
         self.slots.migrating.keys().copied().filter(|slot| self.is_move_interrupted(*slot))
+    }
+
+    /// The slots of this node of whose keys another one may have copies: those, and the ones that it collects.
+    pub fn unsettled_moves(&self) -> impl Iterator<Item = Slot> {
+        let own = self.slots.migrating.keys().copied().filter(|slot| self.serves(*slot));
+        own.filter(|slot| self.is_move_interrupted(*slot) || self.is_collected(*slot))
     }
 
     /// Whether this node imports `slot` from a shard whose claim it has not heard. It does not know the epochs of the claims

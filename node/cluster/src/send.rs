@@ -42,7 +42,12 @@ impl Cluster {
             message_flags: message_flags | paused,
             process: self.process,
             plan: self.formation.digest,
-            own_flags: if self.config.standard_elections { 0 } else { self.own_flags() },
+            // A node that stands for Redis in the simulator has doubts all the same, so it must not hide them.
+            own_flags: if self.config.standard_elections {
+                self.own_flags() & own_flag::DOUBTS
+            } else {
+                self.own_flags()
+            },
             revision: wire::revision::PROOFS,
         }
     }

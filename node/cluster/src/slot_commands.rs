@@ -147,6 +147,10 @@ impl Cluster {
         if self.nodes[other].is_replica() {
             return Err(CommandError::TargetNotAMaster);
         }
+        // Either may become the replica of the other at any time, and lose its part of the keys.
+        if !matches!(action, SetSlot::Node(_)) && !from_master && self.same_shard(other, self.me) {
+            return Err(CommandError::TargetInMyShard);
+        }
         if matches!(action, SetSlot::Node(_)) && mine && other != self.me && keys_in_slot > 0 {
             return Err(CommandError::SlotHasKeys(slot));
         }

@@ -88,6 +88,14 @@ fn doubts_stay_in_their_shard() {
     check_moves(190, Options { masters: 4, replicas: 1, ..Options::of_seed(190) });
 }
 
+/// With `--small`. 47, 307, 363: some nodes never learned the owner of a slot. 205, 498: a slot lost its keys.
+#[test]
+fn slots_of_former_masters_end_with_one_owner_and_their_keys() {
+    for (seed, masters, replicas) in [(47, 5, 1), (307, 5, 1), (363, 5, 1), (205, 3, 2), (498, 4, 1)] {
+        check_moves(seed, Options { masters, replicas, ..Options::of_seed(seed) });
+    }
+}
+
 #[test]
 fn equal_seeds_make_equal_worlds() {
     let run =

@@ -1,7 +1,7 @@
 //! Failures in the last step of a move between masters with replicas. Node 0 is the source and node 2 the target.
 
 use base::Slot;
-use cluster::{Cluster, Config, Effect, MoveNote, Random, Save, SetSlot};
+use cluster::{Cluster, CommandError, Config, Effect, MoveNote, Random, Save, SetSlot};
 
 use crate::kit::{Net, config};
 use crate::moves::{first_slot, grant_and_take, has_deleted, is_served_by};
@@ -39,6 +39,16 @@ fn replicate(net: &mut Net, replica: usize, slot: Slot, action: SetSlot) {
 fn raise_source_epoch(net: &mut Net) {
     net.with(0, |node, _| node.raise_current_epoch(100));
     net.command(0, "bumpepoch").unwrap();
+}
+
+#[test]
+fn keys_do_not_move_one_by_one_between_two_masters_of_a_shard() {
+    let (net, slot) = cluster();
+    let [own, other] = [0, 2].map(|i| format!("shard-id={}", net.nodes[i].myself().shard_id));
+    let text = net.nodes[0].nodes_conf().replace(&other, &own);
+    let node = Cluster::load(&text, config(0), Random::from_number(1), net.now).unwrap();
+    let migrate_to = |i| node.check_set_slot(slot, SetSlot::Migrating(net.id(i)), 0, false);
+    assert!(matches!([1, 2].map(migrate_to), [Ok(()), Err(CommandError::TargetInMyShard)]));
 }
 
 #[test]

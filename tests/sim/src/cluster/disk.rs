@@ -27,11 +27,6 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Whether any data is not on the disk yet.
-    pub fn lags(&self) -> bool {
-        self.promises.has_unsynced()
-    }
-
     /// Whether data that other nodes rely on is not on the disk yet.
     pub fn has_unsaved_commitments(&self) -> bool {
         !self.promises.has_saved(self.promises.asked())

@@ -26,8 +26,6 @@ pub(crate) const KEYS: [u8; 2] = [0, 1];
 
 // The reasons for which a slot may end without its keys.
 pub(crate) const NOT_AWAITED: &str = "a replica takes over for which the move has not waited";
-const SETSLOT_UNDONE: &str = "a power cut undoes a SETSLOT";
-const TWO_MASTERS: &str = "the tool meets a shard with two masters";
 const BETWEEN_CORES: &str = "only the server simulator moves keys between cores";
 
 /// The state of all migrations.
@@ -68,12 +66,6 @@ impl Moves {
     /// Whether a migration is unfinished.
     pub(crate) fn under_way(&self) -> bool {
         !self.busy.is_empty()
-    }
-
-    /// A host went down before the SETSLOT commands of a tool were on its disk. Since nothing waits for these writes,
-    /// open slots may be forgotten with their keys.
-    pub(crate) fn lose_track(&mut self) {
-        self.busy.clone().iter().for_each(|slot| self.except(slot, SETSLOT_UNDONE));
     }
 
     /// Notes that `slot` may lose keys.
@@ -307,9 +299,6 @@ impl World {
         if self.nodes[asked].stopped {
             return Some((self.now + 100, again(step)));
         }
-        if [source, target].into_iter().any(|i| self.has_competing_master(i)) {
-            self.moves.except(slot, TWO_MASTERS);
-        }
         let done = match step {
             0 => !self.is_on_the_move(slot) && self.set_slot(asked, slot, SetSlot::Importing(from)),
             1 => self.set_slot(asked, slot, SetSlot::Migrating(to)),
@@ -328,7 +317,10 @@ impl World {
     /// Runs CLUSTER SETSLOT on node `i`, and on its replicas first. Returns false if it is refused or the node is down.
     pub(crate) fn set_slot(&mut self, i: usize, slot: Slot, action: SetSlot) -> bool {
         let keys = self.moves.count(i, slot);
-        let allowed = |brain: &Cluster| brain.check_set_slot(slot, action, keys, false).is_ok();
+        // The server refuses it during an atomic migration.
+        let allowed = |brain: &Cluster| {
+            !brain.is_granted(slot) && brain.check_set_slot(slot, action, keys, false).is_ok()
+        };
         if !self.nodes[i].cluster.as_ref().is_some_and(allowed) || !self.replicas_follow(i, &[slot]) {
             return false;
         }
@@ -374,17 +366,6 @@ impl World {
             self.share_keys(source);
         }
         true
-    }
-
-    /// Whether another node considers itself the master of the same shard as master `i`. A claim between the two counts as
-    /// a failover, and not as the end of a move.
-    fn has_competing_master(&self, i: usize) -> bool {
-        let shard = |i: usize| {
-            let myself = self.nodes[i].cluster.as_ref()?.myself();
-            myself.is_master().then_some(myself.shard_id)
-        };
-        let of = shard(i);
-        of.is_some() && (0..self.nodes.len()).any(|other| other != i && shard(other) == of)
     }
 
     /// Whether any node has `slot` open. The tool requires that to be fixed first.

@@ -123,6 +123,8 @@ impl World {
             node_timeout: self.options.node_timeout,
             fast_failure_detection: self.options.fast,
             standard_elections: self.options.standard_every.is_some_and(|n| process.is_multiple_of(n)),
+            // The keys of moves survive a power cut here, as with `appendfsync always`.
+            syncs_set_slot: self.options.moves,
             ..Config::default()
         };
         let id = self.random.node_id();

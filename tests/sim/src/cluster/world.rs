@@ -94,8 +94,11 @@ pub fn run_seed(seed: u64, options: Options) -> Result<Outcome, String> {
     world.run_until_whole()?;
     world.outcome.healed_in_ms = world.now - healed_at;
     if world.options.moves {
-        world.fix_slots();
-        world.run(world.now + 5000)?;
+        // SETSLOT is refused while a replica synchronizes, so the operator tries again.
+        for wait_ms in [1000, 4000] {
+            world.fix_slots();
+            world.run(world.now + wait_ms)?;
+        }
         world.run_until_whole()?;
         if let Some(why) = world.wrong_after_moves() {
             return Err(format!("after the repair: {why}"));
