@@ -205,11 +205,11 @@ impl SlotGiver<'_> {
         &mut self,
         name: NodeId,
         slots: &SlotSet,
-        tables: Vec<(DbIndex, Slot, SlotTable)>,
+        mut tables: Vec<(DbIndex, Slot, SlotTable)>,
         waits: &[(SessionId, Blocked)],
         to: u16,
     ) {
-        let moved = memory_of_tables(&tables);
+        let moved = memory_of_tables(&mut tables);
         let epoch = self.cluster.current_epoch();
         let (mut handover, allocated) = allocator::measure_allocation(|| {
             let blocked = waits.iter().map(|(session, wait)| (*session, wait.copied())).collect();
@@ -329,10 +329,13 @@ pub fn collect_moving_slots(host: &mut (impl HandoverHost + Coordinate), cores: 
 }
 
 /// The memory of tables that go to another core, in bytes. With many keys it is an estimate.
-fn memory_of_tables(tables: &Vec<(DbIndex, Slot, SlotTable)>) -> isize {
+fn memory_of_tables(tables: &mut Vec<(DbIndex, Slot, SlotTable)>) -> isize {
     const MEASURED_KEYS: usize = 16 * 1024;
     let count: usize = tables.iter().map(|(_, _, table)| table.len()).sum();
     let samples = |table: &SlotTable| (table.len() * MEASURED_KEYS).div_ceil(count);
-    let keys: usize = tables.iter().map(|(_, _, table)| table.memory_usage(samples(table))).sum();
+    let keys: usize = tables
+        .iter_mut()
+        .map(|(_, _, table)| table.memory_usage(samples(table)) + table.spare_bytes(samples(table)))
+        .sum();
     allocator::bytes_of(tables) + keys as isize
 }

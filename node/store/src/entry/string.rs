@@ -7,6 +7,7 @@ use bytes::{Bytes, BytesMut};
 use super::Entry;
 use super::layout::Form;
 use super::raw::Shape;
+use crate::slab::footprint;
 use crate::types::int::IntText;
 use crate::value::Value;
 
@@ -101,6 +102,19 @@ impl Entry {
             return result;
         }
         self.edit_short(len, edit)
+    }
+
+    /// The room that [`Entry::edit_bytes`] has reserved beyond a long string. A shared blob does not tell.
+    pub(crate) fn spare_bytes(&mut self) -> usize {
+        if self.raw.flags().form() != Form::Blob {
+            return 0;
+        }
+        // SAFETY: `self` is borrowed exclusively, and the payload of this form is a `Bytes`.
+        let blob: &mut Bytes = unsafe { self.raw.payload().as_mut() };
+        let owned = mem::take(blob).try_into_mut();
+        let spare = owned.as_ref().map_or(0, |bytes| footprint(bytes.capacity()) - footprint(bytes.len()));
+        *blob = owned.map_or_else(|shared| shared, BytesMut::freeze);
+        spare
     }
 
     /// [`Entry::edit_bytes`] for a string that is not stored as a blob.

@@ -5,6 +5,7 @@ use base::Slot;
 use super::changes::ChangeList;
 use super::fenwick::Fenwick;
 use super::slot_set::SlotSet;
+use crate::StrRef;
 use crate::entry::{Entry, EntryRef};
 use crate::table::Table;
 use crate::types::Hash;
@@ -52,6 +53,16 @@ impl SlotTable {
     pub fn memory_usage(&self, looks: usize) -> usize {
         let seen: usize = self.iter().take(looks).map(EntryRef::memory_usage).sum();
         self.table.memory_bytes() + seen * self.len() / self.len().clamp(1, looks.max(1))
+    }
+
+    /// What [`SlotTable::memory_usage`] leaves out: the room for long strings to grow. It is estimated in the same way.
+    pub fn spare_bytes(&mut self, looks: usize) -> usize {
+        let long =
+            self.table.iter().take(looks).filter(|entry| matches!(entry.string(), Some(StrRef::Blob(_))));
+        let keys: Vec<Vec<u8>> = long.map(|entry| entry.key().to_vec()).collect();
+        let seen: usize =
+            keys.iter().filter_map(|key| Some(self.table.get_mut(key)?.update(Entry::spare_bytes))).sum();
+        seen * self.len() / self.len().clamp(1, looks.max(1))
     }
 
     /// All entries.
