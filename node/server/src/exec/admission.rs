@@ -132,10 +132,11 @@ impl Admission<'_> {
             }
         }
         // Routing does not stop commands without keys, such as FLUSHALL and SCAN.
-        if self.cluster.config().synchronous
-            && flags & (table::WRITE | table::READONLY) != 0
-            && self.cluster.may_be_replaced()
-        {
+        let is_doubtful = match self.cluster.config().synchronous {
+            true => flags & (table::WRITE | table::READONLY) != 0 && self.cluster.may_be_replaced(),
+            false => self.cluster.may_be_stale() && flags & table::WRITE != 0,
+        };
+        if is_doubtful {
             probe::mark(Mark::DoubtfulMasterRefusesCommand);
             return Some(DOWN);
         }
