@@ -83,6 +83,8 @@ marks! {
     TransactionFollowsKey,
     /// A core makes a cross-core transaction wait.
     TransactionIsPostponed,
+    /// DBSIZE or KEYS finds keys on two cores after an interrupted MIGRATE.
+    IngressLeavesOutCopies,
     /// A migration or a pause takes the lock first, so that no script is halfway.
     ObstacleTakesLock,
     /// A cross-core transaction makes a core take slots ahead of its other messages.
@@ -315,6 +317,8 @@ marks! {
     ShutdownHandsOver,
     /// A core cannot store its data at a shutdown.
     ShutdownCannotStore,
+    /// A script of the ingress is refused at a start, because some core has not loaded its data.
+    ScriptMeetsLoadingCore,
 }
 
 /// What the simulator has installed.

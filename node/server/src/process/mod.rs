@@ -197,7 +197,10 @@ impl Process {
         };
         let locations = (0..cores).map(location).collect();
         let listeners = Listeners::none(cores);
-        Process::new("0".repeat(40), None, Api::IoUring, listeners, config, Users::default(), locations)
+        let process =
+            Process::new("0".repeat(40), None, Api::IoUring, listeners, config, Users::default(), locations);
+        process.loading.store(0, Ordering::Relaxed);
+        process
     }
 
     /// What the rings of the cores are made with.
@@ -399,6 +402,11 @@ impl Process {
     /// Notes that a core has loaded its data. Returns whether it was the last one.
     pub fn core_is_ready(&self) -> bool {
         self.loading.fetch_sub(1, Ordering::Relaxed) == 1
+    }
+
+    /// Whether some core has yet to load its data.
+    pub fn is_starting(&self) -> bool {
+        self.loading.load(Ordering::Relaxed) > 0
     }
 
     /// The ID of the next entry in the command log for `why`.

@@ -13,7 +13,7 @@ use config::{Config, DisklessLoad};
 use crate::storage::load_options::KeyCounts;
 use crate::telemetry::value::Value;
 
-const LOADING: Error = Error::new("LOADING Redis is loading the dataset in memory");
+pub const LOADING: Error = Error::new("LOADING Redis is loading the dataset in memory");
 
 /// The progress of loading.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -31,7 +31,7 @@ mod streams;
 mod tests;
 
 pub use load_options::{ExistingKeys, ExpiredPolicy, OPEN_SLOTS, Progress};
-pub use load_progress::{HasLoadState, LoadState, Loading, shows_old_data};
+pub use load_progress::{HasLoadState, LOADING, LoadState, Loading, shows_old_data};
 pub use recovery::recover_files;
 pub use snapshots::{HasSnapshotter, Snapshotter, slots_where};
 pub use staged_load::{InstallHost, StagedLoad, StagedPart};

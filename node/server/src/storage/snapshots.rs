@@ -92,7 +92,7 @@ impl Snapshotter<'_> {
         F: Format + 'static,
         F::Progress: 'static,
     {
-        let slots = slots.unwrap_or_else(|| slots_where(|_| true));
+        let slots = slots.unwrap_or_else(SlotSet::full);
         let image =
             Snapshot::new(format, self.data.keys(), slots, self.env.config().persistence.rdbcompression);
         self.data.begin_snapshot(Box::new(image), on_flush)

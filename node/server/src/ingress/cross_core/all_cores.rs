@@ -14,6 +14,7 @@ use crate::client::gather::{PartialReply, ReplyMerge};
 use crate::client::reply_queue::to_bytes;
 use crate::cluster_node::standalone;
 use crate::coordinator::{Coordinate, Cores};
+use crate::ingress::cross_core::copies::without_copies;
 use crate::ingress::cross_core::keys::{Outcome, Request, run_as_job};
 use crate::ingress::cross_core::{LocateKeys, RunAcrossCores};
 use crate::ingress::fan_out::{
@@ -25,13 +26,16 @@ use crate::scripts::{HasInternalClient, with_internal_client};
 /// Runs a command on whole databases.
 pub(super) fn run_on_all_keys(host: &mut impl RunAcrossCores, request: Request<'_>, merge: Merge) -> Outcome {
     host.settle_moving_slots(&host.all_cores());
+    let counts_keys = matches!(merge, Merge::Sum | Merge::Join);
     let merge = match merge {
         Merge::Random => ReplyMerge::RandomNonNull(host.random_mut().next_u64()),
         _ => reply_merge(merge, host.env().config(), &Args::new(request.words)),
     };
-    let (_, parts) = run_on_each_core(host, request);
+    let (cores, parts) = run_on_each_core(host, request);
     let mut whole = PartialReply::new(merge, parts.len());
-    parts.into_iter().find_map(|part| whole.add(&part.resp, request.proto)).unwrap_or_default().into()
+    let whole =
+        parts.into_iter().find_map(|part| whole.add(&part.resp, request.proto)).unwrap_or_default().into();
+    if counts_keys { without_copies(host, request, &cores, whole) } else { whole }
 }
 
 /// Runs a data command on all cores, as one call. Returns the cores whose keys the ingress shows, and their outcomes.

@@ -23,6 +23,7 @@ use crate::mesh::sized_message::Parcel;
 use crate::migration::Migration;
 use crate::process::env::Env;
 use crate::scripts::{HasScripts, Scripting};
+use crate::storage::LOADING;
 
 /// How many cores are asked for one key. The limit breaks a loop of cores that each take the other for the owner.
 const HOPS_MAX: usize = 64;
@@ -190,6 +191,11 @@ pub fn admit_across_cores(
         (demand.command, Question { coordinator: host.env().index(), demand, context, is_unmoved: false });
     if confirmed_slot(host, command, args).is_some() {
         return Ok(());
+    }
+    // It could write here, and then come to a core that refuses it.
+    if command.is_script() && demand.may_refuse && host.env().process().is_starting() {
+        probe::mark(Mark::ScriptMeetsLoadingCore);
+        return Err(Obstacle::State(LOADING));
     }
     // A message touches no data, and scripts send many.
     let spans = plan_of(host.env(), command, args).is_some() && !command.has(table::PUBSUB);

@@ -6,10 +6,12 @@
 //! - `whole`: refuses a request that could be applied in part.
 //! - `keys`, `lend`: data commands on named keys.
 //! - `all_cores`, `scan`: commands on whole databases, and commands about the server.
+//! - `copies`: the keys that two cores have after an interrupted MIGRATE.
 //! - `blocked`: commands that wait for keys of several slots.
 
 mod all_cores;
 mod blocked;
+mod copies;
 mod keys;
 mod lend;
 mod locate;

@@ -1,0 +1,61 @@
+//! The keys that an interrupted MIGRATE has left on two cores. The ingress lists and counts each of them once.
+
+use std::collections::BTreeSet;
+
+use base::key_slot;
+use base::probe::{self, Mark};
+use resp::{ParsedReply, Reply};
+
+use crate::ingress::cross_core::RunAcrossCores;
+use crate::ingress::cross_core::keys::{Outcome, Request};
+use crate::mesh::sized_message::Parcel;
+
+/// Corrects the merged reply of `cores` to DBSIZE or KEYS.
+pub(super) fn without_copies(
+    host: &mut impl RunAcrossCores,
+    request: Request<'_>,
+    cores: &[u16],
+    whole: Outcome,
+) -> Outcome {
+    let copies = count_copies(host, request, cores);
+    if copies == 0 {
+        return whole;
+    }
+    probe::mark(Mark::IngressLeavesOutCopies);
+    let Some(merged) = ParsedReply::of(&whole.resp).filter(|merged| merged.error().is_none()) else {
+        return whole;
+    };
+    let mut reply = Reply::new(request.proto);
+    match merged.integer() {
+        Some(size) => reply.integer(size - copies as i64),
+        None => {
+            let keys: BTreeSet<&[u8]> = merged.elements().filter_map(ParsedReply::string).collect();
+            reply.array(keys.len());
+            keys.into_iter().for_each(|key| reply.bulk(key));
+        }
+    }
+    reply.into()
+}
+
+/// How many keys `cores` have that the owner of their slot has too.
+fn count_copies(host: &mut impl RunAcrossCores, request: Request<'_>, cores: &[u16]) -> usize {
+    let db = request.context.db;
+    let unmoved = host.visit_cores(cores, |core| {
+        Parcel::new(|| {
+            let (cluster, mut names) = (core.locator().cluster(), Vec::new());
+            for slot in cluster.unsettled_moves() {
+                let entries = core.data().keys().of(db).into_iter().flat_map(|keys| keys.slot(slot).iter());
+                names.extend(entries.map(|entry| entry.key().to_vec()));
+            }
+            names
+        })
+    });
+    let unmoved: Vec<Vec<u8>> = unmoved.into_iter().flat_map(Parcel::open).collect();
+    if unmoved.is_empty() {
+        return 0;
+    }
+    let found = host.visit_cores(cores, |core| {
+        unmoved.iter().filter(|key| core.data().keys().get_in(db, key_slot(key), key).is_some()).count()
+    });
+    found.into_iter().sum::<usize>() - unmoved.len()
+}
