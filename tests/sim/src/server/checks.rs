@@ -15,7 +15,7 @@ use super::books::{Books, Effect, Outcome, Reading, Sent, Source, Stamp, Write};
 use super::connection::{Command, Node, Value};
 use super::history::{Aof, End, Ending, Files, History};
 use super::setup::Setup;
-use super::tally::{AOF_HOLE, Exception, FIRST_AOFS, JUST_EXPIRED, OLD_TIME, TWO_COPIES};
+use super::tally::{AOF_HOLE, Exception, FIRST_AOFS, JUST_EXPIRED, OLD_TIME};
 use super::topology::View;
 
 pub const WRITES_STAY: &str = "acknowledged writes are there";
@@ -328,6 +328,18 @@ pub fn write_was_allowed(write: &Write, refuses_since: Option<Stamp>) {
     require(REFUSES, is_allowed, || format!("{write} is accepted without enough replicas"));
 }
 
+/// Checks that a master with replicas has begun a move only if none may have replaced it. `states` are its replies to
+/// CLUSTER INFO just before and after. Slots without a working owner are another reason for which a cluster is down.
+pub fn move_was_allowed(source: &View, states: [&Value; 2]) {
+    let is_unsure = |info: &Value| {
+        info.field("cluster_state") == "fail" && info.number("cluster_slots_ok") == SLOT_COUNT as i64
+    };
+    let has_replicas = source.others.iter().any(|other| other.master.as_ref() == Some(&source.myself.id));
+    require(ONE_OWNER, !(has_replicas && states.into_iter().all(is_unsure)), || {
+        format!("{} gives slots away although a replica may have replaced it", source.node)
+    });
+}
+
 /// Checks a write that has been refused.
 pub fn refused_write_is_unseen(write: &Write, reply: &Value) {
     let is_unseen = write.outcome != Outcome::Applied && write.reached.iter().all(Option::is_none);
@@ -374,7 +386,9 @@ pub fn request_ends(node: Node, request: &Command, waited: Duration) {
 
 /// Checks a connection that a running server has closed. `is_ending`: an order of the operator calls for that.
 pub fn connection_may_end(setup: &Setup, history: &History, node: Node, request: &Command, is_ending: bool) {
-    let has_faults = !history.outages.is_empty() || !history.ends.is_empty() || history.has_resyncs;
+    // A shorter outage neither has a master replaced, nor makes it give up.
+    let has_faults =
+        history.outage() >= Duration::from_millis(500) || !history.ends.is_empty() || history.has_resyncs;
     let is_unconfirmed = setup.is_synchronous && (has_faults || history.has_demanded_replicas);
     let has_reason = is_ending || history.has_resets || history.has_disk_errors || is_unconfirmed;
     require(ENDS, has_reason, || format!("{node} has closed the connection instead of answering {request}"));
@@ -406,11 +420,10 @@ pub fn exit_has_a_reason(machine: usize, code: Option<i32>, is_asked: bool, file
 }
 
 /// Checks the replies to KEYS and, in the same transaction, to DBSIZE, which also counts keys that have just expired.
-pub fn keys_count_once(history: &History, sent: Duration, keys: &[Value], size: i64) {
+pub fn keys_count_once(history: &History, keys: &[Value], size: i64) {
     let mut distinct = BTreeSet::new();
     let twice = keys.iter().find(|key| !distinct.insert(key.text()));
-    let copies = TWO_COPIES.when(history.has_copies(sent));
-    require_or(KEYS_COUNT_ONCE, twice.is_none(), copies, || format!("KEYS lists {twice:?} twice"));
+    require(KEYS_COUNT_ONCE, twice.is_none(), || format!("KEYS lists {twice:?} twice"));
     let surplus = size - keys.len() as i64;
     let exception = JUST_EXPIRED.when((0..=history.other_keys.len() as i64).contains(&surplus));
     require_or(KEYS_COUNT_ONCE, surplus == 0, exception, || {
@@ -419,12 +432,9 @@ pub fn keys_count_once(history: &History, sent: Duration, keys: &[Value], size: 
 }
 
 /// Checks the reply to DBSIZE, for a database whose records have at `most` so many keys.
-pub fn size_is_possible(history: &History, sent: Duration, size: i64, most: usize) {
+pub fn size_is_possible(history: &History, size: i64, most: usize) {
     let most = most + history.other_keys.len();
-    let copies = TWO_COPIES.when(history.has_copies(sent));
-    require_or(KEYS_COUNT_ONCE, size <= most as i64, copies, || {
-        format!("DBSIZE is {size}, of {most} possible keys")
-    });
+    require(KEYS_COUNT_ONCE, size <= most as i64, || format!("DBSIZE is {size}, of {most} possible keys"));
 }
 
 /// Checks the reply to a GET that was sent after the key's time was over. A stalled core still has the time from before.

@@ -149,6 +149,10 @@ impl Client {
     /// Reads a record from a replica, which must have what WAIT has counted.
     async fn read_replica(&mut self, record: usize) -> Option<()> {
         let replica = self.replica(record).await?;
+        self.read_from(replica, record).await
+    }
+
+    async fn read_from(&mut self, replica: Node, record: usize) -> Option<()> {
         let request = {
             let books = self.world.books.borrow();
             match books.records[record].crosses_slots() && is_log(books.records[record].kind) {
@@ -341,9 +345,13 @@ pub async fn slow_script(world: &'static World, step: Step, dice: &mut Dice) {
     }
     let write = Request { record, operation: Operation::Add { side: 0 }, padding: dice.scale(1, 4000) };
     let requests = [write, Request::new(record, script), write];
-    // The first request finds the owner.
-    client.send(&[write]).await;
-    client.send(&requests[dice.below(2)..dice.between(2, 3)]).await;
+    // The first request finds the owner. After a deletion, the script has to create its keys.
+    client.send(&[if dice.chance(40) { Request::new(record, Operation::Delete) } else { write }]).await;
+    let node = client.route(record);
+    if !client.send(&requests[dice.below(2)..dice.between(2, 3)]).await && world.setup.has_replicas() {
+        // It looks what has become of its script, even if that node has been replaced.
+        client.read_from(node, record).await;
+    }
 }
 
 /// A client that does nothing but run scripts, as the worker of a job queue does. Each takes long enough for something to

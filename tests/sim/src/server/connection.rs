@@ -240,13 +240,17 @@ impl Connection {
 
     /// Runs `commands` between MULTI and EXEC, and returns the reply to EXEC.
     pub async fn transaction(&mut self, commands: &[&str]) -> Option<Value> {
-        let lines = ["MULTI"].iter().chain(commands).chain(&["EXEC"]);
-        let commands: Vec<Command> = lines.map(Command::from).collect();
+        self.pipeline(&[&["MULTI"], commands, &["EXEC"]].concat()).await?.pop()
+    }
+
+    /// Sends `commands` at once, and returns their replies.
+    pub async fn pipeline(&mut self, commands: &[&str]) -> Option<Vec<Value>> {
+        let commands: Vec<Command> = commands.iter().map(Command::from).collect();
         self.send(&commands);
-        let mut last = None;
+        let mut replies = Vec::new();
         for command in &commands {
-            last = Some(self.read(command).await?);
+            replies.push(self.read(command).await?);
         }
-        last
+        Some(replies)
     }
 }

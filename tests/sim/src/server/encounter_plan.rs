@@ -29,22 +29,32 @@ const ENCOUNTERS: &[Encounter] = &[
     (&[Workers], &[Workers, ReadReplica], &[Pair], |setup| setup.is_synchronous && !setup.allows_cross_slot),
     (&[MigrateKeys], &[Consumer], &[Single], |_| true),
     (&[MigrateKeys], &[SlowScript], &[Pair, Replicated], suspends_scripts_on_slow_links),
+    (&[MoveSlots], &[SlowScript], &[Masters, Pair], suspends_scripts_on_slow_links),
+    (&[MoveSlots], &[Census, Client, Stall], &[Single], |setup| !setup.appendonly),
     (&[MoveSlots], &[Flush], &[Masters], |_| true),
-    (&[MoveSlots], &[Client], &[Masters], |setup| has_only_snapshots(setup) && setup.cores == 1),
+    (&[MoveSlots], &[Client, Scripts], &[Masters], |setup| has_only_snapshots(setup) && setup.cores == 1),
     (&[MoveSlots], &[FullDisk, FailingDisk], &[Masters], |setup| setup.appendonly && setup.cores == 1),
     (&[Resync], &[SlowScript], &[Pair], suspends_scripts_on_slow_links),
+    (&[Resync], &[PowerCut], &[Pair], |setup| setup.appendonly),
+    (&[Failover], &[SlowScript], &[Pair], |setup| !setup.scripts_block()),
     (&[Failover], &[SlowScript, Workers, ReadReplica], &[Pair], |_| true),
     (&[Failover], &[Client, Delay], &[Replicated], |setup| setup.replicas() > 1),
     (ENDS, &[LimitMemory, Cache], &[Single], |setup| setup.appendonly),
     (&[Kill, Shutdown], &[Cache, Cut], &[Pair], |setup| has_only_snapshots(setup) && !setup.is_synchronous),
     (ENDS, &[SlowScript, Workers, Flush, MoveSlots], &[Masters, Pair, Pair, Replicated], |_| true),
+    (&[Kill, PowerCut], &[Cut, Flush, MoveSlots], &[Pair], |_| true),
+    (&[Stop, Cut], &[SlowScript], &[Masters], |setup| !setup.scripts_block()),
     (&[Flush, Resync], &[ReadFollower, SlowScript], &[Followed], |_| true),
     (&[AbortShutdown, Hang], &[Stop, Workers], &[Single], |_| true),
 ];
 
 /// Directives that make an operation last longer, or leave the roles as they are. A run has about half of them.
-const TUNING: &[(&str, &str)] =
-    &[("key-load-delay", "500"), ("rdb-key-save-delay", "500"), ("shutdown-failover", "no")];
+const TUNING: &[(&str, &str)] = &[
+    ("key-load-delay", "500"),
+    ("rdb-key-save-delay", "500"),
+    ("shutdown-failover", "no"),
+    ("repl-diskless-sync-delay", "1"),
+];
 
 fn has_only_snapshots(setup: &Setup) -> bool {
     !setup.appendonly && setup.has_save_points
@@ -58,17 +68,17 @@ fn suspends_scripts_on_slow_links(setup: &Setup) -> bool {
 pub fn draw(dice: &mut Dice) -> Plan {
     let (operations, others, shapes, fits) = dice.pick(ENCOUNTERS);
     let setup = draw_setup(dice.pick(shapes), fits, dice);
-    let (operation, others) =
-        (dice.pick(operations), [Client, dice.pick(others), dice.pick(others), dice.pick(others)]);
+    let (operation, first) = (dice.pick(operations), dice.below(others.len()));
+    let others = [Client, others[first], others[(first + 1) % others.len()], dice.pick(others)];
     // What a move has left in the files shows only in a crash.
     let crashes = MOVES.contains(&operation)
         && !setup.has_replicas()
-        && dice.chance(if has_only_snapshots(&setup) { 80 } else { 40 });
+        && dice.chance(if has_only_snapshots(&setup) || others.contains(&FullDisk) { 80 } else { 40 });
     let rounds =
         if MOVES.contains(&operation) && !crashes { dice.between(5, 10) } else { dice.between(2, 4) };
-    let mut steps = vec![step(Client, Duration::ZERO, Duration::from_millis(50), 0, dice)];
+    let mut steps = vec![Step::new(Client, Duration::ZERO, Duration::from_millis(50), 0, dice)];
     for _ in 0..rounds {
-        steps.push(step(Settle, Duration::ZERO, Duration::ZERO, 0, dice));
+        steps.push(Step::new(Settle, Duration::ZERO, Duration::ZERO, 0, dice));
         steps.extend(draw_round(&setup, operation, &others, crashes, dice));
     }
     Plan { setup, steps }
@@ -85,33 +95,39 @@ fn draw_round(
     // About as long as the operation takes.
     let window = dice.micros(4000, 40_000) + 10 * setup.link_delay + 4 * setup.fsync_delay;
     let (at, machine) = (window + dice.micros(1000, 100_000), dice.below(setup.machines));
-    let length = if operation == Hang { 2 * setup.node_timeout } else { dice.micros(20_000, 600_000) };
-    let mut steps = vec![step(operation, at, length, machine, dice)];
+    let is_outage = matches!(operation, Hang | Stop | Cut);
+    let length = if is_outage { 2 * setup.node_timeout } else { dice.micros(20_000, 600_000) };
+    let times = if operation.repeats() && !crashes { dice.between(1, 2) } else { 1 };
+    let mut steps = vec![Step { times, ..Step::new(operation, at, length, machine, dice) }];
     // The end of a process is followed by a start.
     for moment in [at].into_iter().chain(ENDS.contains(&operation).then_some(at + length)) {
         for &action in others {
             let (before, during) = (moment - part(dice, window / 4), moment + part(dice, window));
             let (from, length) = match action {
+                PowerCut => (during + dice.micros(100_000, 1_000_000), window),
+                // A process is not ready at once.
+                Flush | MoveSlots if moment > at => (during + dice.micros(1000, 500_000), window),
+                // The other nodes notice an outage only after the node timeout.
+                SlowScript if is_outage => (during + setup.node_timeout + part(dice, length / 4), length / 8),
                 SlowScript => (during, dice.micros(60_000, 300_000)),
                 Cut => (before, dice.micros(3_000_000, 4_000_000)),
-                BackgroundSave | FullDisk | FailingDisk | Delay | Stop => (before, 4 * window),
+                LimitMemory | BackgroundSave | FullDisk | FailingDisk | Delay | Stop => (before, 4 * window),
                 _ if action.client_length().is_some() => (before, window),
                 _ => (during, window),
             };
             let machine = if dice.chance(70) { machine } else { dice.below(setup.machines) };
-            steps.push(step(action, from, length, machine, dice));
+            let step = Step::new(action, from, length, machine, dice);
+            let is_aimed = from >= at && !is_outage && !ENDS.contains(&operation) && dice.chance(50);
+            let orders = if operation == MigrateKeys { dice.between(1, 4) } else { 1 };
+            steps.push(if is_aimed { Step { at, orders, ..step } } else { step });
         }
     }
     if crashes {
         let at = at + window * dice.scale(100, 2000) as u32 / 100;
-        steps.push(step(dice.pick(&[Kill, PowerCut]), at, window, machine, dice));
+        steps.push(Step::new(dice.pick(&[Kill, PowerCut]), at, window, machine, dice));
     }
     steps.sort_by_key(|step| step.at);
     steps
-}
-
-fn step(action: Action, at: Duration, length: Duration, machine: usize, dice: &mut Dice) -> Step {
-    Step { action, at, disk_events: 0, times: 1, length, machine, seed: dice.seed() }
 }
 
 fn draw_setup(shape: Shape, fits: fn(&Setup) -> bool, dice: &mut Dice) -> Setup {

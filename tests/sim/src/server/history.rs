@@ -81,8 +81,6 @@ pub struct Move {
     pub span: Span,
     pub is_key_by_key: bool,
     pub is_between_processes: bool,
-    /// A MIGRATE has failed, so that both nodes may have some keys.
-    pub has_copies: bool,
 }
 
 /// An attempt to make a follower the master.
@@ -150,11 +148,6 @@ impl History {
         };
     }
 
-    /// Whether a failed MIGRATE may have left two copies of a key at some time `since`.
-    pub fn has_copies(&self, since: Duration) -> bool {
-        self.moves.iter().any(|moved| moved.has_copies && moved.span.until >= since)
-    }
-
     /// The number of events that may keep a cluster from serving.
     pub fn disturbances(&self) -> usize {
         self.ends.len()
@@ -191,13 +184,7 @@ impl History {
     ) -> usize {
         self.has_handovers |= is_between_processes;
         let span = Span::from_now(Span::OPEN);
-        self.moves.push(Move {
-            slots: slots.to_vec(),
-            span,
-            is_key_by_key,
-            is_between_processes,
-            has_copies: false,
-        });
+        self.moves.push(Move { slots: slots.to_vec(), span, is_key_by_key, is_between_processes });
         self.moves.len() - 1
     }
 }

@@ -48,7 +48,7 @@ pub fn draw(dice: &mut Dice) -> Plan {
         let pause = is_overlapping.then_some((Action::Stop, start, length + Duration::from_secs(3)));
         for (action, at, length) in pause.into_iter().chain(parts) {
             let machine = dice.below(setup.machines);
-            steps.push(Step { action, at, disk_events: 0, times: 1, length, machine, seed: dice.seed() });
+            steps.push(Step::new(action, at, length, machine, dice));
         }
     }
     // Every run ends at rest.

@@ -34,7 +34,7 @@ pub fn draw(dice: &mut Dice, is_synchronous: bool) -> Plan {
     let round_trip = 2 * setup.link_delay + setup.fsync_delay + Duration::from_micros(500);
     let step = |dice: &mut Dice, action, at, length| {
         let machine = dice.below(setup.machines);
-        Step { action, at, disk_events: 0, times: 1, length, machine, seed: dice.seed() }
+        Step::new(action, at, length, machine, dice)
     };
     let action = dice.pick(&[Action::MoveSlots, Action::MigrateKeys]);
     let mut steps = vec![Step { times: dice.between(1, 4), ..step(dice, action, begin, Duration::ZERO) }];

@@ -31,7 +31,8 @@ async fn choose(world: &'static World, machine: usize, dice: &mut Dice) -> Optio
 async fn migrate_slots(world: &'static World, slots: &[(u16, u16)], source: Node, target: &View) {
     let index = world.history.borrow_mut().begin_move(slots, false, source.machine != target.node.machine);
     let ranges: String = slots.iter().map(|(first, last)| format!("{first} {last} ")).collect();
-    world.order(source, format!("CLUSTER MIGRATESLOTS SLOTSRANGE {ranges}NODE {}", target.myself.id)).await;
+    order_move(world, source, &format!("CLUSTER MIGRATESLOTS SLOTSRANGE {ranges}NODE {}", target.myself.id))
+        .await;
     let began = kernel::now();
     while is_migrating(world, source).await {
         checks::require(HEALS, kernel::now() < began + PATIENCE, || {
@@ -40,6 +41,18 @@ async fn migrate_slots(world: &'static World, slots: &[(u16, u16)], source: Node
         kernel::sleep(POLL).await;
     }
     world.history.borrow_mut().moves[index].span.until = kernel::now();
+}
+
+/// Sends the `order` in a pipeline that shows in which state the source has accepted it.
+async fn order_move(world: &'static World, source: Node, order: &str) -> Option<()> {
+    let mut connection = world.begin_order(source, &order.into()).await?;
+    let replies = connection.pipeline(&["CLUSTER NODES", "CLUSTER INFO", order, "CLUSTER INFO"]).await?;
+    let [nodes, before, reply, after] = &replies[..] else { return None };
+    match reply.is_ok() {
+        true => checks::move_was_allowed(&View::parse(source, nodes.text())?, [before, after]),
+        false => kernel::note(format_args!("{source} refuses {order}: {reply}")),
+    }
+    Some(())
 }
 
 /// Whether a node lists an atomic migration that has not ended.
@@ -171,9 +184,7 @@ async fn advance(
             }
             let times_out = std::mem::take(&mut mishaps.timeout);
             if times_out {
-                let history = &mut *world.history.borrow_mut();
-                history.enter_outage(3 * POLL);
-                history.moves.iter_mut().rfind(|moved| moved.is_key_by_key)?.has_copies = true;
+                world.history.borrow_mut().enter_outage(3 * POLL);
                 world.machines[target.node.machine]
                     .running()?
                     .stall_core(usize::from(target.node.port - FIRST_PORT), 3 * POLL);

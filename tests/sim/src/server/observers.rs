@@ -27,7 +27,6 @@ pub async fn census(world: &'static World, step: Step, dice: &mut Dice) -> Optio
             if let Value::Integer(size) = connection.call("DBSIZE").await? {
                 checks::size_is_possible(
                     &world.history.borrow(),
-                    sent.at.time,
                     size,
                     world.books.borrow().most_keys(database),
                 );
@@ -35,7 +34,7 @@ pub async fn census(world: &'static World, step: Step, dice: &mut Dice) -> Optio
         } else if let [Value::Integer(size), Value::Array(keys)] =
             connection.transaction(&["DBSIZE", "KEYS *"]).await?.items()
         {
-            checks::keys_count_once(&world.history.borrow(), sent.at.time, keys, *size);
+            checks::keys_count_once(&world.history.borrow(), keys, *size);
             check_ballast(world, step.machine, database, sent, keys);
         }
         kernel::sleep(step.length / rounds as u32).await;

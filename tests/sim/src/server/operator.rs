@@ -146,11 +146,12 @@ pub async fn limit_memory(world: &'static World, step: Step, dice: &mut Dice) {
     if policy.starts_with("allkeys") {
         world.history.borrow_mut().evictions.push(Span::from_now(Span::OPEN));
     }
-    let rounds = dice.between(1, 10);
+    // A limit far below what is used has keys evicted without any write.
+    let (rounds, divisor) = (dice.between(1, 10), dice.pick(&[1, 1, 2]));
     for _ in 0..rounds {
         if let Some(info @ Value::Text(_)) = world.ask(node, "INFO memory").await {
             let used = info.number("used_memory") - info.number("mem_not_counted_for_evict");
-            let limit = (used + dice.scale(1000, 100_000) as i64 - 10_000).max(1);
+            let limit = (used / divisor + dice.scale(1000, 100_000) as i64 - 10_000).max(1);
             world.order(node, format!("CONFIG SET maxmemory-policy {policy} maxmemory {limit}")).await;
         }
         kernel::sleep(step.length / rounds as u32).await;
@@ -201,7 +202,7 @@ pub async fn fail_over(world: &'static World, dice: &mut Dice) {
     if !replicas.is_empty() && dice.chance(50) {
         replicas = vec![dice.pick(&replicas)];
     }
-    let is_forced = dice.chance(20);
+    let is_forced = dice.chance(30);
     world.history.borrow_mut().has_forced_failovers |= is_forced;
     // With synchronous replication, one failover by itself leaves no replica behind and closes no client.
     let is_alone =

@@ -97,6 +97,9 @@ pub struct Step {
     /// It is then put off until the disk of its machine has changed a directory or synced a file this many times.
     #[serde(default)]
     pub disk_events: usize,
+    /// The same for orders of the operator, so that it meets one phase of an operation.
+    #[serde(default)]
+    pub orders: usize,
     /// How often it is taken, one time after the other.
     pub times: usize,
     /// How long it lasts, or how long the process stays down.
@@ -105,6 +108,13 @@ pub struct Step {
     pub machine: usize,
     /// The seed of all its other choices.
     pub seed: u64,
+}
+
+impl Step {
+    /// A step that is taken once, at its time.
+    pub fn new(action: Action, at: Duration, length: Duration, machine: usize, dice: &mut Dice) -> Step {
+        Step { action, at, disk_events: 0, orders: 0, times: 1, length, machine, seed: dice.seed() }
+    }
 }
 
 /// All that is decided before a run.
@@ -128,7 +138,7 @@ fn weights(setup: &Setup) -> Vec<(Action, usize)> {
         (Action::Cache, 4),
         (Action::Census, only(is_standalone, 8)),
         (Action::Consumer, only(is_standalone, 4)),
-        (Action::Tracker, only(is_standalone, 3)),
+        (Action::Tracker, only(is_standalone, 10)),
         (Action::Subscribers, 3),
         (Action::Save, 5),
         (Action::BackgroundSave, if setup.appendonly { 4 } else { 16 }),
@@ -192,7 +202,7 @@ impl Action {
     }
 
     /// Whether it is so short that it may be taken several times in a row, which makes it more likely to meet another.
-    fn repeats(self) -> bool {
+    pub fn repeats(self) -> bool {
         matches!(
             self,
             Action::MoveSlots
@@ -225,16 +235,16 @@ impl Plan {
     pub fn draw(seed: u64) -> Plan {
         let dice = &mut Dice::new(seed);
         let is_general = seed < encounter_plan::SEEDS.start;
-        if encounter_plan::SEEDS.contains(&seed) || is_general && seed % 10 == 9 {
+        if encounter_plan::SEEDS.contains(&seed) || is_general && seed % 5 >= 2 {
             return encounter_plan::draw(dice);
         }
-        if history_plan::SEEDS.contains(&seed) || is_general && dice.chance(3) {
+        if history_plan::SEEDS.contains(&seed) || is_general && dice.chance(6) {
             return history_plan::draw(dice);
         }
-        let is_synchronous = seed >= FIRST_SYNCHRONOUS_SEED || is_general && dice.chance(5);
+        let is_synchronous = seed >= FIRST_SYNCHRONOUS_SEED || is_general && dice.chance(8);
         if move_plan::SEEDS.contains(&seed)
             || is_synchronous && dice.chance(25)
-            || is_general && dice.chance(2)
+            || is_general && dice.chance(5)
         {
             return move_plan::draw(dice, is_synchronous);
         }
@@ -286,34 +296,17 @@ impl Plan {
             let disk_events = if !is_client && dice.chance(25) { dice.scale(1, 12) } else { 0 };
             let machine = if dice.chance(60) { favorite } else { dice.below(setup.machines) };
             let times = if action.repeats() && dice.chance(50) { dice.between(2, 6) } else { 1 };
-            steps.push(Step { action, at, disk_events, times, length, machine, seed: dice.seed() });
+            steps.push(Step { disk_events, times, ..Step::new(action, at, length, machine, dice) });
         }
         // One client is there all the time.
         let length = steps.iter().map(|step| step.at + step.length).max().unwrap_or_default();
-        let (action, at) = (Action::Client, Duration::ZERO);
-        steps.push(Step {
-            action,
-            at,
-            disk_events: 0,
-            times: 1,
-            length,
-            machine: favorite,
-            seed: dice.seed(),
-        });
+        steps.push(Step::new(Action::Client, Duration::ZERO, length, favorite, dice));
         // It comes last, so that it does not change the other steps of a seed.
         if setup.is_standalone() && dice.chance(30) {
             let other = dice.pick(&steps);
             let (at, length) =
                 (other.at.saturating_sub(dice.micros(1000, 50_000)), dice.micros(20_000, 300_000));
-            steps.push(Step {
-                action: Action::Search,
-                at,
-                disk_events: 0,
-                times: 1,
-                length,
-                seed: dice.seed(),
-                ..other
-            });
+            steps.push(Step::new(Action::Search, at, length, other.machine, dice));
         }
         steps.sort_by_key(|step| step.at);
         Plan { setup, steps }
@@ -347,8 +340,11 @@ fn draw_actions(setup: &Setup, dice: &mut Dice) -> Vec<Action> {
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Step { action, at, disk_events, times, length, machine, .. } = self;
+        let Step { action, at, disk_events, orders, times, length, machine, .. } = self;
         write!(f, "at {:.6} s", at.as_secs_f64())?;
+        if *orders > 0 {
+            write!(f, " and {orders} orders")?;
+        }
         if *disk_events > 0 {
             write!(f, " and {disk_events} disk events")?;
         }

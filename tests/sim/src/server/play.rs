@@ -103,6 +103,10 @@ async fn take(world: &'static World, step: Step) {
     if step.action != Action::KillWhileForming {
         kernel::sleep(step.at).await;
         let events = async {
+            let awaited = world.orders.get() + step.orders;
+            while world.orders.get() < awaited {
+                kernel::sleep(Duration::from_micros(100)).await;
+            }
             for _ in 0..step.disk_events {
                 world.machines[machine].host.disk_event().await;
             }

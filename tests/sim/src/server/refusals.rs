@@ -5,7 +5,7 @@ use kernel::fail;
 use super::books::{Outcome, Record, Write};
 use super::checks::{IN_ORDER, Judge, ONLY_SLOW, REFUSES, WHOLE, WRITES_STAY, require, require_or};
 use super::connection::{Command, Node};
-use super::tally::{CORES_APART, EMPTY_REPLICA};
+use super::tally::{CORES_APART, EMPTY_REPLICA, SPLIT_MOVED};
 
 /// How the errors begin that any request may get.
 const USUAL: &[&str] = &[
@@ -63,6 +63,12 @@ impl Judge<'_> {
         let is_one_of = |starts: &[&str], error: &str| starts.iter().any(|start| error.starts_with(start));
         let hides_keys = write.is_some_and(|write| write.hides_keys);
         if error.starts_with("UNBLOCKED") {
+            return Outcome::Unknown;
+        }
+        let may_have_left =
+            self.history.has_handovers && record.crosses_slots() && error.starts_with("MOVED");
+        if let Some(write) = write.filter(|write| write.is_split && may_have_left) {
+            self.excuse(SPLIT_MOVED, write);
             return Outcome::Unknown;
         }
         if let (Some(error), Some(write)) = (error.strip_prefix(HALFWAY), write) {

@@ -423,6 +423,7 @@ impl Pending {
                     checks::write_was_allowed(write, world.machines[node.machine].refuses_since.get());
                     write.confirm(self.sent.at.time, world.stamp());
                 }
+                Outcome::Unknown if write.is_split => _ = write.over.get_or_insert(world.stamp()),
                 Outcome::Unknown => {}
                 Outcome::Refused => {
                     checks::refused_write_is_unseen(write, reply);

@@ -9,7 +9,8 @@ use kernel::count;
 
 use super::books::{Outcome, Write};
 use super::checks::{
-    CURRENT, DELETES_STAY, HEALS, Judge, KEYS_COUNT_ONCE, PIPELINES, STARTS_AND_EXITS, WHOLE, WRITES_STAY,
+    CURRENT, DELETES_STAY, HEALS, Judge, KEYS_COUNT_ONCE, ONCE, PIPELINES, STARTS_AND_EXITS, WHOLE,
+    WRITES_STAY,
 };
 
 /// A reason for which a promise may not hold.
@@ -61,6 +62,9 @@ exceptions! {
         EMPTY_REPLICA: "a replica serves reads before its first sync",
         REPLICA_IN_MOVE: "a replica serves a slot whose keys are leaving or arriving",
     }
+    ONCE {
+        SPLIT_MOVED: "* a split command is redirected after some of its parts have run",
+    }
     WHOLE {
         SPLIT: "a command that runs for each key or core separately",
         FOREIGN_KEY: "a script fails on an undeclared key of another node",
@@ -72,7 +76,6 @@ exceptions! {
     }
     KEYS_COUNT_ONCE {
         JUST_EXPIRED: "DBSIZE counts keys that have just expired",
-        TWO_COPIES: "* the ingress counts both copies of a key after a failed MIGRATE",
     }
     HEALS {
         OLD_IMPORT: "a node that could not write nodes.conf starts with an old import",

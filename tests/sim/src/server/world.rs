@@ -30,6 +30,8 @@ pub struct World {
     pub master: Cell<usize>,
     /// The operator is changing the master. That is done one at a time as well.
     pub is_handing_over: Cell<bool>,
+    /// How many orders the operator has sent.
+    pub orders: Cell<usize>,
     ticks: Cell<u64>,
 }
 
@@ -45,6 +47,7 @@ impl World {
             is_resharding: Cell::new(false),
             master: Cell::new(0),
             is_handing_over: Cell::new(false),
+            orders: Cell::new(0),
             ticks: Cell::new(0),
             setup,
         }))
@@ -100,12 +103,18 @@ impl World {
     /// The same for an order of the operator, which the report of a failure shows.
     pub async fn order(&'static self, node: Node, command: impl Into<Command>) -> Option<Value> {
         let command = command.into();
-        let mut connection = Connection::open(self, node, 0).await?;
-        kernel::note(format_args!("to {node}: {command}"));
-        let reply = connection.call(command.clone()).await?;
+        let reply = self.begin_order(node, &command).await?.call(command.clone()).await?;
         if reply.error().is_some() {
             kernel::note(format_args!("{node} refuses {command}: {reply}"));
         }
         Some(reply)
+    }
+
+    /// Notes an order, and returns the connection on which it is to be sent.
+    pub async fn begin_order(&'static self, node: Node, command: &Command) -> Option<Connection> {
+        self.orders.set(self.orders.get() + 1);
+        let connection = Connection::open(self, node, 0).await?;
+        kernel::note(format_args!("to {node}: {command}"));
+        Some(connection)
     }
 }
