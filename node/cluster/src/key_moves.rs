@@ -10,13 +10,13 @@ use base::{NodeId, Slot};
 
 use crate::state::Cluster;
 
-/// Called at a start. An ASK from before it is wrong if the source has forgotten the move, or has got its keys back from a
-/// snapshot. MIGRATE would overwrite what a client then writes on the target, so that waits for the next SETSLOT IMPORTING.
+/// Called at a start. An ASK from before it is wrong if a power cut has made the source forget the move. MIGRATE would
+/// overwrite what a client then writes on the target, so that waits for the next SETSLOT IMPORTING.
 pub(crate) fn suspend_undone_imports(siblings: &mut [Cluster]) {
     for target in 0..siblings.len() {
         for slot in siblings[target].slots.importing.clone().into_keys() {
             let source = siblings.iter().find(|sibling| sibling.serves(slot));
-            if source.is_some_and(|source| source.migrating_to(slot).is_none() || !source.config.has_aof) {
+            if source.is_some_and(|source| source.migrating_to(slot).is_none()) {
                 siblings[target].note_interrupted_move(slot);
             }
         }

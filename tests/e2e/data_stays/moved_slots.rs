@@ -238,6 +238,22 @@ fn migrated_keys_are_on_one_core_after_a_save_of_their_target() {
 }
 
 #[test]
+fn an_old_ask_writes_nothing_if_only_the_target_remembers_the_move() {
+    let mut cores = Cores::start(&[]);
+    cores.run(0, &["SET {b}1 old", "SAVE"]);
+    cores.run(1, &[&format!("CLUSTER SETSLOT {B} IMPORTING {}", cores.ask(0, "CLUSTER MYID"))]);
+    cores.crash();
+    let mut client = cores.client(1);
+    client.line("ASKING");
+    assert!(client.line("SET {b}1 lost").to_string().contains("TRYAGAIN"));
+    cores.run(0, &["SET {b}1 new"]);
+    cores.open_slot();
+    cores.send_key(0, "{b}1", "REPLACE");
+    cores.run(1, &["ASKING", "SET {b}2 new"]);
+    assert_eq!(cores.half_moved_values(), ["new", "new", "null"]);
+}
+
+#[test]
 fn a_slot_that_was_saved_in_parts_is_whole_at_its_new_owner() {
     let mut cores = Cores::start(&[]);
     cores.run(0, &["MSET {b}1 old {b}2 old {b}3 old"]);

@@ -2,7 +2,7 @@
 
 use crate::kit::{Net, config};
 use base::{NodeId, Slot};
-use cluster::{ClientTransport, Cluster, Config, Effect, ProcessId, Random, SetSlot, bootstrap};
+use cluster::{ClientTransport, Cluster, Effect, ProcessId, Random, SetSlot, bootstrap};
 
 const NOW: u64 = 1_700_000_000_000;
 
@@ -265,9 +265,9 @@ fn a_start_settles_a_handover_that_was_cut_short() {
 }
 
 #[test]
-fn a_start_suspends_an_import_whose_keys_are_back_on_the_sibling() {
-    for (has_aof, source_remembers) in [(false, false), (false, true), (true, false), (true, true)] {
-        let siblings = (0..2).map(|i| ("127.0.0.1".to_string(), Config { has_aof, ..config(i) })).collect();
+fn a_start_suspends_an_import_that_the_sibling_has_forgotten() {
+    for source_remembers in [false, true] {
+        let siblings = (0..2).map(|i| ("127.0.0.1".to_string(), config(i))).collect();
         let mut nodes = bootstrap(siblings, &mut Random::from_number(9), NOW);
         let (slot, source, target) = (Slot::ZERO, nodes[0].my_id(), nodes[1].my_id());
         nodes[1].set_slot(slot, SetSlot::Importing(source), 0, false, NOW).unwrap();
@@ -275,7 +275,7 @@ fn a_start_suspends_an_import_whose_keys_are_back_on_the_sibling() {
             nodes[0].set_slot(slot, SetSlot::Migrating(target), 0, false, NOW).unwrap();
         }
         cluster::resolve_handovers(&mut nodes, NOW);
-        assert_eq!(nodes[1].is_collected(slot), !(has_aof && source_remembers));
+        assert_eq!(nodes[1].is_collected(slot), !source_remembers);
         nodes[1].set_slot(slot, SetSlot::Importing(source), 0, false, NOW).unwrap();
         assert!(!nodes[1].is_collected(slot));
     }
