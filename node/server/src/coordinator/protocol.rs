@@ -190,7 +190,7 @@ pub trait Coordinate:
     /// Runs `job` on each of `cores`, which must be distinct, and returns the results in that order. A result with
     /// memory of its own must be a `Parcel`.
     fn on_cores<R: Send>(&mut self, cores: &[u16], job: impl Fn(&mut Self) -> R + Sync) -> SmallVec<[R; 4]> {
-        collect_results(self, cores, Runner::OwnThreads, job)
+        collect_results(self, cores, Runner::OwnThreads, &job)
     }
 
     /// Like [`Coordinate::on_cores`], for a short job, or one on a single core. If the cores are held already, this thread
@@ -200,7 +200,7 @@ pub trait Coordinate:
         cores: &[u16],
         job: impl Fn(&mut Self) -> R + Sync,
     ) -> SmallVec<[R; 4]> {
-        collect_results(self, cores, Runner::Visitor, job)
+        collect_results(self, cores, Runner::Visitor, &job)
     }
 
     /// Like [`Coordinate::visit_cores`], for one core.
@@ -350,22 +350,36 @@ enum Runner {
     Visitor,
 }
 
+/// This is compiled for each type of result. `dyn` and plain loops keep these copies few and small.
 fn collect_results<H: Coordinate, R: Send>(
     host: &mut H,
     cores: &[u16],
     runner: Runner,
-    job: impl Fn(&mut H) -> R + Sync,
+    job: &(dyn Fn(&mut H) -> R + Sync),
 ) -> SmallVec<[R; 4]> {
-    if cores.iter().all(|core| *core == host.env().index()) {
-        return cores.iter().map(|_| job(host)).collect();
+    let mut results = SmallVec::new();
+    if cores == [host.env().index()] {
+        results.push(job(host));
+    } else if !cores.is_empty() {
+        let mut places: SmallVec<[Mutex<Option<R>>; 4]> = SmallVec::new();
+        for _ in cores {
+            places.push(Mutex::new(None));
+        }
+        send_job(host, cores, runner, &|host| {
+            let place = &places[place_among(cores, host.env().index())];
+            *place.lock().unwrap_or_else(PoisonError::into_inner) = Some(job(host));
+        });
+        for place in places.as_mut_slice() {
+            if let Ok(Some(result)) = place.get_mut().map(Option::take) {
+                results.push(result);
+            }
+        }
     }
-    let results: SmallVec<[Mutex<Option<R>>; 4]> = cores.iter().map(|_| Mutex::new(None)).collect();
-    send_job(host, cores, runner, &|host| {
-        let place =
-            cores.iter().position(|one| *one == host.env().index()).expect("the job runs on these cores");
-        *results[place].lock().unwrap_or_else(PoisonError::into_inner) = Some(job(host));
-    });
-    results.into_iter().filter_map(|result| result.into_inner().ok().flatten()).collect()
+    results
+}
+
+fn place_among(cores: &[u16], core: u16) -> usize {
+    cores.iter().position(|one| *one == core).expect("the job runs on these cores")
 }
 
 /// Runs a job on siblings with the clock and the modes of this core.

@@ -160,14 +160,18 @@ impl ProcessReplication {
     pub fn with<R>(&self, work: impl FnOnce(&mut Shared) -> R) -> R {
         let shared = &mut *self.shared.lock().unwrap_or_else(PoisonError::into_inner);
         let result = work(shared);
-        let Shared { stream, source, .. } = shared;
+        self.publish(shared);
+        result
+    }
+
+    /// Copies what the cores read without the lock.
+    fn publish(&self, Shared { stream, source, .. }: &Shared) {
         let has_replicas = stream.replicas.connections().next().is_some();
         self.is_used.store(stream.backlog.is_some() || source.is_some() || has_replicas, Relaxed);
         self.has_backlog.store(stream.backlog.is_some(), Relaxed);
         self.is_link_up.store(source.as_ref().is_some_and(|source| source.master.link.is_up()), Relaxed);
         self.good_replicas.store(stream.replicas.good(), Relaxed);
         self.backlog_memory.store(stream.memory(), Relaxed);
-        result
     }
 
     /// Whether the process has a master or replicas, or has had replicas within `repl-backlog-ttl`.
