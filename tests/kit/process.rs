@@ -38,7 +38,8 @@ pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let start = Instant::now();
     while !condition() {
         assert!(start.elapsed() < LIMIT, "waited in vain: {what}");
-        std::thread::sleep(POLL_INTERVAL);
+        // Asking costs the servers more than most tests do, so a long wait asks less often.
+        std::thread::sleep((start.elapsed() / 16).clamp(POLL_INTERVAL, 16 * POLL_INTERVAL));
     }
 }
 
