@@ -53,6 +53,7 @@ impl Reader {
         match bytes.first() {
             None => Ok(Found::Incomplete),
             Some(b'#') => match bytes.iter().take(NOTE_MAX).position(|b| *b == b'\n') {
+                Some(end) if is_overwritten(&bytes[..end]) => Err(BadFormat),
                 Some(end) => Ok(Found::Annotation(end + 1)),
                 None if bytes.len() < NOTE_MAX => Ok(Found::Incomplete),
                 None => Err(BadFormat),
@@ -76,6 +77,12 @@ impl Reader {
     pub fn next(&mut self) {
         self.parser.reset();
     }
+}
+
+/// Damage that begins in an annotation makes the commands up to the next line end look like its text. Servers write only
+/// ASCII there. A person's comment, with a space after the `#`, may be in any encoding.
+fn is_overwritten(annotation: &[u8]) -> bool {
+    annotation.contains(&0) || !annotation.starts_with(b"# ") && str::from_utf8(annotation).is_err()
 }
 
 #[cfg(test)]
@@ -140,6 +147,17 @@ mod tests {
         }
         // The empty file, the end of the annotation, and the end of each command except the last.
         assert_eq!(ends, 4);
+    }
+
+    #[test]
+    fn damage_that_begins_in_an_annotation_does_not_hide_commands() {
+        let file = b"#TS:1\r\n*1\r\n$4\r\nPING\r\n";
+        for (start, byte) in (1..7).flat_map(|start| [(start, 0), (start, 0xf0)]) {
+            let mut damaged = *file;
+            damaged[start..file.len() - 2].fill(byte);
+            assert_eq!(read(&damaged, 100), Err(BadFormat), "{byte} from {start}");
+        }
+        assert_eq!(read(b"# caf\xe9\n#caf\xc3\xa9\n", 100), Ok((Vec::new(), false)));
     }
 
     #[test]
