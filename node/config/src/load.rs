@@ -57,7 +57,13 @@ impl fmt::Display for ConfigError {
         writeln!(f, "\n*** FATAL CONFIG FILE ERROR (Version {}) ***", env!("CARGO_PKG_VERSION"))?;
         if let Some((origin, number, text)) = &self.line {
             writeln!(f, "Reading the configuration file, at line {number} ({origin})")?;
-            writeln!(f, ">>> '{text}'")?;
+            // This often goes to a journal that more people can read than the file.
+            match text.split_once([' ', '\t', '=']) {
+                Some((name, _)) if directives::find(name).is_some_and(|row| row.secret) => {
+                    writeln!(f, ">>> '{name} (redacted)'")?
+                }
+                _ => writeln!(f, ">>> '{text}'")?,
+            }
         }
         write!(f, "{}", self.reason)
     }

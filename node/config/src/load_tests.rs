@@ -69,6 +69,13 @@ fn check_error(text: &str, options: &[&str], quoted: &str, reason: &str) {
 }
 
 #[test]
+fn an_error_does_not_show_a_secret() {
+    check_error("cluster-secret a b", &[], "cluster-secret (redacted)", "wrong number of arguments");
+    let message = load_with(&[], &["--requirepass=hidden"]).unwrap_err();
+    assert!(!message.contains("hidden"), "{message}");
+}
+
+#[test]
 fn syntax() {
     let text = "# comment\n\n  port\t7000 \r\nrequirepass \"\\x41\\\"b c\"\nlogfile ''\n\
                 PIDFILE 'a\\'b'\nmaxmemory 1Kb\n";
