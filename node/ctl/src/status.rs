@@ -13,7 +13,21 @@ use crate::survey::{Group, Node, Survey};
 /// The names of the exit statuses.
 const STATES: [&str; 3] = ["ok", "warning", "critical"];
 
-const OPEN_BUS: &str = "The cluster bus is open to other hosts. Set cluster-secret on all nodes, or use tls-cluster or a firewall";
+/// Advice that does not change the state: its name in JSON, its text, and whether it applies to a node.
+type Note = (&'static str, &'static str, fn(&Node) -> bool);
+
+const NOTES: [Note; 2] = [
+    (
+        "open_bus",
+        "The cluster bus is open to other hosts. Set cluster-secret on all nodes, or use tls-cluster or a firewall",
+        |node| node.info.text("ringmaster_bus_access") == "open",
+    ),
+    (
+        "refused_links",
+        "Cluster bus links have been refused. If a node is unreachable or does not join, compare cluster-secret and see the log",
+        |node| !["", "0"].contains(&node.info.text("ringmaster_bus_refused_links")),
+    ),
+];
 
 /// The totals of a machine: the name in JSON, the column, and the share of a node that answers.
 type Total = (&'static str, &'static str, fn(&Node) -> u64);
@@ -66,11 +80,11 @@ pub fn show(survey: &Survey, as_json: bool) -> Result<u8> {
             .for_each(|problem| _ = problems.entry(problem).or_default().insert(index));
     }
     let worst = problems.keys().next_back().map_or(0, |problem| problem.severity);
-    // A firewall may protect them, so this does not change the state.
-    let is_open = |machine: &&Group| {
-        answering(survey, machine).any(|node| node.info.text("ringmaster_bus_access") == "open")
-    };
-    let open: Vec<String> = machines.iter().filter(is_open).map(|machine| machine.name.clone()).collect();
+    let notes = NOTES.into_iter().filter_map(|(check, text, applies)| {
+        let concerned = machines.iter().filter(|machine| answering(survey, machine).any(applies));
+        let names: Vec<String> = concerned.map(|machine| machine.name.clone()).collect();
+        (!names.is_empty()).then_some((check, text, names))
+    });
     if as_json {
         let problems = problems.iter().rev().map(|(Problem { severity, check, text }, nodes)| {
             let nodes: Vec<String> = nodes.iter().map(|node| survey.nodes[*node].name()).collect();
@@ -78,7 +92,7 @@ pub fn show(survey: &Survey, as_json: bool) -> Result<u8> {
         });
         let machines: Vec<Value> = machines.iter().map(|machine| describe(survey, machine)).collect();
         let notes = Vec::from_iter(
-            (!open.is_empty()).then(|| json!({ "check": "open_bus", "text": OPEN_BUS, "machines": open })),
+            notes.map(|(check, text, names)| json!({ "check": check, "text": text, "machines": names })),
         );
         say!(
             "{:#}",
@@ -104,8 +118,8 @@ pub fn show(survey: &Survey, as_json: bool) -> Result<u8> {
             some_of(&Vec::from_iter(machines.iter().flat_map(places)))
         );
     }
-    if !open.is_empty() {
-        say!("  note: {OPEN_BUS}\n    on {}", some_of(&open));
+    for (_, text, names) in notes {
+        say!("  note: {text}\n    on {}", some_of(&names));
     }
     let names =
         ["MACHINE", "CORES"].into_iter().chain(TOTALS.map(|(_, column, _)| column)).chain(["VERSION"]);

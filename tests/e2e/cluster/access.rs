@@ -132,6 +132,8 @@ fn the_secret_is_turned_on_rotated_and_turned_off_under_load() {
     for log in servers.each_ref().map(Process::log) {
         assert!(log.matches(WARNING).count() == 1 && !log.contains("t-key"), "{log}");
     }
+    cores[0].line("CONFIG SET cluster-secret mistyped");
+    assert_eq!(status().1, 2, "one machine refuses links, and the others are open");
 }
 
 /// Writes to each process, and expects each message at all of them.
