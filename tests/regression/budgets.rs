@@ -85,6 +85,26 @@ fn requests_that_multiply_their_input_are_refused() {
 }
 
 #[test]
+fn the_rows_of_an_aggregation_share_its_time() {
+    let server = ringmaster(1, &["--bootstrap", "yes"]);
+    let client = &mut server.connect_when_ok();
+    succeeds(client, "FT.CREATE i SCHEMA t TAG");
+    client.lines((0..100).map(|n| format!("HSET {n} t {n:0100}")));
+    let doubling =
+        |times| format!("FT.AGGREGATE i *{} GROUPBY 0", " APPLY format('%s%s',@t,@t) AS t".repeat(times));
+    succeeds(client, &doubling(8));
+    assert!(client.line(&doubling(14)).to_string().contains("its time limit"));
+}
+
+#[test]
+fn a_pattern_that_checks_a_length_is_cheap() {
+    let server = ringmaster(1, &["--bootstrap", "yes"]);
+    let client = &mut server.connect_when_ok();
+    succeeds(client, &format!("JSON.SET d $ [{}]", list(&format!("\"{:0100}\"", 0), 1000)));
+    assert_eq!(client.line("JSON.TYPE d $[?@=~'^.{0,1000}$']").items().len(), 1000);
+}
+
+#[test]
 fn maxmemory_limits_a_search_that_cannot_pause() {
     let server = ringmaster(1, &["--bootstrap", "yes", "--maxmemory", "16mb"]);
     let client = &mut server.connect_when_ok();

@@ -9,6 +9,8 @@ use crate::Error;
 /// What each byte of data adds to a budget.
 const BYTES_PER_BYTE: usize = 8;
 const STEPS_PER_BYTE: usize = 32;
+/// What each row of an aggregation adds.
+const STEPS_PER_ROW: usize = 16 << 10;
 
 /// The memory and the time that are left. A step takes about as long as visiting a value, or reading 16 bytes.
 pub struct Budget {
@@ -31,7 +33,7 @@ impl Budget {
         Budget::with_base(8 << 20)
     }
 
-    /// For running a command, or the steps of an aggregation on one row.
+    /// For running a command, or the steps of an aggregation.
     pub fn for_running() -> Budget {
         Budget::with_base(Budget::BASE)
     }
@@ -48,6 +50,13 @@ impl Budget {
 
     pub(crate) fn is_limited(&self) -> bool {
         self.bytes.get() < usize::MAX / 2
+    }
+
+    /// Begins the next row of an aggregation. Memory can be used again, but all rows share the allowance of time.
+    pub fn next_row(&mut self) {
+        let steps = self.steps.get() + STEPS_PER_ROW;
+        *self = Budget::for_running();
+        self.steps.update(|most| most.min(steps));
     }
 
     /// Adds the share for `len` bytes of data.

@@ -13,6 +13,14 @@ pub(super) struct Pattern {
     regex: Regex,
     /// At least the size of its states, in bytes.
     size: usize,
+    /// The most states that can be active at one position of a text.
+    width: usize,
+}
+
+/// Whether a pattern is anchored, with at most one repetition of one character, like `^.{0,280}$`. Only one copy of that
+/// character is then active at a time.
+fn is_narrow(text: &str) -> bool {
+    text.starts_with('^') && !text.contains(['(', '|']) && text.matches(['{', '*', '+', '?']).count() <= 1
 }
 
 impl Pattern {
@@ -25,7 +33,8 @@ impl Pattern {
             must_fit(4 * size).and_then(|()| budget.read(size))?;
             match RegexBuilder::new(text).size_limit(size.min(COMPILED_MAX)).build() {
                 Ok(regex) => {
-                    let pattern = Pattern { regex, size };
+                    let width = if is_narrow(text) { text.len() } else { size / STATE_BYTES };
+                    let pattern = Pattern { regex, size, width };
                     return must_fit(pattern.bytes()).map(|()| pattern);
                 }
                 Err(e) if size < COMPILED_MAX && e.to_string().contains("size limit") => size *= 2,
@@ -39,8 +48,8 @@ impl Pattern {
         self.size * (3 + self.regex.captures_len())
     }
 
-    /// A match cannot be interrupted, so it is charged as if each state read the whole text.
+    /// A match cannot be interrupted, so it is charged for the worst case.
     pub(super) fn matches(&self, text: &str, budget: &Budget) -> bool {
-        budget.read((text.len() + 1) * (self.size / STATE_BYTES)).is_ok() && self.regex.is_match(text)
+        budget.read((text.len() + 1) * self.width).is_ok() && self.regex.is_match(text)
     }
 }

@@ -35,6 +35,7 @@ pub(crate) struct Pipeline {
     first: usize,
     /// The memory of all rows as they were loaded. What the steps have added earns no further budget.
     loaded_bytes: usize,
+    budget: Budget,
     /// The number of rows before LIMIT, if that is not the number of those in the reply.
     total: Option<u64>,
 }
@@ -99,7 +100,8 @@ fn group(held: &mut Held, keys: &[Bytes], reducers: &[Reducer], row: &Row, budge
 impl Pipeline {
     pub(crate) fn new(stages: &[Stage]) -> Pipeline {
         let held = (0..=stages.len()).map(|_| Held::default()).collect();
-        Pipeline { held, waiting: VecDeque::new(), first: 0, loaded_bytes: 0, total: None }
+        let budget = Budget::for_running();
+        Pipeline { held, waiting: VecDeque::new(), first: 0, loaded_bytes: 0, budget, total: None }
     }
 
     /// Passes on a waiting row, and further ones as long as `goes_on` says so. If it `has_all` rows, the steps then pass on
@@ -124,7 +126,8 @@ impl Pipeline {
     }
 
     fn push(&mut self, request: &Request, stages: &[Stage], mut row: Row) -> Result<()> {
-        let (budget, bytes) = (&Budget::for_running(), row_bytes(&row));
+        self.budget.next_row();
+        let (budget, bytes) = (&self.budget, row_bytes(&row));
         self.loaded_bytes += if self.first == 0 { bytes } else { 0 };
         budget.grant(bytes.min(self.loaded_bytes));
         for (stage, held) in stages.iter().map(Some).chain([None]).zip(&mut self.held).skip(self.first) {
