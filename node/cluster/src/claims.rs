@@ -48,6 +48,16 @@ impl Cluster {
         if given_up.is_empty() { owned } else { without(&owned, &given_up.bits()) }
     }
 
+    /// Any packet raises the epoch of its sender, but only a heartbeat assigns slots. The new epoch must not cover slots that
+    /// the sender has lost meanwhile: an UPDATE of this node would take them from their owner, which deletes their keys.
+    pub(crate) fn limit_new_epoch_to_claims(&mut self, sender: NodeIndex, header: &Header) {
+        if header.master.is_none() && header.config_epoch > self.nodes[sender].config_epoch {
+            for slot in slots_of(&without(&self.claims_of(sender), header.slots)) {
+                self.handle_missing_claim(sender, header.config_epoch, slot);
+            }
+        }
+    }
+
     /// Accepts the claims of `claimer` that are newer than the known owners.
     pub(crate) fn apply_claims(&mut self, claimer: NodeIndex, epoch: u64, claimed: &SlotBits) {
         if claimer == self.me {
@@ -104,6 +114,7 @@ impl Cluster {
             // A master that this node has replaced does not know how its move has ended either.
             if !(self.myself().is_master() && self.is_in_doubt(slot) && epoch < self.myself().config_epoch) {
                 self.slots.not_claimed.remove(slot);
+                self.slots.without_keys.remove(slot);
             }
             return;
         }
@@ -194,6 +205,10 @@ impl Cluster {
     /// importing.
     fn handle_missing_claim(&mut self, claimer: NodeIndex, epoch: u64, slot: Slot) {
         if self.slots.owner(slot) == Some(claimer) && self.slots.not_claimed.insert(slot) {
+            // A replica that was told of the grant has followed `claimer`, and has the keys.
+            if claimer != self.my_master() && !self.is_granted(slot) {
+                self.slots.without_keys.insert(slot);
+            }
             self.save_later(false);
         }
         if let Some(target) = self.migrating_to(slot).filter(|target| *target != claimer) {
@@ -339,6 +354,7 @@ impl Cluster {
             && self.nodes[self.my_master()].slots.is_empty()
             && self.node_epoch(self.me) < epoch
             && self.same_shard(claimer, self.me)
+            && !self.has_doubts_apart_from(claimer)
     }
 
     /// Whether this node may join the shard of `taker`, which took its last slot. A master that imports slots by hand
@@ -347,7 +363,7 @@ impl Cluster {
     pub(crate) fn may_follow_slots(&self, taker: NodeIndex) -> bool {
         self.config.allow_replica_migration
             && self.slots.importing.is_empty()
-            && self.slots_in_doubt().is_empty()
+            && self.slots_left_in_doubt().is_empty()
             && !self.nodes[taker].sibling
     }
 

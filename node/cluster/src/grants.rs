@@ -191,11 +191,30 @@ impl Cluster {
     /// Whether this shard has stopped claiming `slot`, and no claim of another node is known. Such a slot has no owner
     /// after a restart, or when its owner has left.
     pub(crate) fn is_in_doubt(&self, slot: Slot) -> bool {
-        self.slots.not_claimed.contains(slot)
-            && self.slots.owner(slot).is_none_or(|owner| self.same_shard(owner, self.me))
+        let is_ours = |owner| {
+            self.same_shard(owner, self.me)
+                && !(self.slots.without_keys.contains(slot) && self.is_second_master(owner))
+        };
+        self.slots.not_claimed.contains(slot) && self.slots.owner(slot).is_none_or(is_ours)
     }
 
-    /// Whether this master has such slots.
+    /// Whether `node` is, or follows, another master of this shard than this node does. An asynchronous failover can
+    /// leave two, each with its own slots and keys.
+    fn is_second_master(&self, node: NodeIndex) -> bool {
+        let mine = self.my_master();
+        let is_apart = node != mine && self.nodes[node].master != Some(mine);
+        is_apart && self.same_shard(node, self.me) && !self.has_in_sync_set()
+    }
+
+    /// Whether this master, which has no slots, would lose the keys of its predecessor's grants by following `other`. A
+    /// successor of this node, which has them too, would have no slots either.
+    pub(crate) fn has_doubts_apart_from(&self, other: NodeIndex) -> bool {
+        self.is_second_master(other)
+            && !self.nodes[other].slots.is_empty()
+            && self.slots_left_in_doubt().iter().any(|slot| self.slots.owner(*slot).is_some())
+    }
+
+    /// Whether this master has slots in doubt.
     pub(crate) fn has_doubts(&self) -> bool {
         let doubted = &self.slots.not_claimed;
         self.myself().is_master() && !doubted.is_empty() && doubted.iter().any(|slot| self.is_in_doubt(slot))
@@ -218,26 +237,30 @@ impl Cluster {
         count
     }
 
-    /// The slots that a predecessor or an earlier run of this master has left in doubt.
+    /// The slots whose keys this master keeps without claiming them. A new replica cannot learn of them on the bus.
     pub fn slots_in_doubt(&self) -> Vec<Slot> {
         if self.slots.not_claimed.is_empty() || !self.myself().is_master() {
             return Vec::new();
         }
-        let is_left = |slot: &Slot| self.is_in_doubt(*slot) && self.owner(*slot) != Owner::Me;
-        self.slots.not_claimed.iter().filter(is_left).collect()
+        self.slots.not_claimed.iter().filter(|slot| self.is_in_doubt(*slot)).collect()
+    }
+
+    /// Those that a predecessor or an earlier run of this master has left in doubt.
+    pub(crate) fn slots_left_in_doubt(&self) -> Vec<Slot> {
+        self.slots_in_doubt().into_iter().filter(|slot| self.owner(*slot) != Owner::Me).collect()
     }
 
     /// Claims these slots if no other node wants them.
     pub(crate) fn settle_slots_in_doubt(&mut self) {
-        let slots = self.slots_in_doubt();
+        let slots = self.slots_left_in_doubt();
         if slots.is_empty() || !self.has_lapsed(0) {
             return;
         }
-        // A second master of the shard has the keys of what it has granted, and gets the time to claim them again.
+        // A second master of the shard or its successor has the keys of what it has granted, and gets the time to claim them.
         let mut owners = slots.iter().filter_map(|slot| Some(&self.nodes[self.slots.owner(*slot)?]));
-        if owners.any(|owner| owner.is_master() && !owner.is_failed())
-            && !self.has_heard_all_for(0, 2 * self.config.manual_failover_timeout)
-        {
+        let is_last_resort = owners.any(|owner| owner.is_master() && !owner.is_failed())
+            || slots.iter().any(|slot| self.slots.without_keys.contains(*slot));
+        if is_last_resort && !self.has_heard_all_for(0, 2 * self.config.manual_failover_timeout) {
             return;
         }
         for &slot in &slots {

@@ -16,7 +16,10 @@ impl Cluster {
     /// Called at every tick: settles what is left of moves.
     pub(crate) fn settle_moves(&mut self, now: u64) {
         self.slots.contact = None;
-        if self.slots.grants.is_empty() && self.slots.offers.is_empty() && self.slots_in_doubt().is_empty() {
+        if self.slots.grants.is_empty()
+            && self.slots.offers.is_empty()
+            && self.slots_left_in_doubt().is_empty()
+        {
             self.slots.in_contact_since = None;
             return;
         }

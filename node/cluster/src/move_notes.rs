@@ -58,6 +58,7 @@ impl Cluster {
                     if self.slots.owner(slot).is_none_or(|owner| self.nodes[owner].is_replica()) {
                         self.slots.not_claimed.insert(slot);
                     }
+                    self.slots.without_keys.remove(slot);
                 }
             }
             _ => {}

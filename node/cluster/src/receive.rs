@@ -42,6 +42,9 @@ impl Cluster {
         }
         let sender = self.sender(via, header.sender);
         if let Some(sender) = sender {
+            if !matches!(body, Body::Heartbeat(_)) {
+                self.limit_new_epoch_to_claims(sender, &header);
+            }
             self.update_sender(sender, via, &header, now);
         }
         if let (Body::AuthRequest | Body::MfStart, Some(sender)) = (&body, sender)

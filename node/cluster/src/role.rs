@@ -197,6 +197,8 @@ impl Cluster {
         if !self.same_shard(master, self.me) {
             self.forget_doubts();
         }
+        // This node gets the keys of `master`.
+        self.nodes[master].slots.iter().for_each(|slot| _ = self.slots.without_keys.remove(slot));
         self.set_master_of(self.me, Some(master));
         self.nodes[self.me].shard_id = self.nodes[master].shard_id;
         self.following = None;

@@ -48,6 +48,8 @@ pub(crate) struct Slots {
     /// get redirections instead of errors, but an UPDATE must not announce them. Those of this node's shard are
     /// also kept when they become unassigned (see `grants`).
     pub(crate) not_claimed: SlotSet,
+    /// Those among them whose owner this node was not following, so that it lacks their keys even in the same shard.
+    pub(crate) without_keys: SlotSet,
     /// Since when no node has been missing, while the end of a move is unknown (see `lapse`).
     pub(crate) in_contact_since: Option<u64>,
     /// From then until the oldest time at which a node was last heard, as of this tick.
@@ -77,6 +79,7 @@ impl Slots {
             collectors: BTreeMap::new(),
             importing: BTreeMap::new(),
             not_claimed: SlotSet::default(),
+            without_keys: SlotSet::default(),
             in_contact_since: None,
             contact: None,
             offers: BTreeMap::new(),
@@ -121,6 +124,7 @@ impl Slots {
         nodes[owner].slots.remove(slot);
         self.owners[slot.index()] = NO_OWNER;
         self.not_claimed.remove(slot);
+        self.without_keys.remove(slot);
         self.once_granted.remove(slot);
         self.recent_imports.remove(&slot);
         self.released.push((slot, owner));

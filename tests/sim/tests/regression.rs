@@ -96,6 +96,28 @@ fn slots_of_former_masters_end_with_one_owner_and_their_keys() {
     }
 }
 
+/// With `--small`. One of two masters of a shard claimed slots that the other had granted, without their keys. 555: it
+/// ignored that the other claimed them again. 121: it was quicker than the other's successor, or that successor
+/// became its replica.
+#[test]
+fn a_master_leaves_the_grants_of_a_second_master_alone() {
+    for (seed, masters, replicas) in [(555, 5, 1), (121, 3, 2)] {
+        check_moves(seed, Options { masters, replicas, ..Options::of_seed(seed) });
+    }
+}
+
+/// With `--small`. A replica joined a master that had stopped claiming granted slots, was promoted, and left them unowned.
+#[test]
+fn a_new_replica_inherits_the_open_grants_of_its_master() {
+    check_moves(478, Options { masters: 4, replicas: 1, ..Options::of_seed(478) });
+}
+
+/// With `--small`. A node learned a master's new epoch without a heartbeat, and announced it with that master's old slots.
+#[test]
+fn a_new_epoch_does_not_cover_lost_slots() {
+    check_moves(535, Options { masters: 5, replicas: 1, ..Options::of_seed(535) });
+}
+
 #[test]
 fn equal_seeds_make_equal_worlds() {
     let run =
