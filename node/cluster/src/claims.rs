@@ -169,6 +169,18 @@ impl Cluster {
         giver.is_some_and(|(giver, _)| self.same_shard(claimer, *giver)) && !self.same_shard(claimer, self.me)
     }
 
+    /// Any packet counts as contact, but one that still claims an imported slot does not show that its sender knows better.
+    pub(crate) fn prolong_contested_imports(&mut self, sender: NodeIndex, header: &Header, now: u64) {
+        if self.slots.recent_imports.is_empty() || header.master.is_some() {
+            return;
+        }
+        for slot in slots_of(&without(header.slots, &self.claims_of(sender))) {
+            if self.serves(slot) && self.is_unaware_of_import(sender, slot) {
+                self.slots.recent_imports.entry(slot).and_modify(|(_, since)| *since = now);
+            }
+        }
+    }
+
     /// Removes the entries of `recent_imports` that all nodes know about by now. After that, a claim with a greater
     /// epoch is accepted as usual.
     pub(crate) fn expire_recent_imports(&mut self) {

@@ -44,6 +44,7 @@ impl Cluster {
         if let Some(sender) = sender {
             if !matches!(body, Body::Heartbeat(_)) {
                 self.limit_new_epoch_to_claims(sender, &header);
+                self.prolong_contested_imports(sender, &header, now);
             }
             self.update_sender(sender, via, &header, now);
         }

@@ -118,6 +118,12 @@ fn a_new_epoch_does_not_cover_lost_slots() {
     check_moves(535, Options { masters: 5, replicas: 1, ..Options::of_seed(535) });
 }
 
+/// With `--small`. A target took an UPDATE of the source as a sign that it knew of the import, and yielded to its next claim.
+#[test]
+fn an_import_is_defended_while_the_source_claims_the_slot() {
+    check_moves(847, Options { masters: 5, replicas: 1, ..Options::of_seed(847) });
+}
+
 #[test]
 fn equal_seeds_make_equal_worlds() {
     let run =
