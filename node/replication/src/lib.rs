@@ -15,9 +15,11 @@
 mod backlog;
 mod handshake;
 mod history;
+mod merge;
 mod payload;
 
 pub use backlog::{Backlog, Chunk};
 pub use handshake::{Failure, Handshake, ReplicaInfo, SyncReply};
 pub use history::{FullSyncReason, History, ID_LEN, Id};
+pub use merge::{Merge, Ticket, Tie};
 pub use payload::{Framing, MARK_LEN, SnapshotReceiver};
