@@ -28,11 +28,13 @@ pub enum Source {
     NodesConf,
     /// The rounds that the in-sync replicas have confirmed; see `replication::synchronous`.
     Replicas,
+    /// The records of this core that are in the replication stream of the process; see `propagation::journal`.
+    Stream,
 }
 
 /// A mark for each [`Source`]. Mark 0 is passed from the start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Marks([u64; 4]);
+pub(super) struct Marks([u64; 5]);
 
 impl Marks {
     /// These marks, with that of `source` at least at `mark`.
