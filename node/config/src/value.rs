@@ -280,6 +280,8 @@ choice! {
         AllkeysRandom = "allkeys-random", NoEviction = "noeviction",
         VolatileLrm = "volatile-lrm", AllkeysLrm = "allkeys-lrm",
     }
+    /// Which scripts of the ingress run on the core of their declared keys (`ingress-parallel-scripts`).
+    ParallelScripts { No = "no", Tagged = "tagged", Yes = "yes" }
     /// When the append-only file is synced to disk (`appendfsync`).
     AppendFsync { EverySec = "everysec", Always = "always", No = "no" }
     /// Which versions of snapshots and DUMP payloads are read: the known ones, or newer ones as well

@@ -2,7 +2,7 @@
 
 use crate::kind::Kind;
 use crate::row::{PORT_MAX, group, number, one_of, special, yes_no};
-use crate::value::{Cores, MismatchedFiles, MultiplexingApi, SlotBalance, StorageIo};
+use crate::value::{Cores, MismatchedFiles, MultiplexingApi, ParallelScripts, SlotBalance, StorageIo};
 
 group! {
     /// Settings for a process with several cores.
@@ -24,9 +24,9 @@ group! {
     /// Run MGET, MSET, DEL, UNLINK, EXISTS and TOUCH on the ingress separately for each key. They then scale with the
     /// cores, but are not atomic.
     ingress_split_commands: bool = yes_no("ingress-split-commands", "no");
-    /// Run a script whose keys are in one slot only on the core that owns the slot. Such scripts scale with the
-    /// cores, but cannot access keys of other cores.
-    ingress_parallel_scripts: bool = yes_no("ingress-parallel-scripts", "no");
+    /// Which scripts run on the core of their declared keys, although they may use other keys. `tagged`: those whose
+    /// keys share a hash tag. `yes`: those whose keys are in one slot, and they cannot access keys of other cores.
+    ingress_parallel_scripts: ParallelScripts = one_of("ingress-parallel-scripts", ParallelScripts::WORDS, "no");
     /// Give a new connection of the ingress to the core whose CPU receives its packets, and later move it to the core
     /// that has most of its keys. The client does not notice.
     ingress_move_clients: bool = yes_no("ingress-move-clients", "yes");

@@ -114,7 +114,9 @@ fn a_move_that_fails_is_still_told_with_its_end() {
 
 #[test]
 fn a_parallel_script_follows_its_key_to_the_core_that_imports_the_slot() {
-    let mut cores = Core::siblings_for_test(2, |config| config.ringmaster.ingress_parallel_scripts = true);
+    let mut cores = Core::siblings_for_test(2, |config| {
+        config.ringmaster.ingress_parallel_scripts = config::ParallelScripts::Yes
+    });
     let [target, source] = &mut cores[..] else { unreachable!("there are two") };
     set_slot(target, "importing", source);
     set_slot(source, "migrating", target);

@@ -99,7 +99,9 @@ pub(super) fn reply_merge(merge: Merge, config: &Config, args: &Args<'_>) -> Rep
         Merge::CountUnion => ReplyMerge::CountUnion,
         Merge::SumPairs => ReplyMerge::SumPairs,
         // A cross-core transaction fetches its script from any core that has it.
-        Merge::Loaded if config.ringmaster.ingress_parallel_scripts => ReplyMerge::Min,
+        Merge::Loaded if config.ringmaster.ingress_parallel_scripts == config::ParallelScripts::Yes => {
+            ReplyMerge::Min
+        }
         Merge::Loaded => ReplyMerge::Max,
     }
 }

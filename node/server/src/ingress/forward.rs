@@ -57,7 +57,7 @@ pub fn forward(
     let mut confined = None;
     if command.is_script() {
         notify_monitors_of_script(host, client, command, args, core);
-        if !host.env().config().ringmaster.ingress_parallel_scripts {
+        if host.env().config().ringmaster.ingress_parallel_scripts != config::ParallelScripts::Yes {
             confined = host.scripting().confined_script(command, args);
         }
     } else if !matches!(command.run, Run::Data(_)) {

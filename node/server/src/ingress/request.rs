@@ -49,7 +49,7 @@ pub fn may_use_any_core(
         (CrossCore::Owner | CrossCore::OwnPort, _) => false,
         (CrossCore::Watch, _) | (_, KeySlots::Across) => true,
         (CrossCore::Script, KeySlots::In(_)) => {
-            !env.config().ringmaster.ingress_parallel_scripts && !is_confined()
+            env.config().ringmaster.ingress_parallel_scripts != config::ParallelScripts::Yes && !is_confined()
         }
         (_, KeySlots::In(_)) => command.has_patterns(args),
         (_, KeySlots::None) => command.is_script() || command.is_on_all_keys(),

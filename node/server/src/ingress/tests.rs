@@ -211,7 +211,9 @@ fn only_some_commands_leave_the_core_of_their_slot() {
     for line in ["GET a", "MGET {a}1 {a}2", "SORT a BY nosort", "PING", "MIGRATE host 1 a 0 0"] {
         assert!(!leaves(&core, line), "{line}");
     }
-    let parallel = Core::for_test_with(|config| config.ringmaster.ingress_parallel_scripts = true);
+    let parallel = Core::for_test_with(|config| {
+        config.ringmaster.ingress_parallel_scripts = config::ParallelScripts::Yes
+    });
     assert!(!leaves(&parallel, "EVAL script 1 a") && leaves(&parallel, "EVAL script 2 a b"));
 }
 
