@@ -73,6 +73,36 @@ impl Engine {
         }
     }
 
+    /// A new engine with the same settings, scripts, libraries and statistics. It can run scripts while this one is
+    /// suspended in one. A [`Script`] or [`Function`] runs only on the engine in which it was found. Libraries are
+    /// loaded again, so their local variables start anew.
+    ///
+    /// # Panics
+    /// If the system has no memory for it.
+    pub fn successor(&self) -> Engine {
+        // With the same seed, `math.random` would repeat the numbers that scripts have already used.
+        let seed = self.settings.seed.wrapping_add(0x9e37_79b9);
+        let mut next = Engine::new(Settings { seed, memory_limit: usize::MAX, ..self.settings });
+        next.load_code_of(self).expect("code that was loaded once loads again without limits");
+        next.set_memory_limit(self.settings.memory_limit);
+        next.states().for_each(|lua| lua.stack().collect_if_filling());
+        next
+    }
+
+    fn load_code_of(&mut self, other: &Engine) -> Result<(), String> {
+        self.scripts = match other.eval {
+            Some(_) => self.eval()?.0.with(|stack| other.scripts.copy_to(stack))?,
+            None => Scripts::with_evicted(other.scripts.evicted()),
+        };
+        let load = |library: &Library| self.load_library(&library.code, &mut |_| Answer::Continue);
+        let libraries: Vec<Library> = other.libraries().map(load).collect::<Result<_, _>>()?;
+        if libraries.is_empty() { Ok(()) } else { self.add_libraries(libraries, false) }
+    }
+
+    fn states(&self) -> impl Iterator<Item = &Rc<Lua>> {
+        self.eval.iter().map(|(lua, _)| lua).chain(self.function.iter().map(|(lua, _)| lua))
+    }
+
     fn lua(&self) -> Option<Lua> {
         Lua::new(Host::new(self.line.clone(), self.settings.memory_limit, self.settings.seed))
     }
@@ -344,8 +374,7 @@ impl Engine {
     /// Changes the memory limit of scripts and of functions.
     pub fn set_memory_limit(&mut self, bytes: usize) {
         self.settings.memory_limit = bytes;
-        let lua = self.eval.iter().map(|(lua, _)| lua).chain(self.function.iter().map(|(lua, _)| lua));
-        lua.for_each(|lua| lua.host().memory.set_limit(bytes));
+        self.states().for_each(|lua| lua.host().memory.set_limit(bytes));
     }
 
     /// Statistics for INFO.

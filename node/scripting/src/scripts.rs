@@ -104,6 +104,17 @@ impl Scripts {
         Ok(script)
     }
 
+    /// Compiles all scripts in another state. They are evicted there in the same order as here.
+    pub fn copy_to(&self, stack: &mut Stack<'_>) -> Result<Scripts, String> {
+        let mut copy = Scripts::with_evicted(self.evicted);
+        for script in self.by_digest.values() {
+            copy.load(stack, &script.body, true)?.last_run.set(script.last_run.get());
+        }
+        copy.evaluated = self.evaluated.iter().filter_map(|script| copy.of_body(&script.body)).collect();
+        copy.clock = self.clock;
+        Ok(copy)
+    }
+
     /// Records that a script runs.
     pub fn mark_run(&mut self, script: &Script) {
         self.clock += 1;

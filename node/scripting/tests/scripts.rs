@@ -376,3 +376,42 @@ fn large_arguments_do_not_stay() {
         assert!(engine.usage().eval_bytes < 1_000_000, "{}", engine.usage().eval_bytes);
     }
 }
+
+#[test]
+fn a_successor_runs_scripts_while_one_is_suspended() {
+    let mut old = engine();
+    let random = |engine: &mut Engine| eval_on(engine, "return math.random(1e9)", Proto::Resp2);
+    let first_number = random(&mut old);
+    let library = b"#!lua name=slow\nlocal t = {} for i = 1, 1e5 do t[i] = i end
+        redis.register_function('size', function() return #t end)";
+    let library = old.load_library(library, &mut |_| Answer::Continue).unwrap();
+    old.add_libraries(vec![library], false).unwrap();
+    let kept = old.load_script(b"return redis.call('echo', KEYS[1]) .. KEYS[1]", true).unwrap();
+    let suspended = old.start_script(&kept, &[b"old"], &[], Proto::Resp2);
+    assert!(matches!(suspended, Step::Call(_)));
+
+    old.set_memory_limit(1);
+    let mut new = old.successor();
+    assert!(eval_on(&mut new, "return {{}}", Proto::Resp2).contains("not enough memory"));
+    [&mut old, &mut new].into_iter().for_each(|engine| engine.set_memory_limit(64 << 20));
+    assert_ne!(random(&mut new), first_number);
+    let same = new.script_of_sha(kept.sha.as_bytes()).unwrap();
+    let step = new.start_script(&same, &[b"new"], &[], Proto::Resp2);
+    assert_eq!(Core::default().run(&mut old, suspended), "$6 oldold");
+    drop(old);
+    assert_eq!(Core::default().run(&mut new, step), "$6 newnew");
+    let step = new.start_function(&new.find_function(b"size").unwrap(), &[], &[], Proto::Resp2);
+    assert_eq!(Core::default().run(&mut new, step), ":100000");
+}
+
+#[test]
+fn a_successor_evicts_the_same_scripts() {
+    let mut old = engine();
+    let body = |i: usize| format!("return {i}").into_bytes();
+    (0..=501).for_each(|i| drop(old.load_script(&body(i), i == 0)));
+    eval_on(&mut old, "return 2", Proto::Resp2);
+    let mut new = old.successor();
+    new.load_script(&body(502), false).unwrap();
+    let evicted: Vec<usize> = (0..=502).filter(|i| new.script_of_body(&body(*i)).is_none()).collect();
+    assert_eq!((evicted, new.usage().scripts_evicted), (vec![1, 3], 2));
+}
