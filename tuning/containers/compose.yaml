@@ -10,6 +10,7 @@ x-process: &process
     "--cores", "2",
     "--dir", "/data",
     "--appendonly", "yes",
+    "--ingress-parallel-scripts", "tagged",
     "--maxmemory", "3gb",
     "--cluster-seeds", "ringmaster-0 ringmaster-1 ringmaster-2",
     "--cluster-replicas", "1",

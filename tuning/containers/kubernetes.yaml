@@ -50,6 +50,7 @@ spec:
             "--cores", "2",
             "--dir", "/data",
             "--appendonly", "yes",
+            "--ingress-parallel-scripts", "tagged",
             "--maxmemory", "3gb",
             "--cluster-seeds", "ringmaster.$(NAMESPACE).svc",
             "--cluster-processes", "3",
