@@ -16,13 +16,32 @@ pub struct Place {
     pub offset: u64,
 }
 
-/// From `place` on, which is at `position`, a log counts only if that of `core` reaches `needed`.
+/// How far a log has got. Both numbers only rise.
+#[derive(Debug, Default, Clone, Copy)]
+pub(crate) struct Reach {
+    pub position: u64,
+    /// The number of its last transaction.
+    pub transaction: u64,
+}
+
+impl Reach {
+    pub fn at(position: u64) -> Reach {
+        Reach { position, transaction: 0 }
+    }
+
+    /// The least number of bytes that it lacks of `needed`.
+    pub fn lack(self, needed: Reach) -> u64 {
+        needed.position.saturating_sub(self.position).max((self.transaction < needed.transaction).into())
+    }
+}
+
+/// From `place` on, where it has `reached` so far, a log counts only if that of `core` reaches `needed`.
 #[derive(Debug)]
 pub(crate) struct Need {
     pub place: Place,
-    pub position: u64,
+    pub reached: Reach,
     pub core: u16,
-    pub needed: u64,
+    pub needed: Reach,
 }
 
 /// What a log has of one run.
@@ -30,8 +49,8 @@ pub(crate) struct Need {
 pub(crate) struct Run {
     /// `None` for what was written without marks: by a single core, by an earlier version, or by Redis.
     pub anchor: Option<Anchor>,
-    /// The position after the last command.
-    pub end: u64,
+    /// Its end, or where the gap is.
+    pub end: Reach,
     /// The anchor of a file that does not go on where the one before it ends.
     pub gap: Option<Place>,
     pub needs: VecDeque<Need>,
@@ -40,8 +59,8 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    pub fn greatest(&self, relation: Relation) -> impl Iterator<Item = (u16, u64)> + '_ {
-        self.greatest[relation as usize].iter().map(|(core, position)| (*core, *position))
+    pub fn greatest(&self, relation: Relation) -> impl Iterator<Item = (u16, Reach)> + '_ {
+        self.greatest[relation as usize].iter().map(|(core, position)| (*core, Reach::at(*position)))
     }
 }
 
@@ -75,23 +94,36 @@ impl History {
     /// Adds complete commands or transactions of `len` bytes.
     pub fn add_commands(&mut self, len: u64) {
         let run = self.used_run();
-        run.end += if run.gap.is_none() { len } else { 0 };
+        run.end.position = run.end.position.saturating_add(if run.gap.is_none() { len } else { 0 });
     }
 
     /// Adds the annotation at `place`.
     pub fn add_mark(&mut self, place: Place, mark: Mark) {
         match mark {
             Mark::Other => {}
+            Mark::Share { number, len, cores } => self.add_share(place, number, len, cores),
             Mark::Run(anchor) => self.add_anchor(place, anchor),
             Mark::Positions(relation, positions) => self.add_positions(place, relation, positions),
         }
     }
 
+    fn add_share(&mut self, place: Place, transaction: u64, len: u64, cores: Vec<u16>) {
+        let run = self.used_run();
+        let (Some(anchor), None, reached) = (&run.anchor, run.gap, run.end) else { return };
+        run.end = Reach { position: reached.position.saturating_add(1), transaction };
+        for core in cores {
+            // A torn share cuts its own log, which then lacks the transaction.
+            let position = if core == anchor.core { run.end.position.saturating_add(len) } else { 0 };
+            run.needs.push_back(Need { place, reached, core, needed: Reach { position, transaction } });
+        }
+    }
+
     fn add_anchor(&mut self, place: Place, anchor: Anchor) {
+        let end = Reach { position: anchor.position, transaction: anchor.transaction };
         match self.runs.last_mut().filter(|run| run.anchor.as_ref().is_some_and(|own| own.run == anchor.run))
         {
-            Some(run) => run.gap = run.gap.or((run.end < anchor.position).then_some(place)),
-            None => self.runs.push(Run { end: anchor.position, anchor: Some(anchor), ..Run::default() }),
+            Some(run) => run.gap = run.gap.or((run.end.lack(end) > 0).then_some(place)),
+            None => self.runs.push(Run { end, anchor: Some(anchor), ..Run::default() }),
         }
     }
 
@@ -104,10 +136,10 @@ impl History {
             *greatest = needed.max(*greatest);
             match relation {
                 Relation::After | Relation::With if run.gap.is_none() => {
-                    run.needs.push_back(Need { place, position: run.end, core, needed });
+                    run.needs.push_back(Need { place, reached: run.end, core, needed: Reach::at(needed) });
                 }
                 Relation::Safe if Some(core) == own && !keeps_all => {
-                    run.needs.drain(..run.needs.partition_point(|need| need.position < needed));
+                    run.needs.drain(..run.needs.partition_point(|need| need.reached.position < needed));
                 }
                 _ => {}
             }

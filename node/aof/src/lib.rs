@@ -16,6 +16,7 @@
 mod history;
 mod manifest;
 mod marks;
+mod packed;
 mod reader;
 mod recovery;
 mod scan;
@@ -23,7 +24,7 @@ mod write;
 
 pub use history::{History, Place};
 pub use manifest::{Entry, Format, Kind, Manifest, ManifestError};
-pub use marks::{Anchor, Mark, Relation};
+pub use marks::{Anchor, Mark, Relation, write_share};
 pub use reader::{BadFormat, Found, Reader};
 pub use recovery::{Member, Mismatch, Trust, recover};
 pub use scan::{End, Item, scan};

@@ -15,10 +15,13 @@ use std::io::Write;
 
 use resp::IntegerText;
 
+use crate::packed;
+
 /// The most positions in one line. Redis and Valkey read annotations of up to 1024 bytes.
 const LINE_POSITIONS: usize = 32;
 
 const RUN: &str = "#RUN:";
+const SHARE: &str = "#X:";
 
 /// Says whose log this is, and at which position it goes on. It stands at the start of each file and of each run.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,6 +34,8 @@ pub struct Anchor {
     pub cores: u16,
     /// The position of the next command.
     pub position: u64,
+    /// The number of the last transaction in which the core has taken part; 0 if there is none.
+    pub transaction: u64,
     /// A part of the kernel's boot ID; 0 if that is unknown.
     pub boot: u64,
     /// The node ID of the core.
@@ -40,22 +45,34 @@ pub struct Anchor {
 impl Anchor {
     /// Appends its annotation.
     pub fn write(&self, out: &mut Vec<u8>) {
-        let Anchor { run, core, cores, position, boot, node } = self;
-        write!(out, "{RUN}{run} {core} {cores} {position} {boot:x} {node}\r\n")
+        let Anchor { run, core, cores, position, transaction, boot, node } = self;
+        // Version 0.2 counts positions differently. It would see a gap if it found this one in its place.
+        write!(out, "{RUN}{run} {core} {cores} 0 {boot:x} {node} {position} {transaction}\r\n")
             .expect("a vector takes everything");
     }
 
     fn parse(text: &str) -> Option<Anchor> {
-        let mut words = text.split(' ');
+        let words = Vec::from_iter(text.split(' '));
+        let ([run, core, cores, position, boot, node], rest) = words.split_first_chunk()?;
         Some(Anchor {
-            run: words.next()?.parse().ok()?,
-            core: words.next()?.parse().ok()?,
-            cores: words.next()?.parse().ok()?,
-            position: words.next()?.parse().ok()?,
-            boot: u64::from_str_radix(words.next()?, 16).ok()?,
-            node: words.next()?.to_owned(),
+            run: run.parse().ok()?,
+            core: core.parse().ok()?,
+            cores: cores.parse().ok()?,
+            position: rest.first().unwrap_or(position).parse().ok()?,
+            transaction: rest.get(1).unwrap_or(&"0").parse().ok()?,
+            boot: u64::from_str_radix(boot, 16).ok()?,
+            node: (*node).to_owned(),
         })
     }
+}
+
+/// Appends the annotation for a [`Mark::Share`].
+pub fn write_share(out: &mut Vec<u8>, number: u64, len: u64, cores: &[u16]) {
+    out.extend_from_slice(SHARE.as_bytes());
+    packed::push(out, number);
+    packed::push(out, len);
+    packed::push_cores(out, cores);
+    out.extend_from_slice(b"\r\n");
 }
 
 /// What a mark says about the positions that it lists.
@@ -104,6 +121,11 @@ pub enum Mark {
     Run(Anchor),
     /// Positions, each with its core.
     Positions(Relation, Vec<(u16, u64)>),
+    /// The next `len` bytes of commands are this core's share of the transaction with this `number`. The rest of this log
+    /// counts only if the logs of all `cores` have their shares. The mark takes one position, so that an empty share is
+    /// written, synced and relied on like any other.
+    #[allow(missing_docs)]
+    Share { number: u64, len: u64, cores: Vec<u16> },
     /// Any other annotation, such as a timestamp.
     Other,
 }
@@ -116,6 +138,10 @@ impl Mark {
         };
         if let Some(text) = after(RUN) {
             return Anchor::parse(&text).map(Mark::Run);
+        }
+        if let Some(text) = after(SHARE) {
+            let [number, len, ref cores @ ..] = packed::parse(text.as_bytes())?[..] else { return None };
+            return Some(Mark::Share { number, len, cores: packed::cores(cores)? });
         }
         let Some((relation, text)) =
             Relation::ALL.into_iter().find_map(|one| Some((one, after(one.prefix())?)))
@@ -136,7 +162,15 @@ mod tests {
 
     #[test]
     fn marks_are_read_as_they_were_written_in_lines_that_redis_accepts() {
-        let anchor = Anchor { run: 17, core: 1, cores: 2, position: 9, boot: 0xab, node: "f".repeat(40) };
+        let anchor = Anchor {
+            run: 17,
+            core: 1,
+            cores: 2,
+            position: 9,
+            transaction: 4,
+            boot: 0xab,
+            node: "f".repeat(40),
+        };
         let (mut out, positions) =
             (Vec::new(), Vec::from_iter((1000..1070).map(|core| (core, i64::MAX as u64))));
         anchor.write(&mut out);

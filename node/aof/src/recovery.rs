@@ -4,7 +4,7 @@
 //! follows it, and that can make further cuts necessary. No reply has told of these commands, unless the fsync policy
 //! allows their loss. A log that lacks more than a crash can take is not cut to, but reported.
 
-use crate::history::{History, Place, Run};
+use crate::history::{History, Place, Reach, Run};
 use crate::marks::{Anchor, Relation};
 
 /// The log of one core.
@@ -51,10 +51,10 @@ pub fn recover(members: &[Member], trust: Trust) -> Result<Vec<Option<Place>>, M
     let Some(id) = common_run(members)? else { return Ok(vec![None; members.len()]) };
     let runs: Vec<Option<&Run>> =
         (0..).zip(members).map(|(core, member)| member.run(core, Some(id))).collect();
-    let mut ends: Vec<u64> = runs.iter().map(|run| run.map_or(0, |run| run.end)).collect();
-    let missing = |ends: &[u64], core: u16, position: u64| {
+    let mut ends: Vec<Reach> = runs.iter().map(|run| run.map_or(Reach::at(0), |run| run.end)).collect();
+    let missing = |ends: &[Reach], core: u16, needed: Reach| {
         let counts = runs.get(usize::from(core))?.is_some() && !members[usize::from(core)].is_outdated;
-        position.checked_sub(ends[usize::from(core)]).filter(|bytes| counts && *bytes > 0)
+        Some(ends[usize::from(core)].lack(needed)).filter(|bytes| counts && *bytes > 0)
     };
     let present = || (0..).zip(&runs).filter_map(|(core, run)| Some((core, (*run)?)));
     if let Trust::Crash(boot) = trust {
@@ -74,7 +74,7 @@ pub fn recover(members: &[Member], trust: Trust) -> Result<Vec<Option<Place>>, M
         for (core, run) in present().map(|(core, run): (u16, _)| (usize::from(core), run)) {
             let mut kept = run.needs.iter().take_while(|need| cuts[core].is_none_or(|cut| need.place < cut));
             if let Some(need) = kept.find(|need| missing(&ends, need.core, need.needed).is_some()) {
-                (cuts[core], ends[core], is_stable) = (Some(need.place), need.position, false);
+                (cuts[core], ends[core], is_stable) = (Some(need.place), need.reached, false);
             }
         }
     }
@@ -171,6 +171,25 @@ mod tests {
         assert_eq!(cuts(&[whole, whole], KILL), Ok(vec![None, None]));
         assert_eq!(cuts(&[whole, "RUN 1, 5"], KILL), Ok(vec![Some(2), None]));
         assert_eq!(cuts(&[whole, "RUN 1, 5, WITH:0:15 1:15, 4"], KILL), Ok(vec![Some(2), Some(2)]));
+    }
+
+    /// The entry for a share.
+    fn share(number: u64, len: u64, cores: &[u16]) -> String {
+        let mut line = Vec::new();
+        crate::write_share(&mut line, number, len, cores);
+        String::from_utf8(line.split_off(1)).unwrap()
+    }
+
+    #[test]
+    fn a_numbered_transaction_needs_every_share_whole_even_an_empty_one() {
+        let (wrote, read) = (share(7, 10, &[0, 1]), share(7, 0, &[0, 1]));
+        let whole = &format!("RUN 1, 5, {wrote}, 4, 6, {}, 1", share(90, 1, &[0, 2]));
+        let later = &format!("RUN 1, {}, 1", share(90, 1, &[0, 2]));
+        let with = |second: &str| cuts(&[whole, second, later], KILL).unwrap();
+        assert_eq!(with(&format!("RUN 1, {read}")), [None; 3]);
+        assert_eq!(with("RUN:1 1 3 0 b node 50 7"), [None; 3], "the share is in the base file");
+        assert_eq!(with("RUN 1, 500"), [Some(2), None, Some(1)]);
+        assert_eq!(with(&format!("RUN 1, {wrote}, 4")), [Some(2), Some(1), Some(1)]);
     }
 
     #[test]

@@ -48,7 +48,7 @@ impl Pair {
 
 #[test]
 fn a_move_of_which_one_core_has_not_written_its_share_is_dropped_and_kept_aside() {
-    for (unwritten, ends_at) in [(0, "#WITH"), (1, "#WITH"), (1, "\r\n")] {
+    for (unwritten, ends_at) in [(0, "#X:"), (1, "#X:"), (1, "\r\n")] {
         let mut pair = Pair::with_aof("no");
         pair.ask("RPUSH a job");
         assert_eq!(pair.ask("LMOVE a b LEFT RIGHT"), "job");
@@ -63,7 +63,7 @@ fn a_move_of_which_one_core_has_not_written_its_share_is_dropped_and_kept_aside(
             pair.restart(&[]);
             assert_eq!([pair.ask("LRANGE a 0 -1"), pair.ask("LLEN b")], ["*[job]", ":0"]);
             let [kept] = &pair.files(1 - unwritten, ".kept-")[..] else { panic!("{}", pair.process.log()) };
-            assert_eq!(fs::read_to_string(kept).unwrap(), whole[whole.rfind("#WITH").unwrap()..]);
+            assert_eq!(fs::read_to_string(kept).unwrap(), whole[whole.rfind("#X:").unwrap()..]);
             pair.process.kill();
         }
     }
@@ -141,7 +141,7 @@ fn no_aof_is_taken_back_to_before_the_base_file_of_another() {
     assert!(pair.core(0).line("BGREWRITEAOF").text().contains("started"));
     wait_until("the rewrite has ended", || pair.process.info("aof_rewrites") == "1");
     assert!(pair.process.end());
-    pair.cut_at(1, "#WITH");
+    pair.cut_at(1, "#X:");
     assert_names(
         &pair.refusal(&["--load-mismatched-files", "rewind"]),
         &["Core 1", "cannot go back", "as-is"],
@@ -182,7 +182,7 @@ fn redis_and_valkey_load_the_aof_of_a_core() {
     assert!(pair.process.end());
     let folder = pair.path(1, "appendonlydir");
     assert!(
-        ["#RUN", "#WITH", "#AFTER", "#SAFE", "#FIXED"].iter().all(|mark| pair.log(1).contains(mark)),
+        ["#RUN", "#X:", "#AFTER", "#SAFE", "#FIXED"].iter().all(|mark| pair.log(1).contains(mark)),
         "{}",
         pair.log(1)
     );

@@ -154,7 +154,7 @@ fn plan(logs: &[Log], cuts: &[Option<Place>], has_siblings: bool, changes: &mut 
         if let Some((anchor, (path, _))) = log.anchor.clone().zip(log.files.last()) {
             changes.push(Change::BeginRun {
                 path: path.clone(),
-                anchor: Anchor { run, position: 0, boot: 0, ..anchor },
+                anchor: Anchor { run, position: 0, transaction: 0, boot: 0, ..anchor },
             });
         }
     }

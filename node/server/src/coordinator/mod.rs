@@ -46,8 +46,6 @@ pub fn distinct(cores: impl IntoIterator<Item = u16>) -> Cores {
 /// What a transaction depends on in the append-only file of one core.
 #[derive(Debug, Clone, Copy)]
 pub struct Share {
-    /// The position of that file at the end of the transaction.
-    pub end: u64,
     /// The transaction has written there. Otherwise it may have read what others wrote.
     pub has_writes: bool,
 }

@@ -9,6 +9,7 @@ use std::sync::{Mutex, PoisonError};
 use base::probe::{self, Mark};
 use cluster::Cluster;
 use commands::{Error, ExpiredKeys};
+use replication::Ticket;
 use resp::Reply;
 use runtime::clock::TscInstant;
 use smallvec::SmallVec;
@@ -54,8 +55,8 @@ pub trait Coordinate:
     /// What the open transaction depends on in the append-only file of this core; `None` if no crash can undo that.
     fn aof_share(&self) -> Option<Share>;
 
-    /// Ends this core's share of the transaction with this `number`, which needs the files of its cores up to `ends`.
-    fn seal_aof_share(&mut self, number: u64, ends: &[(u16, u64)]);
+    /// Ends this core's share of a transaction.
+    fn seal_aof_share(&mut self, ticket: &Ticket);
 
     /// The numbers of all cores of the process.
     fn all_cores(&self) -> Cores {
@@ -303,12 +304,10 @@ fn seal_shares(
     cores: &[u16],
     shares: impl Iterator<Item = Option<Share>> + Clone,
 ) {
-    let ends: SmallVec<[(u16, u64); 8]> =
-        cores.iter().zip(shares.clone()).filter_map(|(core, share)| Some((*core, share?.end))).collect();
-    if ends.len() > 1 && shares.flatten().any(|share| share.has_writes) {
-        let (number, cores) =
-            (host.env().process().next_transaction(), distinct(ends.iter().map(|(core, _)| *core)));
-        host.visit_cores(&cores, |host| host.seal_aof_share(number, &ends));
+    let cores = distinct(cores.iter().zip(shares.clone()).filter_map(|(core, share)| share.map(|_| *core)));
+    if cores.len() > 1 && shares.flatten().any(|share| share.has_writes) {
+        let ticket = Ticket { number: host.env().process().next_transaction(), cores: cores[..].into() };
+        host.visit_cores(&cores, |host| host.seal_aof_share(&ticket));
     }
 }
 

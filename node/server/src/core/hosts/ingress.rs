@@ -35,11 +35,11 @@ impl Coordinate for Core {
     }
 
     fn aof_share(&self) -> Option<Share> {
-        self.aof.share()
+        (!self.aof.is_settled()).then(|| Share { has_writes: self.aof.has_share() })
     }
 
-    fn seal_aof_share(&mut self, number: u64, ends: &[(u16, u64)]) {
-        self.aof.seal_share(number, ends);
+    fn seal_aof_share(&mut self, ticket: &::replication::Ticket) {
+        self.aof.seal_share(Some(ticket));
     }
 
     fn serve_local_waiters(&mut self) -> bool {

@@ -23,16 +23,22 @@ pub async fn secure_aofs<H: HasEnv>(host: &RefCell<H>, is_awaited: impl Fn(&H) -
     }
     // This core publishes its position at the end of the iteration.
     executor::yield_now().await;
-    let target: Vec<(u16, u64)> = progress.positions(Relation::With).collect();
-    let is_safe = || target.iter().all(|(core, position)| progress.safe(*core) >= *position);
-    while !is_safe() {
-        if !is_awaited(&host.borrow()) {
-            return false;
+    let mut target = Vec::new();
+    // The second target includes the shares that siblings had not yet run at the time of the first.
+    for goal in [Relation::After, Relation::Safe] {
+        target = progress.positions(Relation::With).collect();
+        let reaches =
+            |relation| progress.positions(relation).zip(&target).all(|(now, wanted)| now >= *wanted);
+        while !reaches(goal) {
+            if !is_awaited(&host.borrow()) {
+                return false;
+            }
+            // Fsyncs are of no use before the target is settled. A core whose AOF is off notices that only when it wakes.
+            if !reaches(Relation::After) || progress.begin_round(process.clock().uptime_ms(), true) {
+                process.wake_cores();
+            }
+            executor::sleep(POLL_INTERVAL).await;
         }
-        if progress.begin_round(process.clock().uptime_ms(), true) {
-            process.wake_cores();
-        }
-        executor::sleep(POLL_INTERVAL).await;
     }
     progress.fix(&target);
     process.wake_cores();

@@ -84,9 +84,7 @@ impl Committer<'_> {
         if audience.all {
             self.env.process().wake_cores();
         }
-        if audience.waiting {
-            links.take_waiting().for_each(|core| self.mesh.send(core, || Message::ShareStored));
-        }
+        audience.waiting.into_iter().for_each(|core| self.mesh.send(core, || Message::ShareStored));
         let awaited = links.awaited();
         self.held_replies.require(Source::SiblingAofs, awaited.map_or(0, |(_, last)| last));
         match awaited {
@@ -151,7 +149,9 @@ impl Committer<'_> {
         let (process, syncs) = (self.env.process(), policy != AppendFsync::No);
         let Some(links) = &self.aof.links else { return self.aof.hurried };
         let now_ms = || process.clock().uptime_ms();
-        let is_hurried = self.aof.hurried > self.aof.durable && process.aof_progress().error().is_none();
+        // A round does nothing for what waits for the share of a sibling.
+        let is_hurried = self.aof.hurried.min(links.settled()) > self.aof.durable
+            && process.aof_progress().error().is_none();
         if is_hurried && process.aof_progress().begin_round(now_ms(), true)
             || syncs && links.begin_due_round(now_ms)
         {

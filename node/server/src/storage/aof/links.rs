@@ -14,11 +14,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
 
-use ::aof::{Anchor, Relation};
+use ::aof::{Anchor, Relation, write_share};
 use base::NodeId;
 use base::probe::{self, Mark};
+use replication::Ticket;
 
-use crate::coordinator::Share;
+use crate::coordinator::Cores;
 use crate::storage::aof::progress::{AofProgress, Board};
 use crate::storage::aof::writer::Writer;
 
@@ -45,8 +46,8 @@ pub(super) struct Positions {
 /// Who must hear of what a core has published.
 #[derive(Default)]
 pub(super) struct Audience {
-    /// The siblings that wait for a share to be stored.
-    pub(super) waiting: bool,
+    /// The siblings whose replies can leave now.
+    pub(super) waiting: Cores,
     pub(super) all: bool,
 }
 
@@ -65,9 +66,14 @@ pub(super) struct Links {
     /// Where the share of the open transaction begins: in the buffer, and as a position.
     share: Option<(resp::Mark, u64)>,
     /// The transactions that wait for this core, each with the position that must be stored.
-    unstored: VecDeque<(u64, u64)>,
+    unstored: VecDeque<(Ticket, u64)>,
     /// The transactions that this core waits for, each with the position at which its share begins.
     unsettled: VecDeque<(u64, u64)>,
+    /// How many have left `unsettled`.
+    merged: u64,
+    /// The number of the last transaction, and of the last while the AOF was on.
+    sealed: u64,
+    logged: u64,
     settled: u64,
     /// The [`AofProgress::news`] that this core has handled.
     news: u64,
@@ -90,6 +96,9 @@ impl Links {
             share: None,
             unstored: VecDeque::new(),
             unsettled: VecDeque::new(),
+            merged: 0,
+            sealed: 0,
+            logged: 0,
             settled: 0,
             news: 0,
             error: None,
@@ -130,8 +139,16 @@ impl Links {
     /// The anchor for a file that goes on at `position`. One that `is_confirmed` tells that all cores have the run.
     pub fn anchor(&self, position: u64, node: NodeId, is_confirmed: bool) -> Vec<u8> {
         let (mut out, cores) = (Vec::new(), self.progress.boards().len() as u16);
-        Anchor { run: self.run, core: self.core, cores, position, boot: boot_id(), node: node.to_string() }
-            .write(&mut out);
+        Anchor {
+            run: self.run,
+            core: self.core,
+            cores,
+            position,
+            transaction: self.sealed,
+            boot: boot_id(),
+            node: node.to_string(),
+        }
+        .write(&mut out);
         if is_confirmed {
             self.write_evidence(&mut out);
         }
@@ -163,23 +180,29 @@ impl Links {
         self.is_ordered = true;
     }
 
-    /// What this core has contributed to the open transaction.
-    pub fn share(&self, writer: &Writer) -> Option<Share> {
-        let end = writer.appended();
-        (end > self.settled).then_some(Share { end, has_writes: self.share.is_some() })
+    /// Whether a share is open.
+    pub fn has_share(&self) -> bool {
+        self.share.is_some()
     }
 
-    /// Ends the share of the transaction with this `number`, which needs the AOFs of all its cores up to `ends`.
-    pub fn seal(&mut self, writer: &mut Writer, number: u64, ends: &[(u16, u64)]) {
-        self.unstored.push_back((number, writer.appended()));
-        // At once: when the transaction ends, a sibling may look before this core has ended its iteration.
-        self.board().unstored.store(self.unstored[0].0, SeqCst);
-        if let Some((place, position)) = self.share.take() {
+    /// Ends the share. Without a `writer`, it takes a position after that at which the last one has `ended`, because the
+    /// next base file will have its effects.
+    pub fn seal(&mut self, ticket: Option<&Ticket>, writer: Option<&mut Writer>, ended: &mut u64) {
+        let (share, Some(ticket)) = (self.share.take(), ticket) else { return };
+        let (start, end) = if let Some(writer) = writer {
+            let (place, start) = share.unwrap_or((writer.end_of_buffer(), writer.appended()));
             self.line.clear();
-            Relation::With.write(&mut self.line, ends.iter().copied());
-            writer.insert_mark(place, &self.line);
-            self.unsettled.push_back((number, position));
-        }
+            write_share(&mut self.line, ticket.number, writer.appended() - start, &ticket.cores);
+            writer.insert_share_mark(place, &self.line);
+            self.logged = ticket.number;
+            (start, writer.appended())
+        } else {
+            *ended += 1;
+            (*ended - 1, *ended)
+        };
+        self.sealed = ticket.number;
+        self.unstored.push_back((ticket.clone(), end));
+        self.unsettled.push_back((ticket.number, start));
     }
 
     /// Puts the positions of the siblings that the current file lacks into `line`, as a mark.
@@ -257,15 +280,17 @@ impl Links {
         }
         update(&board.written, written);
         audience.all |= update(&board.synced, synced).is_some() && self.progress.end_round();
-        self.unstored.drain(..self.unstored.partition_point(|(_, position)| *position <= stored));
-        audience.waiting =
-            update(&board.unstored, self.unstored.front().map_or(0, |(number, _)| *number)).is_some();
+        let count = self.unstored.partition_point(|(_, position)| *position <= stored);
+        if count > 0 {
+            audience.waiting =
+                self.progress.merge(self.core, self.unstored.drain(..count).map(|(ticket, _)| ticket));
+        }
         if !self.unsettled.is_empty() {
             // Before the look, so that a sibling which stores its share afterwards sees it.
-            board.is_waiting.store(true, SeqCst);
-            let first = self.progress.first_unstored();
-            self.unsettled.drain(..self.unsettled.partition_point(|(number, _)| *number < first));
-            if self.unsettled.is_empty() {
+            board.is_waiting.store(self.awaited().is_some(), SeqCst);
+            let merged = board.merged.load(SeqCst);
+            self.unsettled.drain(..(merged - std::mem::replace(&mut self.merged, merged)) as usize);
+            if self.awaited().is_none() {
                 board.is_waiting.store(false, SeqCst);
             } else {
                 probe::mark(Mark::RepliesWaitForSiblingAof);
@@ -277,20 +302,11 @@ impl Links {
         audience
     }
 
-    /// The siblings that wait for a share to be stored. They are not listed again until they ask again.
-    pub fn take_waiting(&self) -> impl Iterator<Item = u16> + '_ {
-        let is_waiting =
-            |board: &Board| board.is_waiting.load(SeqCst) && board.is_waiting.swap(false, SeqCst);
-        (0..)
-            .zip(self.progress.boards())
-            .filter(move |(core, board)| *core != self.core && is_waiting(board))
-            .map(|(core, _)| core)
-    }
-
     /// The numbers of the first and the last transaction that replies wait for. While an AOF fails they wait for none,
     /// because reads must go on.
     pub fn awaited(&self) -> Option<(u64, u64)> {
-        Some((self.unsettled.front()?.0, self.unsettled.back()?.0)).filter(|_| self.error.is_none())
+        Some((self.unsettled.front()?.0, self.logged))
+            .filter(|(first, last)| first <= last && self.error.is_none())
     }
 
     /// Whether there is something left to publish about an AOF that was turned off at `position`.

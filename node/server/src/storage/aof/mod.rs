@@ -40,11 +40,11 @@ use ::aof::{Manifest, write_timestamp};
 use ::base::NodeId;
 use commands::Error;
 use config::{durable, reason};
+use replication::Ticket;
 use resp::Segment;
 use runtime::log::{notice, warning};
 use store::DbIndex;
 
-use crate::coordinator::Share;
 use crate::process::env::Env;
 use crate::propagation::batch::{DatabaseSpan, select};
 use crate::storage::aof::files::Folder;
@@ -294,15 +294,25 @@ impl Aof {
         self.links.iter_mut().for_each(Links::order_after_siblings);
     }
 
-    /// What the open cross-core transaction depends on here; `None` if that is settled.
-    pub fn share(&self) -> Option<Share> {
-        self.links.as_ref()?.share(self.writer()?)
+    /// Whether nothing that was appended here could still be cut by a start.
+    pub fn is_settled(&self) -> bool {
+        self.links
+            .as_ref()
+            .zip(self.writer())
+            .is_none_or(|(links, writer)| writer.appended() <= links.settled())
     }
 
-    /// Ends this core's share of the transaction with this `number`, which needs the AOFs of its cores up to `ends`.
-    pub fn seal_share(&mut self, number: u64, ends: &[(u16, u64)]) {
-        if let (Some(links), Some(writer)) = (&mut self.links, &mut self.writer) {
-            links.seal(writer, number, ends);
+    /// Whether the open cross-core transaction has appended here.
+    pub fn has_share(&self) -> bool {
+        self.links.as_ref().is_some_and(Links::has_share)
+    }
+
+    /// Ends this core's share of a transaction, in the iteration that has opened it. Without a `ticket` it needs no mark.
+    /// Every core of a ticket must call this once, in the order of the numbers, even if it has appended nothing or its AOF
+    /// is off. The others wait until it has ended that iteration.
+    pub fn seal_share(&mut self, ticket: Option<&Ticket>) {
+        if let Some(links) = &mut self.links {
+            links.seal(ticket, self.writer.as_mut(), &mut self.position);
         }
     }
 

@@ -4,7 +4,8 @@
 //! that its own file has it. A position is
 //!
 //! - *stored* when the file has it as far as replies need that: written, or under `appendfsync always` synced;
-//! - *settled* when all shares of the cross-core transactions before it are stored too. Replies wait for this;
+//! - *settled* when all shares of the cross-core transactions before it are stored too, and so on for the transactions
+//!   before these shares. Replies wait for this;
 //! - *safe* when it is synced, with everything that it depends on.
 //!
 //! All that a settled position depends on was written before it became settled. So a *round* notes the settled and then
@@ -15,8 +16,10 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ::aof::Relation;
+use replication::{Merge, Ticket, Tie};
 use runtime::clock;
 
+use crate::coordinator::Cores;
 use crate::storage::aof::replacement::Replacement;
 
 /// What one core publishes, in cache lines of its own.
@@ -27,8 +30,8 @@ pub(super) struct Board {
     pub(super) written: AtomicU64,
     pub(super) synced: AtomicU64,
     pub(super) settled: AtomicU64,
-    /// The number of the first transaction whose share is not stored here; 0 if there is none.
-    pub(super) unstored: AtomicU64,
+    /// How many of its shares have left the merge.
+    pub(super) merged: AtomicU64,
     /// The `errno` of a write or an fsync that has failed and is not made up for; otherwise 0.
     pub(super) error: AtomicI32,
     /// The core holds replies until a sibling has stored a share, and wants to be told.
@@ -59,6 +62,8 @@ pub struct AofProgress {
     run: AtomicU64,
     /// The settled positions that the round in progress makes safe.
     round: Mutex<Box<[u64]>>,
+    /// The stored shares that wait for others.
+    merge: Mutex<Merge<()>>,
     pub(super) replacement: Replacement,
 }
 
@@ -70,6 +75,7 @@ impl AofProgress {
             notices: Notices::default(),
             run: AtomicU64::new(clock::unix_us()),
             round: Mutex::new(vec![0; cores].into()),
+            merge: Mutex::new(Merge::new(cores)),
             replacement: Replacement::default(),
         }
     }
@@ -117,10 +123,22 @@ impl AofProgress {
         self.announce();
     }
 
-    /// The number of the first transaction that is not stored on all its cores.
-    pub(super) fn first_unstored(&self) -> u64 {
-        let numbers = self.boards.iter().map(|board| board.unstored.load(SeqCst));
-        numbers.filter(|number| *number != 0).min().unwrap_or(u64::MAX)
+    /// Notes that `core` has stored its shares of `tickets`. Returns the siblings that must be woken up.
+    pub(super) fn merge(&self, core: u16, tickets: impl Iterator<Item = Ticket>) -> Cores {
+        let (mut merge, mut waiting) =
+            (self.merge.lock().unwrap_or_else(PoisonError::into_inner), Cores::new());
+        for ticket in tickets {
+            merge.push(core, Tie::With(ticket), (), |shares| {
+                for (owner, ()) in shares {
+                    let board = &self.boards[usize::from(*owner)];
+                    board.merged.fetch_add(1, SeqCst);
+                    if board.is_waiting.swap(false, SeqCst) && *owner != core {
+                        waiting.push(*owner);
+                    }
+                }
+            });
+        }
+        waiting
     }
 
     /// The `errno` of any core whose AOF fails.

@@ -203,6 +203,12 @@ impl Writer {
         }
     }
 
+    /// Puts the mark of a share into the buffer. Unlike other annotations, it takes a position.
+    pub fn insert_share_mark(&mut self, place: resp::Mark, line: &[u8]) {
+        self.insert_mark(place, line);
+        self.appended += 1;
+    }
+
     /// The present end of the buffer.
     pub fn end_of_buffer(&self) -> resp::Mark {
         self.buffer.mark()
