@@ -1,9 +1,10 @@
 //! Lua functions. The body of one is read at each of its calls, with what is known of the arguments there.
 
+use std::collections::BTreeSet;
 use std::mem;
 
-use super::tokens::Token::{self, End, Symbol, Text, Word};
-use super::{ARGV, KEYS, Reader, UNKNOWN, Value};
+use super::tokens::Token::{self, End, Symbol, Word};
+use super::{Argument, Reader, Role, Table, Target, UNKNOWN, UNKNOWNS, Value};
 
 /// A function, from its parameters to its `end`, and the variables that it sees.
 #[derive(Clone)]
@@ -13,8 +14,8 @@ pub(super) struct Closure<'t, 'a> {
 }
 
 impl<'a> Reader<'_, 'a> {
-    /// Skips what follows `function`, and returns the index of the closure.
-    pub(super) fn define(&mut self) -> Option<usize> {
+    /// Skips what follows `function`.
+    pub(super) fn define(&mut self, is_method: bool) -> Option<Value<'a>> {
         let (start, mut open) = (self.rest, 1);
         while open > 0 {
             match self.next() {
@@ -24,50 +25,109 @@ impl<'a> Reader<'_, 'a> {
                 _ => {}
             }
         }
-        self.outline.ends_soon = false;
         self.fuel = self.fuel.checked_sub(self.locals.len())?;
-        self.closures
-            .push(Closure { tokens: &start[..start.len() - self.rest.len()], locals: self.locals.clone() });
-        Some(self.closures.len() - 1)
+        let locals = self.locals.iter().copied().chain(is_method.then_some(("self", UNKNOWN))).collect();
+        self.closures.push(Closure { tokens: &start[..start.len() - self.rest.len()], locals });
+        Some(Value::Closure(self.closures.len() - 1))
     }
 
-    pub(super) fn local_function(&mut self, name: &'a str, sees_itself: bool) -> Option<()> {
-        let closure = self.define()?;
-        let variable = (name, Value::Closure(closure));
-        self.locals.push(variable);
-        self.closures[closure].locals.extend(sees_itself.then_some(variable));
+    /// What follows `function` in a statement such as `function a.b:c() end`.
+    pub(super) fn named_function(&mut self) -> Option<()> {
+        let name = self.name()?;
+        let (mut target, mut is_method) = (Target::Variable(name), false);
+        while self.peek() != Symbol("(") {
+            (target, is_method) = (Target::FieldOf(self.variable(name)?), self.next() == Symbol(":"));
+            self.name()?;
+        }
+        let function = self.define(is_method)?;
+        self.store(target, function)
+    }
+
+    /// Follows a call. Returns its results.
+    pub(super) fn apply(&mut self, function: Value<'a>, values: &[Value<'a>]) -> Option<Value<'a>> {
+        match (function, values) {
+            (Value::RedisCall, _) => return self.note_call(values).map(|()| UNKNOWN),
+            (Value::Pairs, [Value::Table(table, _)]) => return Some(Value::Loop(*table)),
+            (Value::Getn, [Value::Table(Table::Keys | Table::Argv, _)]) => return Some(Value::Length),
+            (Value::Getn, [Value::Table(..)]) | (Value::Unpack, [Value::Table(Table::Argv, _), ..]) => {}
+            (Value::Unpack, [Value::Table(..), ..]) => return Some(Value::Plain(Argument::Keys)),
+            (Value::Closure(closure), _) => self.enter(closure, values)?,
+            (Value::Pcall, [function, values @ ..]) if *function != Value::Pcall => {
+                let results = self.apply(*function, values)?;
+                self.escape(results)?;
+            }
+            _ => _ = self.escape(function).and(self.escape_all(values))?,
+        }
+        Some(UNKNOWNS)
+    }
+
+    fn note_call(&mut self, values: &[Value<'a>]) -> Option<()> {
+        let mut call = Vec::new();
+        for (place, value) in values.iter().enumerate() {
+            // Only the last expression of a list can have several values.
+            let value = if place + 1 < values.len() { value.first()? } else { *value };
+            call.push(match (self.role, self.escape(value)?) {
+                // They may be those of an earlier call.
+                (Role::Stored, Argument::Key(_) | Argument::Element(_)) => Argument::Unknown,
+                (Role::Stored, Argument::Keys) => Argument::Unknowns,
+                (_, argument) => argument,
+            });
+        }
+        match (self.role, values) {
+            (Role::Loading | Role::Sibling, _) => {}
+            (_, [Value::Either(names), ..]) => {
+                self.calls.extend(names.map(|name| [&[Argument::Literal(name)], &call[1..]].concat()));
+            }
+            _ => self.calls.push(call),
+        }
         Some(())
     }
 
-    /// Reads a function as if it were called with `arguments`. Further parameters may be anything.
-    pub(super) fn enter(&mut self, closure: usize, arguments: &[Value<'a>]) -> Option<()> {
+    /// Reads a function as if it were called with `arguments`.
+    fn enter(&mut self, closure: usize, arguments: &[Value<'a>]) -> Option<()> {
+        let entry = (closure, self.role, arguments.to_vec());
+        if self.entered.contains(&entry) {
+            self.note_unbounded();
+            return Some(());
+        }
+        self.entered.push(entry);
         let Closure { tokens, locals } = self.closures[closure].clone();
         self.fuel = self.fuel.checked_sub(tokens.len() + locals.len())?;
         let caller = (mem::replace(&mut self.rest, tokens), mem::replace(&mut self.locals, locals));
-        let mut arguments = arguments.iter().copied();
         self.expect(Symbol("("))?;
-        while !self.skip(Symbol(")")) {
-            let parameter = match (self.next(), arguments.next().unwrap_or(UNKNOWN)) {
-                (_, Value::Loop(_)) => return None,
-                (Word(name), value) => (name, value.in_variable()),
-                // Lua 5.1 also has the further arguments in a variable.
-                (Symbol("..."), first)
-                    if arguments.by_ref().chain([first]).all(|it| it.escape().is_some()) =>
-                {
-                    ("arg", UNKNOWN)
+        for place in 0.. {
+            match self.next() {
+                Symbol(")") => break,
+                Word(name) => self.declare(name, Value::at(arguments, place)?)?,
+                Symbol("...") => {
+                    self.escape_all(arguments.get(place..).unwrap_or_default())?;
+                    // Lua 5.1 also has the further arguments in a variable.
+                    self.locals.push(("arg", UNKNOWN));
                 }
                 _ => return None,
-            };
-            self.locals.push(parameter);
+            }
             self.skip(Symbol(","));
         }
         self.block()?;
         self.expect(Word("end"))?;
         (self.rest, self.locals) = caller;
+        self.entered.pop().map(drop)
+    }
+
+    /// Reads the functions that may be called with anything, any number of times.
+    pub(super) fn enter_escaped(&mut self) -> Option<()> {
+        self.role = if self.wanted.is_some() { Role::Stored } else { Role::Called };
+        let mut read = BTreeSet::new();
+        while let Some(closure) = self.escaped.pop() {
+            self.may_last = true;
+            if read.insert(closure) {
+                self.enter(closure, &[UNKNOWNS])?;
+            }
+        }
         Some(())
     }
 
-    /// The arguments of `redis.register_function`, in either form. Reads the callback if it is the wanted one.
+    /// The arguments of `redis.register_function`, in either form. Reads the callback.
     pub(super) fn registration(&mut self) -> Option<()> {
         let (in_parentheses, in_table) = (self.skip(Symbol("(")), self.skip(Symbol("{")));
         let (mut name, mut callback) = (None, None);
@@ -78,20 +138,23 @@ impl<'a> Reader<'_, 'a> {
                 false => "callback",
             };
             match field {
-                "function_name" => name = Some(self.next()),
-                "callback" if self.skip(Word("function")) => callback = Some(Value::Closure(self.define()?)),
-                "callback" => callback = Some(self.name().and_then(|name| self.variable(name))?),
-                _ => _ = self.expression()?,
+                "function_name" => name = Some(self.expression()?),
+                "callback" => callback = Some(self.expression()?),
+                "flags" | "description" => _ = self.expression()?,
+                _ => return None,
             }
             (self.skip(Symbol(",")) || matches!(self.peek(), Symbol("}" | ")"))).then_some(())?;
         }
         if in_parentheses && in_table {
             self.expect(Symbol(")"))?;
         }
-        match (self.wanted.take_if(|wanted| name == Some(Text(Some(wanted.as_bytes())))), callback?) {
-            (None, _) => Some(()),
-            (Some(_), Value::Closure(closure)) => self.enter(closure, &[KEYS, ARGV]),
-            (Some(_), _) => None,
-        }
+        let role = match name? {
+            Value::Plain(Argument::Literal(name)) if name != self.wanted?.as_bytes() => Role::Sibling,
+            _ => Role::Called,
+        };
+        let (outer, site) = (mem::replace(&mut self.role, role), self.rest.as_ptr().addr());
+        self.apply(callback?, &[self.table_at(Table::Keys, site), self.table_at(Table::Argv, site + 1)])?;
+        self.role = outer;
+        Some(())
     }
 }

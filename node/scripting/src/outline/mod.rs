@@ -1,18 +1,21 @@
 //! Reads from the text of a script which commands it can call, and which of their arguments are elements of KEYS.
 //!
-//! The server uses this to prove that a script touches only the keys that it declares. So the reader gives up at anything
-//! that it cannot follow: `KEYS`, `ARGV` and `redis.call` must not be changed or passed on, and a variable that holds a key
-//! must always hold one.
+//! The server uses this to prove that a script touches only the keys that it declares. So whatever the reader cannot
+//! follow is unknown ([`values`]), and it gives up if that could be `redis.call` itself.
 //!
-//! It also notes whatever could make a script run without end: `while`, `repeat`, functions, and all loops but a single
-//! level of them over KEYS or ARGV.
+//! It also notes whatever could make a script run without end: `while`, `repeat`, recursion, functions that it cannot
+//! follow, and all loops but a single level of them over KEYS or ARGV.
 
 mod functions;
 #[cfg(test)]
 mod tests;
 mod tokens;
+mod values;
+
+use std::collections::BTreeMap;
 
 use tokens::Token::{self, End, Number, Symbol, Text, Word};
+use values::{Site, Table, UNKNOWN, UNKNOWNS, Value};
 
 /// An argument of `redis.call`, the name of the command included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,52 +45,51 @@ pub struct Outline<'a> {
 /// How deeply blocks, expressions and the calls of functions may be nested. It is Lua's own limit for the first two.
 const DEPTH_MAX: usize = 200;
 
-/// How many times the length of a script may be read, because a function is read again for each call.
-const READINGS_MAX: usize = 32;
+/// How many times the length of a script may be read: it is read again after widening, and a function for each call.
+const READINGS_MAX: usize = 64;
 
 /// The outline of a script, or of one `function` of a library; `None` if it cannot be told for certain.
 pub(crate) fn read<'a>(code: &'a [u8], function: Option<&'a str>) -> Option<Outline<'a>> {
     let tokens = tokens::tokens(code)?;
-    let mut reader = Reader {
-        rest: &tokens,
-        locals: Vec::new(),
-        closures: Vec::new(),
-        wanted: function,
-        is_in_loop: false,
-        depth: 0,
-        fuel: (tokens.len() + 1) * READINGS_MAX,
-        outline: Outline { calls: Vec::new(), ends_soon: true },
-    };
-    reader.block()?;
-    (reader.rest.is_empty() && reader.wanted.is_none()).then_some(reader.outline)
+    let (mut widened, mut fuel) = (BTreeMap::new(), (tokens.len() + 1) * READINGS_MAX);
+    loop {
+        let mut reader = Reader {
+            rest: &tokens,
+            wanted: function,
+            role: if function.is_some() { Role::Loading } else { Role::Called },
+            fuel: fuel.checked_sub(tokens.len())?,
+            widened,
+            ..Reader::default()
+        };
+        reader.block()?;
+        reader.expect(End)?;
+        reader.enter_escaped()?;
+        if !reader.has_widened {
+            return Some(Outline { calls: reader.calls, ends_soon: !reader.may_last });
+        }
+        (widened, fuel) = (reader.widened, reader.fuel);
+    }
 }
 
-/// What is known of the value of an expression.
-#[derive(Clone, Copy, PartialEq)]
-enum Value<'a> {
-    Plain(Argument<'a>),
-    /// A whole number from 1 on.
-    Positive(u32),
-    /// The length of KEYS or of ARGV.
-    Length,
-    /// KEYS or ARGV, with what its elements are.
-    Table(Argument<'a>),
-    /// What `ipairs` or `pairs` returns for such a table.
-    Loop(Argument<'a>),
-    Redis,
-    RedisCall,
-    RegisterFunction,
-    /// The function with this index in [`Reader::closures`].
-    Closure(usize),
-    Pairs,
-    Unpack,
+/// When the code that is being read runs.
+#[derive(Clone, Copy, PartialEq, Default)]
+enum Role {
+    /// In the script, or in the wanted function.
+    #[default]
+    Called,
+    /// While the library is loaded.
+    Loading,
+    /// In another function of the library. It matters for what it does to the variables that they share.
+    Sibling,
+    /// At any time: it is a function that the library may keep from one call to the next.
+    Stored,
 }
 
-const KEY: Value<'_> = Value::Plain(Argument::Key(None));
-const KEYS: Value<'_> = Value::Table(Argument::Key(None));
-const ARGV: Value<'_> = Value::Table(Argument::Unknown);
-const UNKNOWN: Value<'_> = Value::Plain(Argument::Unknown);
-const UNKNOWNS: Value<'_> = Value::Plain(Argument::Unknowns);
+/// What an assignment changes.
+enum Target<'a> {
+    Variable(&'a str),
+    FieldOf(Value<'a>),
+}
 
 /// The keywords that end a block, and the globals that lead to other globals.
 const NO_VALUES: [&str; 10] =
@@ -95,47 +97,28 @@ const NO_VALUES: [&str; 10] =
 
 const OPERATORS: [&str; 13] = ["+", "-", "*", "/", "%", "^", "..", "==", "~=", "<", "<=", ">", ">="];
 
-impl<'a> Value<'a> {
-    /// The value as one that may go anywhere; `None` if the reader would lose track of something that matters.
-    fn escape(self) -> Option<Argument<'a>> {
-        match self {
-            Value::Plain(argument) => Some(argument),
-            Value::Positive(_) | Value::Length | Value::Pairs | Value::Unpack => Some(Argument::Unknown),
-            _ => None,
-        }
-    }
-
-    /// The first of the values that it stands for.
-    fn first(self) -> Value<'a> {
-        match self {
-            Value::Plain(Argument::Keys) => KEY,
-            Value::Plain(Argument::Unknowns) | Value::Loop(_) => UNKNOWN,
-            value => value,
-        }
-    }
-
-    /// What a variable with this value is known to hold from then on.
-    fn in_variable(self) -> Value<'a> {
-        match self {
-            Value::Plain(Argument::Literal(_) | Argument::Element(_)) | Value::Positive(_) => UNKNOWN,
-            value => value.first(),
-        }
-    }
-}
-
 /// Each method reads one part of the grammar, and returns `None` to give up.
+#[derive(Default)]
 struct Reader<'t, 'a> {
     rest: &'t [Token<'a>],
     /// The variables in scope, innermost last. Lua allows 200.
     locals: Vec<(&'a str, Value<'a>)>,
     closures: Vec<functions::Closure<'t, 'a>>,
-    /// The function of a library to read, until it is found.
+    /// The closures that are being read, with their arguments.
+    entered: Vec<(usize, Role, Vec<Value<'a>>)>,
+    /// The closures that may be called from anywhere, and are still to be read.
+    escaped: Vec<usize>,
+    widened: BTreeMap<Site, Value<'a>>,
+    has_widened: bool,
+    /// The function to read, if the code is a library.
     wanted: Option<&'a str>,
+    role: Role,
     is_in_loop: bool,
     depth: usize,
-    /// How many more tokens of functions may be read.
+    /// How many more tokens may be read.
     fuel: usize,
-    outline: Outline<'a>,
+    calls: Vec<Vec<Argument<'a>>>,
+    may_last: bool,
 }
 
 impl<'a> Reader<'_, 'a> {
@@ -176,6 +159,10 @@ impl<'a> Reader<'_, 'a> {
         read(self).inspect(|_| self.depth -= 1)
     }
 
+    fn note_unbounded(&mut self) {
+        self.may_last |= self.role == Role::Called;
+    }
+
     fn block(&mut self) -> Option<()> {
         let outer = self.locals.len();
         while !self.is_at_end_of_block() {
@@ -193,30 +180,31 @@ impl<'a> Reader<'_, 'a> {
         if self.skip(Symbol(";")) || self.skip(Word("break")) {
             Some(())
         } else if self.skip(Word("local")) {
-            if let [Word("function"), Word(name), rest @ ..]
-            | [Word(name), Symbol("="), Word("function"), rest @ ..] = self.rest
-            {
-                let sees_itself = self.peek() == Word("function");
-                self.rest = rest;
-                return self.local_function(name, sees_itself);
+            if self.skip(Word("function")) {
+                // It sees itself.
+                let name = self.name()?;
+                self.declare(name, Value::Closure(self.closures.len()))?;
+                return self.define(false).map(drop);
             }
             let names = self.list(Self::name)?;
-            let values = if self.skip(Symbol("=")) { self.values(names.len())? } else { Vec::new() };
-            self.locals.extend(names.into_iter().zip(values.into_iter().chain(std::iter::repeat(UNKNOWN))));
-            Some(())
+            let values = if self.skip(Symbol("=")) { self.list(Self::expression)? } else { Vec::new() };
+            names
+                .iter()
+                .enumerate()
+                .try_for_each(|(place, name)| self.declare(name, Value::at(&values, place)?))
         } else if self.skip(Word("return")) {
             let is_bare = self.is_at_end_of_block() || self.peek() == Symbol(";");
             let values = if is_bare { Vec::new() } else { self.list(Self::expression)? };
             // What a function returns may go anywhere.
-            (self.outline.ends_soon || values.iter().all(|value| value.escape().is_some())).then_some(())
+            if self.entered.is_empty() { Some(()) } else { self.escape_all(&values).map(drop) }
         } else if self.skip(Word("while")) {
-            self.outline.ends_soon = false;
+            self.note_unbounded();
             self.expression().map(drop)
         } else if self.skip(Word("repeat")) {
-            self.outline.ends_soon = false;
+            self.note_unbounded();
             self.block()
-        } else if self.peek() == Word("function") {
-            None
+        } else if self.skip(Word("function")) {
+            self.named_function()
         } else if self.skip(Word("if")) {
             self.branches()
         } else if self.skip(Word("for")) {
@@ -229,27 +217,23 @@ impl<'a> Reader<'_, 'a> {
         }
     }
 
-    /// The values that `count` variables get from a list of expressions.
-    fn values(&mut self, count: usize) -> Option<Vec<Value<'a>>> {
-        let mut values = self.list(Self::expression)?;
-        if values.iter().any(|value| matches!(value, Value::Loop(_))) {
-            return None;
-        }
-        let are_keys = values.last() == Some(&Value::Plain(Argument::Keys));
-        values.resize(count, if are_keys { KEY } else { UNKNOWN });
-        Some(values.into_iter().map(Value::in_variable).collect())
-    }
-
     fn call_or_assignment(&mut self) -> Option<()> {
         let targets = self.list(Self::suffixed)?;
         if !self.skip(Symbol("=")) {
             return Some(());
         }
-        let values = self.values(targets.len())?;
-        let stays = |((known, is_element), value): ((Value<'a>, bool), Value<'a>)| {
-            !is_element && (known == value || known == UNKNOWN && value.escape().is_some())
-        };
-        targets.into_iter().zip(values).all(stays).then_some(())
+        let values = self.list(Self::expression)?;
+        targets
+            .into_iter()
+            .enumerate()
+            .try_for_each(|(place, (_, target))| self.store(target, Value::at(&values, place)?))
+    }
+
+    fn store(&mut self, target: Target<'a>, value: Value<'a>) -> Option<()> {
+        match target {
+            Target::Variable(name) => self.assign(name, value),
+            Target::FieldOf(table) => self.escape_all(&[table, value]).map(drop),
+        }
     }
 
     fn branches(&mut self) -> Option<()> {
@@ -273,32 +257,50 @@ impl<'a> Reader<'_, 'a> {
             (
                 Symbol("="),
                 [Value::Positive(_), Value::Length] | [Value::Positive(_), Value::Length, Value::Positive(_)],
-            ) => Argument::Unknown,
-            (Word("in"), [Value::Loop(element)]) => *element,
+            ) => UNKNOWN,
+            (Word("in"), [Value::Loop(table)]) => table.element(UNKNOWN),
             (_, values) => {
-                self.outline.ends_soon = false;
-                values.iter().all(|value| value.escape().is_some()).then_some(Argument::Unknown)?
+                self.note_unbounded();
+                self.escape_all(values)?
             }
         };
-        let value_at = |place| if place == 1 { Value::Plain(element) } else { UNKNOWN };
-        self.locals.extend(names.into_iter().enumerate().map(|(place, name)| (name, value_at(place))));
-        self.outline.ends_soon &= !std::mem::replace(&mut self.is_in_loop, true);
+        for (place, name) in names.into_iter().enumerate() {
+            self.declare(name, if place == 1 { element } else { UNKNOWN })?;
+        }
+        let is_nested = std::mem::replace(&mut self.is_in_loop, true);
+        if is_nested {
+            self.note_unbounded();
+        }
         self.expect(Word("do"))?;
         self.block()?;
-        self.is_in_loop = false;
+        self.is_in_loop = is_nested;
         self.locals.truncate(outer);
         self.expect(Word("end"))
     }
 
-    /// The precedence of operators does not matter: their result is unknown.
     fn expression(&mut self) -> Option<Value<'a>> {
-        let mut value = self.operand()?;
-        while matches!(self.peek(), Word("and" | "or")) || OPERATORS.map(Symbol).contains(&self.peek()) {
-            self.next();
-            value.escape().and(self.operand()?.escape())?;
-            value = UNKNOWN;
+        let mut value = self.conjunction()?;
+        while self.skip(Word("or")) {
+            let other = self.conjunction()?;
+            value = self.join(value.first()?, other.first()?)?;
         }
         Some(value)
+    }
+
+    /// The result of `and` is its second operand, or else nil or false. The other operators bind more tightly, and their
+    /// result is unknown.
+    fn conjunction(&mut self) -> Option<Value<'a>> {
+        let mut value = self.operand()?;
+        loop {
+            value = if self.skip(Word("and")) {
+                self.operand()?.first()?
+            } else if OPERATORS.iter().any(|operator| self.skip(Symbol(operator))) {
+                let other = self.operand()?;
+                self.escape_all(&[value, other])?
+            } else {
+                return Some(value);
+            };
+        }
     }
 
     fn operand(&mut self) -> Option<Value<'a>> {
@@ -309,22 +311,22 @@ impl<'a> Reader<'_, 'a> {
         let value = match self.peek() {
             Symbol("#" | "-") | Word("not") => {
                 let is_length = self.next() == Symbol("#");
-                return match self.operand()? {
-                    Value::Table(_) if is_length => Some(Value::Length),
-                    value => value.escape().map(|_| UNKNOWN),
-                };
+                let operand = self.operand()?;
+                // `^` takes the operand first, and can pass it to a metamethod.
+                let function = if is_length && self.peek() != Symbol("^") { Value::Getn } else { UNKNOWN };
+                return self.apply(function, &[operand])?.first();
             }
             Symbol("{") => return self.table(),
             Word("function") => {
                 self.next();
-                let closure = self.define()?;
-                return self.enter(closure, &[]).map(|()| UNKNOWN);
+                return self.define(false);
             }
             Number(digits) => {
                 digits.parse().ok().filter(|number| *number > 0).map_or(UNKNOWN, Value::Positive)
             }
             Text(Some(text)) => Value::Plain(Argument::Literal(text)),
-            Text(None) | Word("nil" | "true" | "false") => UNKNOWN,
+            Text(None) | Word("true") => UNKNOWN,
+            Word("nil" | "false") => Value::Nil,
             Symbol("...") => UNKNOWNS,
             _ => return self.suffixed().map(|(value, _)| value),
         };
@@ -333,6 +335,7 @@ impl<'a> Reader<'_, 'a> {
     }
 
     fn table(&mut self) -> Option<Value<'a>> {
+        let (site, mut elements) = (self.rest.as_ptr().addr(), Vec::new());
         self.expect(Symbol("{"))?;
         while !self.skip(Symbol("}")) {
             if self.skip(Symbol("[")) {
@@ -341,30 +344,31 @@ impl<'a> Reader<'_, 'a> {
             } else if let [Word(_), Symbol("="), rest @ ..] = self.rest {
                 self.rest = rest;
             }
-            self.expression()?.escape()?;
+            let element = self.expression()?;
+            elements.push(self.escape(element)?);
             let _ = self.skip(Symbol(",")) || self.skip(Symbol(";"));
         }
-        Some(UNKNOWN)
+        let are_keys = elements.iter().all(|element| matches!(element, Argument::Key(_) | Argument::Keys));
+        Some(if are_keys && !elements.is_empty() { self.table_at(Table::SomeKeys, site) } else { UNKNOWN })
     }
 
     /// What follows `[`.
     fn index(&mut self) -> Option<Value<'a>> {
         let index = self.expression()?;
-        index.escape().and(self.expect(Symbol("]"))).map(|()| index)
+        self.escape(index).and(self.expect(Symbol("]"))).map(|()| index)
     }
 
-    /// A variable or parentheses, with indexes and calls. Also returns whether that must not be assigned to.
-    fn suffixed(&mut self) -> Option<(Value<'a>, bool)> {
-        let mut value = match self.next() {
+    /// A variable or parentheses, with indexes and calls.
+    fn suffixed(&mut self) -> Option<(Value<'a>, Target<'a>)> {
+        let (mut value, mut target) = match self.next() {
             Symbol("(") => {
                 let inner = self.expression()?;
                 self.expect(Symbol(")"))?;
-                if let Value::Loop(_) = inner { return None } else { inner.first() }
+                (inner.first()?, Target::FieldOf(UNKNOWN))
             }
-            Word(name) => self.variable(name)?,
+            Word(name) => (self.variable(name)?, Target::Variable(name)),
             _ => return None,
         };
-        let mut is_element = false;
         loop {
             let before = value;
             value = if self.skip(Symbol(".")) {
@@ -372,40 +376,39 @@ impl<'a> Reader<'_, 'a> {
                     (Value::Redis, "call" | "pcall") => Value::RedisCall,
                     (Value::Redis, "register_function") => Value::RegisterFunction,
                     (Value::Redis, _) => UNKNOWN,
-                    _ => value.escape().map(|_| UNKNOWN)?,
+                    (Value::Table(table, _), _) => table.element(UNKNOWN),
+                    (Value::TableLibrary, "getn") => Value::Getn,
+                    _ => self.escape_all(&[value])?,
                 }
             } else if self.skip(Symbol("[")) {
                 match (value, self.index()?) {
-                    (KEYS, Value::Positive(at)) => Value::Plain(Argument::Key(Some(at))),
-                    (ARGV, Value::Positive(at)) => Value::Plain(Argument::Element(at)),
-                    (Value::Table(element), _) => Value::Plain(element),
-                    _ => value.escape().map(|_| UNKNOWN)?,
+                    (Value::Table(table, _), index) => table.element(index),
+                    _ => self.escape_all(&[value])?,
                 }
             } else if self.skip(Symbol(":")) {
-                value.escape().and(self.name())?;
+                self.escape(value).and(self.name())?;
                 self.call(UNKNOWN)?
             } else if matches!(self.peek(), Symbol("(" | "{") | Text(_)) {
                 self.call(value)?
-            } else if let Value::Closure(closure) = value {
-                // It is passed on, so it may be called with anything.
-                return self.enter(closure, &[]).map(|()| (UNKNOWN, true));
             } else {
-                return Some((value, is_element));
+                return Some((value, target));
             };
-            is_element = matches!(before, Value::Table(_) | Value::Redis);
+            target = Target::FieldOf(before);
         }
     }
 
     fn variable(&self, name: &str) -> Option<Value<'a>> {
-        if let Some((_, value)) = self.locals.iter().rfind(|(local, _)| *local == name) {
-            return Some(*value);
+        if let Some((_, value)) = self.local(name) {
+            return Some(value);
         }
         Some(match name {
-            "KEYS" => KEYS,
-            "ARGV" => ARGV,
+            "KEYS" if self.wanted.is_none() => self.table_at(Table::Keys, 0),
+            "ARGV" if self.wanted.is_none() => self.table_at(Table::Argv, 1),
             "redis" | "server" => Value::Redis,
             "ipairs" | "pairs" => Value::Pairs,
             "unpack" => Value::Unpack,
+            "pcall" => Value::Pcall,
+            "table" => Value::TableLibrary,
             _ if NO_VALUES.contains(&name) => return None,
             _ => UNKNOWN,
         })
@@ -429,23 +432,6 @@ impl<'a> Reader<'_, 'a> {
             }
             _ => vec![self.operand()?],
         };
-        let (result, others) = match (function, &values[..]) {
-            (Value::Closure(closure), _) => return self.enter(closure, &values).map(|()| UNKNOWNS),
-            (Value::Pairs, [Value::Table(element)]) => return Some(Value::Loop(*element)),
-            (Value::Unpack, [KEYS, range @ ..]) => (Value::Plain(Argument::Keys), range),
-            (Value::Unpack, [Value::Table(_), range @ ..]) => (UNKNOWNS, range),
-            (_, all) => (UNKNOWNS, all),
-        };
-        let mut arguments: Vec<Argument<'a>> =
-            others.iter().map(|value| value.escape()).collect::<Option<_>>()?;
-        if function != Value::RedisCall {
-            return function.escape().map(|_| result);
-        }
-        // Only the last expression of a list can have several values.
-        for argument in arguments.iter_mut().rev().skip(1) {
-            *argument = Value::Plain(*argument).first().escape()?;
-        }
-        self.outline.calls.push(arguments);
-        Some(UNKNOWN)
+        self.apply(function, &values)
     }
 }

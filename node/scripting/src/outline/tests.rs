@@ -25,6 +25,19 @@ fn the_keys_of_calls_are_followed_through_variables_and_loops() {
         ("return 1", ""),
         ("redis.call('set', ARGV[2], ARGV[1 + 1])", "set ARGV2 ?"),
         ("local k = KEYS[1] local function f(n) while n do redis.call('set', k, n) end end f(1)", "set K ?"),
+        ("local a, b = unpack(KEYS) for _, k in ipairs({a, b}) do redis.call('ttl', k) end", "ttl K"),
+        ("local names = {due = KEYS[2]} redis.call('ttl', names.due)", "ttl K"),
+        ("local k if ARGV[1] then k = KEYS[1] else k = KEYS[2] end redis.call('ttl', k)", "ttl K"),
+        ("redis.call(ARGV[1] == 'l' and 'lpop' or 'rpop', KEYS[2] or KEYS[1])", "lpop K; rpop K"),
+        ("local function f(name, _, k) redis.call(name, k) end f('ttl', unpack(KEYS))", "ttl K"),
+        ("local function f(k) if redis.call('lpop', k) then f(k) end end f(KEYS[1])", "lpop K"),
+        ("local function f(k) pcall(redis.call, 'ttl', k) end pcall(f, KEYS[1])", "ttl K"),
+        ("table.remove(ARGV, 1) redis.call('set', KEYS[table.getn(KEYS)], ARGV[1])", "set K ?"),
+        (
+            "local f, t = nil, {} function f() t.g() end function t.g() redis.call('ttl', KEYS[1]) end",
+            "ttl K",
+        ),
+        ("local f = function() end and redis.call f('get', 'x')", "get x"),
         (
             "if redis.call('get', KEYS[1]) == ARGV[1] then return server.pcall(\"del\", KEYS[1]) end",
             "get K; del K",
@@ -54,7 +67,17 @@ fn what_only_looks_like_a_key_is_none() {
         "redis.call('get', KEYS[2] or 'x')",
         "redis.call('get', (KEYS[1]:sub(2)))",
         "local key = KEYS[1] local function f(key) redis.call('get', key) end f('x')",
-        "local function f(key) redis.call('get', key) end pcall(f, KEYS[1])",
+        "local function f(key) redis.call('get', key) end table.foreach(KEYS, f)",
+        "local key = KEYS[1] while true do redis.call('get', key) key = key .. 'x' end",
+        "local a, b = KEYS[1], KEYS[1] while true do redis.call('get', a) a = b b = 'x' end",
+        "local key = KEYS[1] local function f() key = 'x' end f() redis.call('get', key)",
+        "for _, key in ipairs(KEYS) do key = 'x' redis.call('get', key) end",
+        "redis.call('get', ARGV[1] or ARGV[2] and KEYS[1])",
+        "redis.call('get', ARGV[1] and 'x' .. KEYS[1])",
+        "local t = {KEYS[1], 'x'} redis.call('get', t[2])",
+        "local t = {KEYS[1]} local u = t u.a = 'x' redis.call('get', t.a)",
+        "local function f() return 1, 'x' end local _, key = f() redis.call('get', key or KEYS[1])",
+        "local self, t = KEYS, {'x'} function t:f() redis.call('get', self[1]) end t:f()",
         "local arg = KEYS local f = function(...) redis.call('get', arg[1]) end f()",
         "local key = KEYS[1] repeat local key = 'x' until redis.call('get', key)",
         "local KEYS = {'x'} redis.call('get', KEYS[1])",
@@ -65,41 +88,54 @@ fn what_only_looks_like_a_key_is_none() {
         "for key in ipairs(KEYS) do redis.call('get', key) end",
         "for _, key in ipairs(ARGV) do redis.call('get', key) end",
     ] {
-        assert_eq!(outline(code).as_deref(), Some("get ?"), "{code}");
+        assert!(matches!(outline(code).as_deref(), Some("get ?" | "get x")), "{code}");
     }
 }
 
 #[test]
-fn the_reader_gives_up_where_it_could_be_wrong() {
+fn a_table_that_may_have_changed_has_no_keys() {
     for code in [
         "KEYS[1] = 'x'",
         "local k = KEYS k[1] = 'x'",
         "local t = {} t[1], KEYS[1] = 1, 'x'",
         "(KEYS)[1] = 'x'",
         "table.insert(KEYS, 1, 'x')",
+        "pcall(rawset, KEYS, 1, 'x')",
         "local t = {KEYS}",
+        "local t = {[KEYS] = 1}",
         "local t t = KEYS",
+        "local t = KEYS or 1",
+        "local n = #KEYS ^ setmetatable({}, {__pow = function(t) t[1] = 'x' return t end})",
+        "local unpack = rawset unpack(KEYS, 1, 'x')",
+        "local unpack = unpack unpack = rawset unpack(KEYS, 1, 'x')",
+        "local table = {getn = error} table.getn(KEYS)",
+        "local function f() return KEYS end f()",
+        "local function f() end f = rawset f(KEYS, 1, 'x')",
+        "local function f(...) rawset(...) end f(KEYS, 1, 'x')",
+        "local function f(t) t[1] = 'x' f(KEYS) end f({})",
+        "for _ in rawset, KEYS, 1 do end",
+    ] {
+        let code = format!("while true do redis.call('get', KEYS[1]); {code} end");
+        assert_eq!(outline(&code).as_deref(), Some("get ?"), "{code}");
+    }
+}
+
+#[test]
+fn the_reader_gives_up_where_it_could_be_wrong() {
+    for code in [
         "local _, t = ipairs(KEYS)",
         "local t = select(2, ipairs(KEYS))",
-        "local t = KEYS or 1",
-        "local key = KEYS[1] key = key .. 'x'",
-        "local unpack = rawset unpack(KEYS, 1, 'x')",
-        "local unpack = unpack unpack = rawset",
-        "pcall(redis.call, 'get', 'x')",
+        "local _, _, t = pcall(ipairs, KEYS)",
+        "local t = {redis.call}",
+        "setfenv(1, {})",
         "redis['call']('get', 'x')",
         "redis:call('get', 'x')",
         "local r = rawget(redis, 'call')",
         "_G.redis.call('get', 'x')",
         "getfenv().redis.call('get', 'x')",
         "loadstring(ARGV[1])()",
-        "local function f() return KEYS end f()",
-        "local key = KEYS[1] local function f() key = 'x' end f()",
-        "local function f() f() f() end f()",
-        "local function f() end f = rawset",
-        "local function f(...) rawset(...) end f(KEYS, 1, 'x')",
         "local call = redis.call function call() end",
-        "for _ in rawset, KEYS, 1 do end",
-        "for _ in ipairs(ARGV) do ARGV[#ARGV + 1] = 1 end",
+        "local function f() f(function() end) end f()",
     ] {
         assert_eq!(outline(code), None, "{code}");
     }
@@ -113,7 +149,33 @@ fn each_function_of_a_library_has_its_own_outline() {
         redis.register_function{function_name = 'second', callback = second, flags = {'no-writes'}}
         local name = 'third' redis.register_function(name, second)";
     let outlines = ["first", "second", "third"].map(|name| outline_of(library, Some(name)));
-    assert_eq!(outlines, [Some("rename K ARGV1".into()), Some("get K".into()), None]);
+    assert_eq!(outlines, [Some("rename K ARGV1".into()), Some("get K".into()), Some("get K".into())]);
+    assert!(read(library.as_bytes(), Some("second")).unwrap().ends_soon);
+}
+
+#[test]
+fn what_a_library_keeps_between_calls_is_no_key() {
+    for (wanted, other) in [
+        ("kept = kept or keys[1] redis.call('get', kept)", ""),
+        ("kept = kept or keys redis.call('get', kept[1])", ""),
+        ("kept = kept or function() redis.call('get', keys[1]) end kept()", ""),
+        ("kept()", "kept = function() redis.call('get', keys[1]) end"),
+        ("help(keys) redis.call('get', keys[1])", "help = function(t) t[1] = 'x' end"),
+    ] {
+        let library = format!(
+            "local kept local function help() end
+            redis.register_function('wanted', function(keys) {wanted} end)
+            redis.register_function('other', function(keys) {other} end)"
+        );
+        assert_eq!(outline_of(&library, Some("wanted")).as_deref(), Some("get ?"), "{library}");
+    }
+}
+
+#[test]
+fn every_registration_that_may_have_the_name_counts() {
+    let library = "if false then redis.register_function('ab', function() end) end
+        redis.register_function('a' .. 'b', function() redis.call('get', 'x') end)";
+    assert_eq!(outline_of(library, Some("ab")).as_deref(), Some("get x"));
 }
 
 #[test]
@@ -122,8 +184,12 @@ fn only_one_level_of_loops_over_the_arguments_ends_soon() {
     for code in [
         "while true do end",
         "repeat until false",
-        "local function f() return f() end",
-        "local f = function() end",
+        "local function f() return f() end f()",
+        "local function f(g) return g(g) end f(f)",
+        "local t = {} t.f = function() return t.f() end t.f()",
+        "local function f() for i = 1, #ARGV do end end for i = 1, #ARGV do f() end",
+        "for _ in ipairs(ARGV) do ARGV[#ARGV + 1] = 1 end",
+        "local step = 1 step = 0 for i = 1, #ARGV, step do end",
         "for i = 1, 1e15 do end",
         "for i = 1, #ARGV, 0 do end",
         "for i = 1, #ARGV do for j = 1, #ARGV do end end",

@@ -1,0 +1,151 @@
+//! What is known of values and variables.
+//!
+//! The reader assumes that a variable keeps its first value and that a table is never changed. Where the text shows
+//! otherwise, it *widens* the assumption and starts again. Only a reading that widens nothing counts, so the order in which
+//! statements run does not matter.
+
+use super::Argument::{self, Key, Keys, Literal, Unknown, Unknowns};
+use super::{Reader, Role};
+
+/// Identifies the place in the text that declares a variable or creates a table.
+pub(super) type Site = usize;
+
+/// What is known of the value of an expression. Each may also be nil or false, with which no command can be called.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Value<'a> {
+    Nil,
+    Plain(Argument<'a>),
+    /// One of two strings.
+    Either([&'a [u8]; 2]),
+    /// A whole number from 1 on.
+    Positive(u32),
+    /// The length of KEYS or of ARGV.
+    Length,
+    Table(Table, Site),
+    /// What `ipairs` or `pairs` returns for such a table.
+    Loop(Table),
+    Redis,
+    RedisCall,
+    RegisterFunction,
+    /// The function with this index in [`Reader::closures`].
+    Closure(usize),
+    Pairs,
+    Unpack,
+    Pcall,
+    TableLibrary,
+    Getn,
+}
+
+/// A table that is never changed.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Table {
+    Keys,
+    Argv,
+    /// The script has made it of elements of KEYS.
+    SomeKeys,
+}
+
+const KEY: Value<'_> = Value::Plain(Key(None));
+pub(super) const UNKNOWN: Value<'_> = Value::Plain(Unknown);
+pub(super) const UNKNOWNS: Value<'_> = Value::Plain(Unknowns);
+
+impl Table {
+    pub(super) fn element(self, index: Value<'_>) -> Value<'static> {
+        Value::Plain(match (self, index) {
+            (Table::Keys, Value::Positive(at)) => Key(Some(at)),
+            (Table::Argv, Value::Positive(at)) => Argument::Element(at),
+            (Table::Argv, _) => Unknown,
+            _ => Key(None),
+        })
+    }
+}
+
+impl<'a> Value<'a> {
+    /// The first of the values that it stands for.
+    pub(super) fn first(self) -> Option<Value<'a>> {
+        match self {
+            Value::Plain(Keys) => Some(KEY),
+            Value::Plain(Unknowns) => Some(UNKNOWN),
+            Value::Loop(_) => None,
+            value => Some(value),
+        }
+    }
+
+    /// What the variable at `place` gets from a list of expressions.
+    pub(super) fn at(values: &[Value<'a>], place: usize) -> Option<Value<'a>> {
+        match (values.get(place), values.last()) {
+            (Some(value), _) | (_, Some(value @ (Value::Plain(Keys | Unknowns) | Value::Loop(_)))) => {
+                value.first()
+            }
+            _ => Some(Value::Nil),
+        }
+    }
+}
+
+impl<'a> Reader<'_, 'a> {
+    /// Lets a value go where the reader does not follow it; `None` if it could call commands from there unseen.
+    pub(super) fn escape(&mut self, value: Value<'a>) -> Option<Argument<'a>> {
+        match value {
+            Value::Plain(argument) => return Some(argument),
+            Value::Redis | Value::RedisCall | Value::RegisterFunction | Value::Loop(_) => return None,
+            Value::Table(_, site) => self.widen(site, UNKNOWN)?,
+            Value::Closure(closure) => self.escaped.push(closure),
+            _ => {}
+        }
+        Some(Unknown)
+    }
+
+    pub(super) fn escape_all(&mut self, values: &[Value<'a>]) -> Option<Value<'a>> {
+        values.iter().try_for_each(|value| self.escape(*value).map(drop)).map(|()| UNKNOWN)
+    }
+
+    /// What is known of a value that is one of these two.
+    pub(super) fn join(&mut self, one: Value<'a>, other: Value<'a>) -> Option<Value<'a>> {
+        use Value::{Either, Nil, Plain};
+        Some(match (one, other) {
+            _ if one == other => one,
+            (Nil, value @ (Plain(_) | Either(_))) | (value @ (Plain(_) | Either(_)), Nil) => value,
+            (Plain(Key(_)), Plain(Key(_))) => KEY,
+            (Plain(Literal(a)), Plain(Literal(b))) => Either([a.min(b), a.max(b)]),
+            (Either(both), Plain(Literal(a))) | (Plain(Literal(a)), Either(both)) if both.contains(&a) => {
+                Either(both)
+            }
+            _ => self.escape_all(&[one, other])?,
+        })
+    }
+
+    fn widened(&mut self, site: Site, value: Value<'a>) -> Option<Value<'a>> {
+        self.join(value, self.widened.get(&site).copied().unwrap_or(value))
+    }
+
+    fn widen(&mut self, site: Site, value: Value<'a>) -> Option<()> {
+        let value = self.widened(site, value)?;
+        self.widened.insert(site, value);
+        self.has_widened = true;
+        Some(())
+    }
+
+    pub(super) fn table_at(&self, table: Table, site: Site) -> Value<'a> {
+        if self.widened.contains_key(&site) { UNKNOWN } else { Value::Table(table, site) }
+    }
+
+    pub(super) fn declare(&mut self, name: &'a str, value: Value<'a>) -> Option<()> {
+        // A variable that outlives a call must not become a key, because the next call declares other keys.
+        let outlives = matches!(self.role, Role::Loading | Role::Stored);
+        let value = if outlives && value == Value::Nil { UNKNOWN } else { value };
+        let value = self.widened(name.as_ptr().addr(), value)?;
+        self.locals.push((name, value));
+        Some(())
+    }
+
+    pub(super) fn local(&self, name: &str) -> Option<(&'a str, Value<'a>)> {
+        self.locals.iter().rfind(|(local, _)| *local == name).copied()
+    }
+
+    pub(super) fn assign(&mut self, name: &str, value: Value<'a>) -> Option<()> {
+        // Globals are read-only, so the script fails here.
+        let Some((declared, known)) = self.local(name) else { return Some(()) };
+        let joined = self.join(known, value)?;
+        if joined == known { Some(()) } else { self.widen(declared.as_ptr().addr(), joined) }
+    }
+}
