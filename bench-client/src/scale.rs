@@ -146,6 +146,9 @@ impl Table {
         if options.via.is_none() {
             notes.push("The generator ran on the same machine, so no network card was involved.".into());
         }
+        if options.production {
+            notes.push("Each server had an AOF and a replica. The CPU time is that of the master.".into());
+        }
         notes.extend(
             loads.iter().filter_map(|load| Some(format!("{}: {}.", load.name.as_ref()?, load.about))),
         );

@@ -32,8 +32,8 @@ pub struct Command {
     pub label: String,
     /// The request to send.
     pub template: Template,
-    /// What its connection sends when the reply has arrived. The request ends with the reply to that.
-    pub then: Option<Template>,
+    /// What its connection sends next, each after the previous reply. The request ends with the last reply.
+    pub then: Vec<Template>,
     /// Its weight relative to the other commands.
     pub weight: u32,
     /// Whether it only reads, so that a replica can answer it.
@@ -113,8 +113,8 @@ pub struct Drawn {
     pub client: Option<u32>,
     /// The cursor of the connection that sends it.
     pub cursor: u64,
-    /// Whether its command has been answered, so that [`Command::then`] is next.
-    pub is_at_then: bool,
+    /// How many of its round trips are done. All but the first are in [`Command::then`].
+    pub trips: u32,
 }
 
 impl Workload {
@@ -175,7 +175,8 @@ impl Workload {
     /// A workload that runs `template` once for each key.
     pub fn writing(&self, template: Template) -> Workload {
         let label = format!("preload {}", template.name());
-        let commands = vec![Command { label, template, then: None, weight: 1, reads: false, fill: None }];
+        let commands =
+            vec![Command { label, template, then: Vec::new(), weight: 1, reads: false, fill: None }];
         let keys = self.keys.in_order(self.keys.count());
         Workload { commands, keys, replica_share: 0.0, subscribers: Subscribers::default(), ..self.clone() }
     }
@@ -212,7 +213,7 @@ impl Workload {
     /// Whether a connection may send several requests at once. A cursor is known only from the previous reply, and a
     /// `then` would be stuck behind the next request if that blocks.
     pub fn can_pipeline(&self) -> bool {
-        !self.has_cursor() && self.commands.iter().all(|command| command.then.is_none())
+        !self.has_cursor() && self.commands.iter().all(|command| command.then.is_empty())
     }
 
     fn templates(&self) -> impl Iterator<Item = &Template> {
@@ -222,7 +223,7 @@ impl Workload {
     /// What `draw` sends next.
     pub fn template(&self, draw: &Drawn) -> &Template {
         let command = &self.commands[usize::from(draw.command)];
-        command.then.as_ref().filter(|_| draw.is_at_then).unwrap_or(&command.template)
+        command.then[..draw.trips as usize].last().unwrap_or(&command.template)
     }
 
     /// Creates request `number` of the run with this seed.
@@ -238,7 +239,7 @@ impl Workload {
                 slot,
                 client: Some(client),
                 cursor: 0,
-                is_at_then: false,
+                trips: 0,
             };
         }
         let command = self.pick_command(&mut random);
@@ -249,16 +250,7 @@ impl Workload {
             let any = random.below(self.keys.count());
             key = any - any % threads + number % threads;
         }
-        Drawn {
-            number,
-            key,
-            random,
-            command: command as u16,
-            slot: None,
-            client: None,
-            cursor: 0,
-            is_at_then: false,
-        }
+        Drawn { number, key, random, command: command as u16, slot: None, client: None, cursor: 0, trips: 0 }
     }
 
     /// Determines the slot of `draw`. Only needed in a cluster.
@@ -320,7 +312,7 @@ fn command(weight: u32, lines: &[impl AsRef<str>]) -> Result<Command, String> {
         return Err(format!("'{}': a weight must be at least 1", lines[0].as_ref()));
     }
     let reads = template.name() == "GET"; // for other commands the server knows
-    Ok(Command { label: template.name(), template, then: None, weight, reads, fill: None })
+    Ok(Command { label: template.name(), template, then: Vec::new(), weight, reads, fill: None })
 }
 
 #[cfg(test)]

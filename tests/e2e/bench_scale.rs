@@ -8,9 +8,18 @@ use serde_json::Value;
 /// `scale` fails on any error reply, and stops its servers before it exits.
 #[test]
 fn scale_runs_every_workload_of_the_ingress() {
-    let port = free_ports(2);
+    check_rows("ingress", 10);
+}
+
+#[test]
+fn scale_runs_applications_with_an_aof_and_a_replica() {
+    check_rows("applications --production", 6);
+}
+
+fn check_rows(load: &str, count: usize) {
+    let port = free_ports(4);
     let output = Command::new(binary("ringmaster-bench"))
-        .args(format!("scale -q -t ingress --cores 1 -r 200 -c 8 -P 2 -D 50ms --json - -p {port}").split(' '))
+        .args(format!("scale -q -t {load} --cores 1 -r 200 -c 8 -P 2 -D 50ms --json - -p {port}").split(' '))
         .arg("--peer")
         .arg(kit::peer_binary("VALKEY_SERVER"))
         .output()
@@ -18,8 +27,8 @@ fn scale_runs_every_workload_of_the_ingress() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let table: Value = serde_json::from_slice(&output.stdout).expect("JSON");
     let rows = table["rows"].as_array().expect("rows");
-    assert_eq!(rows.len(), 20, "{table}");
-    for (ours, peer) in rows[..10].iter().zip(&rows[10..]) {
+    assert_eq!(rows.len(), 2 * count, "{table}");
+    for (ours, peer) in rows[..count].iter().zip(&rows[count..]) {
         assert!(ours["way"] == "ingress" && peer["way"] == "standalone", "{ours} {peer}");
         assert!(ours["workload"].is_string() && ours["workload"] == peer["workload"], "{ours} {peer}");
         assert!(ours["locked_share"].is_number() && peer["locked_share"].is_null(), "{ours} {peer}");

@@ -36,12 +36,12 @@ impl Worker<'_> {
     }
 
     fn has_then(&self, Pending { draw, .. }: &Pending) -> bool {
-        !draw.is_at_then && self.run.workload.commands[usize::from(draw.command)].then.is_some()
+        (draw.trips as usize) < self.run.workload.commands[usize::from(draw.command)].then.len()
     }
 
     /// Continues a request, even after the end of the run: other connections may be blocked until it does.
     fn send_then(&mut self, lane: u32, mut pending: Pending, sent_ns: u64) {
-        pending.draw.is_at_then = true;
+        pending.draw.trips += 1;
         self.write(lane, &mut pending);
         self.lanes[lane as usize].flights.push_back(InFlight::Request(pending, sent_ns));
         self.in_flight += 1;

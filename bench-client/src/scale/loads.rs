@@ -2,7 +2,7 @@
 
 use super::Options;
 use crate::text::count;
-use crate::workload::file::{self, INGRESS, Overrides};
+use crate::workload::file::{self, APPLICATIONS, INGRESS, Overrides};
 
 /// The keys of `--command`, which has no file to take them from.
 const KEYS_DEFAULT: u64 = 1_000_000;
@@ -29,8 +29,12 @@ pub fn read(options: &Options) -> Result<Vec<Load>, String> {
     }
     let mut names: Vec<&str> = Vec::new();
     for name in &options.workload {
-        let group = if name == "ingress" { INGRESS.map(|(name, _)| name).to_vec() } else { vec![&name[..]] };
-        for name in group {
+        let group = match &name[..] {
+            "ingress" => &INGRESS[..],
+            "applications" => &APPLICATIONS,
+            name => &[(name, "")],
+        };
+        for &(name, _) in group {
             if !names.contains(&name) {
                 names.push(name);
             }

@@ -29,6 +29,9 @@ pub struct Options {
     /// First port to use. Each core and the ingress need one port, and the cluster bus uses those 10000 higher.
     #[arg(short, long, default_value_t = 7400, value_parser = clap::value_parser!(u16).range(1..=54_000), help_heading = "Servers")]
     pub port: u16,
+    /// Give each server an AOF and a replica, and set ingress-parallel-scripts to tagged.
+    #[arg(long, requires = "workload", help_heading = "Servers")]
+    pub production: bool,
 
     /// CPUs for the generator, which runs one thread on each. [default: the remaining CPUs]
     #[arg(long, help_heading = "Generator")]
@@ -40,7 +43,7 @@ pub struct Options {
     /// Command to send. Repeat the option for a mix. Every key initially holds a string.
     #[arg(long, default_value = "GET __key__", help_heading = "Load")]
     pub command: Vec<String>,
-    /// Built-in workloads or TOML files to run on the ingress, beside one standalone peer. The name ingress stands for ten common uses.
+    /// Built-in workloads or TOML files to run on the ingress, beside one standalone peer. The name ingress stands for ten common uses, and applications for six kinds of application.
     #[arg(short = 't', long, value_delimiter = ',', conflicts_with = "command", help_heading = "Load")]
     pub workload: Vec<String>,
     /// Number of keys. [default: 1000000, or that of the workload]

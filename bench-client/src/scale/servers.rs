@@ -23,6 +23,8 @@ const CLUSTER_INFO: &[&str] = &["CLUSTER", "INFO"];
 const BUS_OFFSET: u16 = 10_000;
 /// `maxclients`, unless the load needs more.
 const CLIENTS_MIN: usize = 10_000;
+/// For `--production`. A rewrite of the AOF would disturb whichever row it falls in.
+const DURABLE: &str = "--appendonly yes --auto-aof-rewrite-percentage 0 --repl-diskless-sync-delay 0";
 
 /// Running servers. Dropping them ends them and removes their files.
 pub struct Servers {
@@ -35,6 +37,7 @@ pub struct Servers {
     /// The addresses of the cluster nodes. Process i answers at node i.
     nodes: Vec<SocketAddr>,
     processes: Vec<Child>,
+    replica: Option<Child>,
 }
 
 impl Servers {
@@ -46,17 +49,29 @@ impl Servers {
         let core_ports = options.workload.is_empty().then_some((Way::CorePorts, options.port));
         let ways = core_ports.into_iter().chain([(Way::Ingress, ingress)]).collect();
         let mut servers = Servers::new(options, step.cores(), ways)?;
-        let more = format!("--cores {} --bootstrap yes --ingress-port {ingress}", step.cores());
+        let mut common = format!("--cores {}", step.cores());
+        if options.production {
+            common += &format!(" {DURABLE} --ingress-parallel-scripts tagged");
+        }
+        let more = format!("{common} --bootstrap yes --ingress-port {ingress}");
         servers.start(program, &step.server_cpus.0, step.connections, &more)?;
         servers.wait_for(CLUSTER_INFO, "cluster_state:ok")?;
+        if options.production {
+            let more = format!("{common} --ingress-port {}", usize::from(ingress) + 1 + step.cores());
+            servers.add_replica(program, options, step, &more)?;
+        }
         Ok(servers)
     }
 
     /// Starts what the ingress replaces: one process without cluster mode, on one CPU.
     pub fn standalone(program: &Path, options: &Options, step: &Step) -> Result<Servers, String> {
         let mut servers = Servers::new(options, 1, vec![(Way::Standalone, options.port)])?;
-        servers.start(program, &step.server_cpus.0[..1], step.connections, "--cluster-enabled no")?;
+        let more = if options.production { DURABLE } else { "--cluster-enabled no" };
+        servers.start(program, &step.server_cpus.0[..1], step.connections, more)?;
         servers.wait_for(&["PING"], "PONG")?;
+        if options.production {
+            servers.add_replica(program, options, step, more)?;
+        }
         Ok(servers)
     }
 
@@ -93,12 +108,44 @@ impl Servers {
             password,
             nodes: addresses(options.port).collect(),
             processes: Vec::new(),
+            replica: None,
         })
     }
 
     fn start(&mut self, program: &Path, cpus: &[usize], clients: usize, more: &str) -> Result<(), String> {
         let node = self.nodes[self.processes.len()];
-        let (ip, port) = (node.ip(), node.port());
+        self.processes.push(self.spawn(program, node.port(), cpus, clients, more)?);
+        Ok(())
+    }
+
+    /// Starts a replica on the ports after its master's, and waits until it is in sync.
+    fn add_replica(
+        &mut self,
+        program: &Path,
+        options: &Options,
+        step: &Step,
+        more: &str,
+    ) -> Result<(), String> {
+        let master = SocketAddr::new(options.bind, self.ways[0].1);
+        let first = master.port() + 1;
+        let ports = (first..).take(self.cpus() + 1).flat_map(|port| [port, port.saturating_add(BUS_OFFSET)]);
+        ports.map(|port| SocketAddr::new(options.bind, port)).try_for_each(wait_for_port)?;
+        let cpus = if options.via.is_none() { &step.generator_cpus.0[..] } else { &[] };
+        let more =
+            format!("{more} --masterauth {} --replicaof {} {}", self.password, master.ip(), master.port());
+        self.replica = Some(self.spawn(program, first, cpus, 0, &more)?);
+        self.wait_at(&[master], &["INFO", "replication"], "state=online")
+    }
+
+    fn spawn(
+        &self,
+        program: &Path,
+        port: u16,
+        cpus: &[usize],
+        clients: usize,
+        more: &str,
+    ) -> Result<Child, String> {
+        let ip = self.nodes[0].ip();
         let folder = self.folder.join(port.to_string());
         let log = folder.with_extension("log");
         let output =
@@ -115,8 +162,7 @@ impl Servers {
             .arg(folder);
         // In a group of its own it does not get the terminal's Ctrl-C, which would look like a failure.
         command.stdin(Stdio::null()).stdout(output).process_group(0);
-        self.processes.push(Child::start(command, cpus, log)?);
-        Ok(())
+        Child::start(command, cpus, log)
     }
 
     fn admin(&self, node: SocketAddr) -> Result<Admin, String> {
@@ -126,14 +172,18 @@ impl Servers {
 
     /// Waits until the reply of every node to `command` contains `text`.
     fn wait_for(&mut self, command: &[&str], text: &str) -> Result<(), String> {
+        self.wait_at(&self.nodes.clone(), command, text)
+    }
+
+    fn wait_at(&mut self, nodes: &[SocketAddr], command: &[&str], text: &str) -> Result<(), String> {
         let until = Instant::now() + START_LIMIT;
-        for node in self.nodes.clone() {
+        for &node in nodes {
             loop {
                 self.check()?;
                 match self.admin(node).and_then(|mut admin| admin.call(command)) {
                     Ok(info) if info.text().contains(text) => break,
                     _ if Instant::now() < until => pause()?,
-                    Ok(_) => return Err(format!("{node}: the cluster did not form in {START_LIMIT:?}")),
+                    Ok(_) => return Err(format!("{node} did not report {text} in {START_LIMIT:?}")),
                     Err(why) => return Err(why),
                 }
             }
@@ -143,7 +193,7 @@ impl Servers {
 
     /// Fails if a server has ended.
     pub fn check(&mut self) -> Result<(), String> {
-        self.processes.iter_mut().find_map(Child::ending).map_or(Ok(()), Err)
+        self.processes.iter_mut().chain(&mut self.replica).find_map(Child::ending).map_or(Ok(()), Err)
     }
 
     /// Number of CPUs that the servers run on.
@@ -192,7 +242,7 @@ impl Servers {
 impl Drop for Servers {
     fn drop(&mut self) {
         self.processes.clear();
-        // A folder that stays holds only a few small files.
+        self.replica = None;
         let _ = fs::remove_dir_all(&self.folder);
     }
 }

@@ -38,9 +38,19 @@ pub const INGRESS: [(&str, &str); 10] = [
     ("workers3", include_str!("../../workloads/ingress/workers3.toml")),
 ];
 
+/// Those in `bench-client/workloads/applications/`: the traffic of caches, rate limiters and job queues.
+pub const APPLICATIONS: [(&str, &str); 6] = [
+    ("web-cache", include_str!("../../workloads/applications/web-cache.toml")),
+    ("limiters", include_str!("../../workloads/applications/limiters.toml")),
+    ("list-jobs", include_str!("../../workloads/applications/list-jobs.toml")),
+    ("acked-jobs", include_str!("../../workloads/applications/acked-jobs.toml")),
+    ("script-jobs", include_str!("../../workloads/applications/script-jobs.toml")),
+    ("tagged-jobs", include_str!("../../workloads/applications/tagged-jobs.toml")),
+];
+
 /// The name and text of every built-in workload.
 pub fn presets() -> impl Iterator<Item = (&'static str, &'static str)> {
-    PRESETS.into_iter().chain(INGRESS)
+    PRESETS.into_iter().chain(INGRESS).chain(APPLICATIONS)
 }
 
 /// Options that override the settings of a workload file.
@@ -109,6 +119,23 @@ enum Lines {
     Many(Vec<String>),
 }
 
+/// One round trip, or several.
+#[derive(Debug, Deserialize)]
+#[serde(untagged, expecting = "expected a command, a list of commands, or a list of such lists")]
+enum Trips {
+    One(Lines),
+    Many(Vec<Vec<String>>),
+}
+
+impl Trips {
+    fn parse(self) -> Result<Vec<Template>, String> {
+        match self {
+            Trips::One(lines) => Ok(vec![Template::parse_all(lines.all())?]),
+            Trips::Many(trips) => trips.iter().map(|lines| Template::parse_all(lines)).collect(),
+        }
+    }
+}
+
 impl Lines {
     fn all(&self) -> &[String] {
         match self {
@@ -156,7 +183,7 @@ impl Default for ValuesPart {
 #[serde(deny_unknown_fields)]
 struct CommandPart {
     run: Lines,
-    then: Option<Lines>,
+    then: Option<Trips>,
     #[serde(default = "one")]
     weight: u32,
     label: Option<String>,
@@ -241,7 +268,7 @@ fn build(name: &str, file: File, flags: &Overrides) -> Result<Workload, String> 
     let request = |lines: Option<Lines>| lines.map(|lines| Template::parse_all(lines.all())).transpose();
     for part in file.commands {
         let mut command = command(part.weight, part.run.all())?;
-        command.then = request(part.then)?;
+        command.then = part.then.map_or(Ok(Vec::new()), Trips::parse)?;
         command.label = part.label.unwrap_or(command.label);
         command.fill = request(part.fill)?.map(|template| Fill { template, count: part.fill_count });
         workload.commands.push(command);

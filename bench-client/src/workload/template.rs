@@ -7,6 +7,7 @@
 //! | placeholder    | replaced by                                      |
 //! |----------------|--------------------------------------------------|
 //! | `__key__`      | the name of a key, chosen by the distribution    |
+//! | `__first_key__`| the name of the first key of the request, again  |
 //! | `__rand_int__` | the number of a key, 12 digits (redis-benchmark) |
 //! | `__data__`     | a value with a size from the workload            |
 //! | `__ttl__`      | a number in the workload's `expiry` range        |
@@ -27,6 +28,7 @@ const ARGUMENTS_MAX: usize = 1024;
 enum Part {
     Text(Vec<u8>),
     Key,
+    FirstKey,
     KeyNumber,
     Data,
     Ttl,
@@ -91,7 +93,8 @@ impl Template {
         self.add_bytes(format!("*{}\r\n", words.len()).into_bytes());
         for word in &words {
             let parts = parse_parts(word)?;
-            self.has_key |= parts.contains(&Part::Key) || parts.contains(&Part::KeyNumber);
+            self.has_key |=
+                parts.iter().any(|part| matches!(part, Part::Key | Part::FirstKey | Part::KeyNumber));
             match &parts[..] {
                 [Part::Text(text)] => self.add_bytes(encode_bulk(text)),
                 _ => self.pieces.push(Piece::Argument(parts)),
@@ -206,6 +209,7 @@ fn write_part(part: &Part, workload: &Workload, draw: &mut Drawn, keys_used: &mu
                 _ => push_digits(key, 12, out),
             }
         }
+        Part::FirstKey => workload.keys.name(draw.key, out),
         Part::Data => workload.write_value(draw, out),
         Part::Ttl => push_digits(draw.random.between(workload.expiry.0, workload.expiry.1), 1, out),
         Part::Rand(bound) => push_digits(draw.random.below(*bound), 1, out),
@@ -251,7 +255,7 @@ fn parse_parts(word: &str) -> Result<Vec<Part>, String> {
         parts.push(placeholder(name).ok_or_else(|| {
             format!(
                 "unknown placeholder '__{name}__': the placeholders are __key__, __data__, __ttl__, __rand:N__, __number__, \
-                 __rand_int__, __sha__ and __cursor__"
+                 __first_key__, __rand_int__, __sha__ and __cursor__"
             )
         })?);
         rest = &rest[start + len + 4..];
@@ -265,6 +269,7 @@ fn parse_parts(word: &str) -> Result<Vec<Part>, String> {
 fn placeholder(name: &str) -> Option<Part> {
     match name {
         "key" => Some(Part::Key),
+        "first_key" => Some(Part::FirstKey),
         "rand_int" => Some(Part::KeyNumber),
         "data" => Some(Part::Data),
         "ttl" => Some(Part::Ttl),

@@ -72,6 +72,18 @@ fn a_worker_adds_a_job_only_for_one_that_it_got() {
 }
 
 #[test]
+fn the_round_trips_of_a_job_use_one_queue() {
+    let (report, seen) = run("-t script-jobs -n 5 -c 1", |_| bulk("f00d"));
+    assert_eq!((seen[1].len(), number(&report, "/counts/answered")), (15, 5.0));
+    for job in seen[1].chunks(3) {
+        let queue = job[0].split([' ', ':']).nth(3).unwrap();
+        for (line, step) in job.iter().zip(["add", "take", "finish"]) {
+            assert!(line.contains(&format!("{queue}:busy {queue}:log {queue}: {step}")), "{job:?}");
+        }
+    }
+}
+
+#[test]
 fn subscribers_only_listen_and_their_messages_are_no_replies() {
     let (report, seen) = run("-t publish100 -n 10 -c 2 --threads 2", |words| match &words[0][..] {
         "SUBSCRIBE" => {
