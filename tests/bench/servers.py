@@ -1,6 +1,6 @@
 """What the measuring programs of this folder share: servers as processes, a small client, and the kernel's figures of them.
 
-Commands of servers are templates: {port}, {other_port} and {dir} are filled in. Ports begin at BASE_PORT (7600) of the
+Commands of servers are templates: {port}, {other_port}, {last_port} and {dir} are filled in. Ports begin at BASE_PORT (7600) of the
 environment; our binaries are those in RELEASE, or else in target/release.
 """
 import atexit, ctypes, os, shlex, shutil, signal, socket, statistics, subprocess, tempfile, time
@@ -84,13 +84,13 @@ class Server:
     def __init__(self, template, cpu=None, folder=None, room=10):
         global _next_port
         self.port, _next_port = _next_port, _next_port + room
-        self.other_port = self.port + room // 2
+        self.other_port, self.last_port = self.port + room // 2, self.port + room - 1
         self.template, self.cpu = template, cpu
         self.folder = folder or tempfile.mkdtemp(prefix="bench-")
         self.start()
 
     def start(self):
-        values = {"{port}": str(self.port), "{other_port}": str(self.other_port), "{dir}": self.folder}
+        values = {"{port}": str(self.port), "{other_port}": str(self.other_port), "{last_port}": str(self.last_port), "{dir}": self.folder}
         words = shlex.split(self.template)
         for name, value in values.items():
             words = [word.replace(name, value) for word in words]
@@ -163,8 +163,20 @@ def standalone(kind, options="", cores=1, binary=None):
         return Server(peer(kind, f"--cluster-enabled no {options}"))
     server = Server(f"{ours(binary, cores)} --bootstrap yes --ingress-port {{other_port}} {options}", room=2 * cores + 2)
     wait_until("the cluster is up", lambda: b"cluster_state:ok" in server.client.call("CLUSTER", "INFO"))
+    for core in map(Client, range(server.port, server.port + cores)):
+        wait_until("the cores have loaded their files", lambda: core.info("persistence")["loading"] == "0")
     server.client = Client(server.other_port)
     return server
+
+
+def production(kind, options="", cores=1):
+    """Like `standalone`, with an AOF and a replica. `client_port` is the port for clients."""
+    options = f"--bind 127.0.0.1 --appendonly yes --auto-aof-rewrite-percentage 0 --repl-diskless-sync-delay 0 {options}"
+    master, replica = (standalone(kind, options, cores) for _ in range(2))
+    master.client_port = master.other_port if kind == "ours" else master.port
+    replica.client.call("REPLICAOF", "127.0.0.1", master.client_port)
+    wait_until("the replica is in sync", lambda: replica.client.info("replication").get("master_link_status") == "up")
+    return master
 
 
 def own_all_slots(server):

@@ -55,6 +55,10 @@ def throughput(port: int, line: str, count: int) -> float:
 
 def jobs(port: int, count: int, queues: list[str]) -> float:
     Client(port).call("FLUSHALL")
+    return bullmq(port, count, queues)
+
+
+def bullmq(port: int, count: int, queues: list[str]) -> float:
     words = ["node", "--input-type=module", "-e", BULLMQ, str(port), str(count), *queues]
     return float(subprocess.run(words, cwd=os.path.dirname(HERE), check=True, stdout=subprocess.PIPE).stdout)
 

@@ -1,0 +1,79 @@
+#!/usr/bin/env python3
+"""What applications cost on the ingress with an AOF and a replica, and a model of what a CPU for each core would gain.
+
+The workloads are those of `ringmaster-bench scale -t applications --production`, which measures the gain on a large machine.
+This program runs on any number of CPUs. All figures are the master's:
+
+  us, wakes   CPU microseconds and context switches per operation
+  serial      the time for which the coordinator lock was held, as a share of the CPU time. It is wall time, so it is too high
+              if threads wait for a CPU.
+  busiest     the share of the CPU time on the busiest thread
+  model       the time of Valkey's busiest thread, divided by the largest of: the serial time, the time of the busiest thread,
+              and an equal share for each core. It ignores the network and the time for which cores wait for each other.
+"""
+import argparse, collections, contextlib, json, pathlib, re, subprocess, urllib.request
+
+from servers import BENCH, production
+
+WORKLOADS = ["web-cache", "limiters", "list-jobs", "acked-jobs", "script-jobs", "tagged-jobs"]
+
+
+def threads(server):
+    """The CPU nanoseconds and the context switches of each thread."""
+    times, switches = collections.Counter(), collections.Counter()
+    for task in pathlib.Path(f"/proc/{server.pid}/task").iterdir():
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            status = (task / "status").read_text()
+            thread = status.split()[1], task.name
+            times[thread] = int((task / "schedstat").read_text().split()[0])
+            switches[thread] = sum(map(int, re.findall(r"ctxt_switches:\s+(\d+)", status)))
+    return times, switches
+
+
+def lock_seconds(server):
+    page = urllib.request.urlopen(f"http://127.0.0.1:{server.last_port}/metrics").read().decode()
+    return sum(map(float, re.findall(r"^ringmaster_coordinator_lock_seconds_total.* (\S+)$", page, re.M)))
+
+
+def measure(server, workload, options, held=lambda server: 0):
+    """Per operation: CPU time, context switches, serial time, and the time of the busiest thread. Also that thread's name."""
+    def load(more):
+        line = f"-q --json - --fail-if errors>0 --cluster no --timeout 60s -p {server.client_port} -c {options.connections} {more}"
+        run = subprocess.run([BENCH, "-t", workload, *line.split()], capture_output=True, text=True)
+        if run.returncode:
+            raise SystemExit(run.stderr)
+        return json.loads(run.stdout)["runs"][0]["counts"]["answered"]
+
+    server.client.call("FLUSHALL", "SYNC")
+    load(f"-n {options.connections}" + " --preload" * (workload == "web-cache"))
+    serial, before, cpu = held(server), threads(server), server.cpu_seconds()
+    done = load(f"-D {options.seconds}s")
+    cpu = server.cpu_seconds() - cpu
+    times, switches = (new - old for new, old in zip(threads(server), before))
+    (name, _), busiest = times.most_common(1)[0]
+    if server.client.call("WAIT", 1, 60_000) < 1:
+        raise SystemExit(f"{workload}: the replica has not kept up")
+    return cpu * 1e6 / done, switches.total() / done, (held(server) - serial) * 1e6 / done, busiest / 1e3 / done, name
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--cores", type=int, default=32)
+    parser.add_argument("--connections", type=int, default=128)
+    parser.add_argument("--seconds", type=float, default=6, help="for each workload and server")
+    parser.add_argument("--scripts", default="tagged", help="the value of ingress-parallel-scripts")
+    parser.add_argument("workloads", nargs="*", default=WORKLOADS, help=" ".join(WORKLOADS))
+    options = parser.parse_args()
+    valkey = production("valkey")
+    ours = production("ours", f"--metrics-port {{last_port}} --ingress-parallel-scripts {options.scripts}", options.cores)
+    print(f"{'Valkey: us':>22}  wakes  ours: us  wakes  serial  busiest{'':17}model of {options.cores} CPUs")
+    for workload in options.workloads:
+        their_cpu, their_wakes, _, their_busiest, _ = measure(valkey, workload, options)
+        cpu, wakes, serial, busiest, name = measure(ours, workload, options, lock_seconds)
+        gain = their_busiest / max(serial, busiest, cpu / options.cores)
+        print(f"{workload:12}{their_cpu:10.1f}{their_wakes:7.2f}{cpu:10.1f}{wakes:7.2f}{serial / cpu:8.1%}{busiest / cpu:9.1%}"
+              f" {name:16}{gain:.2f} x Valkey", flush=True)
+
+
+if __name__ == "__main__":
+    main()
