@@ -195,6 +195,41 @@ fn a_torn_end_is_cut_or_refused_as_asked() {
 }
 
 #[test]
+fn a_changed_write_is_refused_and_each_way_out_works() {
+    let mut server = server(&["--appendonly", "yes"]);
+    let mut client = server.connect_when_ok();
+    client.line("SET a first");
+    let offset = fs::metadata(growing(&server)).unwrap().len();
+    client.line("SET a second");
+    client.line("FLUSHALL");
+    server.kill();
+    let log = fs::read_to_string(growing(&server)).unwrap();
+    let cut = &log[..log.rfind('*').unwrap()];
+    let changed = cut.replace("second", "Second");
+    put_log(&server, changed.as_bytes());
+    let refusal = server.restart(&[]).unwrap_err();
+    assert!(
+        refusal.contains(&format!("incr.aof at offset {offset},")) && refusal.contains("#NOSUM"),
+        "{refusal}"
+    );
+    let unchecked = &changed[..changed.rfind("#=").unwrap()];
+    for (log, limit, value) in [
+        (cut, "0", "second"),
+        (&changed, "100", "first"),
+        (unchecked, "0", "Second"),
+        (&format!("{unchecked}#NOSUM\n"), "0", "Second"),
+    ] {
+        put_log(&server, log.as_bytes());
+        for (limit, count) in [(limit, ":1"), ("0", ":2")] {
+            server.restart(&["--aof-load-corrupt-tail-max-size", limit]).unwrap();
+            let mut client = server.connect_when_ok();
+            assert_eq!([client.line("GET a").text(), client.line("INCR n").to_string()], [value, count]);
+            server.kill();
+        }
+    }
+}
+
+#[test]
 fn what_is_no_log_ends_the_start() {
     let mut server = server(&["--appendonly", "yes"]);
     server.kill();
@@ -392,7 +427,7 @@ fn what_one_command_did_is_one_in_the_log() {
     }
     server.end();
     let log = String::from_utf8(fs::read(growing(&server)).unwrap()).unwrap();
-    let words: Vec<&str> = log.split("\r\n").filter(|word| !word.starts_with(['*', '$'])).collect();
+    let words: Vec<&str> = log.split("\r\n").filter(|word| !word.starts_with(['*', '$', '#'])).collect();
     assert_eq!(words.join(" ").trim(), "SELECT 0 MULTI SET a 1 INCR a EXEC FLUSHALL FLUSHALL");
 }
 

@@ -276,3 +276,14 @@ fn a_log_with_deletions_of_nothing() {
     );
     assert_eq!(server.log().matches("Skipping HDEL").count(), 1, "{}", server.log());
 }
+
+/// Checksums and numbered transactions. The server was killed after a rewrite and a restart. The last MSET is only in the
+/// file of the first core, and must not be applied.
+#[test]
+fn logs_with_checksums() {
+    let ingress = free_ports(1);
+    let server = ringmaster(2, &["--bootstrap", "yes", "--ingress-port", &ingress.to_string()]);
+    let server = open(server, "0.3.0/torn-log", &["--appendonly", "yes"]);
+    (0..2).for_each(|core| drop(Client::connect_when_ok(server.port + core)));
+    assert_eq!(Client::connect(ingress).line("MGET a b c d").to_string(), r#"*["3", "3", "base", "3"]"#);
+}

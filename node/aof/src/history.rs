@@ -29,6 +29,21 @@ impl Reach {
         Reach { position, transaction: 0 }
     }
 
+    fn raise(&mut self, to: Reach) {
+        *self = Reach {
+            position: self.position.max(to.position),
+            transaction: self.transaction.max(to.transaction),
+        };
+    }
+
+    /// As much of it as is within `limit`.
+    pub fn within(self, limit: Reach) -> Reach {
+        Reach {
+            position: self.position.min(limit.position),
+            transaction: self.transaction.min(limit.transaction),
+        }
+    }
+
     /// The least number of bytes that it lacks of `needed`.
     pub fn lack(self, needed: Reach) -> u64 {
         needed.position.saturating_sub(self.position).max((self.transaction < needed.transaction).into())
@@ -55,12 +70,16 @@ pub(crate) struct Run {
     pub gap: Option<Place>,
     pub needs: VecDeque<Need>,
     /// For each [`Relation`], the greatest position of each core.
-    greatest: [BTreeMap<u16, u64>; 4],
+    greatest: [BTreeMap<u16, Reach>; 4],
+    /// How many of the needs are known to be on disk.
+    safe_needs: usize,
+    /// Where the [`Mark::Steps`] since the last anchor have led.
+    steps: BTreeMap<u16, u64>,
 }
 
 impl Run {
     pub fn greatest(&self, relation: Relation) -> impl Iterator<Item = (u16, Reach)> + '_ {
-        self.greatest[relation as usize].iter().map(|(core, position)| (*core, Reach::at(*position)))
+        self.greatest[relation as usize].iter().map(|(core, reach)| (*core, *reach))
     }
 }
 
@@ -101,6 +120,14 @@ impl History {
     pub fn add_mark(&mut self, place: Place, mark: Mark) {
         match mark {
             Mark::Other => {}
+            Mark::Steps(mut list) => {
+                for (core, step) in &mut list {
+                    let position = self.used_run().steps.entry(*core).or_default();
+                    *position = position.saturating_add(*step);
+                    *step = *position;
+                }
+                self.add_positions(place, Relation::After, list);
+            }
             Mark::Share { number, len, cores } => self.add_share(place, number, len, cores),
             Mark::Run(anchor) => self.add_anchor(place, anchor),
             Mark::Positions(relation, positions) => self.add_positions(place, relation, positions),
@@ -122,7 +149,10 @@ impl History {
         let end = Reach { position: anchor.position, transaction: anchor.transaction };
         match self.runs.last_mut().filter(|run| run.anchor.as_ref().is_some_and(|own| own.run == anchor.run))
         {
-            Some(run) => run.gap = run.gap.or((run.end.lack(end) > 0).then_some(place)),
+            Some(run) => {
+                run.gap = run.gap.or((run.end.lack(end) > 0).then_some(place));
+                run.steps.clear();
+            }
             None => self.runs.push(Run { end, anchor: Some(anchor), ..Run::default() }),
         }
     }
@@ -132,14 +162,22 @@ impl History {
         let run = self.used_run();
         let own = run.anchor.as_ref().map(|anchor| anchor.core);
         for (core, needed) in positions {
-            let greatest = run.greatest[relation as usize].entry(core).or_default();
-            *greatest = needed.max(*greatest);
+            run.greatest[relation as usize].entry(core).or_default().raise(Reach::at(needed));
             match relation {
                 Relation::After | Relation::With if run.gap.is_none() => {
                     run.needs.push_back(Need { place, reached: run.end, core, needed: Reach::at(needed) });
                 }
-                Relation::Safe if Some(core) == own && !keeps_all => {
-                    run.needs.drain(..run.needs.partition_point(|need| need.reached.position < needed));
+                // What a safe position depends on is on disk too.
+                Relation::Safe if Some(core) == own => {
+                    while let Some(need) =
+                        run.needs.get(run.safe_needs).filter(|need| need.reached.position < needed)
+                    {
+                        run.greatest[relation as usize].entry(need.core).or_default().raise(need.needed);
+                        run.safe_needs += 1;
+                    }
+                    if !keeps_all {
+                        run.needs.drain(..std::mem::take(&mut run.safe_needs));
+                    }
                 }
                 _ => {}
             }

@@ -3,7 +3,7 @@
 //! The log of a data set consists of several files: a base file (a snapshot) and incremental files with the commands
 //! since. A small manifest lists them, so a rewrite finishes with one atomic replacement of the manifest (`manifest`).
 //! An incremental file contains requests as a client sends them (`resp::write_command`), with annotations in between
-//! (`reader`, `write`).
+//! (`reader`, `write`, `checksum`).
 //!
 //! The logs of the cores of one process refer to one another in annotations (`marks`). A start reads these (`scan`,
 //! `history`)
@@ -13,6 +13,7 @@
 
 #![forbid(unsafe_code)]
 
+mod checksum;
 mod history;
 mod manifest;
 mod marks;
@@ -22,10 +23,11 @@ mod recovery;
 mod scan;
 mod write;
 
+pub use checksum::{Checksum, NO_CHECKSUM};
 pub use history::{History, Place};
 pub use manifest::{Entry, Format, Kind, Manifest, ManifestError};
 pub use marks::{Anchor, Mark, Relation, write_share};
 pub use reader::{BadFormat, Found, Reader};
 pub use recovery::{Member, Mismatch, Trust, recover};
-pub use scan::{End, Item, scan};
+pub use scan::{End, Item, check, scan};
 pub use write::{parse_timestamp, write_timestamp};

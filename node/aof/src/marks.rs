@@ -1,19 +1,20 @@
 //! The annotations by which the logs of the cores of one process refer to one another. Redis and Valkey skip them.
 //!
-//! A *position* in a log is the number of bytes of commands that its core has appended in the present *run*. Annotations
-//! do not count, and a rewrite does not change positions. A run ends with the process, or when `appendonly` is turned off.
+//! A *position* in a log is the number of bytes of commands that its core has appended in the present *run*. A share
+//! adds one, and a rewrite does not change positions. A run ends with the process, or when `appendonly` is turned off.
 //!
 //! ```text
-//! #RUN:1798277433000000 0 2 0 7f3a 07c3...   run, core, number of cores, position, boot, node ID
-//! #AFTER:1:4096                               what follows may have been caused by the log of core 1, up to 4096
-//! #WITH:0:180 1:4150                          what follows is this core's share of a transaction that ends there
-//! #SAFE:0:180 1:4150                          no crash can take these positions away any more
-//! #FIXED:0:180 1:4150                         a base file or a slot move relies on these positions
+//! #RUN:1798277433000000 0 2 0 7f3a 07c3... 180 9   run, core, cores, 0, boot, node ID, position, last transaction
+//! #X:number length cores                           what follows is this core's share of a transaction
+//! #A:core step ...                                 what follows may have been caused by these logs, up to there
+//! #S:core position ...                             no crash can take these positions away any more
+//! #F:core position ...                             a base file or a slot move relies on these positions
 //! ```
+//!
+//! Except in the first, the numbers are `packed`, and each core counts from the one before it. Version 0.2 wrote `#AFTER`,
+//! `#WITH`, `#SAFE` and `#FIXED` with decimal positions, as in `#WITH:0:180 1:4150`. These are only read.
 
 use std::io::Write;
-
-use resp::IntegerText;
 
 use crate::packed;
 
@@ -92,22 +93,25 @@ impl Relation {
     pub(crate) const ALL: [Relation; 4] = [Relation::After, Relation::With, Relation::Safe, Relation::Fixed];
 
     fn prefix(self) -> &'static str {
+        ["#A:", "#W:", "#S:", "#F:"][self as usize]
+    }
+
+    fn decimal_prefix(self) -> &'static str {
         ["#AFTER:", "#WITH:", "#SAFE:", "#FIXED:"][self as usize]
     }
 
-    /// Appends the annotations for `positions`, each with its core. There are none for no positions.
+    /// Appends the annotations for `positions`, in the order of their cores. There are none for no positions.
+    /// [`Relation::After`] takes [`Mark::Steps`] instead.
     pub fn write(self, out: &mut Vec<u8>, positions: impl IntoIterator<Item = (u16, u64)>) {
-        let mut count = 0;
+        let (mut count, mut last) = (0, 0);
         for (core, position) in positions {
             if count % LINE_POSITIONS == 0 {
                 out.extend_from_slice(if count == 0 { b"" } else { b"\r\n" });
                 out.extend_from_slice(self.prefix().as_bytes());
-            } else {
-                out.push(b' ');
+                last = 0;
             }
-            out.extend_from_slice(IntegerText::new(core.into()).as_bytes());
-            out.push(b':');
-            out.extend_from_slice(IntegerText::new(position as i64).as_bytes());
+            packed::push(out, (core - std::mem::replace(&mut last, core)).into());
+            packed::push(out, position);
             count += 1;
         }
         out.extend_from_slice(if count == 0 { b"" } else { b"\r\n" });
@@ -121,6 +125,8 @@ pub enum Mark {
     Run(Anchor),
     /// Positions, each with its core.
     Positions(Relation, Vec<(u16, u64)>),
+    /// Positions for [`Relation::After`], each as the distance from the last one of its core since the anchor.
+    Steps(Vec<(u16, u64)>),
     /// The next `len` bytes of commands are this core's share of the transaction with this `number`. The rest of this log
     /// counts only if the logs of all `cores` have their shares. The mark takes one position, so that an empty share is
     /// written, synced and relied on like any other.
@@ -143,9 +149,23 @@ impl Mark {
             let [number, len, ref cores @ ..] = packed::parse(text.as_bytes())?[..] else { return None };
             return Some(Mark::Share { number, len, cores: packed::cores(cores)? });
         }
-        let Some((relation, text)) =
-            Relation::ALL.into_iter().find_map(|one| Some((one, after(one.prefix())?)))
-        else {
+        let find = |prefix: fn(Relation) -> &'static str| {
+            Relation::ALL.into_iter().find_map(|one| Some((one, after(prefix(one))?)))
+        };
+        if let Some((relation, text)) = find(Relation::prefix) {
+            let mut core = 0u16;
+            let entry = |pair: &[u64]| {
+                core = core.checked_add(pair[0].try_into().ok()?)?;
+                Some((core, *pair.get(1)?))
+            };
+            let list = packed::parse(text.as_bytes())?.chunks(2).map(entry).collect::<Option<_>>()?;
+            return Some(if relation == Relation::After {
+                Mark::Steps(list)
+            } else {
+                Mark::Positions(relation, list)
+            });
+        }
+        let Some((relation, text)) = find(Relation::decimal_prefix) else {
             return Some(Mark::Other);
         };
         let position = |word: &str| {
@@ -175,13 +195,23 @@ mod tests {
             (Vec::new(), Vec::from_iter((1000..1070).map(|core| (core, i64::MAX as u64))));
         anchor.write(&mut out);
         Relation::After.write(&mut out, []);
-        Relation::With.write(&mut out, positions.clone());
+        Relation::Safe.write(&mut out, positions.clone());
         let lines = Vec::from_iter(out.split_inclusive(|byte| *byte == b'\n'));
         assert!(lines.iter().all(|line| line.len() < 1024 && line.starts_with(b"#")));
         let parts =
-            positions.chunks(LINE_POSITIONS).map(|part| Mark::Positions(Relation::With, part.to_vec()));
+            positions.chunks(LINE_POSITIONS).map(|part| Mark::Positions(Relation::Safe, part.to_vec()));
         let expected = Vec::from_iter([Mark::Run(anchor)].into_iter().chain(parts).map(Some));
         assert_eq!(Vec::from_iter(lines.into_iter().map(Mark::parse)), expected);
+    }
+
+    #[test]
+    fn a_share_of_any_cores_fits_into_one_line() {
+        for distance in 1..1024 {
+            let (mut line, cores) = (Vec::new(), Vec::from_iter((0..1024).step_by(distance)));
+            write_share(&mut line, u64::MAX, 0, &cores);
+            assert!(line.len() < 1024);
+            assert_eq!(Mark::parse(&line), Some(Mark::Share { number: u64::MAX, len: 0, cores }));
+        }
     }
 
     #[test]

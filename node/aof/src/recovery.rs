@@ -53,8 +53,10 @@ pub fn recover(members: &[Member], trust: Trust) -> Result<Vec<Option<Place>>, M
         (0..).zip(members).map(|(core, member)| member.run(core, Some(id))).collect();
     let mut ends: Vec<Reach> = runs.iter().map(|run| run.map_or(Reach::at(0), |run| run.end)).collect();
     let missing = |ends: &[Reach], core: u16, needed: Reach| {
-        let counts = runs.get(usize::from(core))?.is_some() && !members[usize::from(core)].is_outdated;
-        Some(ends[usize::from(core)].lack(needed)).filter(|bytes| counts && *bytes > 0)
+        let (core, run) = (usize::from(core), (*runs.get(usize::from(core))?)?);
+        // An outdated log still passes a cut on, because its writes stand for those before them.
+        let needed = if members[core].is_outdated { needed.within(run.end) } else { needed };
+        Some(ends[core].lack(needed)).filter(|bytes| *bytes > 0)
     };
     let present = || (0..).zip(&runs).filter_map(|(core, run)| Some((core, (*run)?)));
     if let Trust::Crash(boot) = trust {
@@ -214,6 +216,19 @@ mod tests {
             cuts(&["RUN 1 3, FIXED:0:3 1:9", "RUN 1, 5"], Trust::Rewind),
             Err(Mismatch::Fixed { core: 1 })
         );
+    }
+
+    #[test]
+    fn what_a_safe_position_depends_on_was_on_disk_too() {
+        let logs = ["RUN 1, A:14, 1, A:15, 2, S:03", "RUN 1, 5"];
+        assert_eq!(cuts(&logs, POWER_CUT), Err(Mismatch::Short { core: 1, witness: 0, bytes: 4 }));
+    }
+
+    #[test]
+    fn a_cut_passes_through_a_log_that_was_given_up() {
+        let mut logs = members(&["RUN 1", "RUN 1, A:01, 1", "RUN 1, A:11, 1"]);
+        logs[1].is_outdated = true;
+        assert!(recover(&logs, POWER_CUT).unwrap()[2].is_some());
     }
 
     #[test]

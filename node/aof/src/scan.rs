@@ -1,7 +1,9 @@
-//! One pass over a file of commands, without running them.
+//! Reads a file of commands, without running them.
 
-use std::io::{self, Read};
+use std::io::{self, BufReader, Read, Seek, SeekFrom, Take};
+use std::ops::Range;
 
+use crate::checksum::{self, Checksum};
 use crate::marks::Mark;
 use crate::reader::{Found, Reader};
 
@@ -17,7 +19,7 @@ pub enum Item<'a> {
         /// What it says.
         mark: Mark,
     },
-    /// A command or a whole transaction, of this many bytes.
+    /// A command of this many bytes.
     Commands(u64),
 }
 
@@ -28,48 +30,182 @@ pub struct End {
     pub valid: u64,
     /// What follows is not merely incomplete.
     pub is_corrupt: bool,
+    /// The offset of a checksum that does not match the bytes from `valid` on.
+    pub bad_checksum: Option<u64>,
 }
 
-/// Passes all items of `file` to `visit`, reading `step` bytes at a time.
+impl End {
+    /// The sentences about a bad checksum, after a space; otherwise nothing.
+    pub fn describe_checksum(&self) -> String {
+        self.bad_checksum.map_or(String::new(), |offset| {
+            format!(
+                " The checksum at offset {offset} does not match. If you have edited the commands before it, replace its \
+                 line with {}.",
+                checksum::NO_CHECKSUM.trim_end()
+            )
+        })
+    }
+}
+
+/// Passes all items in a `range` of `file` that can be loaded to `visit`, reading `step` bytes at a time.
 ///
 /// # Errors
 /// That of a read.
-pub fn scan(mut file: impl Read, step: usize, mut visit: impl FnMut(Item<'_>)) -> io::Result<End> {
+pub fn scan(
+    mut file: impl Read + Seek,
+    range: Range<u64>,
+    step: usize,
+    mut visit: impl FnMut(Item<'_>),
+) -> io::Result<End> {
+    let end = check(&mut file, range.clone(), step)?;
+    walk(&mut file, range.start..end.valid, step, |offset, line, command| {
+        visit(match command {
+            Some(_) => Item::Commands(line.len() as u64),
+            None => Item::Annotation { offset, line, mark: Mark::parse(line).unwrap_or(Mark::Other) },
+        });
+        true
+    })?;
+    Ok(end)
+}
+
+/// Finds out how much of a `range` of `file` can be loaded, reading `step` bytes at a time.
+///
+/// # Errors
+/// That of a read.
+pub fn check(mut file: impl Read + Seek, range: Range<u64>, step: usize) -> io::Result<End> {
+    // `sum` is that of the bytes from `summed` on.
+    let (mut sum, mut summed, mut bad_checksum, mut unchecked) =
+        (Checksum::default(), range.start, None, Vec::new());
+    let (mut valid, mut in_multi) = (range.start, false);
+    let is_corrupt = walk(&mut file, range.clone(), step, |offset, bytes, command| {
+        let next = offset + bytes.len() as u64;
+        match (command, command.map_or_else(|| sum.matches(bytes), |_| None)) {
+            (Some(name), _) if bytes.ends_with(b"\r\n") => {
+                in_multi ^= name.eq_ignore_ascii_case(if in_multi { b"exec" } else { b"multi" });
+                sum.add(bytes);
+            }
+            (None, Some(true)) => (sum, summed) = (Checksum::default(), next),
+            (None, None) if checksum::is_waiver(bytes) => {
+                unchecked.push((summed..offset, false));
+                (sum, summed) = (Checksum::default(), next);
+            }
+            (None, None) if Mark::parse(bytes).is_some() => sum.add(bytes),
+            (_, matches) => {
+                bad_checksum = matches.map(|_| offset);
+                return false;
+            }
+        }
+        valid = if in_multi { valid } else { next };
+        true
+    })?;
+    let damage = |start: u64, at| End { valid: start.min(valid), is_corrupt: true, bad_checksum: Some(at) };
+    unchecked.extend(bad_checksum.is_none().then_some((summed..range.end, is_corrupt)));
+    for (range, is_corrupt) in unchecked {
+        let bytes = BufReader::with_capacity(step, part(&mut file, &range)?);
+        if let Some(offset) = checksum::find_hidden(bytes, is_corrupt)? {
+            return Ok(damage(range.start, range.start + offset));
+        }
+    }
+    Ok(bad_checksum.map_or(End { valid, is_corrupt, bad_checksum }, |at| damage(summed, at)))
+}
+
+fn part<F: Read + Seek>(mut file: F, range: &Range<u64>) -> io::Result<Take<F>> {
+    file.seek(SeekFrom::Start(range.start))?;
+    Ok(file.take(range.end.saturating_sub(range.start)))
+}
+
+/// Passes the offset and the bytes of each annotation and command to `accept`, with the name of a command. Returns whether
+/// it has stopped at something that is malformed or not accepted.
+fn walk(
+    file: impl Read + Seek,
+    range: Range<u64>,
+    step: usize,
+    mut accept: impl FnMut(u64, &[u8], Option<&[u8]>) -> bool,
+) -> io::Result<bool> {
+    let (mut file, mut offset) = (part(file, &range)?, range.start);
     let (mut reader, mut buffer, mut start) = (Reader::default(), Vec::new(), 0);
-    // An open transaction lies between `valid` and `offset`.
-    let (mut valid, mut offset, mut in_multi) = (0, 0, false);
-    let is_corrupt = loop {
+    loop {
         let rest = &buffer[start..];
-        let len = match reader.peek(rest) {
-            Err(_) => break true,
+        let (len, command) = match reader.peek(rest) {
+            Err(_) => return Ok(true),
             Ok(Found::Incomplete) => {
                 buffer.drain(..std::mem::take(&mut start));
                 match (&mut file).take(step as u64).read_to_end(&mut buffer)? {
-                    0 => break false,
+                    0 => return Ok(false),
                     _ => continue,
                 }
             }
-            Ok(Found::Annotation(len)) => {
-                let Some(mark) = Mark::parse(&rest[..len]) else { break true };
-                visit(Item::Annotation { offset, line: &rest[..len], mark });
-                len
-            }
-            Ok(Found::Command(len)) => {
-                let name = reader.words(rest).next().unwrap_or_default();
-                in_multi = if in_multi {
-                    !name.eq_ignore_ascii_case(b"exec")
-                } else {
-                    name.eq_ignore_ascii_case(b"multi")
-                };
-                if !in_multi {
-                    visit(Item::Commands(offset + len as u64 - valid));
-                }
-                len
-            }
+            Ok(Found::Annotation(len)) => (len, None),
+            Ok(Found::Command(len)) => (len, reader.words(rest).next()),
         };
+        if !accept(offset, &rest[..len], command) {
+            return Ok(true);
+        }
         reader.next();
         (start, offset) = (start + len, offset + len as u64);
-        valid = if in_multi { valid } else { offset };
-    };
-    Ok(End { valid, is_corrupt })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::NO_CHECKSUM;
+
+    fn set(value: &[u8]) -> Vec<u8> {
+        let mut out = Vec::new();
+        resp::write_command(&mut out, [b"SET", &b"key"[..], value].iter());
+        out
+    }
+
+    fn summed(mut bytes: Vec<u8>) -> Vec<u8> {
+        let mut sum = Checksum::default();
+        sum.add(&bytes);
+        sum.write(|piece| bytes.extend(piece));
+        bytes
+    }
+
+    fn end_of(file: &[u8]) -> End {
+        check(io::Cursor::new(file), 0..file.len() as u64, 50).unwrap()
+    }
+
+    /// Three writes. With some `len`, a damaged length ends exactly at the end of a later line.
+    fn writes(len: usize) -> [Vec<u8>; 3] {
+        let transaction =
+            [b"#X:1P11\r\n*1\r\n$5\r\nMULTI\r\n", &set(b"1")[..], b"*1\r\n$4\r\nEXEC\r\n"].concat();
+        [transaction, set(&vec![b'v'; len]), [b"#TS:", &vec![b'1'; len % 20][..], b"\r\n"].concat()]
+            .map(summed)
+    }
+
+    #[test]
+    fn every_flipped_bit_is_damage_and_nothing_wrong_comes_before_it() {
+        for (len, count) in (0..120).flat_map(|len| [1, 2, 3].map(|count| (len, count))) {
+            let mut file = writes(len)[..count].concat();
+            for bit in 0..file.len() * 8 {
+                file[bit / 8] ^= 1 << (bit % 8);
+                let end = end_of(&file);
+                assert!(end.is_corrupt && end.valid <= bit as u64 / 8, "{end:?}: {}", file.escape_ascii());
+                file[bit / 8] ^= 1 << (bit % 8);
+            }
+        }
+    }
+
+    #[test]
+    fn a_file_that_is_cut_anywhere_is_not_damaged_and_any_server_can_go_on() {
+        let log_as_value = summed(set(&[&writes(9).concat(), NO_CHECKSUM.as_bytes()].concat()));
+        let file = [writes(9).concat(), log_as_value].concat();
+        for cut in 0..=file.len() {
+            let end = end_of(&file[..cut]);
+            assert!(!end.is_corrupt, "{cut}");
+            let longer =
+                [&file[..end.valid as usize], &set(b"plain"), NO_CHECKSUM.as_bytes(), &file].concat();
+            assert_eq!(end_of(&longer).valid, longer.len() as u64, "{cut}");
+        }
+    }
+
+    #[test]
+    fn damage_does_not_take_earlier_commands_that_never_had_a_checksum() {
+        let good = [summed(set(b"1")), set(b"2")].concat();
+        let end = end_of(&[&good[..], b"!!\r\n", NO_CHECKSUM.as_bytes(), &good].concat());
+        assert_eq!((end.valid, end.is_corrupt, end.bad_checksum), (good.len() as u64, true, None));
+    }
 }

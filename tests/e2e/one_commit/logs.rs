@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use kit::{Client, copy_folder, run, standalone_peer, wait_until};
+use kit::{Client, binary, copy_folder, free_ports, ringmaster, run, standalone_peer, wait_until};
 
 use super::{Pair, assert_names};
 
@@ -35,7 +35,12 @@ impl Pair {
     fn reboot(&self) {
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap().replace('-', "");
         let boot = format!(" {} ", boot[..16].trim_start_matches('0'));
-        (0..2).for_each(|core| fs::write(self.log_path(core), self.log(core).replace(&boot, " 1 ")).unwrap());
+        for core in (0..).take_while(|core| self.path(*core, "").exists()) {
+            let log = self.log(core);
+            let checksum = log.lines().nth(1).unwrap();
+            fs::write(self.log_path(core), log.replace(&boot, " 1 ").replacen(checksum, "#NOSUM", 1))
+                .unwrap();
+        }
     }
 
     fn rewrite(&self) {
@@ -48,7 +53,7 @@ impl Pair {
 
 #[test]
 fn a_move_of_which_one_core_has_not_written_its_share_is_dropped_and_kept_aside() {
-    for (unwritten, ends_at) in [(0, "#X:"), (1, "#X:"), (1, "\r\n")] {
+    for (unwritten, ends_at) in [(0, "#X:"), (1, "#X:"), (1, "\r\n#=")] {
         let mut pair = Pair::with_aof("no");
         pair.ask("RPUSH a job");
         assert_eq!(pair.ask("LMOVE a b LEFT RIGHT"), "job");
@@ -85,13 +90,68 @@ fn a_power_failure_keeps_no_write_whose_cause_it_has_taken() {
 }
 
 #[test]
-fn a_write_to_the_port_of_a_core_adds_no_mark() {
+fn short_marks_keep_the_order_of_writes_on_many_cores() {
+    let ingress = free_ports(1);
+    let options = format!("--bootstrap yes --appendonly yes --appendfsync no --ingress-port {ingress}");
+    let mut pair = Pair { process: ringmaster(8, &Vec::from_iter(options.split(' '))), ingress };
+    let keys = Vec::from_iter((100..300).map(|i| format!("key{i}")));
+    let count = |pair: &Pair, keys: &[String]| pair.ask(&format!("EXISTS {}", keys.join(" ")));
+    wait_until("all cores serve", || count(&pair, &keys) == ":0");
+    keys.iter().for_each(|key| drop(pair.ask(&format!("INCR {key}"))));
+    pair.process.kill();
+    let logs = Vec::from_iter((0..8).map(|core| pair.log(core)));
+    assert!(
+        logs.concat().lines().filter(|line| line.starts_with("#A")).all(|line| line.len() <= 7),
+        "{logs:?}"
+    );
+    pair.cut_at(logs.iter().position(|log| log.contains("key200")).unwrap() as u16, "key200");
+    assert_names(&pair.refusal(&[]), &["truncated or older"]);
+    pair.reboot();
+    pair.restart(&[]);
+    wait_until("all cores serve", || count(&pair, &keys).starts_with(':'));
+    assert_eq!([count(&pair, &keys[..100]), count(&pair, &keys[100..])], [":100", ":0"]);
+}
+
+#[test]
+fn a_flipped_bit_in_the_last_write_is_named_by_the_server_and_the_tool() {
+    for (right, wrong) in [("1000.", "9000."), ("$13", "$93")] {
+        let mut pair = Pair::with_aof("no");
+        pair.ask("MSET a 1 b 1");
+        let offset = format!("offset {}", pair.log(1).len());
+        pair.ask("MSET a 1000.00000000 b 2");
+        pair.process.kill();
+        fs::write(pair.log_path(1), pair.log(1).replace(right, wrong)).unwrap();
+        let names = ["appendonly.aof.1.incr.aof", &offset, "checksum"];
+        assert_names(&pair.refusal(&[]), &names);
+        let repair = run(
+            binary("ringmaster-ctl").to_str().unwrap(),
+            &["repair", pair.process.folder.to_str().unwrap(), "--yes"],
+        );
+        assert_names(&format!("{repair:?}"), &names);
+        pair.restart(&[]);
+        assert_eq!(pair.ask("MGET a b"), "*[1, 1]");
+    }
+}
+
+#[test]
+fn a_first_start_does_not_import_a_damaged_aof() {
+    let mut pair = Pair::with_aof("no");
+    pair.ask("SET a right");
+    pair.process.kill();
+    fs::write(pair.log_path(1), pair.log(1).replace("right", "Right")).unwrap();
+    fs::rename(pair.path(1, "appendonlydir"), pair.process.aof_folder()).unwrap();
+    (0..2).for_each(|core| fs::remove_dir_all(pair.path(core, "")).unwrap());
+    assert_names(&pair.refusal(&[]), &["appendonly.aof.1.incr.aof at offset", "checksum"]);
+}
+
+#[test]
+fn a_write_to_the_port_of_a_core_adds_only_a_checksum() {
     let pair = Pair::with_aof("no");
     for (core, key) in [(0, "b"), (1, "a"), (0, "b")] {
         pair.core(core).call(&["SET", key, "1"]);
     }
     let log = pair.log(0);
-    assert!(!log[log.find('*').unwrap()..].contains('#'), "{log}");
+    assert!(!log[log.find('*').unwrap()..].replace("#=", "").contains('#'), "{log}");
 }
 
 #[test]
@@ -158,7 +218,8 @@ fn damage_is_named_with_its_offset_and_the_advice_gives_a_whole_state() {
     assert!(pair.process.end());
     let log = pair.log(1).replace("$7\r\ndamaged", "?7\r\ndamaged");
     fs::write(pair.log_path(1), &log).unwrap();
-    let offset = log.rfind('*').unwrap();
+    let checksum = log[..log.find("damaged").unwrap()].rfind("#=").unwrap();
+    let offset = checksum + log[checksum..].find('\n').unwrap() + 1;
     let bytes = (log.len() - offset).to_string();
     let advice = format!("set aof-load-corrupt-tail-max-size to {bytes}");
     let refusal = pair.refusal(&["--aof-load-corrupt-tail-max-size", "10"]);
@@ -182,7 +243,7 @@ fn redis_and_valkey_load_the_aof_of_a_core() {
     assert!(pair.process.end());
     let folder = pair.path(1, "appendonlydir");
     assert!(
-        ["#RUN", "#X:", "#AFTER", "#SAFE", "#FIXED"].iter().all(|mark| pair.log(1).contains(mark)),
+        ["#RUN", "#X:", "#A:", "#S:", "#F:", "#="].iter().all(|mark| pair.log(1).contains(mark)),
         "{}",
         pair.log(1)
     );

@@ -4,7 +4,6 @@
 //! shorter before it is applied.
 
 use std::fs::{self, File};
-use std::io::{Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -52,21 +51,26 @@ pub fn manifest_in(folder: &Path) -> Option<PathBuf> {
 
 /// Reads the commands of a file from `start` on.
 pub fn scan(path: &Path, start: u64, visit: impl FnMut(Item<'_>)) -> Result<End> {
-    let mut file = File::open(path).map_err(failed(path))?;
-    let end = file
-        .seek(SeekFrom::Start(start))
-        .and_then(|_| aof::scan(file, STEP_BYTES, visit))
-        .map_err(failed(path))?;
-    Ok(End { valid: start + end.valid, ..end })
+    File::open(path)
+        .and_then(|file| aof::scan(file, start..u64::MAX, STEP_BYTES, visit))
+        .map_err(failed(path))
 }
 
 pub fn describe_end(path: &Path, end: End, size: u64) -> String {
-    let what = if end.is_corrupt {
+    let what = if end.bad_checksum.is_some() {
+        "begin with a damaged write"
+    } else if end.is_corrupt {
         "are not a command. The last value before them may be damaged too"
     } else {
         "are an incomplete command or transaction"
     };
-    format!("{}: the {} bytes from offset {} on {what}.", path.display(), size - end.valid, end.valid)
+    format!(
+        "{}: the {} bytes from offset {} on {what}.{}",
+        path.display(),
+        size - end.valid,
+        end.valid,
+        end.describe_checksum()
+    )
 }
 
 /// Adds what is wrong with the logs, and how to take them back to their last common state, at most to the second `to`.

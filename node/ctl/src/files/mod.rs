@@ -321,7 +321,7 @@ impl Findings {
                 }
                 // Otherwise it may be any kind of file.
                 let change = Some(Change::Cut { path: path.to_owned(), length: end.valid, size })
-                    .filter(|_| end.valid > 0);
+                    .filter(|_| end.valid > 0 || end.bad_checksum.is_some());
                 (logs::describe_end(path, end, size), change)
             }
         };

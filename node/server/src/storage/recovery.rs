@@ -25,8 +25,15 @@ pub fn recover_files(config: &Config, cores: &[CoreLocation], clusters: &[Cluste
     let homes: Vec<PathBuf> = cores.iter().map(|core| folder(config, core)).collect();
     if cores.len() > 1 {
         aof::replacement::recover(config, &homes)?;
+        let (root, imports) =
+            (Path::new(&config.general.dir), unfinished_import_mark(config, cores).exists());
+        if imports && (config.persistence.appendonly || !DataFiles::of(config, root).dump.exists()) {
+            aof::recovery::verify(config, root)?;
+        }
         // Threads allocate what this one frees.
-        uncounted(|| match_cores(config, &homes, clusters, unfinished_import_mark(config, cores).exists()))?;
+        uncounted(|| match_cores(config, &homes, clusters, imports))?;
+    } else if config.persistence.appendonly {
+        aof::recovery::verify(config, &homes[0])?;
     }
     for (home, cluster) in homes.iter().zip(clusters) {
         // Other processes may share the folder of a single core.

@@ -165,7 +165,10 @@ fn a_shutdown_during_the_start_does_not_confirm_a_run_that_a_sibling_lacks() {
     cores[0].rewriter().open_aof().unwrap();
     cores[0].committer().close();
     let log = fs::read_to_string(home.join("appendonly.aof.1.incr.aof")).unwrap();
-    assert!(log.starts_with("#RUN") && log.lines().count() == 1, "{log}");
+    assert!(
+        log.starts_with("#RUN") && log.lines().filter(|line| !line.starts_with("#=")).count() == 1,
+        "{log}"
+    );
 }
 
 #[test]

@@ -20,6 +20,7 @@ use base::probe::{self, Mark};
 use replication::Ticket;
 
 use crate::coordinator::Cores;
+use crate::storage::aof::order::Order;
 use crate::storage::aof::progress::{AofProgress, Board};
 use crate::storage::aof::writer::Writer;
 
@@ -57,8 +58,9 @@ pub(super) struct Links {
     core: u16,
     /// The run of the current files.
     run: u64,
-    /// For each [`Relation`] and core, the greatest position that the current file has in a mark.
-    noted: [Vec<u64>; 4],
+    /// For each core, the greatest safe and fixed position that the current file has in a mark.
+    noted: [Vec<u64>; 2],
+    order: Order,
     /// The commands in the buffer need a mark of what they come after.
     is_ordered: bool,
     /// The buffer begins with a mark of that kind already, or in the middle of a command, because a write has failed.
@@ -91,6 +93,7 @@ impl Links {
             core,
             run: progress.run(),
             noted: std::array::from_fn(|_| vec![0; cores]),
+            order: Order::new(core, cores),
             is_ordered: false,
             is_led: false,
             share: None,
@@ -165,6 +168,7 @@ impl Links {
     /// Notes that commands go to a new file, with an empty buffer.
     pub fn begin_file(&mut self) {
         self.noted.iter_mut().for_each(|noted| noted.fill(0));
+        self.order.begin_file();
         self.note_write(true);
     }
 
@@ -205,22 +209,30 @@ impl Links {
         self.unsettled.push_back((ticket.number, start));
     }
 
-    /// Puts the positions of the siblings that the current file lacks into `line`, as a mark.
-    fn write_new(&mut self, relation: Relation) {
-        let (noted, own) =
-            (&mut self.noted[relation as usize], (relation == Relation::After).then_some(self.core));
-        let is_new = |(core, position): &(u16, u64)| {
-            Some(*core) != own && std::mem::replace(&mut noted[usize::from(*core)], *position) < *position
-        };
+    /// Puts the safe and fixed positions that the current file lacks into `line`, as marks.
+    fn write_news(&mut self) {
+        // Safe positions change every second. One witness is enough to show that a file was shortened.
+        let watched = [self.core, (self.core + 1) % self.progress.boards().len() as u16];
         self.line.clear();
-        relation.write(&mut self.line, self.progress.positions(relation).filter(is_new));
+        for (relation, noted) in [Relation::Safe, Relation::Fixed].into_iter().zip(&mut self.noted) {
+            let is_new = |(core, position): &(u16, u64)| {
+                (relation == Relation::Fixed || watched.contains(core))
+                    && std::mem::replace(&mut noted[usize::from(*core)], *position) < *position
+            };
+            relation.write(&mut self.line, self.progress.positions(relation).filter(is_new));
+        }
     }
 
     /// Call this before writing the buffer. Its commands have all been received by now, so the positions that are read
-    /// here include whatever may have caused them.
-    pub fn before_write(&mut self, writer: &mut Writer) {
+    /// here include whatever may have caused them. A start reads only a file that `is_in_manifest`.
+    pub fn before_write(&mut self, writer: &mut Writer, is_in_manifest: bool) {
         if std::mem::take(&mut self.is_ordered) && !self.is_led && writer.has_buffered_commands() {
-            self.write_new(Relation::After);
+            self.line.clear();
+            self.order.write_mark(
+                self.progress.boards(),
+                is_in_manifest.then(|| writer.written()),
+                &mut self.line,
+            );
             writer.insert_mark((0, 0), &self.line);
         }
     }
@@ -241,10 +253,8 @@ impl Links {
         }
         self.error = self.progress.error();
         if let Some(writer) = writer.filter(|_| self.error.is_none()) {
-            for relation in [Relation::Safe, Relation::Fixed] {
-                self.write_new(relation);
-                writer.insert_mark(writer.end_of_buffer(), &self.line);
-            }
+            self.write_news();
+            writer.insert_mark(writer.end_of_buffer(), &self.line);
         }
     }
 
@@ -299,6 +309,7 @@ impl Links {
         self.settled =
             self.settled.max(self.unsettled.front().map_or(stored, |(_, position)| stored.min(*position)));
         update(&board.settled, self.settled);
+        self.order.cover(self.progress.boards(), self.settled);
         audience
     }
 
@@ -330,5 +341,42 @@ impl Links {
     #[inline]
     pub fn error(&self) -> Option<i32> {
         self.error
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replies_wait_for_a_share_that_has_not_run_and_only_if_they_depend_on_it() {
+        let progress = Arc::new(AofProgress::new(5));
+        let file = || std::fs::File::open("/dev/null").unwrap();
+        // The AOF of core 0 is off.
+        let mut cores = [0, 1, 2, 3, 4].map(|core| {
+            (Links::new(&progress, core).unwrap(), (core > 0).then(|| Writer::new(file(), 0, 0)), 0)
+        });
+        // Returns the cores that are woken up, and whether the replies of this one wait.
+        let mut run = |core: usize, number: u64, with: &[u16]| {
+            let (links, writer, ended) = &mut cores[core];
+            links.seal(
+                (number > 0).then_some(&Ticket { number, cores: with.into() }),
+                writer.as_mut(),
+                ended,
+            );
+            let end = writer.as_ref().map_or(*ended, Writer::appended);
+            let audience =
+                links.publish(Positions { appended: end, written: end, synced: 0, stored: end, error: None });
+            (audience.waiting.to_vec(), links.awaited().is_some())
+        };
+        assert_eq!(run(1, 1, &[0, 1]), (vec![], true));
+        assert_eq!(run(1, 5, &[1, 2]), (vec![], true));
+        assert_eq!(run(2, 5, &[1, 2]), (vec![], true));
+        assert_eq!(run(3, 6, &[3, 4]), (vec![], true));
+        assert_eq!(run(4, 6, &[3, 4]), (vec![3], false));
+        assert_eq!(run(0, 1, &[0, 1]), (vec![1, 2], false));
+        assert_eq!(run(2, 0, &[]), (vec![], false));
+        assert_eq!(run(0, 7, &[0, 4]), (vec![], false));
+        assert_eq!(run(4, 7, &[0, 4]), (vec![], false));
     }
 }

@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use ::aof::{Found, Mark, Reader};
+use ::aof::{End, Found, Mark, Reader};
 use commands::ExpiredKeys;
 use config::reason;
 use runtime::executor;
@@ -241,7 +241,7 @@ impl Loader {
         }
         let offset = replay.multi_offset().unwrap_or(valid);
         if offset < size {
-            let tail = Tail { path, offset, size, is_corrupt };
+            let tail = Tail { path, size, end: End { valid: offset, is_corrupt, bad_checksum: None } };
             tail.check(host.env().config(), self.files.iter().all(|(_, size, _)| *size == 0))?;
             tail::cut(&tail.path, offset)?;
             tail.report();

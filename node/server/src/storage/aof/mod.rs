@@ -6,7 +6,7 @@
 //! - `files`: the folder and its manifest.
 //! - `writer`: the file that commands are appended to.
 //! - `commit`: writes what was appended at the end of an event loop iteration, and starts fsyncs.
-//! - `links`, `progress`, `barrier`: tie the AOFs of several cores together while the process runs.
+//! - `links`, `order`, `progress`, `barrier`: tie the AOFs of several cores together while the process runs.
 //! - `recovery`: at a start, takes these AOFs back to the last state that they have in common.
 //! - `tail`: cuts off the end of a file.
 //! - `rewrite`: replaces the files with a new base file, and turns the AOF on and off.
@@ -22,6 +22,7 @@ pub mod commit;
 pub mod files;
 mod links;
 pub(super) mod load;
+mod order;
 pub mod progress;
 pub(super) mod recovery;
 mod relocation;
@@ -364,7 +365,7 @@ impl Aof {
     /// Writes the buffer to the file. Returns whether that worked.
     pub(super) fn write(&mut self) -> bool {
         let Some(writer) = &mut self.writer else { return true };
-        self.links.iter_mut().for_each(|links| links.before_write(writer));
+        self.links.iter_mut().for_each(|links| links.before_write(writer, self.state == State::On));
         let has_succeeded = !matches!(writer.write(), WriteOutcome::Failed);
         self.links.iter_mut().for_each(|links| links.note_write(has_succeeded));
         has_succeeded

@@ -30,6 +30,8 @@ pub(super) struct Board {
     pub(super) written: AtomicU64,
     pub(super) synced: AtomicU64,
     pub(super) settled: AtomicU64,
+    /// The greatest of its positions that a settled write of a sibling comes after (`order`).
+    pub(super) covered: AtomicU64,
     /// How many of its shares have left the merge.
     pub(super) merged: AtomicU64,
     /// The `errno` of a write or an fsync that has failed and is not made up for; otherwise 0.

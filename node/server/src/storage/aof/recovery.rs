@@ -4,10 +4,10 @@
 //! the start can go on. The cores then load their files as a single one would.
 
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 
-use ::aof::{Anchor, End, History, Item, Member, Mismatch, Place, Trust};
+use ::aof::{Anchor, History, Item, Member, Mismatch, Place, Trust};
 use base::probe;
 use config::{Config, MismatchedFiles, reason};
 use runtime::log::warning;
@@ -51,7 +51,7 @@ pub fn recover(config: &Config, cores: &[Expected]) -> Result<(), String> {
     });
     let read = read.into_iter().enumerate().map(|(core, read)| read.map_err(|why| of_core(core, why)));
     let (logs, members): (Vec<Log>, Vec<Member>) = read.collect::<Result<_, _>>()?;
-    let is_corrupt = logs.iter().flat_map(|log| &log.tail).any(|(_, tail)| tail.is_corrupt);
+    let is_corrupt = logs.iter().flat_map(|log| &log.tail).any(|(_, tail)| tail.end.is_corrupt);
     let cuts = match config.ringmaster.load_mismatched_files {
         MismatchedFiles::AsIs => Ok(vec![None; logs.len()]),
         MismatchedFiles::No if !is_corrupt => ::aof::recover(&members, Trust::Crash(boot_id())),
@@ -74,6 +74,30 @@ pub fn recover(config: &Config, cores: &[Expected]) -> Result<(), String> {
         .zip(cuts)
         .enumerate()
         .try_for_each(|(core, (log, cut))| log.cut(core, cut).map_err(|why| of_core(core, why)))
+}
+
+/// Verifies the checksums of the AOF in `home`, which has no siblings. The loader would have run a command before it came
+/// to the checksum. A missing file or a torn end is left to the loader.
+///
+/// # Errors
+/// A message that names the file, and says what can be done.
+pub fn verify(config: &Config, home: &Path) -> Result<(), String> {
+    let folder = Folder::new(home, &config.persistence.appenddirname, &config.persistence.appendfilename);
+    let manifest = folder.load_manifest()?;
+    let paths = manifest.incremental().iter().map(|file| folder.path(&file.name));
+    let mut files = paths.filter_map(|path| Some((fs::metadata(&path).ok()?.len(), path)));
+    while let Some((size, path)) = files.next() {
+        let end = tail::size_without_zeros(&path, size)
+            .and_then(|len| ::aof::check(File::open(&path)?, 0..len, READ_BYTES))
+            .map_err(|e| format!("The AOF file {} cannot be read: {}", path.display(), reason(&e)))?;
+        if end.is_corrupt {
+            let tail = Tail { path, end, size };
+            tail.check(config, files.all(|(size, _)| size == 0))?;
+            tail::cut(&tail.path, end.valid)?;
+            tail.report();
+        }
+    }
+    Ok(())
 }
 
 fn describe(mismatch: &Mismatch, logs: &[Log], cores: &[Expected]) -> String {
@@ -114,7 +138,7 @@ fn describe(mismatch: &Mismatch, logs: &[Log], cores: &[Expected]) -> String {
 impl Log {
     /// Cuts the log at its incomplete end, or earlier at `needed`.
     fn cut(&self, core: usize, needed: Option<Place>) -> Result<(), String> {
-        let torn = self.tail.as_ref().map(|(file, tail)| Place { file: *file, offset: tail.offset });
+        let torn = self.tail.as_ref().map(|(file, tail)| Place { file: *file, offset: tail.end.valid });
         let Some(place) = needed.into_iter().chain(torn).min() else { return Ok(()) };
         // The last file first, so that an interrupted start leaves no gap.
         for (file, path) in self.paths.iter().enumerate().skip(place.file).rev() {
@@ -174,17 +198,14 @@ fn read_log(config: &Config, core: &Expected) -> Result<(Log, Member), String> {
 /// Adds the file with this `index` to `history`. Returns what follows its last complete command, and whether it has any.
 fn read_file(path: &Path, index: usize, history: &mut History) -> io::Result<(Option<Tail>, bool)> {
     let size = fs::metadata(path)?.len();
-    let file = File::open(path)?.take(tail::size_without_zeros(path, size)?);
+    let (file, range) = (File::open(path)?, 0..tail::size_without_zeros(path, size)?);
     let mut has_commands = false;
-    let End { valid, is_corrupt } = ::aof::scan(file, probe::limit(READ_BYTES, 5000), |item| match item {
+    let end = ::aof::scan(file, range, probe::limit(READ_BYTES, 5000), |item| match item {
         Item::Annotation { offset, mark, .. } => history.add_mark(Place { file: index, offset }, mark),
         Item::Commands(len) => {
             history.add_commands(len);
             has_commands = true;
         }
     })?;
-    Ok((
-        (valid < size).then(|| Tail { path: path.to_owned(), offset: valid, size, is_corrupt }),
-        has_commands,
-    ))
+    Ok(((end.valid < size).then(|| Tail { path: path.to_owned(), size, end }), has_commands))
 }

@@ -224,8 +224,12 @@ impl Aof {
         };
         let mut file = self.folder.open_path(&path, true)?;
         let position = self.writer().map_or(self.position, Writer::appended);
-        let anchor = self.links.as_ref().map(|links| links.anchor(position, node, true)).unwrap_or_default();
+        let mut anchor =
+            self.links.as_ref().map(|links| links.anchor(position, node, true)).unwrap_or_default();
         if !anchor.is_empty() {
+            let mut sum = ::aof::Checksum::default();
+            sum.add(&anchor);
+            sum.write(|piece| anchor.extend(piece));
             // Once the older files are gone, a start needs it to find the positions.
             file.write_all(&anchor).and_then(|()| file.sync_data())?;
         }

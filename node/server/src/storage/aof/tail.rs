@@ -9,6 +9,7 @@ use std::io::{self, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use ::aof::End;
 use base::probe::{self, Mark};
 use config::{Config, durable, reason};
 use runtime::log::warning;
@@ -19,12 +20,10 @@ use crate::storage::folders::unread::kept_name;
 #[derive(Debug, Clone)]
 pub(super) struct Tail {
     pub(super) path: PathBuf,
-    /// Where it begins.
-    pub(super) offset: u64,
+    /// Where it begins, and why.
+    pub(super) end: End,
     /// The size of the file.
     pub(super) size: u64,
-    /// It is not merely incomplete.
-    pub(super) is_corrupt: bool,
 }
 
 impl Tail {
@@ -34,7 +33,7 @@ impl Tail {
     /// What is wrong, and what can be done.
     pub fn check(&self, config: &Config, is_last: bool) -> Result<(), String> {
         let dir = &config.general.dir;
-        let (offset, is_corrupt, config) = (self.offset, self.is_corrupt, &config.persistence);
+        let (offset, is_corrupt, config) = (self.end.valid, self.end.is_corrupt, &config.persistence);
         let (name, folder, bytes) = (name_of(&self.path), self.path.with_file_name(""), self.size - offset);
         let what = if is_corrupt { "Bad file format" } else { "Unexpected end of file" };
         let way_out = match is_corrupt {
@@ -54,16 +53,17 @@ impl Tail {
             ),
         };
         Err(format!(
-            "{what} reading the append only file {name} at offset {offset}, in {}. {way_out} To cut off the damage \
+            "{what} reading the append only file {name} at offset {offset}, in {}.{} {way_out} To cut off the damage \
              beforehand, run 'ringmaster-ctl repair {dir}'.",
-            folder.display()
+            folder.display(),
+            self.end.describe_checksum()
         ))
     }
 
     /// Logs why it is cut off.
     pub fn report(&self) {
         let name = name_of(&self.path);
-        if self.is_corrupt {
+        if self.end.is_corrupt {
             warning!("!!! Warning: corrupt AOF file {name}!!!");
             warning!("AOF {name} loaded anyway because aof-load-corrupt-tail-max-size allows it");
         } else {

@@ -27,6 +27,7 @@ use std::io::Write;
 use std::os::fd::{AsRawFd, RawFd};
 use std::time::{Duration, Instant};
 
+use ::aof::{Checksum, NO_CHECKSUM};
 use base::probe::{self, Mark};
 use config::{AppendFsync, reason};
 use resp::{Reply, Segment};
@@ -85,6 +86,10 @@ pub struct Writer {
     /// Bytes in the file. It ends with a complete command, unless a partial write could not be undone.
     size: u64,
     buffer: Reply,
+    /// The bytes at the start of the buffer that have their checksum, because a write of them has failed.
+    summed: usize,
+    /// The file is from an earlier process, and may end with commands that have no checksum.
+    is_inherited: bool,
     /// Bytes of commands ever appended, without annotations: the position. `written` and `synced` count the same bytes,
     /// across all files, as far as they were written to a file and fsynced.
     appended: u64,
@@ -112,6 +117,8 @@ impl Writer {
             previous_file: None,
             size,
             buffer: Reply::default(),
+            summed: 0,
+            is_inherited: size > 0,
             appended: 0,
             written: 0,
             synced: 0,
@@ -133,6 +140,7 @@ impl Writer {
             written: position,
             synced: position,
             switched_at: Some(position),
+            is_inherited: false,
             ..self
         }
     }
@@ -144,6 +152,7 @@ impl Writer {
         // An fsync in the ring still refers to the file by its descriptor.
         self.previous_file = self.sync.is_some().then_some(before);
         (self.size, self.switched_at) = (size, Some(self.appended));
+        (self.summed, self.is_inherited) = (0, false);
         if let Some(failure) = &mut self.sync_failure {
             failure.is_of_current_file = false;
             // The new base file has what the old file did not take. In the new file it would run twice.
@@ -279,6 +288,7 @@ impl Writer {
         if self.buffer.is_empty() {
             return WriteOutcome::Nothing;
         }
+        self.append_checksum();
         let (taken, error) = write_some(&mut self.file, &self.buffer);
         let whole = match &error {
             Some(error) => self.undo_partial_write(taken, error),
@@ -293,6 +303,7 @@ impl Writer {
             std::mem::take(&mut self.buffer).copy_to(&mut all);
             self.buffer.raw(&all[whole..]);
         }
+        self.summed = self.buffer.len();
         if let Some(error) = error {
             probe::mark(Mark::AofWriteFails);
             self.write_error = Some(errno(&error));
@@ -302,6 +313,18 @@ impl Writer {
             notice!("AOF write error looks solved. The server can write again.");
         }
         WriteOutcome::All
+    }
+
+    fn append_checksum(&mut self) {
+        let (mut sum, mut skipped) = (Checksum::default(), self.summed);
+        for bytes in self.buffer.segments().map(Segment::bytes) {
+            sum.add(bytes.get(skipped..).unwrap_or_default());
+            skipped = skipped.saturating_sub(bytes.len());
+        }
+        sum.write(|piece| self.buffer.raw(piece));
+        if std::mem::take(&mut self.is_inherited) {
+            self.buffer.insert((0, 0), NO_CHECKSUM.as_bytes());
+        }
     }
 
     /// Handles a write that stopped after `taken` bytes: truncates the file to its last complete command. Returns how
