@@ -9,11 +9,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use Step::{Job, Suspend, Visit};
+use Step::{Gather, Job, Suspend, Visit};
 use lock::{CoordinatorLock, Threads};
 use loom::cell::UnsafeCell;
 use loom::sync::Notify;
 use loom::thread;
+use runtime::coordinator::{Claims, CoreSet};
 
 use crate::{explore, sync};
 
@@ -82,6 +83,8 @@ struct Core {
 }
 
 enum Step {
+    /// These siblings are held, unless one is late.
+    Gather(&'static [u16]),
     /// These cores run a job.
     Job(&'static [u16]),
     /// The same, but the coordinator runs it on their states if it can, and leaves them spare.
@@ -116,11 +119,12 @@ impl Process {
             data[core.index].increment();
         };
         match visits {
-            // SAFETY: the job uses nothing of a thread.
+            // SAFETY: the job uses nothing of a thread, and the lock is on all cores.
             true => unsafe { self.lock.visit(core.index as u16, core, cores, job) },
             false => {
                 cores.iter().for_each(|other| self.lock.recall(*other));
-                self.lock.run(core.index as u16, core, cores, job);
+                // SAFETY: the lock is on all cores.
+                unsafe { self.lock.run(core.index as u16, core, cores, job) };
             }
         }
         for (other, counter) in self.cores().zip(&data) {
@@ -135,6 +139,14 @@ impl Process {
         let (me, mut held, mut may_stay) = (core.index as u16, BTreeSet::new(), false);
         for step in transaction.iter().chain([&Suspend]) {
             match step {
+                Gather(cores) => {
+                    assert!(self.lock.widen(me, &cores.iter().copied().collect()));
+                    // SAFETY: the lock is on all cores.
+                    if unsafe { self.lock.gather(me, cores, 1) }.is_none() {
+                        cores.iter().for_each(|other| _ = self.keys[usize::from(*other)].increment());
+                        held.extend(*cores);
+                    }
+                }
                 Job(cores) | Visit(cores) => {
                     may_stay = matches!(step, Visit(_));
                     self.run_job(core, cores, may_stay);
@@ -153,7 +165,7 @@ impl Process {
     fn run_core(&self, me: u16, transactions: &[Transaction], gives_up: fn(&Core) -> bool) {
         let mut core = Core { index: me.into(), jobs: 0 };
         for transaction in transactions {
-            if self.lock.lock(me, &mut core, gives_up) {
+            if self.lock.lock(me, &mut core, &CoreSet::ALL, gives_up) {
                 self.coordinate(&mut core, transaction);
             }
         }
@@ -224,4 +236,9 @@ fn a_spare_core_is_visited_or_has_left() {
 #[test]
 fn a_spare_core_becomes_the_coordinator() {
     check(&[&[&[Visit(&[1])], &[Job(&[1])]], &[&[Visit(&[0])]]], |_| false);
+}
+
+#[test]
+fn a_late_core_is_not_held_and_can_be_asked_again() {
+    check(&[&[&[Gather(&[1])], &[Job(&[1])]], &[]], |_| false);
 }

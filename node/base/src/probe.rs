@@ -75,6 +75,14 @@ marks! {
     RequestWaitsForTurn,
     /// A gate does not admit a transaction, which takes the lock then.
     GateRefusesTransaction,
+    /// A gate does not admit a pipeline, which goes on with a single command.
+    GateRefusesPipeline,
+    /// A coordinator gives up waiting for a busy core.
+    CoreIsTooLateToBeHeld,
+    /// A script that began without the lock needs a key outside its slot.
+    ScriptLeavesSlot,
+    /// Other requests run before such a script has the lock.
+    ScriptIsInterrupted,
     /// A core runs its piece of a transaction that writes without the lock.
     QueuedTransactionWrites,
     /// A call of SCAN goes on at the owner of the next slots.

@@ -3,13 +3,12 @@
 //! `tests/interleavings` compiles this file with the types of loom, so everything that synchronizes must come from `super`.
 
 use std::any::Any;
-use std::collections::VecDeque;
 use std::time::Instant;
 
-use super::CoreThreads;
 use super::sync::atomic::Ordering::{Relaxed, SeqCst};
 use super::sync::atomic::{AtomicBool, AtomicPtr, AtomicU8};
 use super::sync::{Mutex, MutexGuard, PoisonError};
+use super::{Claims, CoreSet, CoreThreads};
 
 /// How cores wait for one another. The simulation has its own.
 ///
@@ -71,7 +70,7 @@ struct Seat {
     loan: AtomicPtr<()>,
     /// It has stayed long enough, and must not become spare again.
     is_overdue: AtomicBool,
-    /// It is the first in the queue.
+    /// Its claim is granted.
     has_lock: AtomicBool,
     /// It watches `order`, so its event loop need not be woken.
     attends: AtomicBool,
@@ -95,8 +94,7 @@ impl Seat {
 
 /// The coordinator lock of a process. In all methods `me` is the calling core, and `state` is what jobs get there.
 pub struct CoordinatorLock<T = CoreThreads> {
-    /// The coordinator, then the cores that wait for the lock.
-    queue: Mutex<VecDeque<u16>>,
+    claims: Mutex<Claims>,
     seats: Box<[Seat]>,
     /// The threads of the cores.
     pub threads: T,
@@ -106,15 +104,15 @@ impl<T: Threads> CoordinatorLock<T> {
     /// A lock that no core has.
     pub fn new(cores: usize, threads: T) -> CoordinatorLock<T> {
         let seats = (0..cores).map(|_| Seat::default()).collect();
-        CoordinatorLock { queue: Mutex::new(VecDeque::with_capacity(cores)), seats, threads }
+        CoordinatorLock { claims: Mutex::new(Claims::new(cores)), seats, threads }
     }
 
     fn seat(&self, core: u16) -> &Seat {
         &self.seats[usize::from(core)]
     }
 
-    fn queue(&self) -> MutexGuard<'_, VecDeque<u16>> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    fn claims(&self) -> MutexGuard<'_, Claims> {
+        self.claims.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether the coordinator waits for this core. Then the core must not sleep, but call [`CoordinatorLock::attend`] soon.
@@ -157,7 +155,8 @@ impl<T: Threads> CoordinatorLock<T> {
     /// Runs jobs until this core is released, if its order is `first`.
     fn run_jobs(&self, me: u16, state: &mut dyn Any, first: u8) {
         let seat = self.seat(me);
-        if seat.order.load(SeqCst) != first {
+        // From here on the coordinator cannot take the job back.
+        if !seat.change(first, JOB) {
             return;
         }
         let (since, mut has_job) = (Instant::now(), true);
@@ -203,34 +202,84 @@ impl<T: Threads> CoordinatorLock<T> {
         if self.seat(core).attends.load(SeqCst) { self.threads.unpark(core) } else { self.threads.wake(core) }
     }
 
-    /// Waits for the lock, and runs the jobs of earlier coordinators meanwhile. Returns false without the lock if
-    /// one of these leaves a state in which the core `gives_up`.
-    pub fn lock<S: Any>(&self, me: u16, state: &mut S, gives_up: impl Fn(&S) -> bool) -> bool {
+    /// Asks for the lock on `cores`, and returns whether it has it. [`CoordinatorLock::unlock`] must follow in any case.
+    pub fn ask(&self, me: u16, cores: &CoreSet) -> bool {
+        let mut claims = self.claims();
+        let has_lock = claims.ask(me, cores);
+        self.seat(me).has_lock.store(has_lock, SeqCst);
+        has_lock
+    }
+
+    /// Waits for the lock on `cores`, and runs the jobs of earlier coordinators meanwhile. Returns false without the lock
+    /// if the core `gives_up`, which it considers after each job and whenever it is unparked.
+    pub fn lock<S: Any>(
+        &self,
+        me: u16,
+        state: &mut S,
+        cores: &CoreSet,
+        gives_up: impl Fn(&S) -> bool,
+    ) -> bool {
         let seat = self.seat(me);
-        {
-            let mut queue = self.queue();
-            queue.push_back(me);
-            seat.has_lock.store(queue.len() == 1, SeqCst);
-        }
+        self.ask(me, cores);
         while !seat.has_lock.load(SeqCst) && !gives_up(state) {
             seat.attends.store(true, SeqCst);
-            self.threads.wait(me, || seat.has_lock.load(SeqCst) || self.is_wanted(me));
+            self.threads.wait(me, || seat.has_lock.load(SeqCst) || self.is_wanted(me) || gives_up(state));
             self.run_jobs(me, state, WANTED);
             seat.attends.store(false, SeqCst);
         }
-        let gives_up = gives_up(state);
+        let gives_up = !seat.has_lock.load(SeqCst) || gives_up(state);
         if gives_up {
             self.unlock(me);
         }
         !gives_up
     }
 
+    /// See [`Claims::widen`].
+    pub fn widen(&self, me: u16, cores: &CoreSet) -> bool {
+        self.claims().widen(me, cores)
+    }
+
+    /// Holds the siblings `cores` if all of them answer within `patience` times [`Threads::stay`]. Otherwise it holds none
+    /// of them, and returns one that is late.
+    ///
+    /// # Safety
+    /// `me` has the lock on `cores`, so that no other thread gives them orders.
+    pub unsafe fn gather(&self, me: u16, cores: &[u16], patience: u32) -> Option<u16> {
+        let job = Job { coordinator: me, run: &|_| () };
+        let is_held = |core: &u16| self.seat(*core).order.load(SeqCst) == HELD;
+        for core in cores.iter().filter(|core| !self.seat(**core).try_hold()) {
+            self.seat(*core).job.store((&raw const job).cast_mut().cast(), Relaxed);
+            self.seat(*core).order.store(WANTED, SeqCst);
+            self.rouse(*core);
+        }
+        for _ in (0..patience).take_while(|_| !cores.iter().all(is_held)) {
+            self.threads.stay(me, Instant::now(), || cores.iter().all(is_held));
+        }
+        let mut late = None;
+        for core in cores {
+            match self.seat(*core).change(WANTED, FREE) {
+                true => late = Some(*core),
+                false => self.threads.wait(me, || is_held(core)),
+            }
+        }
+        cores
+            .iter()
+            .filter(|core| late.is_some() && is_held(core))
+            .for_each(|core| self.release(*core, false));
+        late
+    }
+
     /// Holds `cores` and runs `run` on all of them at once. They may include the coordinator.
     ///
-    /// # Panics
-    /// If `me` is not the coordinator.
-    pub fn run(&self, me: u16, state: &mut dyn Any, cores: &[u16], run: &(dyn Fn(&mut dyn Any) + Sync)) {
-        assert!(self.seat(me).has_lock.load(Relaxed), "only the coordinator sends jobs");
+    /// # Safety
+    /// As for [`CoordinatorLock::gather`].
+    pub unsafe fn run(
+        &self,
+        me: u16,
+        state: &mut dyn Any,
+        cores: &[u16],
+        run: &(dyn Fn(&mut dyn Any) + Sync),
+    ) {
         let job = Job { coordinator: me, run };
         let others = || cores.iter().filter(|core| **core != me).map(|core| (*core, self.seat(*core)));
         for (core, seat) in others() {
@@ -250,10 +299,7 @@ impl<T: Threads> CoordinatorLock<T> {
     ///
     /// # Safety
     /// What `run` does must be sound on any thread that has the [`Threads::Locals`] of the core, although the state is not
-    /// `Send`. The thread of the core does nothing meanwhile.
-    ///
-    /// # Panics
-    /// If `me` is not the coordinator.
+    /// `Send`. The thread of the core does nothing meanwhile. And `me` has the lock on `cores`.
     pub unsafe fn visit(
         &self,
         me: u16,
@@ -261,9 +307,9 @@ impl<T: Threads> CoordinatorLock<T> {
         cores: &[u16],
         run: &(dyn Fn(&mut dyn Any) + Sync),
     ) {
-        assert!(self.seat(me).has_lock.load(Relaxed), "only the coordinator visits cores");
         if !cores.iter().all(|core| *core == me || self.seat(*core).try_hold()) {
-            return self.run(me, state, cores, run);
+            // SAFETY: the caller has the lock on these cores.
+            return unsafe { self.run(me, state, cores, run) };
         }
         for core in cores {
             if *core == me {
@@ -308,12 +354,13 @@ impl<T: Threads> CoordinatorLock<T> {
 
     /// Gives up the lock, or the place in the queue. All held cores must have been released.
     pub fn unlock(&self, me: u16) {
-        let mut queue = self.queue();
-        queue.retain(|core| *core != me);
-        let had_lock = self.seat(me).has_lock.swap(false, SeqCst);
-        let Some(next) = queue.front().copied().filter(|_| had_lock) else { return };
-        self.seat(next).has_lock.store(true, SeqCst);
-        drop(queue);
-        self.threads.unpark(next);
+        let (mut claims, mut granted) = (self.claims(), Vec::new());
+        self.seat(me).has_lock.store(false, SeqCst);
+        claims.end(me, |next| {
+            self.seat(next).has_lock.store(true, SeqCst);
+            granted.push(next);
+        });
+        drop(claims);
+        granted.into_iter().for_each(|next| self.threads.unpark(next));
     }
 }

@@ -107,15 +107,32 @@ unsafe impl Threads for World {
     }
 }
 
-fn coordinate(lock: &CoordinatorLock<World>, state: &mut State, transaction: Transaction) {
+fn coordinate(
+    lock: &CoordinatorLock<World>,
+    state: &mut State,
+    transaction: Transaction,
+    mut claim: CoreSet,
+) {
     let (world, me) = (&lock.threads, transaction.0);
-    let all: Vec<u16> = (0..world.threads.len() as u16).collect();
+    let further = CoreSet::from_iter([world.below(world.threads.len()) as u16]);
+    if lock.widen(me, &further) {
+        claim.add(&further);
+    }
+    let all: Vec<u16> = (0..world.threads.len() as u16).filter(|core| claim.contains(*core)).collect();
+    // SAFETY: the claim has all these cores.
+    let run = |state: &mut State, cores: &[u16], job: &(dyn Fn(&mut dyn Any) + Sync)| unsafe {
+        lock.run(me, state, cores, job)
+    };
     let release = |held: &[u16]| {
         all.iter()
             .filter(|c| **c != me && held.contains(c))
             .for_each(|c| lock.release(*c, world.below(2) == 0))
     };
-    let mut held = Vec::new();
+    let mut held = Vec::from_iter(all.iter().copied().filter(|core| *core != me && world.below(2) == 0));
+    // SAFETY: the claim has all these cores.
+    if unsafe { lock.gather(me, &held, 1) }.is_some() {
+        held.clear();
+    }
     for _ in 0..=world.below(3) {
         let cores: Vec<u16> = all.iter().copied().filter(|_| world.below(2) == 0).collect();
         cores
@@ -124,15 +141,15 @@ fn coordinate(lock: &CoordinatorLock<World>, state: &mut State, transaction: Tra
             .for_each(|core| lock.recall(*core));
         let write = &|state: &mut dyn Any| state.downcast_mut::<State>().unwrap().writes.push(transaction);
         match world.below(2) {
-            0 => lock.run(me, state, &cores, write),
-            // SAFETY: all cores share one thread.
+            0 => run(state, &cores, write),
+            // SAFETY: all cores share one thread, and the claim has these.
             _ => unsafe { lock.visit(me, state, &cores, write) },
         }
         held.extend(cores);
         if world.below(10) == 0 {
-            lock.run(me, state, &all, &|state| state.downcast_mut::<State>().unwrap().is_busy = true);
+            run(state, &all, &|state| state.downcast_mut::<State>().unwrap().is_busy = true);
             release(&all);
-            lock.run(me, state, &all, &|state| state.downcast_mut::<State>().unwrap().is_busy = false);
+            run(state, &all, &|state| state.downcast_mut::<State>().unwrap().is_busy = false);
             held.extend(&all);
         }
     }
@@ -150,11 +167,13 @@ fn event_loop(lock: &CoordinatorLock<World>, me: u16) -> State {
             lock.attend(me, &mut state, |_| true);
         }
         if left > 0 && !state.is_busy {
+            let claim =
+                (0..world.threads.len() as u16).filter(|core| *core == me || world.below(2) == 0).collect();
             if world.below(2) == 0 {
                 state.writes.push((me, left));
                 world.commits.borrow_mut().push((me, left));
-            } else if lock.lock(me, &mut state, |state| state.is_busy) {
-                coordinate(lock, &mut state, (me, left));
+            } else if lock.lock(me, &mut state, &claim, |state| state.is_busy) {
+                coordinate(lock, &mut state, (me, left), claim);
             } else {
                 continue;
             }

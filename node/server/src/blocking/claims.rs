@@ -23,7 +23,6 @@ use crate::blocking::{Blocked, ServeBlocked};
 use crate::command::Demand;
 use crate::coordinator::distinct;
 use crate::keyspace::{ChangeKeys, in_database, key_exists};
-use crate::mesh::gates::Admits;
 use crate::mesh::message::Message;
 use crate::process::session::SessionId;
 
@@ -152,10 +151,10 @@ pub(super) enum Pop {
 }
 
 fn may_pop(host: &impl ServeBlocked, wait: &Blocked, keys: &[Bytes]) -> bool {
-    host.admits() != Admits::Nothing
-        && !host.coordinator().in_transaction()
+    !host.coordinator().in_transaction()
+        && !host.env().process().any_core_holds_writes()
         && host.check_owner(Demand::resumed(wait.command), false).is_ok()
-        && keys.iter().all(|key| host.cluster().serves(key_slot(key)))
+        && keys.iter().all(|key| host.admits_writes_in(key_slot(key)))
 }
 
 /// Serves a cross-core wait from the first of its keys on this core that exists.
@@ -172,7 +171,10 @@ pub(super) fn try_pop(host: &mut impl ServeBlocked, session: SessionId) -> Pop {
         let slot = key_slot(other);
         !host.cluster().serves(slot)
             && (host.data().keys().total_in_slot(slot) > 0
-                || host.cluster().serving_sibling(slot).is_none_or(|core| host.mesh().gates().may_fill(core)))
+                || host
+                    .cluster()
+                    .serving_sibling(slot)
+                    .is_none_or(|core| host.mesh().gates().may_fill(core, slot)))
     };
     if all_keys.iter().take_while(|other| *other != key).any(is_in_doubt) {
         return Pop::NeedsLock;

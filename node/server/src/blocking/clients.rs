@@ -6,15 +6,19 @@ use std::time::{Duration, Instant};
 
 use base::{Slot, key_slot};
 use bytes::Bytes;
+use cluster::Cluster;
 use commands::Args;
 use commands::Block;
 use commands::table::{CommandRef, Group};
 use resp::Proto;
-use store::Type;
+use store::types::Stream;
+use store::{EntryRef, Type};
 
 use crate::blocking::WaitClaim;
 use crate::blocking::queues::{Queues, Want};
 use crate::client::exec_context::ExecContext;
+use crate::cluster_node::route::serving_core;
+use crate::coordinator::CoreSet;
 use crate::process::session::SessionId;
 
 /// Where the keys of a wait are. The number tells a cross-core wait from earlier waits of the same client.
@@ -74,6 +78,9 @@ pub struct BlockedClients {
     claimers: BTreeSet<SessionId>,
     /// The number of waits that have keys in each slot.
     slots: BTreeMap<Slot, usize>,
+    /// The same for the waits that only a coordinator can serve, and how often these slots have changed.
+    awaited: BTreeMap<Slot, usize>,
+    awaited_version: usize,
     /// Cross-core waits that a pause or a migration kept from running again.
     postponed: Vec<SessionId>,
     /// The number of the last cross-core wait of a client of this core.
@@ -192,11 +199,16 @@ impl Blocked {
         }
     }
 
-    /// Whether to run again if one of its keys now has a value of type `kind`, or none. Other types than the expected
-    /// one leave the command blocked, and so does a missing key. Only XREADGROUP runs again then, to reply with an
-    /// error.
-    pub fn accepts_type(&self, kind: Option<Type>) -> bool {
-        self.is_xreadgroup() || kind.map(Type::name) == Some(self.wanted_type())
+    /// Whether to run again if one of its keys now has this value, or none. Other types than the expected one leave the
+    /// command blocked, and so does a missing key. Only XREADGROUP runs again then, to reply with an error.
+    pub fn accepts(&self, entry: Option<EntryRef<'_>>) -> bool {
+        if let Some((stream, name)) = entry.and_then(|entry| entry.get::<Stream>()).zip(self.shared_group()) {
+            return stream
+                .groups
+                .get(&name[..])
+                .is_none_or(|group| group.last_id < stream.log.counters().last_id);
+        }
+        self.is_xreadgroup() || entry.map(|entry| entry.value_type().name()) == Some(self.wanted_type())
     }
 
     fn wanted_type(&self) -> &'static str {
@@ -237,6 +249,11 @@ impl Blocked {
         keys.map(|key| key_slot(key)).chain((!self.is_cross_core()).then_some(self.slot))
     }
 
+    /// Its slots, if only a coordinator can serve it.
+    fn awaited_slots(&self) -> impl Iterator<Item = Slot> {
+        self.slots().filter(|_| self.is_cross_core() && self.claim.is_none())
+    }
+
     /// Whether it is the copy of a wait on another core.
     pub fn is_copy(&self) -> bool {
         matches!(self.scope, Scope::Copy(_))
@@ -251,6 +268,19 @@ impl Blocked {
     pub fn is_xreadgroup(&self) -> bool {
         self.command.name == "xreadgroup"
     }
+}
+
+/// Changes the counts of `slots`. Returns how many slots have come or gone.
+fn count(counts: &mut BTreeMap<Slot, usize>, slots: impl Iterator<Item = Slot>, change: isize) -> usize {
+    let before = counts.len();
+    for slot in slots {
+        let count = counts.entry(slot).or_default();
+        *count = count.saturating_add_signed(change);
+        if *count == 0 {
+            counts.remove(&slot);
+        }
+    }
+    before.abs_diff(counts.len())
 }
 
 impl BlockedClients {
@@ -352,7 +382,8 @@ impl BlockedClients {
         blocked.keys.iter().for_each(|key| self.queues.add(key, &want, blocked.serial, session));
         self.deadlines.extend(blocked.deadline_ms.map(|deadline| (deadline, session)));
         self.claimers.extend(blocked.claims().then_some(session));
-        blocked.slots().for_each(|slot| *self.slots.entry(slot).or_default() += 1);
+        count(&mut self.slots, blocked.slots(), 1);
+        self.awaited_version += count(&mut self.awaited, blocked.awaited_slots(), 1);
         self.sessions.insert(session, blocked);
     }
 
@@ -371,12 +402,8 @@ impl BlockedClients {
             self.deadlines.remove(&(deadline, session));
         }
         self.claimers.remove(&session);
-        for slot in blocked.slots() {
-            match self.slots.get_mut(&slot) {
-                Some(count @ 2..) => *count -= 1,
-                _ => _ = self.slots.remove(&slot),
-            }
-        }
+        count(&mut self.slots, blocked.slots(), -1);
+        self.awaited_version += count(&mut self.awaited, blocked.awaited_slots(), -1);
         Some(blocked)
     }
 
@@ -411,11 +438,32 @@ impl BlockedClients {
         self.due.front().cloned().or_else(|| self.queues.peek().map(|(session, key)| (session, Some(key))))
     }
 
+    /// The cores of that client and of its keys, and this one; `None` if this core cannot tell.
+    pub fn cores_of_next(&mut self, cluster: &Cluster) -> Option<CoreSet> {
+        let (session, _) = self.next_due()?;
+        let keys = self.get(session)?.all_keys();
+        let owners = keys.iter().map(|key| serving_core(cluster, self.core, key_slot(key)));
+        owners.chain([Some(session.core), Some(self.core)]).collect()
+    }
+
+    /// The slots with clients whom only a coordinator can serve, and a number that changes with them.
+    #[inline]
+    pub fn awaited_slots(&self) -> (impl Iterator<Item = Slot>, usize) {
+        (self.awaited.keys().copied(), self.awaited_version)
+    }
+
     /// Takes the client of [`BlockedClients::next_due`].
     pub fn take_due(&mut self) -> Option<SessionId> {
         let Some((session, _)) = self.due.pop_front() else { return self.queues.take() };
         self.queues.forget_taken();
         Some(session)
+    }
+
+    /// The same, unless another has become the next meanwhile.
+    pub fn take_due_of(&mut self, session: SessionId) {
+        if self.next_due().is_some_and(|(next, _)| next == session) {
+            self.take_due();
+        }
     }
 
     /// The client that was just taken got nothing from its key. Leaves out those that want the same.

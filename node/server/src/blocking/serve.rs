@@ -55,7 +55,7 @@ pub fn serve_local_waiters(host: &mut impl ServeBlocked) -> bool {
         let servable = host.blocked().get(session).filter(|wait| {
             let entry = host.data().keys().get_in(wait.context.db, key_slot(&key), &key);
             let entry = entry.filter(|entry| !entry.is_expired(host.env().now_ms()));
-            wait.accepts_type(entry.map(|entry| entry.value_type()))
+            wait.accepts(entry)
         });
         if servable.is_some_and(Blocked::is_cross_core) {
             match try_pop(host, session) {

@@ -80,6 +80,7 @@ pub struct Client {
     pub(super) pushed: Pushed,
     /// The size of its requests since it last had all replies of the siblings.
     pub(super) sent_ahead: usize,
+    pub(super) has_more_requests: bool,
     /// When its output buffer exceeded the soft limit, unix ms; 0 if it does not.
     pub(super) soft_limit_ms: u64,
     /// Its part of the memory that `maxmemory-clients` limits.
@@ -119,6 +120,7 @@ impl Client {
             awaited_save: 0,
             pushed: Pushed::default(),
             sent_ahead: 0,
+            has_more_requests: false,
             soft_limit_ms: 0,
             counted_bytes: 0,
             input: None,
@@ -181,16 +183,6 @@ impl Client {
     /// Whether its requests still run, now or after a wait.
     pub fn is_served(&self) -> bool {
         self.closing <= Closing::AfterRequests
-    }
-
-    /// Whether one of its earlier commands may still have to run on another core.
-    pub fn awaits_commands(&self) -> bool {
-        self.reply_queue.as_ref().is_some_and(|queue| queue.awaits_commands())
-    }
-
-    /// Whether pieces of its last transaction may not have run.
-    pub fn awaits_pieces(&self) -> bool {
-        self.reply_queue.as_ref().is_some_and(|queue| queue.awaits_pieces())
     }
 
     /// Starts to close it at once: nothing more is read or sent.

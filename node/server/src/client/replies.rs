@@ -11,7 +11,7 @@ use resp::{Mark, Reply};
 use crate::client::Clients;
 use crate::client::connection::Client;
 use crate::client::pending_report::{PendingReport, ReportPart};
-use crate::client::reply_queue::{ReplyEntry, SpareQueues, to_bytes};
+use crate::client::reply_queue::{Ahead, ReplyEntry, SpareQueues, to_bytes};
 use crate::process::session::SessionId;
 
 /// How many bytes of requests a client may run while a reply of a sibling is missing, and what each counts in addition.
@@ -67,6 +67,40 @@ impl Client {
         self.reply_queue.is_some()
     }
 
+    /// Where the requests of those replies are.
+    #[inline]
+    pub fn ahead(&self) -> Ahead {
+        self.reply_queue.as_ref().map_or(Ahead::Ordered, |queue| queue.ahead)
+    }
+
+    /// Call this after reserving a reply, if more is known of its request.
+    #[inline]
+    pub fn set_ahead(&mut self, ahead: Ahead) {
+        self.reply_queue.iter_mut().for_each(|queue| queue.ahead = ahead);
+    }
+
+    /// Whether a transaction could overtake one of its earlier commands.
+    pub fn awaits_commands(&self) -> bool {
+        matches!(self.ahead(), Ahead::InSlot(_) | Ahead::Unordered)
+    }
+
+    /// Whether the request that runs is not its only one.
+    #[inline]
+    pub fn is_pipelining(&self) -> bool {
+        self.has_more_requests || self.has_reply_queue()
+    }
+
+    /// Notes whether further requests are likely to follow the one that runs next.
+    #[inline]
+    pub fn expect_requests(&mut self, has_more: bool) {
+        self.has_more_requests = has_more;
+    }
+
+    /// Whether some of its replies are not cleared to leave yet.
+    pub fn has_unconfirmed_replies(&self) -> bool {
+        self.unsent_replies() > 0 || self.has_held_replies()
+    }
+
     /// Stores a reply, or a part of one, that a sibling has sent.
     #[inline]
     pub fn store_reply(&mut self, reply_seq: u32, resp: &[u8]) {
@@ -109,9 +143,13 @@ impl Client {
         let is_muted = self.is_muted();
         let queue = self.reply_queue.get_or_insert_with(|| {
             let mut queue = spare.take();
+            queue.ahead = Ahead::Ordered;
             self.reply.swap_contents(&mut queue.ready);
             queue
         });
+        if !matches!(entry, ReplyEntry::Commit(_) | ReplyEntry::Pieces(_)) {
+            queue.ahead = Ahead::Unordered;
+        }
         queue.push(entry, &self.reply, is_muted)
     }
 

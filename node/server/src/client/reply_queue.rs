@@ -9,6 +9,7 @@
 
 use std::collections::VecDeque;
 
+use base::Slot;
 use resp::{Mark, Proto, Reply};
 
 use crate::client::assembly::Assembly;
@@ -19,8 +20,6 @@ use crate::client::pending_report::{PendingReport, ReportPart};
 pub enum ReplyEntry {
     /// Another core will send the reply.
     Pending,
-    /// Another core will reply with an array of one element. Only the element is used.
-    Element,
     /// Several cores will send parts of the reply.
     Gather(Box<PartialReply>),
     /// The cores of a transaction will send the replies of their pieces.
@@ -67,10 +66,24 @@ impl ReplyEntry {
     }
 }
 
+/// Where the requests of a client are that have no reply yet.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Ahead {
+    /// They have their places in the order of the gates, so no later request can overtake them.
+    Ordered,
+    /// Some were put into the outbox of this core when that had this number.
+    InOutbox(u64),
+    /// Some are messages to the owner of this slot.
+    InSlot(Slot),
+    /// Some are messages to any cores.
+    Unordered,
+}
+
 /// The replies of a client that are not complete, or wait for earlier ones.
 pub struct ReplyQueue {
     /// Replies that may be sent.
     pub(super) ready: Reply,
+    pub(super) ahead: Ahead,
     /// The sequence number of the oldest entry.
     first_seq: u32,
     /// The entries, oldest first.
@@ -93,7 +106,15 @@ impl Default for ReplyQueue {
     fn default() -> ReplyQueue {
         let entries = VecDeque::with_capacity(CAPACITY);
         let (ready, muted) = (Reply::default(), VecDeque::new());
-        ReplyQueue { ready, first_seq: 0, entries, released_end: (0, 0), recorded_end: (0, 0), muted }
+        ReplyQueue {
+            ready,
+            ahead: Ahead::Ordered,
+            first_seq: 0,
+            entries,
+            released_end: (0, 0),
+            recorded_end: (0, 0),
+            muted,
+        }
     }
 }
 
@@ -185,9 +206,6 @@ impl ReplyQueue {
         let at = reply_seq.wrapping_sub(self.first_seq) as usize;
         match self.entries.get_mut(at) {
             Some(entry @ (ReplyEntry::Pending | ReplyEntry::Report(_))) => *entry = ReplyEntry::done(resp),
-            Some(entry @ ReplyEntry::Element) => {
-                *entry = ReplyEntry::done(resp.strip_prefix(b"*1\r\n").unwrap_or(resp))
-            }
             Some(&mut ReplyEntry::Commit(missing)) => self.expect_commits(reply_seq, missing - 1),
             Some(ReplyEntry::Pieces(assembly)) => {
                 if let Some(whole) = assembly.add(resp) {
@@ -217,26 +235,6 @@ impl ReplyQueue {
         if let Some(entry) = self.entries.get_mut(reply_seq.wrapping_sub(self.first_seq) as usize) {
             *entry = if missing == 0 { ReplyEntry::done(&[]) } else { ReplyEntry::Commit(missing) };
         }
-    }
-
-    /// Whether a transaction could overtake a command that is on its way to another core. None is from before the last
-    /// transaction, and that has its place in the order of its cores.
-    pub fn awaits_commands(&self) -> bool {
-        self.last_open().is_some_and(|entry| !matches!(entry, ReplyEntry::Commit(_) | ReplyEntry::Pieces(_)))
-    }
-
-    /// Whether the last request that is not answered is a transaction whose pieces may not have run.
-    pub fn awaits_pieces(&self) -> bool {
-        matches!(self.last_open(), Some(ReplyEntry::Pieces(_)))
-    }
-
-    fn last_open(&self) -> Option<&ReplyEntry> {
-        self.entries.iter().rfind(|entry| {
-            !matches!(
-                entry,
-                ReplyEntry::Done(_) | ReplyEntry::Short(_) | ReplyEntry::Long(_) | ReplyEntry::Local(_)
-            )
-        })
     }
 
     /// Adds a core's part of a report. After the last part, returns the report, and the entry waits for the reply.

@@ -19,7 +19,7 @@ pub(super) enum Wait {
     /// Its next request must run later, because of a pause or because keys or slots are moving. The request is still in its
     /// input.
     Postponed,
-    /// The same, until its core has the turn at the coordinator lock.
+    /// The same, until its core has the turn at the coordinator lock, or its earlier requests are answered.
     Turn,
     /// It is about to leave for another core, where its requests run.
     Moving,

@@ -1,17 +1,17 @@
-//! Cross-core transactions: commands, MULTI blocks and scripts that run atomically on the keys of any cores.
+//! Cross-core transactions: requests whose steps on several cores depend on each other, such as LMOVE, WATCH and scripts.
 //!
-//! A cross-core transaction runs on the core of its client, the *coordinator*. That core takes the coordinator lock of
-//! the process (`runtime::coordinator`), sends *jobs* to its siblings, and holds each sibling from its first job to the
-//! end. Keys change only by jobs on the state of the core that owns them, so snapshots, WATCH, notifications and memory accounting work as
-//! for any command. Each core propagates its share as one batch. At the end the shares are tied together in the
-//! append-only files, so that a crash leaves all of them or none.
+//! A cross-core transaction runs on the core of its client, the *coordinator*. That core takes the coordinator lock
+//! (`runtime::coordinator`) on the cores of its keys, or on all if these are unknown. It sends *jobs* to its siblings, and
+//! holds each from its first job to the end. Keys change only by jobs on the state of the core that owns them, so snapshots,
+//! WATCH, notifications and memory accounting work as for any command.
 //!
 //! - This file: the state of a core, as a coordinator and as a participant.
-//! - `protocol`: [`Coordinate`], which begins and ends a transaction and runs its jobs.
+//! - `protocol`: [`Coordinate`], which begins and ends a transaction. `jobs` runs its jobs.
 //! - `turns`: lets a core serve its other clients while some wait for the lock.
 //!
-//! `ingress::cross_core` runs the commands of clients this way, unless `ingress::queued` can do without the lock.
+//! `ingress::cross_core` runs the commands of clients this way, unless `ingress::queued` can do without holding a core.
 
+mod jobs;
 mod protocol;
 #[cfg(test)]
 mod tests;
@@ -23,6 +23,7 @@ use std::mem;
 use base::Slot;
 pub use protocol::Coordinate;
 use runtime::clock::TscInstant;
+pub use runtime::coordinator::CoreSet;
 use smallvec::SmallVec;
 use store::DbIndex;
 pub use turns::Turns;
@@ -43,11 +44,23 @@ pub fn distinct(cores: impl IntoIterator<Item = u16>) -> Cores {
     cores
 }
 
-/// What a transaction depends on in the append-only file of one core.
+/// What a transaction has to do with the logs of one core.
 #[derive(Debug, Clone, Copy)]
 pub struct Share {
-    /// The transaction has written there. Otherwise it may have read what others wrote.
     pub has_writes: bool,
+    /// A crash could still undo what it has written or read there.
+    pub awaits_aof: bool,
+    /// What it has read there may not be in the stream of the process yet.
+    pub awaits_stream: bool,
+}
+
+/// Why a transaction could not get a further core.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Miss {
+    /// Another coordinator has it.
+    Taken,
+    /// It is busy, and will say when to try again.
+    Late,
 }
 
 /// The part of a core in cross-core transactions, its own and those of its siblings.
@@ -57,7 +70,21 @@ pub struct Coordinator {
     is_open: bool,
     /// Since when this core has the coordinator lock.
     locked_at: Option<TscInstant>,
+    /// The cores on which it has the lock.
+    claim: CoreSet,
+    miss: Option<Miss>,
+    /// The siblings that were late and have not answered since, and how often in a row one was.
+    late: Cores,
+    late_count: u32,
+    /// The number of the last step of its transactions.
+    step: u64,
+    /// Its script is suspended, and the process counts it.
+    is_suspended: bool,
+    /// Its reply goes to a sibling, so this core's log has to wait for those of the others.
+    ties_own_log: bool,
     has_turn: bool,
+    /// The cores that the clients need which await the turn.
+    wanted: CoreSet,
     /// The clients that are postponed until this core has the turn. It has asked for that if there are any.
     awaiting_turn: BTreeSet<SessionId>,
     /// The siblings that have stayed for the further transactions of this turn.
@@ -101,6 +128,38 @@ impl Coordinator {
     #[inline]
     pub fn has_lock(&self) -> bool {
         self.locked_at.is_some()
+    }
+
+    /// Whether it has the lock on the whole process.
+    #[inline]
+    pub fn has_all(&self) -> bool {
+        self.claim == CoreSet::ALL
+    }
+
+    /// The same, and notes a miss if not.
+    pub fn require_all(&mut self) -> bool {
+        self.miss = (!self.has_all()).then_some(Miss::Taken);
+        self.has_all()
+    }
+
+    /// Whether it has the lock on `core`.
+    pub fn has_claimed(&self, core: u16) -> bool {
+        self.claim.contains(core)
+    }
+
+    /// Why the last transaction could not get a core, if that has happened.
+    pub fn miss(&self) -> Option<Miss> {
+        self.miss
+    }
+
+    /// A sibling that may have been late has sent a message.
+    pub fn note_answer(&mut self, core: u16) {
+        self.late.retain(|late| *late != core);
+    }
+
+    /// Has the replies of this core wait until the open transaction is in the logs of all its cores.
+    pub fn tie_own_log(&mut self) {
+        self.ties_own_log = true;
     }
 
     /// Whether this core runs the jobs of a sibling now.

@@ -1,23 +1,23 @@
-//! The beginning and the end of a cross-core transaction, and the jobs by which it works on other cores.
+//! The beginning and the end of a cross-core transaction.
 //!
-//! While a script of the transaction is suspended, the siblings run their event loops and answer BUSY.
+//! While a script of the transaction is suspended, its cores run their event loops and answer BUSY.
 
-use std::any::Any;
 use std::mem;
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::Ordering::SeqCst;
 
 use base::probe::{self, Mark};
-use cluster::Cluster;
-use commands::{Error, ExpiredKeys};
+use commands::Error;
 use replication::Ticket;
 use resp::Reply;
 use runtime::clock::TscInstant;
+use runtime::coordinator::Threads;
 use smallvec::SmallVec;
 
-use crate::coordinator::{Cores, HasCoordinator, Share, distinct};
-use crate::keyspace::{HasData, with_expired_keys};
-use crate::mesh::Mesh;
-use crate::mesh::gates::RunPieces;
+use crate::coordinator::jobs::{Runner, collect_results, gather};
+use crate::coordinator::{CoreSet, Cores, HasCoordinator, Miss, Share, distinct};
+use crate::keyspace::HasData;
+use crate::mesh::gates::{RunPieces, Tickets};
+use crate::mesh::message::Message;
 use crate::process::Process;
 use crate::process::env::HasEnv;
 use crate::process::session::SessionId;
@@ -26,20 +26,11 @@ use crate::telemetry::HasTelemetry;
 
 const STOPPING: Error = Error::new("ERR The server is shutting down");
 
-view! {
-    /// The gate of a core, with the slots that it shows.
-    pub struct OwnGate<'a> {
-        mesh: &'a mut Mesh,
-        cluster: &'a Cluster,
-    }
-    pub trait HasOwnGate { fn own_gate(&mut self); }
-}
-
 /// Runs cross-core transactions. A job gets its core as `Self`, so it may touch there what its caller may touch here.
 pub trait Coordinate:
-    HasEnv + HasCoordinator + HasOwnGate + RunPieces + HasData + HasTelemetry + Propagate + Sized + 'static
+    HasEnv + HasCoordinator + RunPieces + HasData + HasTelemetry + Propagate + Sized + 'static
 {
-    /// The BUSY error, if a script keeps this core busy.
+    /// The BUSY error, if a script keeps this core or the lock busy.
     fn busy_script_error(&self) -> Option<Error>;
 
     /// Brings this core up to date before a job of a sibling, if it `is_first` in its transaction. Returns whether the
@@ -49,14 +40,14 @@ pub trait Coordinate:
     /// Serves this core's blocked clients in their order. Returns true if it stopped at one that waits on several cores.
     fn serve_local_waiters(&mut self) -> bool;
 
-    /// Serves the client at which [`Coordinate::serve_local_waiters`] stopped on `core`.
+    /// Serves the client at which [`Coordinate::serve_local_waiters`] stopped on `core`, unless the transaction misses a core.
     fn serve_cross_core_waiter(&mut self, core: u16);
 
-    /// What the open transaction depends on in the append-only file of this core; `None` if no crash can undo that.
-    fn aof_share(&self) -> Option<Share>;
+    /// The cores that this takes for that client of this core, as far as it knows.
+    fn cores_of_waiter(&mut self) -> CoreSet;
 
-    /// Ends this core's share of a transaction.
-    fn seal_aof_share(&mut self, ticket: &Ticket);
+    /// Ends what the open transaction adds to the logs of this core, and tells what that is.
+    fn take_share(&mut self) -> Share;
 
     /// The numbers of all cores of the process.
     fn all_cores(&self) -> Cores {
@@ -68,17 +59,23 @@ pub trait Coordinate:
         self.all_cores().into_iter().filter(|core| *core != self.env().index()).collect()
     }
 
+    /// This core and those on which it has the lock.
+    fn claimed_cores(&self) -> Cores {
+        let is_claimed = |core: &u16| *core == self.env().index() || self.coordinator().has_claimed(*core);
+        self.all_cores().into_iter().filter(is_claimed).collect()
+    }
+
     /// This core and those that it holds.
     fn cores_of_transaction(&self) -> Cores {
         distinct(self.coordinator().held.iter().copied().chain([self.env().index()]))
     }
 
-    /// Whether a request of this client may take the lock now. If not, it must be postponed until the turn comes.
-    fn take_turn(&mut self, session: SessionId) -> bool {
+    /// Whether a request of this client may take the lock on `cores` now. If not, it must be postponed until the turn comes.
+    fn take_turn(&mut self, session: SessionId, cores: &CoreSet) -> bool {
         let process = self.env().process().clone();
         !has_siblings(self)
             || self.busy_script_error().is_some()
-            || self.coordinator_mut().take_turn(process.turns(), session)
+            || self.coordinator_mut().take_turn(process.turns(), session, cores)
     }
 
     /// Begins a transaction. One that `needs_siblings` waits for the lock, and this core's keys may change meanwhile.
@@ -86,34 +83,57 @@ pub trait Coordinate:
     /// # Errors
     /// A script keeps the process busy, or the process is stopping.
     fn begin_cross_core(&mut self, needs_siblings: bool) -> Result<(), Error> {
+        self.begin_on(needs_siblings.then_some(&CoreSet::ALL))
+    }
+
+    /// The same with the lock on these `cores`, which include this one. Unless they are all, [`Coordinate::reach`] holds them.
+    fn begin_on(&mut self, cores: Option<&CoreSet>) -> Result<(), Error> {
         self.busy_script_error().map_or(Ok(()), Err)?;
-        if needs_siblings && has_siblings(self) {
+        if let Some(cores) = cores.filter(|_| has_siblings(self)) {
             self.publish_journal();
             self.mesh_mut().send_early();
-            if !lock(self, |host| host.busy_script_error().is_some()) {
-                return Err(self.busy_script_error().expect("only a script ends the wait"));
-            }
-            if self.env().process().is_stopping() {
-                close(self);
-                return Err(STOPPING);
-            }
-            self.env().update_clock();
+            wait_for_lock(self, cores)?;
         }
         self.resume_cross_core();
         Ok(())
     }
 
-    /// Runs `work` at a moment at which no transaction holds any core. `None` if a script keeps the process busy.
-    fn between_transactions<R>(&mut self, work: impl FnOnce(&mut Self) -> R) -> Option<R> {
-        let gives_up = |host: &Self| host.busy_script_error().is_some();
-        self.publish_journal();
-        if gives_up(self) || !lock(self, gives_up) {
-            return None;
+    /// Begins a transaction on all cores if nothing else has to run on this one before that.
+    fn begin_at_once(&mut self) -> bool {
+        let (own, process) = (self.env().index(), self.env().process().clone());
+        if !process.coordinator_lock().ask(own, &CoreSet::ALL) {
+            process.coordinator_lock().unlock(own);
+            return false;
         }
-        self.env().update_clock();
-        let result = (!self.env().process().is_stopping()).then(|| work(self));
+        note_lock(self, &CoreSet::ALL);
+        let is_free = !process.is_stopping() && !self.mesh().gates().hold(own);
+        if is_free {
+            self.resume_cross_core()
+        } else {
+            close(self)
+        }
+        is_free
+    }
+
+    /// Whether the open transaction may send jobs to `cores`, which must be distinct. If not, it has a [`Miss`].
+    fn reach(&mut self, cores: &[u16]) -> bool {
+        // A script that was suspended has let go of its cores, and can do nothing but wait for them.
+        let state = self.coordinator();
+        let waits =
+            state.has_all() || state.is_suspended && cores.iter().all(|core| state.has_claimed(*core));
+        waits || gather(self, cores).map_err(|miss| self.coordinator_mut().miss = Some(miss)).is_ok()
+    }
+
+    /// Runs `work` at a moment at which no transaction holds one of `cores`.
+    fn between_transactions<R>(
+        &mut self,
+        cores: &CoreSet,
+        work: impl FnOnce(&mut Self) -> R,
+    ) -> Result<R, Error> {
+        wait_for_lock(self, cores)?;
+        let result = work(self);
         close(self);
-        result
+        Ok(result)
     }
 
     /// Must precede whatever could refuse a later command of a script: a migration, a pause, giving up slots. A script that
@@ -128,63 +148,54 @@ pub trait Coordinate:
             state.publish_obstacles(&process, true, state.refuses);
         };
         if !process.has_ingress() {
-            Ok(())
-        } else if self.coordinator().in_transaction() || self.in_batch() || !has_siblings(self) {
-            announce(self);
-            Ok(())
-        } else {
-            probe::mark(Mark::ObstacleTakesLock);
-            self.between_transactions(announce).ok_or_else(|| self.busy_script_error().unwrap_or(STOPPING))
+            return Ok(());
         }
-    }
-
-    /// Makes the gate of this core show what it can promise now. Returns whether that is a change.
-    #[inline]
-    fn update_gate(&mut self) -> bool {
-        let admits = self.admits();
-        let OwnGate { mesh, cluster } = self.own_gate();
-        mesh.gates_mut().show(admits, &cluster.myself().slots)
+        if self.coordinator().in_transaction() || self.in_batch() || !has_siblings(self) {
+            announce(self);
+            return Ok(());
+        }
+        probe::mark(Mark::ObstacleTakesLock);
+        self.between_transactions(&CoreSet::ALL, announce)?;
+        // So may a script that runs without the lock, if it leaves its slot.
+        for core in self.sibling_cores() {
+            while self.mesh().gates().is_reserved(core) {
+                self.begin_cross_core(true)?;
+                let busy = self.on_core(core, |host| host.busy_script_error());
+                self.end_cross_core(true);
+                busy.map_or(Ok(()), Err)?;
+            }
+        }
+        Ok(())
     }
 
     /// Ends a transaction. If it `serves_blocked`, the clients that wait for keys it wrote come before anything else.
     fn end_cross_core(&mut self, serves_blocked: bool) {
-        if !self.coordinator().has_lock() && has_siblings(self) {
-            close(self);
-            if serves_blocked {
-                self.serve_waiters();
+        finish(self, serves_blocked);
+        if serves_blocked {
+            self.serve_waiters();
+        }
+    }
+
+    /// Logs what the open transaction has written so far as a transaction of its own.
+    fn publish_transaction(&mut self) {
+        let deliver = |host: &mut Self| {
+            if host.coordinator().is_open || host.coordinator().has_batch {
+                host.deliver_batch();
             }
-            return;
-        }
-        loop {
-            self.publish_transaction();
-            let cores = self.cores_of_transaction();
-            let due = self.visit_cores(&cores, |host| {
-                if mem::take(&mut host.coordinator_mut().has_batch) {
-                    host.end_batch();
-                }
-                // To the replicas of the process, what these clients do is no part of the transaction.
-                let was_in_transaction = host.propagation_mut().set_in_transaction(false);
-                let is_due = serves_blocked && host.serve_local_waiters();
-                host.propagation_mut().set_in_transaction(was_in_transaction);
-                host.publish_journal();
-                host.update_gate();
-                (is_due, host.aof_share())
-            });
-            let Some(place) = due.iter().position(|(is_due, _)| *is_due) else {
-                seal_shares(self, &cores, due.iter().map(|(_, share)| *share));
-                return close(self);
-            };
-            self.serve_cross_core_waiter(cores[place]);
-        }
+        };
+        seal_shares(self, &deliver, false);
     }
 
     /// Serves the clients that are blocked on written keys. Within a transaction this is left to its end.
     fn serve_waiters(&mut self) {
-        if !self.coordinator().in_transaction()
-            && self.serve_local_waiters()
-            && self.begin_cross_core(true).is_ok()
-        {
-            self.end_cross_core(true);
+        let mut needs_all = false;
+        while !self.coordinator().in_transaction() && self.serve_local_waiters() {
+            let cores = if needs_all { CoreSet::ALL } else { self.cores_of_waiter() };
+            if self.begin_on(Some(&cores)).is_err() {
+                return;
+            }
+            // Its keys are not where this core expects them.
+            needs_all = !finish(self, true) && cores == self.cores_of_waiter();
         }
     }
 
@@ -230,24 +241,33 @@ pub trait Coordinate:
     /// Lets the held cores run their event loops while a script is suspended. This core keeps the lock.
     fn suspend_cross_core(&mut self) {
         // The writes of the script are still in their batches, but keys may have expired before it.
-        let cores = self.cores_of_transaction();
-        let shares = self.on_cores(&cores, |host| host.aof_share());
-        seal_shares(self, &cores, shares.iter().copied());
+        seal_shares(self, &|_| (), false);
+        if self.coordinator().has_lock() && !mem::replace(&mut self.coordinator_mut().is_suspended, true) {
+            let process = self.env().process();
+            process.suspended_scripts().fetch_add(1, SeqCst);
+            self.sibling_cores().into_iter().for_each(|core| process.coordinator_lock().threads.unpark(core));
+        }
         release(self, false);
     }
 
     /// Continues the transaction of a suspended script.
     fn resume_cross_core(&mut self) {
-        let has_lock = self.coordinator().has_lock();
-        self.coordinator_mut().is_open = true;
-        if has_lock {
-            self.hold_gate();
+        if self.coordinator().has_lock() {
+            self.mesh().gates().hold(self.env().index());
+            self.run_queued_pieces();
+            let step = self.coordinator().step;
+            self.propagation_mut().set_step(Some(step));
         }
-        self.propagation_mut().set_in_transaction(has_lock);
+        let state = self.coordinator_mut();
+        (state.is_open, state.miss) = (true, None);
     }
 
     /// Ends a transaction whose script had been suspended.
     fn end_resumed_cross_core(&mut self) {
+        if mem::take(&mut self.coordinator_mut().is_suspended) {
+            self.env().process().suspended_scripts().fetch_sub(1, SeqCst);
+            self.mesh_mut().send_to_all(|| Message::RetryTransactions);
+        }
         if let Some((session, reply_seq)) = self.coordinator_mut().commit.take() {
             self.request_commits(session, reply_seq);
         }
@@ -266,6 +286,7 @@ pub trait Coordinate:
             process.coordinator_lock().attend(index, self, |host| !host.mesh().has_incoming());
             self.coordinator_mut().is_held = false;
             self.env().update_clock();
+            self.serve_waiters();
         }
     }
 
@@ -279,9 +300,9 @@ pub trait Coordinate:
 
     /// Waits, when the process stops, until no transaction can need this core any more.
     fn leave_transactions(&mut self) {
-        if self.coordinator().has_lock() || lock(self, |_| false) {
-            close(self);
-        }
+        close(self);
+        lock(self, &CoreSet::ALL, |_| false);
+        close(self);
     }
 }
 
@@ -290,30 +311,99 @@ fn has_siblings(host: &impl HasEnv) -> bool {
 }
 
 /// Waits for the coordinator lock, and runs the jobs of earlier coordinators meanwhile.
-fn lock<H: Coordinate>(host: &mut H, gives_up: fn(&H) -> bool) -> bool {
+fn lock<H: Coordinate>(host: &mut H, cores: &CoreSet, gives_up: fn(&H) -> bool) -> bool {
     host.coordinator_mut().is_held = true;
-    let has_lock = host.env().process().clone().coordinator_lock().lock(host.env().index(), host, gives_up);
-    let state = host.coordinator_mut();
-    (state.locked_at, state.is_held) = (has_lock.then(TscInstant::now), false);
+    let has_lock =
+        host.env().process().clone().coordinator_lock().lock(host.env().index(), host, cores, gives_up);
+    host.coordinator_mut().is_held = false;
+    if has_lock {
+        note_lock(host, cores);
+    }
     has_lock
 }
 
-/// Ties the `shares` of `cores` together, if there are several and the transaction has written.
-fn seal_shares(
-    host: &mut impl Coordinate,
-    cores: &[u16],
-    shares: impl Iterator<Item = Option<Share>> + Clone,
-) {
-    let cores = distinct(cores.iter().zip(shares.clone()).filter_map(|(core, share)| share.map(|_| *core)));
-    if cores.len() > 1 && shares.flatten().any(|share| share.has_writes) {
-        let ticket = Ticket { number: host.env().process().next_transaction(), cores: cores[..].into() };
-        host.visit_cores(&cores, |host| host.seal_aof_share(&ticket));
+fn note_lock(host: &mut impl Coordinate, cores: &CoreSet) {
+    let state = host.coordinator_mut();
+    (state.locked_at, state.claim) = (Some(TscInstant::now()), *cores);
+}
+
+/// Takes the lock, unless a script is suspended or the process is stopping.
+fn wait_for_lock(host: &mut impl Coordinate, cores: &CoreSet) -> Result<(), Error> {
+    loop {
+        host.busy_script_error().map_or(Ok(()), Err)?;
+        if lock(host, cores, |host| host.busy_script_error().is_some()) {
+            break;
+        }
     }
+    if host.env().process().is_stopping() {
+        close(host);
+        return Err(STOPPING);
+    }
+    host.env().update_clock();
+    Ok(())
+}
+
+/// Ends a transaction, after the blocked clients that it can serve. Returns false if it has missed a core for the first.
+fn finish<H: Coordinate>(host: &mut H, serves_blocked: bool) -> bool {
+    let end_batch = |host: &mut H| {
+        if mem::take(&mut host.coordinator_mut().has_batch) {
+            host.end_batch();
+        }
+    };
+    let (mut serves, mut has_served) = (serves_blocked, false);
+    while (host.coordinator().has_lock() || !has_siblings(host))
+        && let Some(core) = seal_shares(host, &end_batch, serves)
+    {
+        host.coordinator_mut().miss = None;
+        host.serve_cross_core_waiter(core);
+        serves = host.coordinator().miss != Some(Miss::Taken);
+        has_served |= serves;
+    }
+    close(host);
+    serves || has_served
+}
+
+/// Calls `end` on each core of the transaction, and ties together what they have logged for it. If it `serves_blocked`,
+/// returns a core that has stopped at a client who waits on several.
+fn seal_shares<H: Coordinate>(
+    host: &mut H,
+    end: &(dyn Fn(&mut H) + Sync),
+    serves_blocked: bool,
+) -> Option<u16> {
+    let (own, cores) = (host.env().index(), host.cores_of_transaction());
+    let shares = host.visit_cores(&cores, |host| {
+        end(host);
+        host.take_share()
+    });
+    let (ties_own_log, mut number) = (host.coordinator().ties_own_log, None);
+    let mut ticket = |has_share: &dyn Fn(u16, &Share) -> bool| {
+        let sharing = cores.iter().zip(&shares).filter(|(core, share)| has_share(**core, share));
+        let cores = Some(Cores::from_iter(sharing.map(|(core, _)| *core))).filter(|cores| cores.len() > 1)?;
+        Some(Ticket { number: *number.get_or_insert_with(|| host.mesh().gates().next_ticket()), cores })
+    };
+    let writes = ties_own_log || shares.iter().any(|share| share.has_writes);
+    let (has_stream, lags) =
+        (host.propagation().journal().is_on(), shares.iter().any(|share| share.awaits_stream));
+    let tickets = Tickets {
+        aof: ticket(&|core, share| writes && share.awaits_aof || ties_own_log && core == own),
+        // Any of the cores may have a reply that tells of a record which is not in the stream.
+        stream: ticket(&|_, share| has_stream && (lags || share.has_writes)),
+    };
+    let due = host.visit_cores(&cores, |host| {
+        host.seal_share(&tickets);
+        let is_due = serves_blocked && host.serve_local_waiters();
+        host.publish_journal();
+        host.update_gate();
+        is_due
+    });
+    let step = host.coordinator().has_lock().then_some(host.coordinator().step);
+    host.propagation_mut().set_step(step);
+    due.iter().position(|is_due| *is_due).map(|at| cores[at])
 }
 
 /// Lets the held cores go back to their own work. Those that `may_stay` are spare until the turn of this core ends.
 fn release(host: &mut impl Coordinate, may_stay: bool) {
-    host.propagation_mut().set_in_transaction(false);
+    host.propagation_mut().set_step(None);
     let state = host.coordinator_mut();
     state.is_open = false;
     state.owners.clear();
@@ -334,94 +424,13 @@ fn release(host: &mut impl Coordinate, may_stay: bool) {
 /// Releases the siblings and the lock.
 fn close(host: &mut impl Coordinate) {
     release(host, host.coordinator().has_turn);
-    host.coordinator_mut().unmoved_keys.clear();
-    host.coordinator_mut().written_slot = None;
-    if let Some(locked_at) = host.coordinator_mut().locked_at.take() {
-        host.telemetry_mut().count_lock(locked_at.elapsed_ns());
+    let state = host.coordinator_mut();
+    state.unmoved_keys.clear();
+    (state.written_slot, state.ties_own_log) = (None, false);
+    if let Some(locked_at) = state.locked_at.take() {
+        if mem::take(&mut state.claim) == CoreSet::ALL {
+            host.telemetry_mut().count_lock(locked_at.elapsed_ns());
+        }
         host.env().process().coordinator_lock().unlock(host.env().index());
-    }
-}
-
-/// Which threads run a job.
-#[derive(Clone, Copy)]
-enum Runner {
-    OwnThreads,
-    Visitor,
-}
-
-/// This is compiled for each type of result. `dyn` and plain loops keep these copies few and small.
-fn collect_results<H: Coordinate, R: Send>(
-    host: &mut H,
-    cores: &[u16],
-    runner: Runner,
-    job: &(dyn Fn(&mut H) -> R + Sync),
-) -> SmallVec<[R; 4]> {
-    let mut results = SmallVec::new();
-    if cores == [host.env().index()] {
-        results.push(job(host));
-    } else if !cores.is_empty() {
-        let mut places: SmallVec<[Mutex<Option<R>>; 4]> = SmallVec::new();
-        for _ in cores {
-            places.push(Mutex::new(None));
-        }
-        send_job(host, cores, runner, &|host| {
-            let place = &places[place_among(cores, host.env().index())];
-            *place.lock().unwrap_or_else(PoisonError::into_inner) = Some(job(host));
-        });
-        for place in places.as_mut_slice() {
-            if let Ok(Some(result)) = place.get_mut().map(Option::take) {
-                results.push(result);
-            }
-        }
-    }
-    results
-}
-
-fn place_among(cores: &[u16], core: u16) -> usize {
-    cores.iter().position(|one| *one == core).expect("the job runs on these cores")
-}
-
-/// Runs a job on siblings with the clock and the modes of this core.
-fn send_job<H: Coordinate>(host: &mut H, cores: &[u16], runner: Runner, job: &(dyn Fn(&mut H) + Sync)) {
-    let (sender, now_ms, in_batch) = (host.env().index(), host.env().now_ms(), host.in_batch());
-    let (targets, replays) = (host.propagation_targets(), host.data().is_replaying());
-    let held = &mut host.coordinator_mut().held;
-    let before = held.clone();
-    held.extend(cores.iter().copied().filter(|core| *core != sender && !before.contains(core)));
-    let process = host.env().process().clone();
-    // A spare core must first take what was sent to it, like any other.
-    let has_mail = |core: &&u16| !before.contains(core) && host.mesh().has_mail_for(**core);
-    cores.iter().filter(has_mail).for_each(|core| process.coordinator_lock().recall(*core));
-    let run = &|state: &mut dyn Any| {
-        let host: &mut H = state.downcast_mut().expect("all cores are of one type");
-        let index = host.env().index();
-        if index == sender {
-            return job(host);
-        }
-        let is_first = !before.contains(&index);
-        if is_first {
-            host.hold_gate();
-        }
-        host.env().set_clock(now_ms);
-        let joins_batch = host.prepare_for_job(is_first) && in_batch;
-        if joins_batch && !mem::replace(&mut host.coordinator_mut().has_batch, true) {
-            host.begin_batch();
-        }
-        host.publish_journal();
-        host.propagation_mut().set_in_transaction(true);
-        let own_targets = host.set_propagation_targets(targets);
-        if replays {
-            with_expired_keys(host, ExpiredKeys::Keep, job)
-        } else {
-            job(host)
-        }
-        host.set_propagation_targets(own_targets);
-        host.propagation_mut().set_in_transaction(false);
-    };
-    match runner {
-        Runner::OwnThreads => process.coordinator_lock().run(sender, host, cores, run),
-        // SAFETY: a core is not `Send` because of its `Rc`s, which only its tasks share, and these wait with its thread. Of
-        // the variables of that thread, a job of `visit_cores` uses only those that the lock brings along.
-        Runner::Visitor => unsafe { process.coordinator_lock().visit(sender, host, cores, run) },
     }
 }

@@ -1,14 +1,14 @@
 //! The turns in which the cores run those requests of their clients that need the lock.
 //!
 //! A core that waits for the lock itself serves nobody, and a lock that changes cores with each script costs two thread
-//! switches for each. So a core first takes the *turn*, and keeps it to the end of its iteration. On the other cores only
-//! the clients with such requests wait, and the turn comes to these cores in the order in which they asked.
+//! switches for each. So a core first takes the *turn* at the cores that it needs, and keeps it to the end of its
+//! iteration. Elsewhere only the clients wait that need one of these cores too.
 
-use std::collections::VecDeque;
 use std::mem;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use base::probe::{self, Mark};
+use runtime::coordinator::{Claims, CoreSet};
 
 use crate::client::Clients;
 use crate::coordinator::Coordinator;
@@ -18,51 +18,37 @@ use crate::process::env::Env;
 use crate::process::session::SessionId;
 
 /// Whose turn it is in a process.
-pub struct Turns {
-    /// The core that has the turn, then those that wait.
-    queue: Mutex<VecDeque<u16>>,
-}
+pub struct Turns(Mutex<Claims>);
 
 impl Turns {
     pub fn new(cores: usize) -> Turns {
-        Turns { queue: Mutex::new(VecDeque::with_capacity(cores)) }
+        Turns(Mutex::new(Claims::new(cores)))
     }
 
-    fn queue(&self) -> MutexGuard<'_, VecDeque<u16>> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Returns false if `core` must wait until it is told.
-    fn ask(&self, core: u16) -> bool {
-        let mut queue = self.queue();
-        queue.push_back(core);
-        queue.len() == 1
-    }
-
-    /// Ends a turn. Returns the core that has the next one.
-    fn pass(&self) -> Option<u16> {
-        let mut queue = self.queue();
-        queue.pop_front();
-        queue.front().copied()
+    fn claims(&self) -> MutexGuard<'_, Claims> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Coordinator {
     /// See [`Coordinate::take_turn`](crate::coordinator::Coordinate::take_turn).
-    pub(super) fn take_turn(&mut self, turns: &Turns, session: SessionId) -> bool {
-        if !self.has_turn && self.awaiting_turn.is_empty() {
-            self.has_turn = turns.ask(session.core);
-        }
-        if !self.has_turn {
+    pub(super) fn take_turn(&mut self, turns: &Turns, session: SessionId, cores: &CoreSet) -> bool {
+        let is_granted = match self.has_turn {
+            true => turns.claims().widen(session.core, cores),
+            false => turns.claims().ask(session.core, cores),
+        };
+        self.has_turn |= is_granted;
+        if !is_granted {
             probe::mark(Mark::RequestWaitsForTurn);
             self.awaiting_turn.insert(session);
+            self.wanted.add(cores);
         }
-        self.has_turn
+        is_granted
     }
 
     /// The turn has come to this core.
     pub fn begin_turn(&mut self, clients: &mut Clients) {
-        self.has_turn = true;
+        (self.has_turn, self.wanted) = (true, CoreSet::default());
         mem::take(&mut self.awaiting_turn)
             .into_iter()
             .for_each(|session| clients.resume_postponed_one(session));
@@ -70,28 +56,15 @@ impl Coordinator {
 
     /// Passes the turn on, if this core has it. The clients that have waited must have had their chance.
     #[inline]
-    pub fn end_turn(&mut self, env: &Env, mesh: &mut Mesh) {
+    pub fn end_turn(&mut self, env: &Env, mesh: &mut Mesh, clients: &mut Clients) {
         if !mem::take(&mut self.has_turn) {
             return;
         }
         self.spare.drain(..).for_each(|core| env.process().coordinator_lock().dismiss(core));
-        if let Some(next) = env.process().turns().pass() {
-            mesh.send(next, || Message::Turn);
+        let mut claims = env.process().turns().claims();
+        claims.end(env.index(), |next| mesh.send(next, || Message::Turn));
+        if !self.awaiting_turn.is_empty() && claims.ask(env.index(), &self.wanted) {
+            self.begin_turn(clients);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_turn_comes_to_the_cores_in_the_order_in_which_they_asked() {
-        let turns = Turns::new(3);
-        assert_eq!([1, 2, 0].map(|core| turns.ask(core)), [true, false, false]);
-        assert_eq!(turns.pass(), Some(2));
-        assert!(!turns.ask(1));
-        assert_eq!([(); 3].map(|()| turns.pass()), [Some(0), Some(1), None]);
-        assert!(turns.ask(2));
     }
 }

@@ -238,6 +238,8 @@ impl ClusterEvents for Core {
             let effects: Vec<Effect> = iter::from_fn(|| self.cluster.poll_effect()).collect();
             if !effects.iter().all(is_traffic) {
                 self.close_gate();
+                // It may have got slots from a sibling.
+                self.fence_journal();
             }
             // One save covers all effects of a batch, and it comes first: packets may leave only after the state that
             // they announce is saved.

@@ -36,7 +36,7 @@ use crate::process::Process;
 use crate::scheduler::BACKGROUND_SLICE;
 use crate::storage::aof::commit::HasCommitter;
 use crate::tracking::HasInvalidator;
-use crate::{replication, search, shutdown};
+use crate::{ingress, replication, search, shutdown};
 
 /// Long work continues after this time at the latest, however busy the clients keep the core.
 const SLICE_INTERVAL_NS: u64 = 500_000;
@@ -92,6 +92,8 @@ impl EventLoop {
         }
         let core = &mut *self.core.borrow_mut();
         core.leave_transactions();
+        // The other cores of these pieces may have logged their shares.
+        core.close_gate();
         self.acceptor.shut();
         core.nodes_writer().finish_nodes_conf();
         core.committer().close();
@@ -130,11 +132,11 @@ impl EventLoop {
         core.run_postponed();
         core.serve_blocked();
         core.resume_clients();
-        core.coordinator.end_turn(&core.env, &mut core.mesh);
+        core.coordinator.end_turn(&core.env, &mut core.mesh, &mut core.clients);
         search::keep_up(core);
         core.limit_memory();
         core.mesh.gates_mut().end_closure();
-        if core.update_gate() {
+        if core.update_gate() | ingress::submit_pipelines(core) {
             core.run_queued_pieces();
             core.serve_blocked();
         }
@@ -142,13 +144,7 @@ impl EventLoop {
             core.invalidator().broadcast();
         }
         core.sockets().start_receives(&mut self.ring);
-        replication::confirm_writes(core);
-        replication::push_stream(core);
-        core.node.commit_nodes_conf(&mut self.ring, &mut core.held_replies);
-        let offset = core.replication.offset();
-        if core.committer().commit(&mut self.ring, offset) {
-            replication::answer_waits(core);
-        }
+        self.commit(core);
         // Before the replies: a client that knows of a change must find it on every core.
         core.publish_obstacles();
         self.flusher.flush(core, &mut self.ring, start, !has_events && !has_messages);
@@ -169,6 +165,26 @@ impl EventLoop {
         has_events || has_messages
     }
 
+    /// Passes the writes of this iteration on, and tells its replies what they must wait for.
+    #[inline]
+    fn commit(&mut self, core: &mut Core) {
+        loop {
+            let pieces = core.mesh.gates().begun();
+            replication::confirm_writes(core);
+            replication::push_stream(core);
+            core.hold_replies_for_journal();
+            core.node.commit_nodes_conf(&mut self.ring, &mut core.held_replies);
+            let offset = core.replication.offset();
+            if core.committer().commit(&mut self.ring, offset) {
+                replication::answer_waits(core);
+            }
+            // One of these steps may have closed the gate, and so have run further commands.
+            if core.mesh.gates().begun() == pieces {
+                return;
+            }
+        }
+    }
+
     /// Handles what the ring has completed. Returns whether that was more than wake-ups, and whether pieces have run.
     fn handle_completions(&mut self, core: &mut Core) -> (bool, bool) {
         let (ring, completions) = (&mut self.ring, &mut self.completions);
@@ -179,8 +195,8 @@ impl EventLoop {
         let has_pieces = core.mesh.gates().has_pieces();
         if has_pieces {
             core.handle_messages();
-            core.serve_blocked();
         }
+        core.serve_blocked();
         for batch in completions.chunks(prefetch::REQUESTS) {
             core.attend_to_coordinator(Core::handle_messages);
             if batch.len() > 1 {

@@ -10,7 +10,6 @@ use crate::client::postponed::Postponed;
 use crate::client::sockets::HasAdmitter;
 use crate::core::Core;
 use crate::keyspace::KeyEvents;
-use crate::mesh::gates::RunPieces;
 use crate::mesh::message::Message;
 use crate::pubsub::HasPublisher;
 use crate::pubsub::monitor::HasMonitorFeed;
@@ -20,10 +19,12 @@ use crate::{blocking, ingress, metrics, migration, pubsub, replication, tracking
 impl Core {
     /// Handles all received messages, and runs the queued pieces. Returns whether there were any.
     pub fn handle_messages(&mut self) -> bool {
-        let mut any = false;
+        // The messages that were sent before these pieces are in their queues by now.
+        let pieces = self.mesh.gates().queued();
+        let mut any = self.mesh.gates().has_pieces_up_to(pieces);
         while let Some((core, message)) = self.mesh.next() {
             any = true;
-            ingress::run_pieces(self, self.mesh.pieces_seen(), None);
+            ingress::run_pieces(self, self.mesh.pieces_seen());
             match message {
                 Message::Requests(frames) => {
                     prefetch::bytes(&frames);
@@ -90,7 +91,11 @@ impl Core {
                     self.blocked.remove_copy(session, number);
                     self.update_event_recording();
                 }
-                Message::RetryTransactions => self.resume_paused(),
+                Message::Missed => self.mesh.send(core, || Message::RetryTransactions),
+                Message::RetryTransactions => {
+                    self.coordinator.note_answer(core);
+                    self.resume_paused();
+                }
                 Message::Turn => self.coordinator.begin_turn(&mut self.clients),
                 Message::Evict { waits } => self.eviction.note_charge(core, waits),
                 Message::Evicted => {
@@ -106,9 +111,8 @@ impl Core {
                 Message::SlotsGone(slots) => self.publisher().end_shard_channels(&slots, true),
             }
         }
-        let has_pieces = self.mesh.gates().has_pieces();
-        self.run_queued_pieces();
-        any || has_pieces
+        ingress::run_pieces(self, pieces);
+        any
     }
 
     /// Tries again what was held back, if that is due.
@@ -117,6 +121,8 @@ impl Core {
         if !self.postponed.is_due() {
             return;
         }
+        // Earlier commands of their clients may be among these.
+        ingress::run_pieces(self, self.mesh.gates().queued());
         for held in self.postponed.take() {
             match held {
                 Postponed::Frames(frames) => {

@@ -45,7 +45,7 @@ use crate::exec::admission::{HasAdmission, check_client};
 use crate::exec::multi::{exec_flags, is_exec, passes_multi};
 use crate::exec::place::{HasRouter, Place};
 use crate::exec::request::ResolvedRequest;
-use crate::ingress::Next;
+use crate::ingress::{Next, Path, Via};
 use crate::pubsub::{HasPubSub, monitor};
 use crate::scripts::Reach;
 use crate::telemetry::{Telemetry, Way};
@@ -62,6 +62,13 @@ impl Core {
     /// Runs one request. A reply that is ready at once is written, unless CLIENT REPLY suppresses it.
     fn run_and_reply(&mut self, client: &mut Client, args: &Args<'_>, read: ResolvedRequest) {
         self.clients.begin_command(client);
+        let path = match read {
+            Some((command, keys)) if client.is_ingress() => {
+                ingress::choose_path(self, client, command, args, keys)
+            }
+            _ => Some(Path::Owner),
+        };
+        let Some(path) = path else { return client.await_turn() };
         eviction::make_room(self);
         // Keys were evicted before the command ran, so their invalidation messages precede its reply.
         write_deferred_pushes(self, client);
@@ -69,7 +76,7 @@ impl Core {
         let before = client.reply().len();
         let had_queue = client.has_reply_queue();
         let asking = client.is_asking();
-        if let Err(error) = self.check_and_run(client, args, read, asking) {
+        if let Err(error) = self.check_and_run(client, args, read, path, asking) {
             client.break_transaction();
             client.discard_reply(mark, had_queue);
             let mark = client.reply().mark();
@@ -102,6 +109,7 @@ impl Core {
         client: &mut Client,
         args: &Args<'_>,
         read: ResolvedRequest,
+        path: Path,
         asking: bool,
     ) -> CommandResult {
         let Some((command, keys)) = read else {
@@ -121,21 +129,9 @@ impl Core {
                 return Ok(());
             }
         }
-        if client.is_ingress() && !client.may_send_ahead(args) {
-            probe::mark(Mark::PipelineWaitsForSiblings);
-            return self.turn_away(client, command, Obstacle::Later);
-        }
-        // In a process of replicas, routing depends on the flags of the script, which the sibling may not have loaded.
-        let is_confined = || {
-            !client.in_multi()
-                && !self.cluster.is_process_of_replicas()
-                && self.scripting.confined_script(command, args).is_some()
-        };
-        let place = match client.is_ingress()
-            && ingress::may_use_any_core(&self.env, command, args, keys, is_confined)
-        {
-            true => Ok(Place::AnyCore),
-            false => self.router().place(client, command, args, keys, asking),
+        let place = match path {
+            Path::AnyCore => Ok(Place::AnyCore),
+            _ => self.router().place(client, command, args, keys, asking),
         };
         let place = match place {
             Ok(place) => place,
@@ -170,9 +166,17 @@ impl Core {
             Place::Here(_) => {}
         }
         match (place, command.run) {
+            (Place::Here(Some(slot)), _) if path == Path::Outbox => {
+                ingress::forward(self, client, command, args, slot, self.env.index(), Via::Gate)
+            }
             (Place::Here(slot), Run::Data(_)) => self.call(client, command, args, slot),
             (Place::Sibling { core, slot, asking }, _) => {
-                ingress::forward(self, client, command, args, slot, core, asking)
+                let (core, via) = match path {
+                    Path::Owner => (core, if asking { Via::Asking } else { Via::Mesh }),
+                    // This core passes it on when its turn has come.
+                    _ => (if asking { self.env.index() } else { core }, Via::Gate),
+                };
+                ingress::forward(self, client, command, args, slot, core, via)
             }
             _ => self.run_unrouted(client, command, args, place.slot()),
         }
@@ -186,6 +190,11 @@ impl Core {
         args: &Args<'_>,
         slot: Option<Slot>,
     ) -> CommandResult {
+        // WAIT must know where the writes of its client are in the stream.
+        if command.has_rule(table::AFTER_EARLIER) && client.has_unconfirmed_replies() && self.journal_lags() {
+            self.ingress.await_journal(client);
+            return Ok(());
+        }
         let next = if client.is_ingress() || command.is_search() {
             ingress::run_request(self, client, command, args, slot)
         } else {
@@ -195,9 +204,15 @@ impl Core {
             Next::Done(outcome) => outcome,
             Next::RunHere if is_exec(command) => self.run_exec(client, command, args),
             Next::RunHere => self.call(client, command, args, slot),
+            Next::RunScript => {
+                let outcome = self.call(client, command, args, slot);
+                ingress::finish_script(self);
+                outcome
+            }
             Next::TurnAway(obstacle) => self.turn_away(client, command, obstacle),
             Next::RunCrossCore(request) => {
-                self.telemetry.count_way(if self.coordinator.has_lock() { Way::Locked } else { Way::Local });
+                let held = if self.coordinator.has_all() { Way::Locked } else { Way::Held };
+                self.telemetry.count_way(if self.coordinator.has_lock() { held } else { Way::Local });
                 let mark = client.reply().mark();
                 if let Err(error) = self.call(client, command, args, None) {
                     self.telemetry.fail(client.reply_mut(), mark, &error);
@@ -260,7 +275,8 @@ impl Core {
     }
 
     fn ask_owners(&mut self, client: &Client, demand: Demand, args: &Args<'_>) -> Result<(), Obstacle> {
-        self.begin_cross_core(true).map_err(Obstacle::State)?;
+        let cores = ingress::cores_of_command(self, demand.command, args);
+        self.begin_on(Some(&cores)).map_err(Obstacle::State)?;
         let context = ExecContext { db: client.next_db(), ..self.exec_context(client) };
         let admitted = ingress::admit_across_cores(self, demand, args, context);
         self.end_cross_core(true);

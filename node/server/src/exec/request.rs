@@ -139,6 +139,7 @@ impl Core {
             if !client.may_run() {
                 break;
             }
+            client.expect_requests(i + 1 < batch.requests.len() || i + 1 == READ_AHEAD);
             self.telemetry.begin_request(request.bytes - ran);
             self.run_request(client, &batch.args(i), request.read);
             self.telemetry.timer().next_follows();

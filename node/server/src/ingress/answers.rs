@@ -5,7 +5,7 @@ use resp::{Proto, Reply};
 
 use crate::blocking::{Unblock, WaitResult, finish_blocked};
 use crate::client::Clients;
-use crate::client::reply_queue::to_bytes;
+use crate::client::connection::Client;
 use crate::ingress::Ingress;
 use crate::mesh::frame::Answer;
 use crate::mesh::message::Message;
@@ -32,7 +32,7 @@ impl Answerer<'_> {
     pub fn answer(&mut self, session: SessionId, reply_seq: u32, reply: &Reply) {
         if session.core == self.env.index() {
             // The command ran here, or came back because its slot had moved here.
-            return self.store_replies(session, (reply_seq, &to_bytes(reply)), &mut &[][..]);
+            return self.answer_own(session, reply_seq, reply);
         }
         if !self.ingress.lent_replies.is_large(reply) {
             return self.mesh.reply(session, reply_seq, reply);
@@ -43,6 +43,52 @@ impl Answerer<'_> {
         self.mesh.reply(session, reply_seq, &Reply::default());
     }
 
+    fn answer_own(&mut self, session: SessionId, reply_seq: u32, reply: &Reply) {
+        let is_running = self.clients.of(session).is_none() && self.clients.is_current(session);
+        if let Some(resp) = reply.as_plain().filter(|_| !is_running) {
+            return self.store_replies(session, (reply_seq, resp), &mut &[][..]);
+        }
+        let mut copy = Reply::new(reply.proto);
+        copy.append(reply);
+        self.ingress.outbox.note_reply(session, reply_seq);
+        self.ingress.own_replies.push((session, reply_seq, copy));
+        self.deliver_own_replies(session);
+    }
+
+    /// Gives a client what this core has answered while it was running a request.
+    #[inline]
+    pub(super) fn take_own_replies(&mut self, client: &mut Client) {
+        let session = client.session();
+        for (_, reply_seq, reply) in self.ingress.own_replies.extract_if(.., |(own, ..)| *own == session) {
+            client.store_long_reply(reply_seq, reply);
+        }
+    }
+
+    /// The same for a client in the table.
+    fn deliver_own_replies(&mut self, session: SessionId) {
+        if let Some(mut client) = self.clients.take(session) {
+            self.clients.ensure_reply_buffer(&mut client);
+            self.take_own_replies(&mut client);
+            self.put_back(client);
+        }
+    }
+
+    /// The same for all clients. None may be running a request.
+    pub(super) fn deliver_all_own_replies(&mut self) {
+        while let Some(&(session, ..)) = self.ingress.own_replies.first() {
+            self.deliver_own_replies(session);
+            self.ingress.own_replies.retain(|(own, ..)| *own != session);
+        }
+    }
+
+    #[inline]
+    fn put_back(&mut self, mut client: Box<Client>) {
+        let index = client.index();
+        self.clients.release_replies(&mut client);
+        self.clients.put(client);
+        self.clients.queue_flush(index);
+    }
+
     /// Sends the reply of a cross-core wait, which this core has served, to the sibling that has the client.
     pub fn end_wait(&mut self, session: SessionId, reply: &Reply) {
         self.answer(frame::ending_wait(session), 0, reply);
@@ -51,6 +97,7 @@ impl Answerer<'_> {
     /// Stores a reply in the queue of a client of this core, with those to the same pipeline that follow in `frames`.
     fn store_replies(&mut self, session: SessionId, (reply_seq, resp): (u32, &[u8]), frames: &mut &[u8]) {
         let Some(mut client) = self.clients.take(session) else {
+            self.ingress.outbox.note_reply(session, reply_seq);
             return drop(self.ingress.lent_replies.take(session, reply_seq));
         };
         self.clients.ensure_reply_buffer(&mut client);
@@ -63,11 +110,10 @@ impl Answerer<'_> {
             } else {
                 client.store_reply(reply_seq, resp);
             }
+            self.ingress.outbox.note_reply(session, reply_seq);
             next = frame::next_reply(session, frames);
         }
-        self.clients.release_replies(&mut client);
-        self.clients.put(client);
-        self.clients.queue_flush(session.index);
+        self.put_back(client);
     }
 }
 

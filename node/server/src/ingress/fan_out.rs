@@ -17,7 +17,6 @@ use crate::admin::report::{CoreReport, ReportRequest};
 use crate::client::HasClients;
 use crate::client::call::Call;
 use crate::client::connection::Client;
-use crate::client::exec_context::ExecContext;
 use crate::client::gather::{PartialReply, ReplyMerge};
 use crate::client::handlers::acl::is_log_reset;
 use crate::client::pending_report::{PendingReport, ReportPart};
@@ -29,8 +28,8 @@ use crate::mesh::HasMesh;
 use crate::mesh::frame::{Kind, Words};
 use crate::process::env::{Env, HasEnv};
 use crate::process::session::SessionId;
+use crate::pubsub::Publish;
 use crate::pubsub::monitor::{FeedMonitors, notify_monitors};
-use crate::pubsub::{self, Publish};
 use crate::telemetry::HasTelemetry;
 use crate::telemetry::hotkeys::handlers::{HasHotKeyTracker, start_tracking};
 
@@ -143,7 +142,7 @@ fn gather_parts(
     let (cores, own, now_ms) = (host.mesh().cores() as u16, host.env().index(), host.env().now_ms());
     let is_needed = |core: &u16| match command.run {
         _ if *core == own => false,
-        Run::Server(ServerCommand::Publish) => host.env().process().directory(*core).may_receive(args[1]),
+
         Run::Server(ServerCommand::Ping) => host.mesh_mut().pulses().is_late(*core, now_ms),
         _ => true,
     };
@@ -153,39 +152,23 @@ fn gather_parts(
     let reply_seq = forwarder.reserve_reply(client, ReplyEntry::Gather(Box::new(gather)));
     let header = forwarder.header(client, Kind::Part, command, Slot::ZERO, reply_seq);
     siblings.into_iter().for_each(|core| forwarder.send(&header, args, core));
-    run_part(host, client, command, args, None, reply_seq, true);
-    publish_once(host, command, args);
+    run_part(host, client, command, args, reply_seq);
 }
 
-/// After PUBLISH each core has delivered the message to its own subscribers. Other processes must receive it only once.
-pub(super) fn publish_once(host: &mut impl Publish, command: CommandRef, words: &[&[u8]]) {
-    if matches!(command.run, Run::Server(ServerCommand::Publish)) {
-        pubsub::publish_to_peers(host, pubsub::Kind::Channel, words[1], words[2]);
-    }
-}
-
-/// Runs this core's part of a command and stores the reply. `counts` tells whether to count it in the statistics.
-pub(super) fn run_part(
+/// Runs this core's part of a server command and stores the reply.
+fn run_part(
     host: &mut (impl Execute + HasTelemetry),
     client: &mut Client,
     command: CommandRef,
     args: &Args<'_>,
-    slot: Option<Slot>,
     reply_seq: u32,
-    counts: bool,
 ) {
+    let Run::Server(kind) = command.run else { unreachable!("only server commands have parts") };
     let mut part = Reply::new(client.proto());
     let mark = part.mark();
-    let context = ExecContext { counts, ..host.exec_context(client) };
-    let outcome = match command.run {
-        Run::Server(kind) => {
-            mem::swap(client.reply_mut(), &mut part);
-            let outcome = run_server_part(host, client, kind, command, args, (client.session(), reply_seq));
-            mem::swap(client.reply_mut(), &mut part);
-            outcome
-        }
-        _ => host.run_data(&mut part, command, args, slot, context),
-    };
+    mem::swap(client.reply_mut(), &mut part);
+    let outcome = run_server_part(host, client, kind, command, args, (client.session(), reply_seq));
+    mem::swap(client.reply_mut(), &mut part);
     if let Err(error) = outcome {
         host.telemetry_mut().fail(&mut part, mark, &error);
     }
@@ -223,7 +206,7 @@ fn run_at_slot_owner(
         Some(core) => {
             forwarder.send(&forwarder.header(client, Kind::Part, command, Slot::ZERO, reply_seq), args, core)
         }
-        None => run_part(host, client, command, args, None, reply_seq, true),
+        None => run_part(host, client, command, args, reply_seq),
     }
 }
 

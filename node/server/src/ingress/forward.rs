@@ -10,21 +10,23 @@ use crate::blocking::is_restore;
 use crate::client::Clients;
 use crate::client::assembly::Assembly;
 use crate::client::connection::Client;
-use crate::client::reply_queue::ReplyEntry;
+use crate::client::reply_queue::{Ahead, ReplyEntry};
 use crate::cluster_node::route;
 use crate::ingress::Ingress;
+use crate::ingress::queued::Outbox;
 use crate::mesh::frame::{Header, Kind, Words};
 use crate::mesh::gates::{Pieces, Refusal};
 use crate::mesh::sized_message::SizedMessage;
 use crate::mesh::{Mesh, frame};
-use crate::process::env::HasEnv;
+use crate::process::Process;
+use crate::process::env::{Env, HasEnv};
 use crate::pubsub::monitor::{FeedMonitors, notify_monitors, notify_monitors_of_script};
 use crate::scripts::HasScripts;
 use crate::telemetry::Telemetry;
 use crate::tracking::Tracking;
 
 /// Arguments of this many bytes are moved to a sibling, not copied.
-const LARGE_REQUEST: usize = 256 * 1024;
+pub(super) const LARGE_REQUEST: usize = 256 * 1024;
 
 /// The ingress does not forward commands that act on a single core, such as MIGRATE.
 const NOT_FORWARDED: Error = Error::new(
@@ -34,6 +36,7 @@ const NOT_FORWARDED: Error = Error::new(
 view! {
     /// Sends the requests of this core's clients to its siblings.
     pub struct Forwarder<'a> {
+        env: &'a Env,
         telemetry: &'a mut Telemetry,
         mesh: &'a mut Mesh,
         clients: &'a mut Clients,
@@ -44,6 +47,17 @@ view! {
     pub trait HasForwarder { fn forwarder(&mut self); }
 }
 
+/// How a command gets to its core.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Via {
+    /// As a message. The next request of its client waits for the reply, unless it is for the same slot.
+    Mesh,
+    /// The same, to the core that imports its slot.
+    Asking,
+    /// With the rest of its pipeline, through the outbox.
+    Gate,
+}
+
 /// Sends a command to `core`, which owns `slot`, and reserves the position of its reply.
 pub fn forward(
     host: &mut (impl HasEnv + HasForwarder + HasScripts + FeedMonitors),
@@ -52,14 +66,12 @@ pub fn forward(
     args: &Args<'_>,
     slot: Slot,
     core: u16,
-    asking: bool,
+    via: Via,
 ) -> CommandResult {
     let mut confined = None;
     if command.is_script() {
         notify_monitors_of_script(host, client, command, args, core);
-        if host.env().config().ringmaster.ingress_parallel_scripts != config::ParallelScripts::Yes {
-            confined = host.scripting().confined_script(command, args);
-        }
+        confined = host.scripting().confined_script(host.env().config(), command, args);
     } else if !matches!(command.run, Run::Data(_)) {
         return host.forwarder().telemetry.reject_command(command, NOT_FORWARDED);
     }
@@ -74,14 +86,29 @@ pub fn forward(
     }
     let mut forwarder = host.forwarder();
     let reply_seq = forwarder.reserve_reply(client, ReplyEntry::Pending);
-    let kind = if asking { Kind::Asking } else { Kind::Run };
-    let header = forwarder.header(client, kind, command, slot, reply_seq);
-    if let Some(script) = confined {
+    let kind = if via == Via::Asking { Kind::Asking } else { Kind::Run };
+    let header = Header {
+        is_confined: confined.is_some(),
+        ..forwarder.header(client, kind, command, slot, reply_seq)
+    };
+    let (words, with_body): (Words<'_>, Args<'_>);
+    let args = match &confined {
         // The sibling may lack a script that has come here by EVAL.
-        let body = if args[1] == script.body { &[] } else { &script.body[..] };
-        let words: Words<'_> = args.iter().copied().chain([body]).collect();
-        forwarder.send(&Header { is_confined: true, ..header }, &Args::new(&words), core);
-    } else if is_large {
+        Some(script) => {
+            let body = if args[1] == script.body { &[] } else { &script.body[..] };
+            words = args.iter().copied().chain([body]).collect();
+            with_body = Args::new(&words);
+            &with_body
+        }
+        None => args,
+    };
+    client.set_ahead(Ahead::InSlot(slot));
+    if via == Via::Gate {
+        if core != header.session.core {
+            forwarder.telemetry.count_forwarded();
+        }
+        client.set_ahead(forwarder.ingress.outbox.add(core, &header, command, args));
+    } else if is_large && confined.is_none() {
         forwarder.ingress.large_request =
             Some((core, header, (0..args.len()).map(|i| args.to_bytes(i)).collect()));
     } else {
@@ -90,7 +117,21 @@ pub fn forward(
     Ok(())
 }
 
-impl Forwarder<'_> {
+impl<'a> Forwarder<'a> {
+    #[inline]
+    pub(super) fn outbox(self) -> &'a mut Outbox {
+        &mut self.ingress.outbox
+    }
+
+    pub(super) fn process(&self) -> &'a Process {
+        self.env.process()
+    }
+
+    #[inline]
+    pub(super) fn has_work(&self) -> bool {
+        self.ingress.has_work()
+    }
+
     /// Sends the request that has just been forwarded, if it is a large one.
     #[inline]
     pub fn send_large_request(&mut self) {
@@ -117,11 +158,10 @@ impl Forwarder<'_> {
         &mut self,
         client: &mut Client,
         pieces: &mut Pieces,
-        slots: &[(u16, Slot)],
-        assembly: impl FnOnce() -> Assembly,
-    ) -> Result<u64, Refusal> {
-        let reserve = || self.clients.reserve_reply(client, ReplyEntry::Pieces(Box::new(assembly())));
-        self.mesh.queue_pieces(pieces, slots, reserve)
+        assembly: impl FnOnce() -> Option<Assembly>,
+    ) -> Result<(), Refusal> {
+        let reserve = || Some(self.clients.reserve_reply(client, ReplyEntry::Pieces(Box::new(assembly()?))));
+        self.mesh.queue_pieces(pieces, reserve)
     }
 
     /// Sends a request, and counts it.
@@ -165,7 +205,7 @@ impl Forwarder<'_> {
             user: client.user().id(),
             tracks: client.tracks_reads() && self.tracking.remembers(client.index()),
             counts: kind != Kind::Part,
-            is_admitted: false,
+
             is_confined: false,
             no_touch: client.is_no_touch(),
             hops: 0,

@@ -11,7 +11,7 @@ use resp::{Proto, Reply};
 use runtime::clock::TscInstant;
 
 use crate::admin::report::ReportRequest;
-use crate::blocking::{ServeBlocked, confirm_wait};
+use crate::blocking::{ServeBlocked, confirm_wait, serve_local_waiters};
 use crate::client::HasClients;
 use crate::client::exec_context::ExecContext;
 use crate::client::log_clients::HasLogClients;
@@ -21,7 +21,9 @@ use crate::cluster_node::HasCluster;
 use crate::cluster_node::route::{self, OnReplicas, Route, RouteFlags, TRY_AGAIN};
 use crate::command::{Admit, Demand, Execute, Obstacle};
 use crate::eviction::{EvictionHost, make_room};
+use crate::ingress::LocateKeys;
 use crate::ingress::fan_out::{CollectReports, run_server_part};
+use crate::ingress::slot_scripts::{begin_script, finish_script};
 use crate::ingress::{CallCounter, HasAnswerer, HasCallCounter, HasForwarder, HasGatekeeper};
 use crate::keyspace::{HasWatch, KeyEvents, end_watches, watch_key};
 use crate::mesh::frame::{Header, Kind, Words};
@@ -32,6 +34,7 @@ use crate::migration::HasMigration;
 use crate::prefetch::{HasPrefetcher, PrefetchBatch, PrefetchKey, REQUESTS};
 use crate::process::session::SessionId;
 use crate::propagation::Propagate;
+use crate::pubsub::Publish;
 use crate::scripts::{Caller, HasInternalClient, Reach, with_internal_client};
 use crate::telemetry::HasTelemetry;
 use crate::tracking::HasInvalidator;
@@ -62,6 +65,8 @@ pub trait RunForwarded:
     + ServeBlocked
     + HasForwarder
     + HasGatekeeper
+    + LocateKeys
+    + Publish
 {
     /// Runs a script whose keys are all on this core.
     fn run_forwarded_script(
@@ -83,13 +88,19 @@ struct Forwarded<'a> {
     args: &'a Args<'a>,
     /// For a transaction: the frames of its commands.
     queue: &'a [u8],
+    /// It has come through the gate, so it must not wait, and no other request may run before the rest of its piece.
+    is_ordered: bool,
 }
 
 /// The sibling that has the keys of a request by now, and the kind of frame for it.
 type Hop = (u16, Kind);
 
 /// Runs commands from siblings, or holds them back.
-pub fn run_frames(host: &mut impl RunForwarded, mut frames: &[u8]) {
+pub fn run_frames(host: &mut impl RunForwarded, frames: &[u8]) {
+    run_commands(host, frames, false);
+}
+
+pub(super) fn run_commands(host: &mut impl RunForwarded, mut frames: &[u8], is_ordered: bool) {
     // They may have been sent after this iteration began, by a client that has seen a key's time pass.
     host.env().update_clock();
     let mut unforeseen = frames.len();
@@ -104,7 +115,11 @@ pub fn run_frames(host: &mut impl RunForwarded, mut frames: &[u8]) {
         let queue = if header.kind == Kind::Exec { take_queue(&words, &mut frames) } else { &[] };
         let whole = &start[..start.len() - frames.len()];
         host.telemetry_mut().begin_request(whole.len());
-        if !try_forwarded(host, Forwarded { header: &header, args: &Args::new(&words), queue }, &mut reply) {
+        if !try_forwarded(
+            host,
+            Forwarded { header: &header, args: &Args::new(&words), queue, is_ordered },
+            &mut reply,
+        ) {
             host.postponed_mut().push_frames(header.session, whole);
             continue;
         }
@@ -130,7 +145,8 @@ pub fn run_large_request(host: &mut impl RunForwarded, header: &Header, buffers:
     let args = &Args::from_buffers(&words, &buffers);
     host.env().update_clock();
     host.telemetry_mut().begin_request(args.request_len());
-    if !try_forwarded(host, Forwarded { header, args, queue: &[] }, &mut Reply::default()) {
+    if !try_forwarded(host, Forwarded { header, args, queue: &[], is_ordered: false }, &mut Reply::default())
+    {
         let mut frames = Vec::new();
         frame::write_request(&mut frames, header, args);
         host.postponed_mut().push_frames(header.session, &frames);
@@ -157,12 +173,21 @@ fn prefetch_frames(host: &impl HasPrefetcher, frames: &[u8]) -> usize {
 #[inline(always)]
 fn try_forwarded(host: &mut impl RunForwarded, request: Forwarded<'_>, reply: &mut Reply) -> bool {
     let header = request.header;
-    let admitted = admit_forwarded(host, request);
+    let mut admitted = admit_forwarded(host, request);
+    let begins_script = matches!(admitted, Ok(None)) && !header.is_confined && header.command().is_script();
+    if begins_script {
+        admitted = begin_script(host, header.command(), request.args, header.slot, context_of(header, true))
+            .map(|()| None);
+    }
+    let has_script = begins_script && admitted.is_ok();
     if let Err(Obstacle::Later) = admitted {
+        probe::require(|| !request.is_ordered, "a gate keeps its promise");
         probe::mark(Mark::ForwardedCommandIsPostponed);
         return false;
     }
-    host.telemetry_mut().count_run_for_sibling();
+    if header.session.core != host.env().index() {
+        host.telemetry_mut().count_run_for_sibling();
+    }
     reply.proto = header.proto;
     if header.tracks {
         host.invalidator().hold_invalidations(header.session);
@@ -189,25 +214,32 @@ fn try_forwarded(host: &mut impl RunForwarded, request: Forwarded<'_>, reply: &m
         host.invalidator().release_invalidations();
     }
     reply.clear();
+    if has_script {
+        finish_script(host);
+    }
     // Serve blocked clients before the next command, which may belong to the same pipeline. It must not take
     // elements that they wait for.
-    host.serve_blocked();
+    if request.is_ordered {
+        serve_local_waiters(host);
+    } else {
+        host.serve_blocked();
+    }
     true
 }
 
 /// Checks a request as a whole. `None` if it may run here.
 #[inline(always)]
 fn admit_forwarded(host: &mut impl RunForwarded, request: Forwarded<'_>) -> Result<Option<Hop>, Obstacle> {
-    let Forwarded { header, args, queue } = request;
+    let Forwarded { header, args, queue, .. } = request;
     if host.postponed().has_commands_of(header.session) {
         return Err(Obstacle::Later);
     }
     make_room(host);
     match header.kind {
-        Kind::Run | Kind::Asking => admit_frame(host, header, args),
+        Kind::Run | Kind::Asking => admit_frame(host, header, args, !request.is_ordered),
         Kind::Exec => {
             for (queued, words) in each_frame(queue).filter(|(queued, _)| queued.kind != Kind::Refused) {
-                match admit_frame(host, &Header { hops: header.hops, ..queued }, &Args::new(&words))? {
+                match admit_frame(host, &Header { hops: header.hops, ..queued }, &Args::new(&words), true)? {
                     None => {}
                     // MIGRATE may have taken only some of the transaction's keys.
                     Some((_, Kind::Asking)) => return Err(Obstacle::Route(TRY_AGAIN)),
@@ -237,7 +269,12 @@ fn admit_forwarded(host: &mut impl RunForwarded, request: Forwarded<'_>) -> Resu
 
 /// Routes and checks one command.
 #[inline(always)]
-fn admit_frame(host: &impl RunForwarded, header: &Header, args: &Args<'_>) -> Result<Option<Hop>, Obstacle> {
+fn admit_frame(
+    host: &impl RunForwarded,
+    header: &Header,
+    args: &Args<'_>,
+    may_wait: bool,
+) -> Result<Option<Hop>, Obstacle> {
     let command = header.command();
     let flags = host.flags_of(command, args);
     let on_replicas = OnReplicas::of(host.env(), host.cluster(), true, || flags);
@@ -249,7 +286,7 @@ fn admit_frame(host: &impl RunForwarded, header: &Header, args: &Args<'_>) -> Re
     if route != Route::Here && !is_leaving {
         return next_hop_of(host.cluster(), header, route).map(Some);
     }
-    let demand = Demand { may_refuse: !header.is_admitted, ..Demand::request(command, flags) };
+    let demand = Demand { may_wait, ..Demand::request(command, flags) };
     // Reads wait too: the new owner may already take writes.
     let is_migrating = host.migration().holds_writes_in(header.slot)
         || host.migration().holds_unnamed_writes(command, flags) && !header.is_confined;
@@ -259,11 +296,7 @@ fn admit_frame(host: &impl RunForwarded, header: &Header, args: &Args<'_>) -> Re
 /// How a command is routed, and the commands that it calls if it is a script.
 #[inline(always)]
 fn route_flags_of(header: &Header) -> RouteFlags {
-    RouteFlags {
-        asking: header.kind == Kind::Asking,
-        must_finish: header.is_admitted,
-        ..RouteFlags::default()
-    }
+    RouteFlags { asking: header.kind == Kind::Asking, ..RouteFlags::default() }
 }
 
 fn next_hop_of(cluster: &Cluster, header: &Header, route: Route) -> Result<Hop, Obstacle> {
@@ -284,7 +317,7 @@ fn pass_on(
     (core, kind): Hop,
     reply: &mut Reply,
 ) {
-    let Forwarded { header, args, queue } = request;
+    let Forwarded { header, args, queue, .. } = request;
     if kind == Kind::Exec && end_watches(host, header.session) {
         return reply.null_array();
     }
@@ -313,7 +346,7 @@ fn refuse_forwarded(
 /// Runs a request that was admitted.
 #[inline(always)]
 fn run_forwarded(host: &mut impl RunForwarded, request: Forwarded<'_>, reply: &mut Reply) -> CommandResult {
-    let Forwarded { header, args, queue } = request;
+    let Forwarded { header, args, queue, .. } = request;
     match header.kind {
         Kind::Run | Kind::Asking | Kind::Queued | Kind::Refused | Kind::Part => {
             return run_frame(host, header, args, reply, true);

@@ -2,13 +2,13 @@
 //!
 //! What a command does here stands in its row of the command table (`commands::table::CrossCore`).
 //!
-//! - `request`: chooses the way of a request that is not simply routed by the slot of its keys.
+//! - `request`: chooses the way of a request, and keeps it behind the earlier ones of its client.
 //! - `forward`, `multi`: send a command, or a transaction on one slot, to the sibling that owns the slot.
 //! - `forwarded`: runs what siblings have sent.
 //! - `answers`, `lent_replies`: bring the reply back, to its place among the other replies of the client.
 //! - `fan_out`: runs a command about the server on all cores, and merges the replies.
-//! - `split`: runs MGET, MSET and the like once for each key, if `ingress-split-commands` is set.
-//! - `queued`: runs MGET, MSET, transactions and the like atomically on several cores, without a lock.
+//! - `queued`: runs pipelines, MGET, MSET, transactions and PUBLISH in one order on several cores, without holding any.
+//! - `slot_scripts`: runs a script on the core of its slot.
 //! - `cross_core`: runs everything else that uses keys atomically, as a cross-core transaction.
 //! - `import`: takes over the files of a standalone server. `follow` makes the process a replica of one.
 //!
@@ -28,7 +28,7 @@ pub mod lent_replies;
 mod multi;
 mod queued;
 mod request;
-mod split;
+mod slot_scripts;
 #[cfg(test)]
 mod tests;
 
@@ -37,18 +37,23 @@ use bytes::Bytes;
 use commands::Args;
 use commands::table::CommandRef;
 pub use cross_core::{
-    LocateKeys, RunAcrossCores, admit_across_cores, check_script_write, finish_cross_core, open_request,
-    rerun_cross_core_wait, run_data_across_cores, run_server_command,
+    LocateKeys, RunAcrossCores, admit_across_cores, check_script_write, cores_of_command, finish_cross_core,
+    open_request, rerun_cross_core_wait, run_data_across_cores, run_server_command,
 };
 pub use fan_out::{CollectReports, FanOut, on_report};
-pub use forward::{HasForwarder, forward};
+pub use forward::{HasForwarder, Via, forward};
 pub use forwarded::{RunForwarded, run_frames, run_large_request, run_postponed_frames};
 pub use multi::{forward_transaction, watch_on_process};
-pub use queued::{HasGatekeeper, QueueRequests, run_pieces};
-pub use request::{Next, RunRequests, may_use_any_core, run_request};
+pub use queued::{HasGatekeeper, QueueRequests, run_pieces, submit_pipelines};
+pub use request::{Next, Path, RunRequests, choose_path, run_request};
+use resp::Reply;
 use runtime::clock::TscInstant;
+pub use slot_scripts::finish_script;
 
+use crate::client::Clients;
+use crate::client::connection::Client;
 use crate::ingress::lent_replies::{LentReplies, LentReply};
+use crate::ingress::queued::Outbox;
 use crate::mesh::frame::Header;
 use crate::process::env::Env;
 use crate::process::session::SessionId;
@@ -62,9 +67,31 @@ pub struct Ingress {
     lent_replies: LentReplies,
     /// A large request and the sibling that gets it, until the client's input has let go of its arguments.
     large_request: Option<(u16, Header, Vec<Bytes>)>,
+    outbox: Outbox,
+    /// Replies that this core has written for a client of its own while another request of that client was running.
+    own_replies: Vec<(SessionId, u32, Reply)>,
+    /// The clients that go on when more records of this core are in the stream of the process.
+    behind_journal: Vec<SessionId>,
 }
 
 impl Ingress {
+    /// Whether [`submit_pipelines`] has something to do.
+    #[inline]
+    pub fn has_work(&self) -> bool {
+        !self.outbox.is_empty() || !self.own_replies.is_empty()
+    }
+
+    /// Postpones a request until [`Ingress::resume_behind_journal`].
+    pub fn await_journal(&mut self, client: &mut Client) {
+        self.behind_journal.push(client.session());
+        client.await_turn();
+    }
+
+    #[inline]
+    pub fn resume_behind_journal(&mut self, clients: &mut Clients) {
+        self.behind_journal.drain(..).for_each(|session| clients.resume_postponed_one(session));
+    }
+
     /// Whether a sibling may still be sending a large reply of this core.
     pub fn has_lent_replies(&self) -> bool {
         self.lent_replies.has_lent()

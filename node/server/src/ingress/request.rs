@@ -1,21 +1,25 @@
-//! Chooses the way of a request on the ingress that is not simply routed by the slot of its keys.
+//! Chooses the way of a request on the ingress.
 
 use base::Slot;
+use base::probe::{self, Mark};
 use commands::table::{self, CommandRef, CrossCore, Run, ServerCommand};
 use commands::{Args, CommandResult};
+use config::ParallelScripts;
 
 use crate::client::HasClients;
 use crate::client::connection::Client;
+use crate::client::reply_queue::Ahead;
 use crate::client::transaction::Transaction;
 use crate::cluster_node::route::{self, KeySlots};
 use crate::cluster_node::standalone;
 use crate::command::Obstacle;
 use crate::ingress::cross_core::{self, LocateKeys, Locator, OpenRequest, counts_moving_keys};
 use crate::ingress::fan_out::{FanOut, plan_of, plan_of_ping, run_on_process};
-use crate::ingress::split::{run_split, split_of};
+use crate::ingress::forward::LARGE_REQUEST;
+use crate::ingress::slot_scripts::begin_script;
 use crate::ingress::{QueueRequests, queued};
 use crate::keyspace::ChangeKeys;
-use crate::process::env::Env;
+use crate::scripts::ScriptKeys;
 use crate::tracking::HasTracking;
 
 /// Starts a request in any of the ways of the ingress.
@@ -28,6 +32,8 @@ pub enum Next {
     Done(CommandResult),
     /// Run it on this core.
     RunHere,
+    /// The same, and call [`finish_script`](crate::ingress::finish_script).
+    RunScript,
     /// Postpone or reject it.
     TurnAway(Obstacle),
     /// Run it in the cross-core transaction that is open now, write its error if it fails, and call
@@ -35,25 +41,94 @@ pub enum Next {
     RunCrossCore(OpenRequest),
 }
 
-/// Whether a command of the ingress is not simply routed by the slot of its keys. `is_confined` tells whether its script
-/// needs no other core.
-#[inline]
-pub fn may_use_any_core(
-    env: &Env,
+/// How a request finds its cores.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Path {
+    /// By the slot of its keys, if it has any.
+    Owner,
+    /// The same as part of a pipeline. It goes through the outbox if a sibling has the slot.
+    Pipeline,
+    /// It goes there in any case, behind earlier commands of its client.
+    Outbox,
+    /// It may use any core.
+    AnyCore,
+}
+
+/// Chooses the path of a request, and makes sure that it takes effect after the earlier ones of its client. `None` if it
+/// must wait for their replies.
+#[inline(always)]
+pub fn choose_path(
+    host: &mut impl RunRequests,
+    client: &mut Client,
     command: CommandRef,
     args: &Args<'_>,
     keys: KeySlots,
-    is_confined: impl FnOnce() -> bool,
-) -> bool {
-    match (command.cross_core, keys) {
-        (CrossCore::Owner | CrossCore::OwnPort, _) => false,
-        (CrossCore::Watch, _) | (_, KeySlots::Across) => true,
-        (CrossCore::Script, KeySlots::In(_)) => {
-            env.config().ringmaster.ingress_parallel_scripts != config::ParallelScripts::Yes && !is_confined()
-        }
-        (_, KeySlots::In(_)) => command.has_patterns(args),
-        (_, KeySlots::None) => command.is_script() || command.is_on_all_keys(),
+) -> Option<Path> {
+    let path = path_of(host, client, command, args, keys);
+    if !client.may_send_ahead(args) {
+        probe::mark(Mark::PipelineWaitsForSiblings);
+        return None;
     }
+    if !client.has_reply_queue() || client.in_multi() && command.cross_core != CrossCore::Exec {
+        return Some(path);
+    }
+    let is_in_outbox = client.ahead() == host.forwarder().outbox().ahead();
+    if path == Path::Pipeline && is_in_outbox {
+        return Some(Path::Outbox);
+    }
+    if !client.awaits_commands() {
+        return host.order_earlier_commands(client, is_in_outbox).then_some(path);
+    }
+    // Messages for one slot take one way, unless its keys are moving.
+    let is_on_same_way = matches!((client.ahead(), keys), (Ahead::InSlot(earlier), KeySlots::In(slot))
+        if earlier == slot && !host.env().process().any_core_holds_writes()
+            || command.is_script() && host.env().config().ringmaster.ingress_parallel_scripts == ParallelScripts::Yes);
+    let may_go = match path {
+        _ if command.cross_core == CrossCore::Exec || queued::is_message(command) => false,
+        Path::AnyCore => false,
+        _ => keys == KeySlots::None || is_on_same_way,
+    };
+    client.expect_requests(true);
+    may_go.then_some(Path::Owner)
+}
+
+#[inline(always)]
+pub(super) fn path_of(
+    host: &impl LocateKeys,
+    client: &Client,
+    command: CommandRef,
+    args: &Args<'_>,
+    keys: KeySlots,
+) -> Path {
+    let ends_at_once = match (command.cross_core, keys) {
+        (CrossCore::Owner, KeySlots::In(_)) => true,
+        (CrossCore::Owner | CrossCore::OwnPort, _) => false,
+        (CrossCore::Watch, _) | (_, KeySlots::Across) => return Path::AnyCore,
+        (CrossCore::Script, KeySlots::In(_)) => {
+            match host.scripting().keys_of(host.env().config(), command, args) {
+                _ if host.env().config().ringmaster.ingress_parallel_scripts == ParallelScripts::Yes => false,
+                // In a process of replicas, routing depends on the flags of the script, which the sibling may not have loaded.
+                _ if client.in_multi() || host.locator().cluster().is_process_of_replicas() => {
+                    return Path::AnyCore;
+                }
+                ScriptKeys::Confined if args[2] == b"1" => true,
+                // MIGRATE may have left its keys on two cores.
+                _ if host.env().process().any_core_holds_writes() => return Path::AnyCore,
+                ScriptKeys::Confined => true,
+                // As a message, it would make the next request wait.
+                ScriptKeys::Declared if client.is_pipelining() => return Path::AnyCore,
+                ScriptKeys::Declared | ScriptKeys::Tagged => false,
+                ScriptKeys::Unknown => return Path::AnyCore,
+            }
+        }
+        (_, KeySlots::In(_)) if command.has_patterns(args) => return Path::AnyCore,
+        (_, KeySlots::In(_)) => matches!(command.run, Run::Data(_)),
+        (_, KeySlots::None) if command.is_script() || command.is_on_all_keys() => return Path::AnyCore,
+        (_, KeySlots::None) => false,
+    };
+    let is_plain =
+        || !command.may_block(args) && !client.is_asking() && !args.was_received_apart(LARGE_REQUEST);
+    if ends_at_once && client.is_pipelining() && is_plain() { Path::Pipeline } else { Path::Owner }
 }
 
 /// Starts a request that has passed the checks: a server command, or one that may use any core. `slot` is that of its
@@ -71,20 +146,20 @@ pub fn run_request(
     if is_census(client, command) && !host.env().process().client_moves().begin_census(host.env().bus_now()) {
         return Next::TurnAway(Obstacle::Later);
     }
-    let outcome = if let Some(split) = split_of(host.env().config(), command) {
-        match run_split(host, client, command, args, split) {
-            Some(outcome) => outcome,
-            None => return cross_core::begin(host, client, command, args),
-        }
-    } else if is_cross_core(host, client, command, args, slot) {
-        if queued::awaits_memory_check(host.env(), client, command) {
+    if let Some(slot) = slot.filter(|_| command.is_script()) {
+        let context = host.exec_context(client);
+        return begin_script(host, command, args, slot, context)
+            .map_or_else(Next::TurnAway, |()| Next::RunScript);
+    }
+    let outcome = if is_cross_core(host, client, command, args) {
+        if client.awaits_commands() || queued::awaits_memory_check(host.env(), client, command) {
             return Next::TurnAway(Obstacle::Later);
         }
         if !queued::start(host, client, command, args) {
             return cross_core::begin(host, client, command, args);
         }
         Ok(())
-    } else if command.has_rule(table::AFTER_EARLIER) && client.awaits_commands() {
+    } else if command.has_rule(table::AFTER_EARLIER) && client.has_reply_queue() {
         // WAIT must not confirm writes that are still on their way to their cores.
         client.postpone();
         Ok(())
@@ -108,29 +183,27 @@ fn is_census(client: &Client, command: CommandRef) -> bool {
 }
 
 /// Whether a request must be atomic on any cores.
-fn is_cross_core(
-    host: &impl LocateKeys,
-    client: &Client,
-    command: CommandRef,
-    args: &Args<'_>,
-    slot: Option<Slot>,
-) -> bool {
+fn is_cross_core(host: &impl LocateKeys, client: &Client, command: CommandRef, args: &Args<'_>) -> bool {
     match (command.run, command.cross_core) {
-        (_, CrossCore::Exec) => client
-            .transaction()
-            .is_some_and(|transaction| needs_more_than_one_slot(&host.locator(), transaction)),
-        (_, CrossCore::Script) => slot.is_none(),
+        (_, CrossCore::Exec) => client.transaction().is_some_and(|transaction| {
+            needs_more_than_one_slot(&host.locator(), transaction, client.is_pipelining())
+        }),
+        (_, CrossCore::Script) => true,
+        _ if queued::is_message(command) => queued::has_publisher(host, command, args),
         (Run::Server(_), _) => command.holds_all_cores(args) || counts_moving_keys(host.env(), command),
         _ => true,
     }
 }
 
-/// Whether a transaction runs and needs more than data commands on one slot, with its watched keys on that core.
-fn needs_more_than_one_slot(locator: &Locator<'_>, transaction: &Transaction) -> bool {
+/// Whether a transaction runs and needs more than data commands on one slot, with its watched keys on that core. In a
+/// pipeline it is not sent there as a message, for which the next request would wait.
+fn needs_more_than_one_slot(locator: &Locator<'_>, transaction: &Transaction, is_pipelining: bool) -> bool {
     let is_plain = |slot: Slot| {
         let siblings = transaction.watched_siblings();
         let watched_there = match locator.serving_sibling(slot) {
-            Some(core) => !transaction.watches_here() && siblings.iter().all(|one| *one == core),
+            Some(core) => {
+                !is_pipelining && !transaction.watches_here() && siblings.iter().all(|one| *one == core)
+            }
             None => siblings.is_empty() && locator.serves_settled(slot),
         };
         watched_there

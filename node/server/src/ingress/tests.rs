@@ -9,10 +9,11 @@ use config::Config;
 use crate::blocking;
 use crate::client::gather::ReplyMerge;
 use crate::cluster_node::route;
-use crate::coordinator::Coordinate;
 use crate::core::Core;
 use crate::ingress::fan_out::{Plan, plan_of};
-use crate::ingress::{may_use_any_core, take_replies};
+use crate::ingress::request::path_of;
+use crate::ingress::{Path, submit_pipelines, take_replies};
+use crate::mesh::gates::RunPieces;
 use crate::process::listeners::ListenerKind;
 
 /// Two cores on one thread, and a client on the ingress of the first.
@@ -36,12 +37,23 @@ impl Pair {
     /// Lets the sibling run what it was sent, and returns what the client can read then.
     fn exchange(&mut self) -> String {
         let [first, second] = &mut self.cores[..] else { unreachable!("there are two") };
+        submit_pipelines(first);
         first.mesh.send_early();
         second.handle_messages();
         second.mesh.send_early();
         first.handle_messages();
         take_replies(first, &mem::take(second.mesh.replies(0).expect("core 0 is a sibling")));
+        first.resume_clients();
         first.output(self.client)
+    }
+
+    /// Sends requests in one piece.
+    fn send_pipeline(&mut self, lines: &[&str]) {
+        let mut bytes = Vec::new();
+        lines.iter().for_each(|line| resp::write_command(&mut bytes, Vec::from_iter(line.split(' ')).iter()));
+        let mut client = self.cores[0].clients.take_at(self.client).unwrap();
+        self.cores[0].receive(&mut client, &bytes);
+        self.cores[0].clients.put(client);
     }
 
     fn request(&mut self, line: &str) -> String {
@@ -105,7 +117,7 @@ fn a_transaction_on_one_slot_runs_on_its_owner_and_sees_its_watches() {
 
 #[test]
 fn a_split_command_replies_in_the_order_of_its_keys() {
-    let mut pair = Pair::new(|config| config.ringmaster.ingress_split_commands = true);
+    let mut pair = Pair::with_open_gates();
     assert_eq!(pair.request("MSET a 1 b 2 d 4"), "+OK");
     assert_eq!(pair.key_counts(), [":1", ":2"]);
     assert_eq!(pair.request("MGET a b c d").replace(' ', ""), "*4$11$12$-1$14");
@@ -146,8 +158,8 @@ fn a_message_goes_only_to_cores_that_may_have_subscribers() {
 #[test]
 fn a_read_of_a_stream_holds_up_its_pipeline_only_if_it_may_block() {
     for (read, replies) in [("XREAD STREAMS a 0", "*-1 :1"), ("XREAD BLOCK 0 STREAMS a 0", "")] {
-        let mut pair = Pair::new(|_| ());
-        assert_eq!(pair.send(read) + &pair.send("INCR d"), "");
+        let mut pair = Pair::with_open_gates();
+        pair.send_pipeline(&[read, "INCR d"]);
         assert_eq!(pair.exchange(), replies, "{read}");
     }
 }
@@ -199,22 +211,24 @@ fn the_arguments_can_decide_how_a_command_reaches_the_cores() {
 
 #[test]
 fn only_some_commands_leave_the_core_of_their_slot() {
-    let leaves = |core: &Core, line| {
+    let leaves = |core: &mut Core, line| {
+        let client = core.connect_to(ListenerKind::Ingress);
+        let client = core.clients.take_at(client).unwrap();
         with_command(line, |command, args| {
-            may_use_any_core(&core.env, command, args, route::keys_of(&command, args), || false)
+            path_of(core, &client, command, args, route::keys_of(&command, args)) == Path::AnyCore
         })
     };
-    let core = Core::for_test();
+    let mut core = Core::for_test();
     for line in ["MGET a b", "SORT a BY w*", "DBSIZE", "WATCH a", "EVAL script 0", "EVAL script 1 a"] {
-        assert!(leaves(&core, line), "{line}");
+        assert!(leaves(&mut core, line), "{line}");
     }
     for line in ["GET a", "MGET {a}1 {a}2", "SORT a BY nosort", "PING", "MIGRATE host 1 a 0 0"] {
-        assert!(!leaves(&core, line), "{line}");
+        assert!(!leaves(&mut core, line), "{line}");
     }
-    let parallel = Core::for_test_with(|config| {
+    let mut parallel = Core::for_test_with(|config| {
         config.ringmaster.ingress_parallel_scripts = config::ParallelScripts::Yes
     });
-    assert!(!leaves(&parallel, "EVAL script 1 a") && leaves(&parallel, "EVAL script 2 a b"));
+    assert!(!leaves(&mut parallel, "EVAL script 1 a") && leaves(&mut parallel, "EVAL script 2 a b"));
 }
 
 #[test]
@@ -306,4 +320,35 @@ fn a_forwarded_read_does_not_use_the_clock_of_an_earlier_moment() {
     assert_eq!(pair.cores[1].request(client, "SET a 1 PXAT 2000"), "+OK");
     assert_eq!(pair.cores[1].request(client, "EXISTS a"), ":1");
     assert_eq!(pair.request("EXISTS a"), ":0");
+}
+
+#[test]
+fn a_pipeline_takes_effect_on_all_its_cores_at_one_moment() {
+    let mut pair = Pair::with_open_gates();
+    pair.send_pipeline(&["INCR a", "INCR b", "INCR a"]);
+    assert_eq!(pair.key_counts(), [":0", ":0"]);
+    submit_pipelines(&mut pair.cores[0]);
+    assert!(pair.cores.iter().all(|core| core.mesh.gates().queued() == 1));
+    assert_eq!(pair.exchange(), ":1 :1 :2");
+}
+
+#[test]
+fn a_pipeline_stops_at_a_command_that_is_paused() {
+    let mut pair = Pair::with_open_gates();
+    pair.ask_sibling("CLIENT PAUSE 100000 WRITE");
+    pair.send_pipeline(&["INCR a", "INCR b", "MGET b c"]);
+    assert_eq!(pair.exchange() + &pair.exchange(), "");
+    assert_eq!(pair.key_counts(), [":0", ":0"]);
+    pair.ask_sibling("CLIENT UNPAUSE");
+    pair.cores[1].run_postponed();
+    assert_eq!([pair.exchange(), pair.exchange()], [":1", ":1 *2 $1 1 $-1"]);
+}
+
+#[test]
+fn a_core_serves_other_clients_while_a_move_waits_for_a_busy_sibling() {
+    let mut pair = Pair::with_open_gates();
+    assert_eq!(pair.send("LMOVE b a LEFT LEFT"), "");
+    let other = pair.cores[0].connect_to(ListenerKind::Ingress);
+    assert_eq!(pair.cores[0].request(other, "RPUSH b x"), ":1");
+    assert!(!pair.cores[0].coordinator.has_lock());
 }

@@ -62,7 +62,7 @@ pub struct Header {
     pub db: DbIndex,
     /// The client's session.
     pub session: SessionId,
-    /// The position of the reply in the client's reply queue.
+    /// The position of the reply in the client's reply queue. In the piece of a transaction: that of the command in it.
     pub reply_seq: u32,
     /// The user whose permissions apply.
     pub user: UserId,
@@ -70,8 +70,7 @@ pub struct Header {
     pub tracks: bool,
     /// Whether the command counts in the statistics. False for parts of a command that is counted by the sender.
     pub counts: bool,
-    /// Whether it is a part of a command that was admitted as a whole, and must not be refused.
-    pub is_admitted: bool,
+
     /// Whether it runs a confined script. The text of that is an extra last argument, which is empty if the call has it.
     pub is_confined: bool,
     /// Whether it leaves the access times of keys unchanged (CLIENT NO-TOUCH).
@@ -111,11 +110,8 @@ const COUNTS: u8 = 4;
 /// Flag for [`Header::no_touch`].
 const NO_TOUCH: u8 = 8;
 
-/// Flag for [`Header::is_admitted`].
-const ADMITTED: u8 = 16;
-
 /// Flag for [`Header::is_confined`].
-const CONFINED: u8 = 32;
+const CONFINED: u8 = 16;
 
 /// Marks an invalidation. The bit is free because generations of sessions have 24 bits.
 const IS_INVALIDATION: u32 = 1 << 31;
@@ -157,7 +153,6 @@ pub fn write_request(out: &mut Vec<u8>, header: &Header, args: &Args<'_>) {
         (header.tracks, TRACKS),
         (header.counts, COUNTS),
         (header.no_touch, NO_TOUCH),
-        (header.is_admitted, ADMITTED),
         (header.is_confined, CONFINED),
     ];
     fixed[1] = flags.into_iter().map(|(is_set, flag)| u8::from(is_set) * flag).sum();
@@ -239,7 +234,7 @@ pub fn read_request_into<'a>(rest: &mut &'a [u8], words: &mut Words<'a>) -> Head
         user: UserId::new(u32::from_le_bytes(number(fixed, 22))).expect("a sibling sends users"),
         tracks: flags & TRACKS != 0,
         counts: flags & COUNTS != 0,
-        is_admitted: flags & ADMITTED != 0,
+
         is_confined: flags & CONFINED != 0,
         no_touch: flags & NO_TOUCH != 0,
         hops: fixed[28],
@@ -352,7 +347,7 @@ mod tests {
             user,
             tracks: true,
             counts: false,
-            is_admitted: true,
+
             is_confined: false,
             no_touch: false,
             db: 3,
@@ -378,7 +373,7 @@ mod tests {
             (kind, proto, 12, session, 5, user, true, false)
         );
         assert_eq!(&words[..], [&b"get"[..], b""]);
-        assert_eq!((read.hops, read.is_admitted), (2, true));
+        assert_eq!(read.hops, 2);
         assert_eq!(read_request(&mut rest).0.kind, Kind::Watch);
         assert!(rest.is_empty());
 

@@ -1,126 +1,206 @@
-//! The gates, which put transactions on several cores into one order without the coordinator lock.
+//! The gates, which put requests on several cores into one order, without making any core wait for another.
 //!
-//! Such a transaction has a [`Piece`] for each of its cores. Its client's core locks the gates of these cores, in ascending
-//! order, and queues all pieces before it unlocks any. So all cores find any two transactions in the same order, and each
-//! runs its pieces without waiting for another.
+//! A transaction, or a batch of pipelines, has a [`Piece`] for each of its cores. The core of its clients locks the gates of
+//! these cores, in ascending order, and queues all pieces before it unlocks any. That is the moment at which it takes
+//! effect: all cores find any two requests in the same order.
 //!
-//! - **All or nothing.** A gate shows which slots its core has and what it [`Admits`]. That is a promise: a queued piece is
-//!   never refused. Before a core does anything that could break it, it calls [`RunPieces::close_gate`].
+//! - **All or nothing.** A gate shows which slots its core has and what it [`Admits`]. That is a promise. Before a core does
+//!   anything that could break it, it calls [`RunPieces::close_gate`].
 //! - **Strictly serializable.** A core runs the pieces that were queued before a request was sent, ahead of that request:
 //!   all of them once it has received from its clients, and before a message those that its sender has seen.
-//! - A transaction under the lock closes the gate of each core that it holds, and so comes after that core's pieces.
+//! - A coordinator holds the gate of each core that it holds, and so comes after that core's pieces.
 
 use std::collections::VecDeque;
 use std::mem;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use base::Slot;
 use cluster::SlotSet;
+use replication::Ticket;
 use runtime::allocator;
 use smallvec::SmallVec;
 
 use crate::mesh::HasMesh;
 use crate::process::session::SessionId;
 
-/// The pieces that a core accepts.
+/// The pieces that a core accepts. Each level includes those before it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Admits {
+    /// Those that only deliver a published message.
     #[default]
-    Nothing,
-    /// Those of transactions that write on no core.
+    Messages,
+    /// The commands of pipelines. Each runs or is refused, but none is postponed.
+    Commands,
+    /// The parts of transactions that write on no core. They are never refused.
     Reads,
-    Everything,
+    /// The parts of any transaction.
+    Writes,
 }
 
-/// Why a transaction was not queued.
+/// What a gate shows beside its slots.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub struct Promise {
+    pub admits: Admits,
+    pub has_aof: bool,
+    /// It changes whenever the slots change while the gate is open.
+    pub version: [usize; 3],
+}
+
+/// Why pieces were not queued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Refusal {
-    /// A transaction under the lock holds one of its cores.
+    /// A coordinator holds one of their cores.
     Held,
-    /// A core does not admit it, or lacks a slot.
+    /// A core does not admit them, or lacks a slot.
     Closed,
 }
 
-/// What one core does for a transaction.
+/// The logs in which the parts of a transaction are tied together.
+#[derive(Clone, Default)]
+pub struct Tickets {
+    pub aof: Option<Ticket>,
+    /// For the replication stream of the process.
+    pub stream: Option<Ticket>,
+}
+
+/// What one core does for a transaction, or for a batch of pipelines.
+#[derive(Default)]
 pub struct Piece {
     /// That core.
     pub core: u16,
     /// Its commands, as request frames.
     pub frames: Vec<u8>,
-    /// The client, and the position of its reply.
-    pub reply_to: (SessionId, u32),
+    pub needs: Admits,
+    /// For a transaction: the client, and the position of its reply.
+    pub reply_to: Option<(SessionId, u32)>,
     /// The time of the whole transaction, unix ms.
     pub now_ms: u64,
-    /// What the transaction needs of its cores.
-    pub needs: Admits,
-    /// It may fill a list or a sorted set, for which a client may wait on other cores too.
+    /// The gates hand them out. Their memory is counted on no core.
+    pub tickets: Tickets,
+}
+
+/// A slot that a piece uses.
+#[derive(Clone, Copy)]
+pub struct SlotUse {
+    pub core: u16,
+    pub slot: Slot,
+    /// It may write a key for which clients can block.
     pub may_fill: bool,
 }
 
-/// The pieces of a transaction, in the order of their cores.
-pub type Pieces = SmallVec<[Piece; 4]>;
+/// What is queued at one moment.
+#[derive(Default)]
+pub struct Pieces {
+    /// In the order of their cores.
+    pub pieces: SmallVec<[Piece; 4]>,
+    pub slots: SmallVec<[SlotUse; 12]>,
+    /// The process writes a replication stream.
+    pub has_stream: bool,
+}
+
+impl Pieces {
+    /// The piece of `core`. A new one has room for `len` bytes.
+    #[inline]
+    pub fn of(&mut self, core: u16, len: usize) -> &mut Piece {
+        let at = self.pieces.binary_search_by_key(&core, |piece| piece.core).unwrap_or_else(|at| {
+            self.pieces.insert(at, Piece { core, frames: Vec::with_capacity(len), ..Piece::default() });
+            at
+        });
+        &mut self.pieces[at]
+    }
+}
 
 /// What a gate shows, and what has passed it.
 #[derive(Default)]
 struct Entry {
-    admits: Admits,
+    promise: Promise,
     slots: SlotSet,
+    /// The slots with blocked clients whom only a coordinator can serve. None begins between the commands of a piece.
+    awaited: Vec<Slot>,
+    /// The slot of a script that is running, and may be suspended before a transaction could run there.
+    reserved: Option<Slot>,
     is_held: bool,
     queue: VecDeque<Piece>,
+    /// The slots that recent pieces may fill, with the numbers of these pieces.
+    fills: VecDeque<(u64, Slot)>,
+}
+
+impl Entry {
+    fn has(&self, used: &SlotUse, needs: Admits) -> bool {
+        self.slots.contains(used.slot)
+            && match needs {
+                Admits::Commands => !used.may_fill || self.awaited.binary_search(&used.slot).is_err(),
+                _ => self.reserved != Some(used.slot),
+            }
+    }
 }
 
 /// The gate of one core. It shares its cache lines with nothing else.
 #[derive(Default)]
 #[repr(align(128))]
-pub(super) struct Gate {
-    /// The number of pieces that were ever queued.
+struct Gate {
+    /// The numbers of pieces that were ever queued, and that have run.
     queued: AtomicU64,
-    /// The number of those that may fill a key and have not run.
-    filling: AtomicUsize,
+    finished: AtomicU64,
     entry: Mutex<Entry>,
-}
-
-impl Gate {
-    fn lock(&self) -> MutexGuard<'_, Entry> {
-        self.entry.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    #[inline]
-    pub(super) fn queued(&self) -> u64 {
-        self.queued.load(SeqCst)
-    }
 }
 
 /// The gates of all cores, as one of them uses them.
 pub struct Gates {
-    pub(super) all: Arc<[Gate]>,
+    all: Arc<[Gate]>,
+    /// The number of the last [`Ticket`].
+    tickets: Arc<AtomicU64>,
     own: u16,
     /// Pieces that were taken from the own gate and have not run.
     arrived: VecDeque<Piece>,
     /// The number of pieces that this core has begun.
     begun: u64,
-    /// What the own gate admits, and its number of slots.
-    shown: (Admits, usize),
-    /// It stays closed for the rest of this iteration.
+    shown: Promise,
+    /// The own gate stays closed for the rest of this iteration.
     is_closed: bool,
 }
 
 impl Gates {
-    pub(super) fn new(all: Arc<[Gate]>, own: u16) -> Gates {
-        Gates { all, own, arrived: VecDeque::new(), begun: 0, shown: (Admits::Nothing, 0), is_closed: false }
+    /// The gates of so many cores, once for each.
+    pub(super) fn connect(cores: usize) -> impl Iterator<Item = Gates> {
+        let (all, tickets) = (Arc::from_iter((0..cores).map(|_| Gate::default())), Arc::default());
+        (0..cores as u16).map(move |own| Gates {
+            all: all.clone(),
+            tickets: Arc::clone(&tickets),
+            own,
+            arrived: VecDeque::new(),
+            begun: 0,
+            shown: Promise::default(),
+            is_closed: false,
+        })
     }
 
+    fn lock(&self, core: u16) -> MutexGuard<'_, Entry> {
+        self.all[usize::from(core)].entry.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The number of pieces that were ever queued for `core`.
     #[inline]
-    fn of(&self, core: u16) -> &Gate {
-        &self.all[usize::from(core)]
+    pub(super) fn queued_for(&self, core: u16) -> u64 {
+        self.all[usize::from(core)].queued.load(SeqCst)
+    }
+
+    fn finished_by(&self, core: u16) -> u64 {
+        self.all[usize::from(core)].finished.load(SeqCst)
     }
 
     /// The number of pieces that were ever queued for this core.
     #[inline]
     pub fn queued(&self) -> u64 {
-        self.of(self.own).queued()
+        self.queued_for(self.own)
+    }
+
+    /// The number of pieces that this core has begun.
+    #[inline]
+    pub fn begun(&self) -> u64 {
+        self.begun
     }
 
     /// Whether pieces wait for this core.
@@ -137,50 +217,73 @@ impl Gates {
 
     /// The number of the first slot after `slot` that the own gate did not show when it was last open.
     pub fn end_of_range(&self, slot: Slot) -> usize {
-        self.of(self.own).lock().slots.first_missing(slot)
+        self.lock(self.own).slots.first_missing(slot)
     }
 
-    /// Whether a piece that may fill a key waits for `core`.
-    pub fn may_fill(&self, core: u16) -> bool {
-        self.of(core).filling.load(SeqCst) > 0
+    /// Whether a piece that may fill a key of `slot` waits for `core`.
+    pub fn may_fill(&self, core: u16, slot: Slot) -> bool {
+        let finished = self.finished_by(core);
+        finished < self.queued_for(core)
+            && self.lock(core).fills.iter().any(|(number, filled)| *number > finished && *filled == slot)
     }
 
-    /// Takes all `pieces` if their cores admit them and have their `slots`. `reserve` gives
-    /// the position of the reply. Returns how many pieces this core must run to have run its own, or 0 if it has none.
+    /// The number of a new ticket. The caller has locked or holds the gates of its cores, so it rises in each of their logs.
+    pub fn next_ticket(&self) -> u64 {
+        self.tickets.fetch_add(1, SeqCst) + 1
+    }
+
+    /// The number up to which no ticket for the stream is left to this core.
+    pub fn tickets_done(&self) -> u64 {
+        let entry = self.lock(self.own);
+        let next = self.arrived.iter().chain(&entry.queue).find_map(|piece| piece.tickets.stream.as_ref());
+        next.map_or_else(|| self.tickets.load(SeqCst), |ticket| ticket.number - 1)
+    }
+
+    /// Takes all pieces if their cores admit them. `commit` is called when no later request can get ahead of them any more.
+    /// It gives the position of the reply, or cancels them.
     pub(super) fn queue(
         &self,
-        pieces: &mut Pieces,
-        slots: &[(u16, Slot)],
-        reserve: impl FnOnce() -> u32,
-    ) -> Result<u64, Refusal> {
-        let mut entries: SmallVec<[MutexGuard<'_, Entry>; 8]> =
-            pieces.iter().map(|piece| self.of(piece.core).lock()).collect();
+        all: &mut Pieces,
+        commit: impl FnOnce() -> Option<u32>,
+    ) -> Result<(), Refusal> {
+        let Pieces { pieces, slots, has_stream } = all;
+        let mut entries: SmallVec<[_; 8]> = pieces.iter().map(|piece| self.lock(piece.core)).collect();
         if entries.iter().any(|entry| entry.is_held) {
             return Err(Refusal::Held);
         }
-        let has_slot = |(core, slot): &(u16, Slot)| {
-            pieces
-                .binary_search_by_key(core, |piece| piece.core)
-                .is_ok_and(|at| entries[at].slots.contains(*slot))
-        };
-        if pieces.iter().zip(&entries).any(|(piece, entry)| entry.admits < piece.needs)
+        let place = |used: &SlotUse| pieces.partition_point(|piece| piece.core < used.core);
+        let has_slot = |used: &SlotUse| entries[place(used)].has(used, pieces[place(used)].needs);
+        if pieces.iter().zip(&entries).any(|(piece, entry)| entry.promise.admits < piece.needs)
             || !slots.iter().all(has_slot)
         {
             return Err(Refusal::Closed);
         }
-        let (reply_seq, mut own_count) = (reserve(), 0);
+        pieces.iter().for_each(|piece| _ = self.all[usize::from(piece.core)].queued.fetch_add(1, SeqCst));
+        let Some(reply_seq) = commit() else {
+            allocator::shared(|| {
+                entries.iter_mut().for_each(|entry| entry.queue.push_back(Piece::default()))
+            });
+            return Err(Refusal::Closed);
+        };
+        for used in slots.iter().filter(|used| used.may_fill) {
+            let (fills, finished) = (&mut entries[place(used)].fills, self.finished_by(used.core));
+            fills.drain(..fills.partition_point(|(number, _)| *number <= finished));
+            allocator::shared(|| fills.push_back((self.queued_for(used.core), used.slot)));
+        }
+        let writers = || pieces.iter().filter(|piece| piece.needs == Admits::Writes).map(|piece| piece.core);
+        let has_aof = entries.iter().any(|entry| entry.promise.has_aof);
+        let ticket = ((has_aof || *has_stream) && writers().count() > 1)
+            .then(|| Ticket { number: self.next_ticket(), cores: writers().collect() });
         for (mut piece, entry) in pieces.drain(..).zip(&mut entries) {
-            let gate = self.of(piece.core);
-            let count = gate.queued.fetch_add(1, SeqCst) + 1;
-            own_count = if piece.core == self.own { count } else { own_count };
-            if piece.may_fill {
-                gate.filling.fetch_add(1, SeqCst);
-            }
-            piece.reply_to.1 = reply_seq;
+            let copy =
+                |is_logged| ticket.as_ref().filter(|_| is_logged && piece.needs == Admits::Writes).cloned();
+            piece.tickets =
+                allocator::uncounted(|| Tickets { aof: copy(has_aof), stream: copy(*has_stream) });
+            piece.reply_to.iter_mut().for_each(|reply_to| reply_to.1 = reply_seq);
             allocator::add_held_bytes(-allocator::bytes_of(&piece.frames));
             allocator::shared(|| entry.queue.push_back(piece));
         }
-        Ok(own_count)
+        Ok(())
     }
 
     /// The next piece, if it is among the first `count` of this core. [`Gates::finish`] must follow.
@@ -189,7 +292,9 @@ impl Gates {
             return None;
         }
         if self.arrived.is_empty() {
-            mem::swap(&mut self.all[usize::from(self.own)].lock().queue, &mut self.arrived);
+            let empty = mem::take(&mut self.arrived);
+            let queue = mem::replace(&mut self.lock(self.own).queue, empty);
+            self.arrived = queue;
         }
         let piece = self.arrived.pop_front().expect("a piece is counted under the lock of its queue");
         self.begun += 1;
@@ -199,24 +304,23 @@ impl Gates {
 
     /// A piece has run, and the clients that waited for its keys are served.
     pub fn finish(&self, piece: Piece) {
-        if piece.may_fill {
-            self.of(self.own).filling.fetch_sub(1, SeqCst);
-        }
+        allocator::uncounted(|| drop(piece.tickets));
+        self.all[usize::from(self.own)].finished.store(self.begun, SeqCst);
     }
 
-    /// Makes the own gate show this, unless it is closed. Returns whether that is a change.
+    /// Makes the own gate show this, unless it is closed. `slots` gives all its slots, and the awaited ones in ascending
+    /// order. Returns whether that is a change.
     #[inline]
-    pub fn show(&mut self, admits: Admits, slots: &SlotSet) -> bool {
-        // A core closes its gate before it loses a slot, so the same number means the same slots.
-        let is_open = admits != Admits::Nothing && !self.is_closed;
-        let shown = if is_open { (admits, slots.len()) } else { (Admits::Nothing, 0) };
-        if mem::replace(&mut self.shown, shown) == shown {
+    pub fn show(&mut self, promise: Promise, slots: impl FnOnce() -> (SlotSet, Vec<Slot>)) -> bool {
+        let is_open = promise.admits != Admits::Messages && !self.is_closed;
+        let promise = if is_open { promise } else { Promise::default() };
+        if mem::replace(&mut self.shown, promise) == promise {
             return false;
         }
-        let mut entry = self.of(self.own).lock();
-        entry.admits = shown.0;
-        if is_open && entry.slots != *slots {
-            entry.slots = slots.clone();
+        let (slots, mut entry) = (is_open.then(slots), self.lock(self.own));
+        entry.promise = promise;
+        if let Some(slots) = slots {
+            (entry.slots, entry.awaited) = slots;
         }
         true
     }
@@ -227,9 +331,25 @@ impl Gates {
         self.is_closed = false;
     }
 
-    /// Lets a gate admit again what its core has shown last, after [`RunPieces::hold_gate`].
+    /// Keeps further transactions away from the slot of a script of this core, or ends that.
+    pub fn reserve(&self, slot: Option<Slot>) {
+        self.lock(self.own).reserved = slot;
+    }
+
+    /// Whether such a script runs on `core`.
+    pub fn is_reserved(&self, core: u16) -> bool {
+        self.lock(core).reserved.is_some()
+    }
+
+    /// Lets no further piece pass the gate of `core`. Returns whether some have yet to run.
+    pub fn hold(&self, core: u16) -> bool {
+        self.lock(core).is_held = true;
+        self.finished_by(core) < self.queued_for(core)
+    }
+
+    /// Ends [`Gates::hold`].
     pub fn release(&self, core: u16) {
-        self.of(core).lock().is_held = false;
+        self.lock(core).is_held = false;
     }
 }
 
@@ -238,8 +358,11 @@ pub trait RunPieces: HasMesh {
     /// Runs those of the first `count` pieces of this core that have not run. This never takes the coordinator lock.
     fn run_pieces(&mut self, count: u64);
 
-    /// What this core could promise now.
-    fn admits(&self) -> Admits;
+    /// Makes the gate show what this core can promise now. Returns whether that is a change.
+    fn update_gate(&mut self) -> bool;
+
+    /// Whether this core could promise any transaction on `slot`.
+    fn admits_writes_in(&self, slot: Slot) -> bool;
 
     /// Runs all pieces that are queued now.
     #[inline]
@@ -254,19 +377,9 @@ pub trait RunPieces: HasMesh {
     fn close_gate(&mut self) {
         let gates = self.mesh_mut().gates_mut();
         gates.is_closed = true;
-        if gates.show(Admits::Nothing, &SlotSet::default()) {
+        if gates.show(Promise::default(), Default::default) {
             self.run_queued_pieces();
         }
-    }
-
-    /// The same for a transaction under the lock, until its coordinator calls [`Gates::release`].
-    fn hold_gate(&mut self) {
-        let gates = self.mesh_mut().gates_mut();
-        gates.shown = (Admits::Nothing, 0);
-        let mut entry = gates.of(gates.own).lock();
-        (entry.admits, entry.is_held) = (Admits::Nothing, true);
-        drop(entry);
-        self.run_queued_pieces();
     }
 }
 
@@ -274,64 +387,53 @@ pub trait RunPieces: HasMesh {
 mod tests {
     use std::thread;
 
-    use smallvec::smallvec;
-
     use super::*;
 
-    fn open_gates(cores: u16) -> Vec<Gates> {
-        let all: Arc<[Gate]> = (0..cores).map(|_| Gate::default()).collect();
-        let mut gates: Vec<Gates> = (0..cores).map(|core| Gates::new(all.clone(), core)).collect();
-        for gates in &mut gates {
-            gates.show(Admits::Everything, &Slot::new(gates.own).into_iter().collect());
-        }
+    fn show(gates: &mut Gates, admits: Admits) {
+        let slots = Slot::new(gates.own).into_iter().collect();
+        gates.show(Promise { admits, has_aof: true, ..Promise::default() }, || (slots, Vec::new()));
+    }
+
+    fn open_gates(cores: usize) -> Vec<Gates> {
+        let mut gates = Vec::from_iter(Gates::connect(cores));
+        gates.iter_mut().for_each(|gates| show(gates, Admits::Writes));
         gates
     }
 
-    fn piece(core: u16, number: u64) -> Piece {
-        let reply_to = (SessionId { core: 0, index: 0, generation: 0 }, 0);
-        Piece {
-            core,
-            frames: Vec::new(),
-            reply_to,
-            now_ms: number,
-            needs: Admits::Everything,
-            may_fill: false,
-        }
+    /// Queues a write on all cores, which uses `slot` on core 1.
+    fn queue(gates: &Gates, slot: u16) -> Result<(), Refusal> {
+        let mut pieces = Pieces::default();
+        (0..gates.all.len() as u16).for_each(|core| pieces.of(core, 0).needs = Admits::Writes);
+        pieces.slots.push(SlotUse { core: 1, slot: Slot::new(slot).unwrap(), may_fill: false });
+        gates.queue(&mut pieces, || Some(0))
     }
 
     #[test]
-    fn all_cores_find_the_transactions_in_one_order() {
+    fn all_cores_find_the_transactions_in_the_order_of_their_tickets() {
         let mut gates = open_gates(3);
         thread::scope(|scope| {
             for gates in &gates {
-                scope.spawn(|| {
-                    for number in (u64::from(gates.own)..30_000).step_by(3) {
-                        let mut pieces = (0..3).map(|core| piece(core, number)).collect();
-                        gates.queue(&mut pieces, &[], || 0).unwrap();
-                    }
-                });
+                scope.spawn(|| (0..10_000).for_each(|_| queue(gates, 1).unwrap()));
             }
         });
-        let order = |gates: &mut Gates| -> Vec<u64> {
-            std::iter::from_fn(|| gates.next_piece(30_000)).map(|piece| piece.now_ms).collect()
-        };
-        let orders: Vec<Vec<u64>> = gates.iter_mut().map(order).collect();
-        assert_eq!(orders[0].len(), 30_000);
-        assert!(orders.iter().all(|order| *order == orders[0]));
+        for gates in &mut gates {
+            let pieces = std::iter::from_fn(|| gates.next_piece(30_000));
+            assert!(pieces.map(|piece| piece.tickets.aof.unwrap().number).eq(1..=30_000));
+        }
     }
 
     #[test]
     fn no_piece_is_queued_unless_all_are() {
         let mut gates = open_gates(2);
-        let queue = |gates: &Gates, slot: u16| {
-            gates.queue(&mut smallvec![piece(0, 0), piece(1, 0)], &[(1, Slot::new(slot).unwrap())], || 0)
-        };
         assert_eq!(queue(&gates[0], 7), Err(Refusal::Closed));
-        gates[1].show(Admits::Reads, &Slot::new(1).into_iter().collect());
+        show(&mut gates[1], Admits::Reads);
+        assert_eq!(queue(&gates[0], 1), Err(Refusal::Closed));
+        show(&mut gates[1], Admits::Writes);
+        gates[1].reserve(Slot::new(1));
         assert_eq!(queue(&gates[0], 1), Err(Refusal::Closed));
         assert!(!gates.iter().any(Gates::has_pieces));
-        gates[1].show(Admits::Everything, &Slot::new(1).into_iter().collect());
-        assert_eq!(queue(&gates[0], 1), Ok(1));
+        gates[1].reserve(Slot::new(2));
+        assert_eq!(queue(&gates[0], 1), Ok(()));
         assert!(gates.iter().all(Gates::has_pieces));
     }
 }

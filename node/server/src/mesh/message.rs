@@ -127,6 +127,8 @@ pub enum Message {
     ConfirmWait(SessionId),
     /// The wait with this number of a client of the sender has ended, so its copy is not needed any more.
     EndWait(SessionId, u64),
+    /// The receiver was too busy to be held. It answers with `RetryTransactions`.
+    Missed,
     /// What made a request of the receiver wait for the sender may be over.
     RetryTransactions,
     /// It is the receiver's turn at the coordinator lock.

@@ -8,7 +8,7 @@
 //!
 //! - `message`: what cores send one another. It names the payload types of higher subjects.
 //! - `frame`: the format of forwarded commands and of their replies.
-//! - `gates`: the queues of transactions that need several cores, but not the coordinator lock.
+//! - `gates`: the queues that give transactions and pipelines one order on all cores.
 //! - `pulse`: shows which cores may be stuck.
 //! - `sized_message`: keeps the memory count of each core right.
 //! - `waker`: wakes up a core that sleeps.
@@ -24,14 +24,14 @@ use std::collections::VecDeque;
 use std::os::fd::RawFd;
 use std::sync::{self, Arc};
 
+use base::NodeId;
 use base::probe::{self, Mark};
-use base::{NodeId, Slot};
 use resp::Reply;
 use rtrb::{Consumer, Producer, RingBuffer};
 use runtime::allocator;
 use runtime::ring::ClientRing;
 
-use crate::mesh::gates::{Gate, Gates, Pieces, Refusal};
+use crate::mesh::gates::{Gates, Pieces, Refusal};
 use crate::mesh::message::Message;
 use crate::mesh::pulse::{Pulse, Pulses};
 use crate::mesh::sized_message::SizedMessage;
@@ -136,11 +136,11 @@ pub fn connect_cores(cores: usize) -> Vec<Mesh> {
             .collect()
     });
     let peers: Vec<Vec<Option<PeerQueue>>> = peers.collect();
-    let gates: Arc<[Gate]> = (0..cores).map(|_| Gate::default()).collect();
+
     let pulses: Arc<[Pulse]> = (0..cores).map(|_| Pulse::default()).collect();
     let mesh =
-        |(core, peers)| Mesh::new(core, Arc::clone(&wakers[core]), gates.clone(), pulses.clone(), peers);
-    peers.into_iter().enumerate().map(mesh).collect()
+        |(core, (peers, gates))| Mesh::new(core, Arc::clone(&wakers[core]), gates, pulses.clone(), peers);
+    peers.into_iter().zip(Gates::connect(cores)).enumerate().map(mesh).collect()
 }
 
 impl PeerQueue {
@@ -153,7 +153,7 @@ impl PeerQueue {
     fn flush(
         &mut self,
         sender: CoreBits,
-        gate: &Gate,
+        pieces: u64,
         spare: &mut Vec<Vec<u8>>,
         unsent: &mut Unsent,
         with_replies: bool,
@@ -168,7 +168,7 @@ impl PeerQueue {
         while let Some(message) = self.backlog.pop_front() {
             let (bytes, of_notice, of_handover) =
                 (message.bytes(), message.notice_bytes(), message.handover_bytes());
-            match self.sender.push((message, gate.queued())) {
+            match self.sender.push((message, pieces)) {
                 Ok(()) => {
                     allocator::add_held_bytes(-bytes);
                     unsent.notices -= of_notice;
@@ -197,7 +197,7 @@ impl Mesh {
     fn new(
         core: usize,
         waker: Arc<CoreWaker>,
-        gates: Arc<[Gate]>,
+        gates: Gates,
         pulses: Arc<[Pulse]>,
         peers: Vec<Option<PeerQueue>>,
     ) -> Mesh {
@@ -207,7 +207,7 @@ impl Mesh {
             unread: 0,
             addressed: 0,
             waker,
-            gates: Gates::new(gates, core as u16),
+            gates,
             pulses: Pulses::new(pulses, core as u16),
             pieces_seen: 0,
             peers,
@@ -355,8 +355,16 @@ impl Mesh {
     pub fn send_early(&mut self) {
         for core in cores_in(self.addressed, self.cores()) {
             let Some(peer) = &mut self.peers[core] else { continue };
-            peer.has_sent =
-                peer.flush(self.own, &self.gates.all[core], &mut self.spare, &mut self.unsent, false);
+            if peer.backlog.is_empty() && peer.requests.is_empty() {
+                continue;
+            }
+            peer.has_sent = peer.flush(
+                self.own,
+                self.gates.queued_for(core as u16),
+                &mut self.spare,
+                &mut self.unsent,
+                false,
+            );
         }
     }
 
@@ -376,20 +384,19 @@ impl Mesh {
         self.pieces_seen
     }
 
-    /// Queues a transaction; see [`Gates::queue`]. Its cores are woken by the next [`Mesh::flush`].
+    /// Queues pieces; see [`Gates::queue`]. Their cores are woken by the next [`Mesh::flush`].
     ///
     /// # Errors
     /// Nothing was queued, and `pieces` is unchanged.
     pub fn queue_pieces(
         &mut self,
         pieces: &mut Pieces,
-        slots: &[(u16, Slot)],
-        reserve: impl FnOnce() -> u32,
-    ) -> Result<u64, Refusal> {
-        for piece in &*pieces {
+        commit: impl FnOnce() -> Option<u32>,
+    ) -> Result<(), Refusal> {
+        for piece in &pieces.pieces {
             self.address(piece.core).into_iter().for_each(|peer| peer.has_sent = true);
         }
-        self.gates.queue(pieces, slots, reserve)
+        self.gates.queue(pieces, commit)
     }
 
     /// Whether messages have come for a sibling since it last looked.
@@ -459,8 +466,13 @@ impl Mesh {
     pub fn flush(&mut self, mut wake: impl FnMut(RawFd)) {
         for core in cores_in(std::mem::take(&mut self.addressed), self.cores()) {
             let Some(peer) = &mut self.peers[core] else { continue };
-            if peer.flush(self.own, &self.gates.all[core], &mut self.spare, &mut self.unsent, true)
-                && let Some(ring_fd) = peer.waker.claim_wake_up()
+            if peer.flush(
+                self.own,
+                self.gates.queued_for(core as u16),
+                &mut self.spare,
+                &mut self.unsent,
+                true,
+            ) && let Some(ring_fd) = peer.waker.claim_wake_up()
             {
                 wake(ring_fd);
             }
@@ -468,6 +480,11 @@ impl Mesh {
                 self.addressed |= bit_of(core);
             }
         }
+    }
+
+    /// Whether anything but commands and replies still has to be sent.
+    pub fn has_unsent_messages(&self) -> bool {
+        self.any_of(self.addressed, |peer| !peer.backlog.is_empty())
     }
 
     /// Whether anything still has to be sent.
@@ -480,8 +497,8 @@ impl Mesh {
         if self.peers.len() < 2 {
             return true;
         }
-        let has_backlog = || self.any_of(self.addressed, |peer| !peer.backlog.is_empty());
-        self.waker.announce_wait(|| !self.has_incoming() && !has_backlog())
+
+        self.waker.announce_wait(|| !self.has_incoming() && !self.has_unsent_messages())
     }
 
     /// Withdraws the announcement: senders need not wake up this core.

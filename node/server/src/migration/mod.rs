@@ -29,6 +29,7 @@ mod wire;
 
 use base::{NodeId, Slot, key_slot};
 use bytes::Bytes;
+use cluster::SlotSet;
 use commands::Args;
 use commands::table::{Command, CommandRef, Flags};
 use store::DbIndex;
@@ -98,6 +99,14 @@ impl Migration {
     #[inline]
     pub fn may_hold_writes(&self) -> bool {
         self.has_exports() || self.holds_writes() || self.migrate.idle_connections.len() > 0
+    }
+
+    /// The slots in which writes are held back or may be soon, and a number that falls when they become fewer.
+    #[inline]
+    pub fn busy_slots(&self) -> (impl Iterator<Item = Slot>, usize) {
+        let (exported, held) = (|| self.exports.slot_sets(), self.migrate.migrating_keys.slots());
+        let count = exported().map(SlotSet::len).sum::<usize>() + held.size_hint().0;
+        (exported().flat_map(SlotSet::iter).chain(held), count)
     }
 
     /// Whether `key` is being sent, and must neither change nor expire.

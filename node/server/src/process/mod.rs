@@ -57,7 +57,7 @@ use crate::process::client_moves::ClientMoves;
 use crate::process::listeners::Listeners;
 use crate::process::reload::Reload;
 use crate::process::users::SharedUsers;
-use crate::propagation::journal::TransactionCommands;
+use crate::propagation::journal::Journals;
 use crate::pubsub::directory::Directory;
 use crate::replication::process::ProcessReplication;
 use crate::shutdown::Shutdown;
@@ -110,12 +110,12 @@ pub struct Process {
     reload: Reload,
     /// The master and the replicas of the whole process.
     replication: Arc<ProcessReplication>,
-    /// What the open cross-core transaction has written for these replicas.
-    transaction_commands: TransactionCommands,
+    /// What the cores have written for these replicas, while it waits for a sibling.
+    journals: Journals,
     /// Which core may hold others, for a cross-core transaction.
     coordinator_lock: CoordinatorLock,
-    /// The number of the last cross-core transaction that was marked in append-only files.
-    transactions: AtomicU64,
+    /// The number of suspended scripts that have that lock.
+    suspended_scripts: AtomicUsize,
     /// The number of cores that hold back writes or may do so soon.
     cores_holding_writes: AtomicUsize,
     /// The number of cores with slots whose state forbids some commands.
@@ -157,9 +157,9 @@ impl Process {
             offers: Offers::default(),
             aof_progress: Arc::new(AofProgress::new(cores.len())),
             replication: Arc::new(ProcessReplication::new(&config, cores.len())),
-            transaction_commands: TransactionCommands::default(),
+            journals: Journals::new(cores.len()),
             coordinator_lock: CoordinatorLock::new(cores.len(), threads),
-            transactions: AtomicU64::new(0),
+            suspended_scripts: AtomicUsize::new(0),
             cores_holding_writes: AtomicUsize::new(0),
             cores_with_replicas: AtomicUsize::new(0),
             cores_refusing: AtomicUsize::new(0),
@@ -300,9 +300,9 @@ impl Process {
         &self.replication
     }
 
-    /// What the open cross-core transaction has written for these replicas.
-    pub fn transaction_commands(&self) -> &TransactionCommands {
-        &self.transaction_commands
+    /// What the cores have written for these replicas, while it waits for a sibling.
+    pub fn journals(&self) -> &Journals {
+        &self.journals
     }
 
     /// The lock that a core holds while it coordinates a cross-core transaction.
@@ -311,15 +311,21 @@ impl Process {
         &self.coordinator_lock
     }
 
-    /// A number for the cross-core transaction of the caller, who has the lock. The first is 1.
-    pub fn next_transaction(&self) -> u64 {
-        self.transactions.fetch_add(1, Ordering::Relaxed) + 1
+    /// The number of suspended scripts that have that lock. Nobody waits for it while there are any.
+    pub fn suspended_scripts(&self) -> &AtomicUsize {
+        &self.suspended_scripts
     }
 
     /// The number of cores.
     #[inline]
     pub fn core_count(&self) -> usize {
         self.cores.len()
+    }
+
+    /// The cores on which a message to `channel` may have subscribers.
+    pub fn subscribers(&self, channel: &[u8]) -> impl Iterator<Item = u16> {
+        let slot = base::key_slot(channel);
+        (0..self.core_count() as u16).filter(move |core| self.directory(*core).may_receive(slot))
     }
 
     /// The turns of the cores at the coordinator lock.

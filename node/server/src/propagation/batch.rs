@@ -3,18 +3,21 @@
 //! Replicas and the append-only file must apply a batch as a whole, so a batch of several commands is enclosed in MULTI
 //! and EXEC. `Propagate` says when a batch begins and ends.
 //!
-//! A script can exclude its commands from the replicas, the append-only file or both (`redis.set_repl`). The batch
-//! notes which byte ranges that concerns, and leaves them out for that target.
-
-use std::ops::Range;
+//! A command is encoded once, whoever reads it. The batch notes for each its database and its targets: a script can
+//! exclude some (`redis.set_repl`), and the replicas of the process do not see keys move between its cores.
 
 use resp::{Mark, Reply, Segment, write_command};
-use scripting::PropagateTo;
 use smallvec::SmallVec;
 use store::DbIndex;
 
+/// Who gets a command: a sum of the three constants.
+pub type Targets = u8;
+pub const AOF: Targets = 1;
+pub const CORE_REPLICAS: Targets = 2;
+pub const PROCESS_REPLICAS: Targets = 4;
+
 /// Buffer capacity kept for the next batch, in bytes. A larger buffer is shrunk.
-pub(super) const KEEP_BYTES: usize = 64 * 1024;
+const KEEP_BYTES: usize = 64 * 1024;
 
 /// The first part of a batch that is a transaction.
 pub const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
@@ -48,13 +51,20 @@ pub struct PropagationBatch {
     depth: u32,
     /// The commands, as RESP. Large values are shared.
     bytes: Reply,
-    /// Number of commands in `bytes`.
-    commands: usize,
-    span: DatabaseSpan,
+    commands: Vec<Command>,
     /// The commands are independent of one another and need no MULTI and EXEC.
     independent: bool,
-    /// Byte ranges of the commands that not all targets get, each with the targets that do.
-    restricted: Vec<(Range<Mark>, PropagateTo)>,
+}
+
+/// What is known of a command beside its bytes.
+#[derive(Clone, Copy)]
+pub(super) struct Command {
+    start: Mark,
+    end: Mark,
+    pub(super) db: DbIndex,
+    targets: Targets,
+    /// Its place among the commands that all cores have for one transaction.
+    pub(super) step: u64,
 }
 
 impl PropagationBatch {
@@ -68,7 +78,7 @@ impl PropagationBatch {
     #[inline]
     pub fn end(&mut self) -> bool {
         self.depth -= 1;
-        self.commands > 0 && self.depth == 0
+        self.has_commands() && self.depth == 0
     }
 
     /// Notes whether the commands to come are `unrelated` to one another. Those of an enclosing batch never are.
@@ -82,14 +92,9 @@ impl PropagationBatch {
         &mut self,
         db: DbIndex,
         words: impl ExactSizeIterator<Item = Segment<'a>>,
-        targets: PropagateTo,
+        targets: Targets,
+        step: u64,
     ) {
-        if self.commands == 0 {
-            self.span.first = db;
-        } else if self.span.last != db {
-            self.bytes.raw(&select(db));
-        }
-        self.span.last = db;
         let start = self.bytes.mark();
         self.bytes.array(words.len());
         for word in words {
@@ -98,53 +103,51 @@ impl PropagationBatch {
                 Segment::Blob(blob) => self.bytes.blob(blob),
             }
         }
-        self.commands += 1;
-        if targets != PropagateTo::default() {
-            self.restricted.push((start..self.bytes.mark(), targets));
-        }
+        self.commands.push(Command { start, end: self.bytes.mark(), db, targets, step });
     }
 
-    /// The parts to send to one target, which gets the commands that `is_for_target` accepts. MULTI and EXEC enclose them if
-    /// needed. If commands are left out, `own` holds the others.
-    pub fn commands_for<'a>(
-        &'a self,
-        is_for_target: impl Fn(&PropagateTo) -> bool,
-        own: &'a mut Option<Reply>,
-    ) -> SmallVec<[Segment<'a>; 3]> {
-        let (mut bytes, mut commands) = (&self.bytes, self.commands);
-        if self.restricted.iter().any(|(_, targets)| !is_for_target(targets)) {
-            let (own, mut from) = (own.insert(Reply::default()), (0, 0));
-            for (place, _) in self.restricted.iter().filter(|(_, targets)| !is_for_target(targets)) {
-                own.append_part(&self.bytes, from, place.start);
-                from = place.end;
-                commands -= 1;
+    pub(super) fn commands_for(&self, target: Targets) -> impl Iterator<Item = &Command> {
+        self.commands.iter().filter(move |command| command.targets & target != 0)
+    }
+
+    pub(super) fn is_independent(&self) -> bool {
+        self.independent
+    }
+
+    /// Appends the bytes of one of its commands.
+    pub(super) fn copy(&self, command: &Command, out: &mut Reply) {
+        out.append_part(&self.bytes, command.start, command.end);
+    }
+
+    /// Calls `feed` with the commands for one target, if there are any. MULTI and EXEC enclose them if needed.
+    #[inline]
+    pub fn read(&self, target: Targets, feed: impl FnOnce(&[Segment<'_>], DatabaseSpan)) {
+        let Some(first) = self.commands_for(target).next() else { return };
+        let (mut span, mut bytes, mut own) =
+            (DatabaseSpan { first: first.db, last: first.db }, &self.bytes, None);
+        if self.commands.iter().any(|command| command.targets & target == 0 || command.db != first.db) {
+            let own = own.insert(Reply::default());
+            for command in self.commands_for(target) {
+                if std::mem::replace(&mut span.last, command.db) != command.db {
+                    own.raw(&select(command.db));
+                }
+                self.copy(command, own);
             }
-            own.append_part(&self.bytes, from, self.bytes.mark());
             bytes = own;
         }
-        let mut parts = SmallVec::new();
-        match bytes.as_plain() {
-            _ if commands == 0 => {}
-            Some(plain) => parts.push(Segment::Bytes(plain)),
-            None => parts.extend(bytes.segments()),
+        let is_transaction = !self.independent && self.commands_for(target).nth(1).is_some();
+        if let Some(plain) = bytes.as_plain().filter(|_| !is_transaction) {
+            return feed(&[Segment::Bytes(plain)], span);
         }
-        if commands > 1 && !self.independent {
-            parts.insert(0, Segment::Bytes(MULTI));
-            parts.push(Segment::Bytes(EXEC));
-        }
-        parts
-    }
-
-    /// The databases in which the commands begin and end.
-    pub fn span(&self) -> DatabaseSpan {
-        self.span
+        let [multi, exec] = [MULTI, EXEC].map(|command| is_transaction.then_some(Segment::Bytes(command)));
+        feed(&SmallVec::<[_; 3]>::from_iter(multi.into_iter().chain(bytes.segments()).chain(exec)), span);
     }
 
     /// Removes the commands, which were delivered.
     pub fn clear(&mut self) {
-        self.commands = 0;
         self.independent = false;
-        self.restricted.clear();
+        self.commands.clear();
+        self.commands.shrink_to(KEEP_BYTES / size_of::<Command>());
         self.bytes.clear_and_shrink(KEEP_BYTES);
     }
 
@@ -155,7 +158,7 @@ impl PropagationBatch {
 
     /// Whether there are commands that were not delivered yet.
     pub fn has_commands(&self) -> bool {
-        self.commands > 0
+        !self.commands.is_empty()
     }
 
     /// Whether a batch is open.
@@ -168,18 +171,19 @@ impl PropagationBatch {
 mod tests {
     use super::*;
 
-    const ONLY_AOF: PropagateTo = PropagateTo { replicas: false, aof: true };
+    const BOTH: Targets = AOF | CORE_REPLICAS;
 
-    fn add(batch: &mut PropagationBatch, db: DbIndex, command: &str, targets: PropagateTo) {
+    fn add(batch: &mut PropagationBatch, db: DbIndex, command: &str, targets: Targets) {
         let words: Vec<_> = command.split(' ').map(|word| Segment::Bytes(word.as_bytes())).collect();
-        batch.add(db, words.into_iter(), targets);
+        batch.add(db, words.into_iter(), targets, 0);
     }
 
     /// The words that a target gets, without their RESP framing.
-    fn words(batch: &PropagationBatch, is_for_target: impl Fn(&PropagateTo) -> bool) -> String {
-        let mut own = None;
-        let parts = batch.commands_for(is_for_target, &mut own);
-        let resp: String = parts.iter().map(|part| String::from_utf8_lossy(part.bytes())).collect();
+    fn words(batch: &PropagationBatch, target: Targets) -> String {
+        let mut resp = String::new();
+        batch.read(target, |parts, _| {
+            resp.extend(parts.iter().map(|part| String::from_utf8_lossy(part.bytes())))
+        });
         resp.lines().filter(|line| !line.starts_with(['*', '$'])).collect::<Vec<_>>().join(" ")
     }
 
@@ -190,7 +194,7 @@ mod tests {
         assert!(!batch.end(), "an empty batch is not delivered");
         batch.begin();
         batch.begin();
-        add(&mut batch, 0, "DEL a", PropagateTo::default());
+        add(&mut batch, 0, "DEL a", BOTH);
         assert!(!batch.end());
         assert!(batch.end());
     }
@@ -198,11 +202,11 @@ mod tests {
     #[test]
     fn several_commands_are_a_transaction_that_selects_its_later_databases() {
         let mut batch = PropagationBatch::default();
-        add(&mut batch, 3, "DEL a", PropagateTo::default());
-        assert_eq!(words(&batch, |_| true), "DEL a");
-        add(&mut batch, 5, "DEL b", PropagateTo::default());
-        assert_eq!(words(&batch, |_| true), "MULTI DEL a SELECT 5 DEL b EXEC");
-        assert_eq!((batch.span().first, batch.span().last), (3, 5));
+        add(&mut batch, 3, "DEL a", BOTH);
+        assert_eq!(words(&batch, AOF), "DEL a");
+        add(&mut batch, 5, "DEL b", BOTH);
+        assert_eq!(words(&batch, AOF), "MULTI DEL a SELECT 5 DEL b EXEC");
+        batch.read(AOF, |_, span| assert_eq!((span.first, span.last), (3, 5)));
     }
 
     #[test]
@@ -211,19 +215,19 @@ mod tests {
             let mut batch = PropagationBatch::default();
             (0..depth).for_each(|_| batch.begin());
             batch.note_unrelated(true);
-            add(&mut batch, 0, "DEL a", PropagateTo::default());
-            add(&mut batch, 0, "DEL b", PropagateTo::default());
-            assert_eq!(words(&batch, |_| true), expected);
+            add(&mut batch, 0, "DEL a", BOTH);
+            add(&mut batch, 0, "DEL b", BOTH);
+            assert_eq!(words(&batch, AOF), expected);
         }
     }
 
     #[test]
     fn a_target_gets_only_its_own_commands() {
         let mut batch = PropagationBatch::default();
-        add(&mut batch, 0, "DEL a", ONLY_AOF);
-        assert_eq!(words(&batch, |targets| targets.replicas), "");
-        add(&mut batch, 0, "DEL b", PropagateTo::default());
-        assert_eq!(words(&batch, |targets| targets.replicas), "DEL b");
-        assert_eq!(words(&batch, |targets| targets.aof), "MULTI DEL a DEL b EXEC");
+        add(&mut batch, 0, "DEL a", AOF);
+        assert_eq!(words(&batch, CORE_REPLICAS), "");
+        add(&mut batch, 0, "DEL b", BOTH);
+        assert_eq!(words(&batch, CORE_REPLICAS), "DEL b");
+        assert_eq!(words(&batch, AOF), "MULTI DEL a DEL b EXEC");
     }
 }

@@ -2,102 +2,90 @@
 //!
 //! That stream must look like the stream of one server:
 //!
-//! - A core collects its commands, and *publishes* them before anyone can learn of their effect: at the end of an
-//!   iteration, and before it takes part in a cross-core transaction. So no effect precedes its cause, and the cores meet
-//!   at the stream's lock only once in an iteration.
-//! - The commands of a cross-core transaction are collected in one place for all cores, in the order in which they run.
+//! - A core collects its batches, and *publishes* them once in an iteration, before their replies leave.
+//! - A transaction on several cores enters the stream when all of them have published their *shares*, as one MULTI block
+//!   in the order of its steps (`replication::Merge`). Until then the later records of these cores wait, with their replies.
 //! - A key that moves from one core to another has not changed. Neither its copy nor its deletion is in the stream.
 //! - What every core does alike, such as FLUSHALL, is taken from the first core.
 
+use std::mem;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Mutex, PoisonError};
 
 use base::{Slot, key_slot};
 use cluster::SlotSet;
-use resp::{Segment, write_header, write_words};
+use replication::{Merge, Ticket, Tie};
+use resp::{Reply, Segment};
 use runtime::allocator;
-use store::DbIndex;
+use smallvec::SmallVec;
 
-use crate::process::env::Env;
-use crate::propagation::batch::{DatabaseSpan, EXEC, KEEP_BYTES, MULTI, select};
+use crate::propagation::batch::{DatabaseSpan, EXEC, MULTI, PROCESS_REPLICAS, PropagationBatch};
 
-/// What a command has to do with the others in its batch.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
-    /// It changes keys of this database, together with them.
-    Write(DbIndex),
-    /// It deletes a key of this database that a command such as SCAN has found expired. It needs no transaction.
-    Unrelated(DbIndex),
-    /// It belongs to no database.
-    Message,
-}
+/// Takes commands for the stream, and selects the database in which they begin.
+pub type Feed<'a> = &'a mut dyn FnMut(&[Segment<'_>], DatabaseSpan);
 
-/// Commands as RESP: complete batches, and then an open one.
+/// Whole batches, or the share of a core in a transaction. Any core may drop it, so its memory is counted on none.
 #[derive(Default)]
-pub struct Commands {
+struct Record {
     bytes: Vec<u8>,
-    /// The databases in which the complete batches begin and end.
-    span: DatabaseSpan,
-    /// The database at the end of `bytes`.
-    db: DbIndex,
-    /// The length of the complete batches.
-    complete: usize,
-    /// The number of commands in the open batch, and whether they need a transaction.
-    open: usize,
-    is_related: bool,
+    /// The step, the databases and the length of each command of a share, or of each run of batches.
+    runs: Vec<(u64, DatabaseSpan, usize)>,
+    /// Its commands need MULTI and EXEC if the transaction has several.
+    is_atomic: bool,
 }
 
-impl Commands {
-    fn add<'a>(&mut self, kind: Kind, words: impl ExactSizeIterator<Item = &'a [u8]>) {
-        let db = if let Kind::Write(db) | Kind::Unrelated(db) = kind { db } else { self.db };
-        if self.bytes.is_empty() {
-            self.span.first = db;
-        } else if self.db != db {
-            self.bytes.extend_from_slice(&select(db));
-        }
-        write_header(&mut self.bytes, b'*', words.len());
-        write_words(&mut self.bytes, words);
-        (self.db, self.open) = (db, self.open + 1);
-        self.is_related |= !matches!(kind, Kind::Unrelated(_));
-    }
-
-    fn end_batch(&mut self) {
-        if self.open > 1 && self.is_related {
-            self.bytes.splice(self.complete..self.complete, MULTI.iter().copied());
-            self.bytes.extend_from_slice(EXEC);
-        }
-        (self.complete, self.span.last, self.open, self.is_related) = (self.bytes.len(), self.db, 0, false);
-    }
-
-    /// Calls `feed` with the complete batches, if there are any.
-    fn read(&self, feed: impl FnOnce(&[Segment<'_>], DatabaseSpan)) {
-        let bytes = &self.bytes[..self.complete];
-        match bytes.strip_prefix(MULTI) {
-            Some(rest) => feed(&[Segment::Bytes(MULTI), Segment::Bytes(rest)], self.span),
-            None if bytes.is_empty() => {}
-            None => feed(&[Segment::Bytes(bytes)], self.span),
-        }
-    }
-
-    fn remove_complete(&mut self) {
-        self.bytes.drain(..std::mem::take(&mut self.complete));
-        self.span.first = self.span.last;
-        if self.bytes.capacity() > 4 * KEEP_BYTES {
-            self.bytes.shrink_to(KEEP_BYTES);
+impl Record {
+    fn add_batch(&mut self, parts: &[Segment<'_>], span: DatabaseSpan) {
+        let len: usize = parts.iter().map(|part| part.bytes().len()).sum();
+        self.bytes.reserve(len);
+        parts.iter().for_each(|part| self.bytes.extend_from_slice(part.bytes()));
+        match self.runs.last_mut().filter(|(_, last, _)| last.last == span.first) {
+            Some((_, last, last_len)) => (last.last, *last_len) = (span.last, *last_len + len),
+            None => self.runs.push((0, span, len)),
         }
     }
 }
 
-/// The commands of the open cross-core transaction.
+/// Feeds a record, or all shares of a transaction.
+fn feed_records(records: &[(u16, Record)], feed: Feed<'_>) {
+    let mut runs = SmallVec::<[_; 8]>::new();
+    for (_, Record { bytes, runs: own, .. }) in records {
+        let mut rest = &bytes[..];
+        runs.extend(own.iter().filter_map(|(step, span, len)| Some((*step, *span, rest.split_off(..*len)?))));
+    }
+    runs.sort_by_key(|(step, ..)| *step);
+    let is_transaction = runs.len() > 1 && records.iter().any(|(_, record)| record.is_atomic);
+    for (at, (_, span, bytes)) in runs.iter().enumerate() {
+        let rest = bytes.strip_prefix(MULTI);
+        let parts = [MULTI, rest.unwrap_or(bytes), EXEC].map(Segment::Bytes);
+        let (opens, closes) =
+            (is_transaction && at == 0 || rest.is_some(), is_transaction && at + 1 == runs.len());
+        feed(&parts[usize::from(!opens)..2 + usize::from(closes)], *span);
+    }
+}
+
+/// How far the records of one core have got.
 #[derive(Default)]
-pub struct TransactionCommands(Mutex<Commands>);
+#[repr(align(128))]
+struct Progress {
+    in_stream: AtomicU64,
+    /// The core holds replies for further ones, and must be woken.
+    is_waiting: AtomicBool,
+}
 
-impl TransactionCommands {
-    /// Calls `feed` with the commands as one batch, and removes them.
-    pub fn publish(&self, feed: impl FnOnce(&[Segment<'_>], DatabaseSpan)) {
-        let commands = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        allocator::shared(|| commands.end_batch());
-        commands.read(feed);
-        allocator::shared(|| commands.remove_complete());
+/// The records that the cores of a process have published, and that wait for others.
+pub struct Journals {
+    merge: Mutex<Merge<Record>>,
+    progress: Box<[Progress]>,
+}
+
+impl Journals {
+    pub fn new(cores: usize) -> Journals {
+        Journals {
+            merge: Mutex::new(Merge::new(cores)),
+            progress: (0..cores).map(|_| Progress::default()).collect(),
+        }
     }
 }
 
@@ -116,12 +104,16 @@ pub struct Journal {
     is_on: bool,
     /// The commands that run now are no change of the process.
     pub(super) is_muted: bool,
-    /// The commands that run now belong to a cross-core transaction.
-    pub(super) in_transaction: bool,
+
     /// Keys have changed in a way that no command for one server describes.
     is_broken: bool,
     leaving: Option<Box<Leaving>>,
-    commands: Commands,
+    records: Vec<(Tie, Record)>,
+    /// The share in the transaction that is running.
+    share: Record,
+    /// The number of records that were published, and of those that are known to be in the stream.
+    published: u64,
+    in_stream: u64,
 }
 
 impl Journal {
@@ -157,62 +149,105 @@ impl Journal {
         self.leaving.take_if(|leaving| leaving.slots.is_empty());
     }
 
-    /// Adds a command, unless it concerns only this core.
-    pub(super) fn add<'a>(
-        &mut self,
-        env: &Env,
-        kind: Kind,
-        words: impl ExactSizeIterator<Item = &'a [u8]> + Clone,
-    ) {
+    /// Whether a command concerns more than this core.
+    pub(super) fn takes<'a>(&mut self, words: impl Iterator<Item = &'a [u8]> + Clone) -> bool {
         if let Some(leaving) = &mut self.leaving
             && let [Some(b"DEL" | b"UNLINK" | b"HDEL"), Some(key)] = [0, 1].map(|at| words.clone().nth(at))
             && leaving.slots.contains(key_slot(key))
         {
             leaving.changed.insert(key_slot(key));
-        } else if !self.is_muted {
-            self.add_always(env, kind, words);
+            return false;
+        }
+        !self.is_muted
+    }
+
+    /// Adds a batch that concerns no other core.
+    pub(super) fn add(&mut self, batch: &PropagationBatch) {
+        batch.read(PROCESS_REPLICAS, |parts, span| {
+            let is_plain = |(tie, last): &(Tie, Record)| !matches!(tie, Tie::With(_)) && !last.is_atomic;
+            let (tie, mut record) =
+                self.records.pop_if(|last| is_plain(last)).unwrap_or((Tie::None, Record::default()));
+            allocator::uncounted(|| record.add_batch(parts, span));
+            self.records.push((tie, record));
+        });
+    }
+
+    /// Adds a batch to the share in a transaction.
+    pub(super) fn add_to_share(&mut self, batch: &PropagationBatch) {
+        let (mut bytes, share) = (Reply::default(), &mut self.share);
+        for command in batch.commands_for(PROCESS_REPLICAS) {
+            let (before, span) = (bytes.len(), DatabaseSpan { first: command.db, last: command.db });
+            batch.copy(command, &mut bytes);
+            allocator::uncounted(|| share.runs.push((command.step, span, bytes.len() - before)));
+            share.is_atomic |= !batch.is_independent();
+        }
+        allocator::uncounted(|| bytes.copy_to(&mut share.bytes));
+    }
+
+    /// Ends the share. With a ticket, the other cores wait for it even if it is empty.
+    pub fn seal_share(&mut self, ticket: Option<&Ticket>) {
+        if !self.is_on {
+            allocator::uncounted(|| self.share = Record::default());
+        }
+        if ticket.is_some() || !self.share.runs.is_empty() {
+            let tie = allocator::uncounted(|| ticket.cloned().map_or(Tie::None, Tie::With));
+            // Its steps must not be sorted among later batches.
+            self.share.runs.iter_mut().filter(|_| ticket.is_none()).for_each(|run| run.0 = 0);
+            self.records.push((tie, mem::take(&mut self.share)));
         }
     }
 
-    /// Adds a command for the replicas of the process alone.
-    pub(super) fn add_always<'a>(
-        &mut self,
-        env: &Env,
-        kind: Kind,
-        words: impl ExactSizeIterator<Item = &'a [u8]>,
-    ) {
-        if self.in_transaction {
-            let commands =
-                &mut *env.process().transaction_commands().0.lock().unwrap_or_else(PoisonError::into_inner);
-            allocator::shared(|| commands.add(kind, words));
-        } else {
-            self.commands.add(kind, words);
-        }
-    }
-
-    /// Ends the outermost batch of this core.
-    #[inline]
-    pub(super) fn end_batch(&mut self) {
-        if self.commands.open > 0 {
-            self.commands.end_batch();
-        }
+    /// Has the batches to come follow all that siblings have published, because keys may have come from there. This core is
+    /// done with the tickets up to `number`.
+    pub fn fence(&mut self, number: u64) {
+        self.records.push((Tie::After(number), Record::default()));
     }
 
     /// Whether there is anything to publish.
     #[inline]
     pub fn has_news(&self) -> bool {
-        self.commands.complete > 0 || self.is_broken
+        !self.records.is_empty() || self.is_broken
     }
 
     /// Whether the history has broken since the last call.
     pub fn take_break(&mut self) -> bool {
-        std::mem::take(&mut self.is_broken)
+        mem::take(&mut self.is_broken)
     }
 
-    /// Calls `feed` with the complete batches, and removes them.
-    pub fn publish(&mut self, feed: impl FnOnce(&[Segment<'_>], DatabaseSpan)) {
-        self.commands.read(feed);
-        self.commands.remove_complete();
+    /// Publishes the records of this `core`. Calls `wake` with each core whose replies may leave now.
+    pub fn publish(&mut self, all: &Journals, core: u16, feed: Feed<'_>, mut wake: impl FnMut(u16)) {
+        let mut merge = all.merge.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut emit = |records: &mut [(u16, Record)]| {
+            feed_records(records, feed);
+            for (other, _) in records {
+                let progress = &all.progress[usize::from(*other)];
+                progress.in_stream.fetch_add(1, SeqCst);
+                if progress.is_waiting.swap(false, SeqCst) {
+                    wake(*other);
+                }
+            }
+        };
+        self.published += self.records.len() as u64;
+        let mut counted = 0;
+        for (tie, record) in self.records.drain(..) {
+            let emit = |records: &mut [_]| counted += allocator::measure_allocation(|| emit(records)).1;
+            allocator::uncounted(|| merge.push(core, tie, record, emit));
+        }
+        allocator::add_held_bytes(counted);
+    }
+
+    /// The number of the records of this `core` that are in the stream, and of all that it has published, if these differ.
+    /// A core that `must_wake` is woken when the first number grows.
+    #[inline]
+    pub fn lag(&mut self, all: &Journals, core: u16, must_wake: bool) -> Option<(u64, u64)> {
+        if self.in_stream < self.published {
+            let progress = &all.progress[usize::from(core)];
+            if must_wake && progress.in_stream.load(SeqCst) < self.published {
+                progress.is_waiting.store(true, SeqCst);
+            }
+            self.in_stream = progress.in_stream.load(SeqCst);
+        }
+        (self.in_stream < self.published).then_some((self.in_stream, self.published))
     }
 }
 
@@ -220,42 +255,36 @@ impl Journal {
 mod tests {
     use super::*;
 
-    fn add(commands: &mut Commands, kind: Kind, command: &str) {
-        commands.add(kind, Vec::from_iter(command.split(' ').map(str::as_bytes)).into_iter());
+    fn batch(commands: &[(u64, &str)]) -> PropagationBatch {
+        let mut batch = PropagationBatch::default();
+        for (step, name) in commands {
+            batch.add(0, [Segment::Bytes(name.as_bytes())].into_iter(), PROCESS_REPLICAS, *step);
+        }
+        batch
     }
 
-    /// The words of the complete batches, between the databases in which they begin and end.
-    fn take(commands: &mut Commands) -> String {
-        let mut text = String::new();
-        commands.read(|parts, span| {
-            let resp: String = parts.iter().map(|part| String::from_utf8_lossy(part.bytes())).collect();
-            let words = Vec::from_iter(resp.lines().filter(|line| !line.starts_with(['*', '$'])));
-            text = format!("{}: {} :{}", span.first, words.join(" "), span.last);
-        });
-        commands.remove_complete();
-        text
-    }
-
-    #[test]
-    fn an_open_batch_stays_behind_and_keeps_its_database() {
-        let commands = &mut Commands::default();
-        add(commands, Kind::Write(3), "DEL a");
-        commands.end_batch();
-        add(commands, Kind::Write(3), "DEL b");
-        assert_eq!(take(commands), "3: DEL a :3");
-        assert_eq!(take(commands), "");
-        add(commands, Kind::Message, "PUBLISH c m");
-        add(commands, Kind::Write(5), "DEL c");
-        commands.end_batch();
-        assert_eq!(take(commands), "3: MULTI DEL b PUBLISH c m SELECT 5 DEL c EXEC :5");
+    /// The commands that enter the stream, and the cores that are woken.
+    fn publish(journal: &mut Journal, all: &Journals, core: u16) -> (String, Vec<u16>) {
+        let (mut resp, mut woken) = (String::new(), Vec::new());
+        let feed: Feed<'_> =
+            &mut |parts, _| resp.extend(parts.iter().map(|part| String::from_utf8_lossy(part.bytes())));
+        journal.publish(all, core, feed, |core| woken.push(core));
+        (Vec::from_iter(resp.lines().filter(|line| !line.starts_with(['*', '$']))).join(" "), woken)
     }
 
     #[test]
-    fn keys_that_are_found_expired_need_no_transaction() {
-        let commands = &mut Commands::default();
-        add(commands, Kind::Unrelated(0), "DEL a");
-        add(commands, Kind::Unrelated(0), "DEL b");
-        commands.end_batch();
-        assert_eq!(take(commands), "0: DEL a DEL b :0");
+    fn a_transaction_enters_the_stream_whole_and_in_the_order_of_its_steps() {
+        let (all, ticket) = (&Journals::new(2), Ticket { number: 1, cores: [0, 1][..].into() });
+        let [mut first, mut second] = [(); 2].map(|()| Journal { is_on: true, ..Journal::default() });
+        first.add(&batch(&[(0, "BEFORE")]));
+        first.add_to_share(&batch(&[(1, "A"), (3, "C")]));
+        first.seal_share(Some(&ticket));
+        first.add(&batch(&[(0, "X"), (0, "Y")]));
+        assert_eq!(publish(&mut first, all, 0), ("BEFORE".to_owned(), vec![]));
+        assert_eq!(first.lag(all, 0, true), Some((1, 3)));
+        second.add_to_share(&batch(&[(2, "B")]));
+        second.seal_share(Some(&ticket));
+        assert_eq!(publish(&mut second, all, 1), ("MULTI A B C EXEC MULTI X Y EXEC".to_owned(), vec![0]));
+        assert_eq!(first.lag(all, 0, true), None);
     }
 }

@@ -22,8 +22,9 @@
 //! new target must be added to [`Propagate::update_recording`] and to [`Propagate::feed_targets`]. Each target writes SELECT at the start
 //! of its own stream, and where the database changes.
 //!
-//! `batch` encodes the commands. The targets are higher subjects, so the core feeds them. The replicas of the whole
-//! process are a target with rules of its own: see `journal`.
+//! `batch` encodes the commands, once for all targets. These are higher subjects, so the core feeds them. The batches of a
+//! transaction on several cores are a *share*, which a ticket ties to those of the other cores. `journal` joins the
+//! batches of all cores for the replicas of the whole process.
 
 pub mod batch;
 pub mod journal;
@@ -36,11 +37,13 @@ use commands::Args;
 use commands::table::CommandRef;
 use resp::Segment;
 use scripting::PropagateTo;
+use store::DbIndex;
 
 use crate::keyspace::{Data, delete_command};
+use crate::mesh::gates::Tickets;
 use crate::process::env::Env;
-use crate::propagation::batch::PropagationBatch;
-use crate::propagation::journal::{Journal, Kind};
+use crate::propagation::batch::{AOF, CORE_REPLICAS, PROCESS_REPLICAS, PropagationBatch};
+use crate::propagation::journal::Journal;
 
 /// Everything a core needs to propagate its writes.
 #[derive(Default)]
@@ -50,10 +53,16 @@ pub struct Propagation {
     /// Which targets get the running command. It differs from the default only while a script excludes one
     /// (`redis.set_repl`).
     propagate_to: PropagateTo,
-    /// This core has replicas of its own, or an append-only file. Only they get `batch`.
+    /// This core has replicas of its own, or an append-only file.
     has_own_targets: bool,
     /// The commands for the replicas of the process.
     journal: Journal,
+    /// Set while the commands belong to a share: their place in its transaction.
+    step: Option<u64>,
+    /// The share has commands.
+    has_share: bool,
+    /// The database of the last command. A message goes there, which saves a SELECT.
+    last_db: DbIndex,
 }
 
 impl Propagation {
@@ -82,9 +91,26 @@ impl Propagation {
         &mut self.journal
     }
 
-    /// Sets whether the commands to come belong to a cross-core transaction, and returns whether they did before.
-    pub fn set_in_transaction(&mut self, is_in: bool) -> bool {
-        mem::replace(&mut self.journal.in_transaction, is_in)
+    /// Has the commands to come belong to this step of a transaction on several cores, or to none.
+    #[inline]
+    pub fn set_step(&mut self, step: Option<u64>) {
+        self.step = step;
+    }
+
+    /// Whether the commands belong to such a transaction now.
+    #[inline]
+    pub fn is_sharing(&self) -> bool {
+        self.step.is_some()
+    }
+
+    /// Whether it has delivered commands since the last call.
+    pub fn take_has_share(&mut self) -> bool {
+        mem::take(&mut self.has_share)
+    }
+
+    /// Exchanges the open batch, so that commands can run beside a suspended script.
+    pub fn swap_batch(&mut self, batch: &mut PropagationBatch) {
+        mem::swap(&mut self.batch, batch);
     }
 
     /// Sets whether the commands to come are kept from the replicas of the process, and returns whether they were before.
@@ -96,17 +122,18 @@ impl Propagation {
     #[inline]
     fn add<'a>(
         &mut self,
-        env: &Env,
-        kind: Kind,
+        db: DbIndex,
         words: impl ExactSizeIterator<Item = Segment<'a>> + Clone,
-        targets: PropagateTo,
+        to: PropagateTo,
     ) {
-        if self.journal.is_on() && targets.replicas {
-            probe::mark(Mark::FlushOfCoreBreaksHistory);
-            self.journal.add(env, kind, words.clone().map(|word| word.bytes()));
+        let own = u8::from(to.aof) * AOF + u8::from(to.replicas) * CORE_REPLICAS;
+        let mut targets = if self.has_own_targets { own } else { 0 };
+        if self.journal.is_on() && to.replicas && self.journal.takes(words.clone().map(Segment::bytes)) {
+            targets |= PROCESS_REPLICAS;
         }
-        if let (true, Kind::Write(db) | Kind::Unrelated(db)) = (self.has_own_targets, kind) {
-            self.batch.add(db, words, targets);
+        if targets != 0 {
+            self.last_db = db;
+            self.batch.add(db, words, targets, self.step.unwrap_or(0));
         }
     }
 }
@@ -125,8 +152,8 @@ view! {
 
 impl BatchWriter<'_> {
     fn add(&mut self, words: &[&[u8]]) {
-        let (kind, targets) = (Kind::Write(self.data.keys().selected()), self.propagation.propagate_to);
-        self.propagation.add(self.env, kind, words.iter().copied().map(Segment::Bytes), targets);
+        let (db, targets) = (self.data.keys().selected(), self.propagation.propagate_to);
+        self.propagation.add(db, words.iter().copied().map(Segment::Bytes), targets);
     }
 
     /// Adds the data command `args` to the open batch, according to its effects. If it `is_move`, it brings a key from a
@@ -135,29 +162,31 @@ impl BatchWriter<'_> {
         let (env, db) = (self.env, self.data.keys().selected());
         let delete = delete_command(env.config().keyspace.lazyfree_lazy_expire);
         let (effects, propagation) = (self.data.effects_mut(), &mut *self.propagation);
-        let (kind, targets, journal) = (Kind::Write(db), propagation.propagate_to, &mut propagation.journal);
+        let (is_shared, targets, journal) =
+            (propagation.is_sharing(), propagation.propagate_to, &mut propagation.journal);
         let is_flush = effects.databases.is_some() && env.process().core_count() > 1;
-        if is_flush && !journal.in_transaction && journal.is_on() && targets.replicas {
+        if is_flush && !is_shared && journal.is_on() && targets.replicas {
+            probe::mark(Mark::FlushOfCoreBreaksHistory);
             journal.break_history();
         }
         let was_muted = journal.is_muted;
         // A replica that got the flush of one core would lose the keys of all cores.
-        journal.is_muted |= is_move || is_flush && (env.index() != 0 || !journal.in_transaction);
+        journal.is_muted |= is_move || is_flush && (env.index() != 0 || !is_shared);
         // The expired keys that SCAN or RANDOMKEY found are unrelated, so they need no transaction.
         let is_unrelated = !effects.expired.is_empty() && command.keys.is_empty();
         propagation.batch.note_unrelated(is_unrelated);
         for key in &effects.expired {
-            let (kind, words) = (if is_unrelated { Kind::Unrelated(db) } else { kind }, [delete, &key[..]]);
-            propagation.add(env, kind, words.into_iter().map(Segment::Bytes), PropagateTo::default());
+            let words = [delete, &key[..]];
+            propagation.add(db, words.into_iter().map(Segment::Bytes), PropagateTo::default());
         }
         match effects.propagate.take() {
             Some(commands) => {
                 commands
                     .iter()
-                    .for_each(|words| propagation.add(env, kind, words.iter().map(Segment::Blob), targets));
+                    .for_each(|words| propagation.add(db, words.iter().map(Segment::Blob), targets));
             }
             None if effects.dirty > 0 || effects.databases.is_some() => {
-                propagation.add(env, kind, args.segments(), targets)
+                propagation.add(db, args.segments(), targets)
             }
             None => {}
         }
@@ -167,14 +196,14 @@ impl BatchWriter<'_> {
 
 /// Sends commands to the replicas and the append-only file.
 pub trait Propagate: HasPropagation + HasBatchWriter {
-    /// Hands the commands of the batch to each target. Only this trait calls it.
+    /// Hands the commands of the batch to the targets of this core. Only this trait calls it.
     fn feed_targets(&mut self);
 
     /// Adds what this core has collected to the stream of the process.
     fn publish_journal(&mut self);
 
-    /// Adds the commands of the cross-core transaction to the stream of the process. Only its coordinator may call this.
-    fn publish_transaction(&mut self);
+    /// Ends the share of this core in a transaction.
+    fn seal_share(&mut self, tickets: &Tickets);
 
     /// Turns the recording of commands on if any target takes them, and off otherwise.
     fn update_recording(&mut self);
@@ -188,15 +217,22 @@ pub trait Propagate: HasPropagation + HasBatchWriter {
     /// Ends a batch; the outermost one is sent.
     #[inline(always)]
     fn end_batch(&mut self) {
-        let Propagation { batch, journal, .. } = self.propagation_mut();
-        let is_due = batch.end();
-        if !batch.is_open() {
-            journal.end_batch();
+        if self.propagation_mut().batch.end() {
+            self.deliver_batch();
         }
-        if is_due {
-            self.feed_targets();
-            self.propagation_mut().batch.clear();
+    }
+
+    /// Sends the commands that were collected so far.
+    fn deliver_batch(&mut self) {
+        self.feed_targets();
+        let Propagation { batch, journal, step, has_share, .. } = self.propagation_mut();
+        *has_share |= step.is_some() && batch.has_commands();
+        match step {
+            _ if !journal.is_on() => {}
+            Some(_) => journal.add_to_share(batch),
+            None => journal.add(batch),
         }
+        batch.clear();
     }
 
     /// Whether a batch is open, so that the running command is part of something larger: EXEC or a script.
@@ -222,12 +258,13 @@ pub trait Propagate: HasPropagation + HasBatchWriter {
         self.propagation_mut().mute_journal(was_muted);
     }
 
-    /// The same, but only for the replicas of the process.
-    fn propagate_to_process(&mut self, kind: Kind, words: &[&[u8]]) {
+    /// The same, but only for the replicas of the process. A message has no database.
+    fn propagate_to_process(&mut self, db: Option<DbIndex>, words: &[&[u8]]) {
         if self.propagation().journal.is_on() && self.propagation_targets().replicas {
             self.begin_batch();
-            let BatchWriter { env, propagation, .. } = self.batch_writer();
-            propagation.journal.add_always(env, kind, words.iter().copied());
+            let Propagation { batch, step, last_db, .. } = self.propagation_mut();
+            let words = words.iter().copied().map(Segment::Bytes);
+            batch.add(db.unwrap_or(*last_db), words, PROCESS_REPLICAS, step.unwrap_or(0));
             self.end_batch();
         }
     }
@@ -237,18 +274,21 @@ pub trait Propagate: HasPropagation + HasBatchWriter {
         let keys = self.batch_writer().data.keys();
         if let (db, Some(at_ms)) = (keys.selected(), keys.get(slot, key).and_then(|entry| entry.expire_at()))
         {
-            self.propagate_to_process(Kind::Write(db), &[b"PEXPIREAT", key, at_ms.to_string().as_bytes()]);
+            self.propagate_to_process(Some(db), &[b"PEXPIREAT", key, at_ms.to_string().as_bytes()]);
         }
     }
 
     /// Adds commands to the open batch that give `key` of the selected database its present value, or delete it.
     fn propagate_value(&mut self, key: &[u8]) {
         debug_assert!(self.in_batch(), "only the end of a batch sends these commands");
-        let BatchWriter { env, data, propagation } = self.batch_writer();
+        let BatchWriter { data, propagation, .. } = self.batch_writer();
         let Some(entry) = data.keys().get(key_slot(key), key) else { return self.propagate(&[b"DEL", key]) };
         let (db, targets) = (data.keys().selected(), propagation.propagate_to);
+        if !propagation.has_own_targets && propagation.journal.is_muted {
+            return;
+        }
         commands::propagate_value(entry, |words| {
-            propagation.add(env, Kind::Write(db), words.iter().copied().map(Segment::Bytes), targets);
+            propagation.add(db, words.iter().copied().map(Segment::Bytes), targets);
         });
     }
 

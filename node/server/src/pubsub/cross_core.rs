@@ -49,20 +49,23 @@ pub(super) fn publish_part(host: &mut impl Publish, kind: Kind, channel: &[u8], 
 
 /// Sends a message to the nodes outside this process that must get it, and to the replicas of the ingress.
 pub fn publish_to_peers(host: &mut impl Publish, kind: Kind, channel: &[u8], message: &[u8]) {
-    host.publisher().cluster.publish(channel, message, kind == Kind::Shard);
+    host.publisher().publish_on_bus(kind, channel, message);
     host.apply_cluster_effects();
     host.publish_to_replicas(&[if kind == Kind::Shard { b"SPUBLISH" } else { b"PUBLISH" }, channel, message]);
 }
 
 impl Publisher<'_> {
+    /// Has the cluster state machine send a message to other nodes, with its next effects.
+    pub fn publish_on_bus(&mut self, kind: Kind, channel: &[u8], message: &[u8]) {
+        self.cluster.publish(channel, message, kind == Kind::Shard);
+    }
+
     /// Sends a message to the other cores that must get it.
     pub fn publish_to_siblings(&mut self, kind: Kind, channel: &[u8], message: &Bytes) {
         if self.mesh.cores() == 1 {
             return;
         }
-        for core in
-            self.mesh.siblings().filter(|core| self.env.process().directory(*core).may_receive(channel))
-        {
+        for core in self.env.process().subscribers(channel).filter(|core| *core != self.env.index()) {
             let Some(audience) = self.audience_at(core, kind) else { continue };
             self.mesh.send(core, || published(kind, channel, message, audience));
         }

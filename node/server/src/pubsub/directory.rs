@@ -5,7 +5,7 @@
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::SeqCst;
 
-use base::key_slot;
+use base::{Slot, key_slot};
 
 use crate::pubsub::Kind;
 
@@ -43,8 +43,8 @@ impl Directory {
         self.counter(kind, name).fetch_sub(1, SeqCst);
     }
 
-    /// Whether a message to `channel` may have a subscriber on this core.
-    pub fn may_receive(&self, channel: &[u8]) -> bool {
-        self.patterns.load(SeqCst) > 0 || self.counter(Kind::Channel, channel).load(SeqCst) > 0
+    /// Whether a message to a channel of this `slot` may have a subscriber on this core.
+    pub fn may_receive(&self, slot: Slot) -> bool {
+        self.patterns.load(SeqCst) > 0 || self.channels[slot.index() % COUNTERS].load(SeqCst) > 0
     }
 }

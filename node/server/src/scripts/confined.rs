@@ -1,31 +1,75 @@
-//! Scripts of the ingress that need nothing but the core of their key, and so take no lock.
+//! Which cores a script of the ingress needs.
 //!
-//! A script that has written cannot be undone, so it must be known beforehand that it will not ask for another core. Its
-//! text proves that if every key of every command that it calls is an element of KEYS (`scripting::outline`). Such a
-//! *confined* script also ends soon. It is never suspended, so no cross-core transaction can find it half done.
+//! A script that has written cannot be undone, so that must be known beforehand. Its text proves it if every key of every
+//! command that it calls is an element of KEYS (`scripting::outline`).
 
 use std::rc::Rc;
 
+use base::key_slot;
 use commands::Args;
 use commands::table::{CommandRef, Run, ServerCommand};
+use config::{Config, ParallelScripts};
 use scripting::Script;
 
 use crate::scripts::Scripting;
-use crate::scripts::summary::Summary;
+use crate::scripts::prepare::Code;
+use crate::scripts::reach::has_tag;
+use crate::scripts::summary::{Source, Summary};
+
+/// What is known of the keys of a call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ScriptKeys {
+    /// It uses only those that it declares, and ends soon. It is never suspended, so it runs like a command.
+    Confined,
+    /// It uses only those that it declares. A function is never more than that: another core may have another version.
+    Declared,
+    /// Those that it declares share a hash tag, and `ingress-parallel-scripts` expects the others to have it too.
+    Tagged,
+    Unknown,
+}
 
 impl Scripting {
-    /// The script that this call runs, if this core knows it, it is confined, and the call has one key. With more, MIGRATE
-    /// could have left them on two cores.
-    pub fn confined_script(&self, command: CommandRef, args: &Args<'_>) -> Option<Rc<Script>> {
-        let script = match command.run {
-            _ if args.get(2).is_none_or(|keys| *keys != b"1") => None,
-            Run::Server(ServerCommand::Eval | ServerCommand::EvalRo) => self.engine.script_of_body(args[1]),
-            Run::Server(ServerCommand::Evalsha | ServerCommand::EvalshaRo) => {
-                self.engine.script_of_sha(args[1])
+    fn known_code(&self, command: CommandRef, args: &Args<'_>) -> Option<Code> {
+        match command.run {
+            Run::Server(ServerCommand::Eval | ServerCommand::EvalRo) => {
+                self.engine.script_of_body(args[1]).map(Code::Script)
             }
-            _ => None,
-        };
-        script.filter(|script| Summary::of(&script.text).is_confined)
+            Run::Server(ServerCommand::Evalsha | ServerCommand::EvalshaRo) => {
+                self.engine.script_of_sha(args[1]).map(Code::Script)
+            }
+            _ => self.engine.find_function(args[1]).map(Code::Function),
+        }
+    }
+
+    /// What this core knows of the keys of a call.
+    pub fn keys_of(&self, config: &Config, command: CommandRef, args: &Args<'_>) -> ScriptKeys {
+        let Some(code) = self.known_code(command, args) else { return ScriptKeys::Unknown };
+        let (summary, config) = (Summary::of(code.text()), &config.ringmaster);
+        // The reply of a script that leaves its slot would not wait for the synchronous replicas of the other cores.
+        let expects_tag =
+            config.ingress_parallel_scripts == ParallelScripts::Tagged && !config.synchronous_replication;
+        match code {
+            _ if !summary.stays_with_keys || args[2] == b"0" => ScriptKeys::Unknown,
+            Code::Script(_) if summary.declares_keys && summary.ends_soon => ScriptKeys::Confined,
+            _ if summary.declares_keys => ScriptKeys::Declared,
+            _ if expects_tag && !self.strays.contains(code.name()) && has_one_tag(summary, args) => {
+                ScriptKeys::Tagged
+            }
+            _ => ScriptKeys::Unknown,
+        }
+    }
+
+    /// The script of a call that runs as a confined one.
+    pub fn confined_script(
+        &self,
+        config: &Config,
+        command: CommandRef,
+        args: &Args<'_>,
+    ) -> Option<Rc<Script>> {
+        let Code::Script(script) = self.known_code(command, args)? else { return None };
+        let Summary { ends_soon, stays_with_keys, declares_keys, .. } = *Summary::of(&script.text);
+        let is_proof_used = config.ringmaster.ingress_parallel_scripts != ParallelScripts::Yes;
+        (is_proof_used && ends_soon && stays_with_keys && declares_keys).then_some(script)
     }
 
     /// Loads a script that a sibling has sent along with its SHA-1, unless this core has it.
@@ -35,6 +79,22 @@ impl Scripting {
             let _ = self.engine.load_script(body, false);
         }
     }
+}
+
+/// Whether all keys that a call or the text of its script names have one hash tag.
+fn has_one_tag(summary: &Summary, args: &Args<'_>) -> bool {
+    let count = resp::parse_integer(args[2]).and_then(|count| usize::try_from(count).ok());
+    let Some((keys @ [first, ..], rest)) = count.and_then(|count| args[3..].split_at_checked(count)) else {
+        return false;
+    };
+    let named = summary.keys.iter().filter_map(|(source, _)| match source {
+        Source::Literal(key) => Some(&key[..]),
+        // An empty argument stands for a key that this call does not need.
+        Source::Element(number) => rest.get(*number as usize - 1).copied().filter(|key| !key.is_empty()),
+        _ => None,
+    });
+    let slot = key_slot(first);
+    keys.iter().copied().chain(named).all(|key| has_tag(key) && key_slot(key) == slot)
 }
 
 #[cfg(test)]
@@ -67,9 +127,11 @@ mod tests {
             let is_confined = |keys: &[u8]| {
                 let words: [&[u8]; 5] = [b"EVAL", body.as_bytes(), keys, b"a", b"b"];
                 let args = &Args::new(&words);
-                core.scripting.confined_script(CommandRef::resolve(args).unwrap(), args).is_some()
+                core.scripting
+                    .confined_script(core.env.config(), CommandRef::resolve(args).unwrap(), args)
+                    .is_some()
             };
-            assert_eq!((is_confined(b"1"), is_confined(b"2")), (expected, false), "{body}");
+            assert_eq!((is_confined(b"1"), is_confined(b"2")), (expected, expected), "{body}");
         }
     }
 }

@@ -11,7 +11,9 @@ use scripting::{Answer, Call, Finished, LogLevel, Step};
 use crate::command::Obstacle;
 use crate::scripts::nested::{run_nested, script_may_run};
 use crate::scripts::running::Continuation;
-use crate::scripts::{RunScripts, RunningScript, ScriptCalls, ScriptKind, Scripting, SuspendedScript};
+use crate::scripts::{
+    RunScripts, RunningScript, ScriptCalls, ScriptKind, Scripting, SuspendedScript, end_reservation,
+};
 
 /// The error raised in a script that is killed.
 const KILLED: &str = "ERR Script killed by user with SCRIPT KILL...";
@@ -49,7 +51,7 @@ pub fn drive_script(
     let threshold_ms = u64::try_from(host.env().config().limits.busy_reply_threshold).unwrap_or(0);
     let limit_ns = match threshold_ms {
         0 => u64::MAX,
-        _ if host.scripting().running().is_some_and(|running| running.caller.is_confined) => u64::MAX,
+        _ if host.scripting().running().is_some_and(|running| running.is_confined) => u64::MAX,
         ms => ms.saturating_mul(NANOSECONDS_A_MILLISECOND),
     };
     match run_steps(host, step, TimeLimit::new(limit_ns)) {
@@ -114,7 +116,7 @@ fn answer_permission(host: &mut impl RunScripts, call: &Call) -> Option<bool> {
 
 /// Counts the errors of a completed script, appends its reply, and ends its propagation batch.
 pub fn end_script(host: &mut impl RunScripts, finished: Finished, reply: &mut Reply) {
-    if host.coordinator().has_lock() {
+    if host.coordinator().has_all() {
         let ScriptCalls { telemetry, scripting, .. } = host.script_calls();
         let running = scripting.running().filter(|running| running.is_cross_core);
         running.inspect(|running| telemetry.count_locked_script(&running.name, running.started.elapsed_ns()));
@@ -124,6 +126,7 @@ pub fn end_script(host: &mut impl RunScripts, finished: Finished, reply: &mut Re
     host.scripting_mut().engine.recycle(finished);
     host.scripting_mut().finish();
     host.end_batch();
+    end_reservation(host);
 }
 
 fn log_slow_script(scripting: &Scripting) {

@@ -7,7 +7,7 @@
 //! - `prepare` finds and starts a script, `drive` answers its steps, and `nested` checks and runs its commands.
 //! - `running`: the state of one script. `resume`: a script that was suspended.
 //! - `summary`: which keys the text of a script shows. `reach`: which slots a request can use, and `confined`: which
-//!   scripts of the ingress need only the core of their key.
+//!   cores a script of the ingress needs. `leave`: a script that needs more than was expected.
 //! - `libraries`: loading functions. `internal_client`: the client of server commands that have no connection.
 //!
 //! A script that exceeds `busy-reply-threshold` is suspended, so that the event loop goes on. Each iteration resumes it
@@ -29,6 +29,7 @@ mod drive;
 pub mod handlers;
 pub mod info;
 mod internal_client;
+mod leave;
 mod libraries;
 mod nested;
 mod prepare;
@@ -40,6 +41,7 @@ mod summary;
 mod tests;
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
@@ -68,7 +70,9 @@ use crate::process::{REDIS_VERSION, random_u64};
 use crate::propagation::{Propagate, Propagation};
 use crate::pubsub::monitor::FeedMonitors;
 use crate::scheduler::tasks::Spawn;
+pub use crate::scripts::confined::ScriptKeys;
 pub use crate::scripts::internal_client::{HasInternalClient, with_internal_client};
+pub use crate::scripts::leave::end_reservation;
 pub use crate::scripts::prepare::run_script;
 pub use crate::scripts::reach::Reach;
 pub use crate::scripts::resume::{DEMOTED, ResumeScripts, end_killed_script, run_slice, set_siblings_busy};
@@ -128,6 +132,12 @@ pub struct Scripting {
     request_writes: bool,
     /// What TIME returns until the script is suspended, in unix microseconds.
     frozen_us: Option<u64>,
+    /// The slot that the gate keeps for the current script; see `ingress::slot_scripts`.
+    reserved_slot: Option<Slot>,
+    /// The scripts and functions that have left such a slot.
+    strays: BTreeSet<Rc<str>>,
+    /// The engine that takes over when the current script has ended; see `leave`.
+    successor: Option<Engine>,
 }
 
 part!(pub trait HasScripts { fn scripting / scripting_mut -> Scripting });
@@ -215,7 +225,15 @@ impl Scripting {
             allows_denied_commands: false,
             request_writes: false,
             frozen_us: None,
+            reserved_slot: None,
+            strays: BTreeSet::new(),
+            successor: None,
         }
+    }
+
+    /// Notes the slot that the gate keeps for the next script.
+    pub fn set_reserved_slot(&mut self, slot: Slot) {
+        self.reserved_slot = Some(slot);
     }
 
     /// Applies `lua-memory-limit`.
@@ -390,6 +408,9 @@ impl Scripting {
     fn finish(&mut self) {
         self.running = None;
         self.frozen_us = None;
+        if let Some(successor) = self.successor.take() {
+            self.engine = successor;
+        }
     }
 
     /// Keeps the rest of a transaction with its suspended script.

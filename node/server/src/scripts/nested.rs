@@ -15,6 +15,7 @@ use crate::cluster_node::route::{KeySlots, OnReplicas, Route, RouteFlags};
 use crate::command::{Demand, Obstacle};
 use crate::keyspace::{KeyReader, presence_of};
 use crate::pubsub::monitor;
+use crate::scripts::leave::follow_command;
 use crate::scripts::{RunScripts, ScriptCalls, with_internal_client};
 
 pub const DENIED: Error = Error::new("ERR This Redis command is not allowed from script");
@@ -104,6 +105,7 @@ fn check_nested(
         let (session, user, db) = (running.caller.context.session, running.user.clone(), running.db);
         permissions::permit_in_script(host, session, user, db, command, args)?;
     }
+    follow_command(host, command, args)?;
     let Some(running) = host.scripting().running() else { return Err(DENIED) };
     if running.is_read_only && command.flags & (table::WRITE | table::MAY_REPLICATE) != 0 {
         return Err(READ_ONLY);

@@ -7,7 +7,8 @@ use std::rc::Rc;
 use base::key_slot;
 use bytes::Bytes;
 use commands::table::{CommandRef, Flags as CommandFlags, Run, ServerCommand};
-use commands::{Args, CommandResult, Error, table};
+use commands::{Args, CommandResult, Error, Origin, table};
+use config::ParallelScripts;
 use resp::Reply;
 use scripting::{Flags, Function, Script, Step, Text};
 
@@ -62,7 +63,7 @@ impl Code {
         }
     }
 
-    fn name(&self) -> &Rc<str> {
+    pub(super) fn name(&self) -> &Rc<str> {
         match self {
             Code::Script(script) => &script.sha,
             Code::Function(function) => &function.name,
@@ -88,6 +89,15 @@ pub fn run_script(
     if host.scripting().engine.is_running() {
         return Err(DENIED);
     }
+    // The ingress has sent it here for what is known of its keys.
+    let is_on_slot = caller.context.origin == Origin::Ingress
+        && !host.coordinator().is_open()
+        && (caller.is_confined
+            || host.env().config().ringmaster.ingress_parallel_scripts != ParallelScripts::Yes);
+    if !is_on_slot && !host.coordinator().has_lock() {
+        // It may be suspended, with any slot half written.
+        host.close_gate();
+    }
     let (code, keys) = find_code(host, command, args).map_err(|error| {
         if error == NO_FUNCTION && host.may_lack_functions() { NO_FUNCTION_YET } else { error }
     })?;
@@ -95,18 +105,15 @@ pub fn run_script(
     if is_alone {
         host.scripting_mut().begin_request(false);
     }
-    check_flags(host, code.flags(), is_read_only, caller.is_confined)?;
+    check_flags(host, code.flags(), is_read_only, is_on_slot)?;
     // A cross-core transaction follows its keys, and EXEC has been checked as a whole.
     let meets_open_slots = host.script_calls().cluster.has_open_slots() && !host.coordinator().is_open();
     if meets_open_slots && is_alone {
         Reach::of_command(host, command, args).check_open_slots(host.script_calls().cluster, &[])?;
     }
-    if !caller.is_confined && !host.coordinator().has_lock() {
-        // It may be suspended.
-        host.close_gate();
-    }
     let (name, slot) = (code.name().clone(), (keys > 0).then(|| key_slot(args[3])));
     let mut running = RunningScript::new(origin, name, code.flags(), is_read_only, caller, slot);
+    running.is_confined = is_on_slot && host.scripting().reserved_slot.is_none();
     running.is_cross_core = host.coordinator().is_open();
     let (keys, rest) = args[3..].split_at(keys);
     if meets_open_slots {
@@ -151,7 +158,7 @@ fn find_script(
 
 /// Within a cross-core transaction: loads a script that EVAL has brought to another core.
 fn fetch_script(host: &mut (impl Coordinate + HasScripts), sha: &[u8]) -> Option<Rc<Script>> {
-    let cores = host.coordinator().has_lock().then(|| host.all_cores())?;
+    let cores = host.coordinator().has_lock().then(|| host.claimed_cores())?;
     let bodies = host.on_cores(&cores, |core| {
         let script = core.scripting().engine.script_of_sha(sha);
         Parcel::new(|| script.as_ref().map(|script| script.body.to_vec()))
@@ -165,10 +172,10 @@ fn check_flags(
     host: &impl RunScripts,
     flags: Option<Flags>,
     is_read_only: bool,
-    is_confined: bool,
+    is_on_slot: bool,
 ) -> CommandResult {
     let Some(flags) = flags else { return Ok(()) };
-    if flags.has(Flags::NO_CLUSTER) && !host.coordinator().is_open() && !is_confined {
+    if flags.has(Flags::NO_CLUSTER) && !host.coordinator().is_open() && !is_on_slot {
         return Err(NOT_IN_CLUSTER);
     }
     if !flags.has(Flags::NO_WRITES) && is_read_only {

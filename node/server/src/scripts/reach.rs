@@ -39,7 +39,7 @@ pub struct Reach {
     is_assumed: bool,
 }
 
-fn has_tag(key: &[u8]) -> bool {
+pub(super) fn has_tag(key: &[u8]) -> bool {
     hash_tag(key).len() < key.len()
 }
 

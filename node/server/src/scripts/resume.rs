@@ -60,13 +60,18 @@ pub fn run_slice(host: &mut impl ResumeScripts) {
         Continuation::Answer(answer) => host.scripting_mut().engine.resume(answer),
         Continuation::Retry(step) => step,
     };
-    match run_steps(host, step, TimeLimit::new(SLICE.as_nanos() as u64)) {
+    let outcome = run_steps(host, step, TimeLimit::new(SLICE.as_nanos() as u64));
+    if !is_cross_core && host.coordinator().is_open() {
+        // It has left its slot.
+        set_siblings_busy(host, host.scripting().running_kind());
+    }
+    let is_cross_core = host.coordinator().is_open();
+    match outcome {
         Err(next) => host.scripting_mut().suspend(SuspendedScript { next, command, args, proto, rest }),
         Ok(finished) => {
             let mut reply = Reply::new(proto);
             end_script(host, finished, &mut reply);
-            let cores =
-                if is_cross_core { host.all_cores() } else { [host.env().index()].into_iter().collect() };
+            let cores = host.claimed_cores();
             let demotions = host.on_cores(&cores, |host| host.scripting().demotion);
             let demotion = demotions.into_iter().max().unwrap_or(Demotion::None);
             let mut calls = host.script_calls();
@@ -98,5 +103,7 @@ pub fn run_slice(host: &mut impl ResumeScripts) {
 
 /// Tells the siblings that a script of this core's cross-core transaction is suspended, or has ended.
 pub fn set_siblings_busy(host: &mut (impl Coordinate + HasScripts), script: Option<ScriptKind>) {
-    host.on_cores(&host.sibling_cores(), |host| host.scripting_mut().set_suspended_at_sibling(script));
+    let mut siblings = host.claimed_cores();
+    siblings.retain(|core| *core != host.env().index());
+    host.on_cores(&siblings, |host| host.scripting_mut().set_suspended_at_sibling(script));
 }

@@ -32,6 +32,8 @@ pub struct RunningScript {
     pub(super) db: DbIndex,
     /// It is part of a cross-core transaction, so it may use the keys of all cores.
     pub(super) is_cross_core: bool,
+    /// It is never suspended; see `scripts::confined`.
+    pub(super) is_confined: bool,
     /// It may not write.
     pub(super) is_read_only: bool,
     /// It may write while memory exceeds `maxmemory`.
@@ -68,6 +70,7 @@ impl RunningScript {
             routed_keys: BTreeSet::new(),
             db: caller.context.db,
             is_cross_core: false,
+            is_confined: false,
             is_read_only: is_read_only || has(Flags::NO_WRITES),
             allows_oom: has(Flags::ALLOW_OOM),
             allows_cross_slot: flags.is_none() || has(Flags::ALLOW_CROSS_SLOT),
@@ -97,7 +100,7 @@ pub struct Caller {
     pub context: ExecContext,
     /// The caller's routing flags, such as READONLY.
     pub route_flags: RouteFlags,
-    /// The script runs without the lock because it is confined; see `scripts::confined`.
+    /// A sibling has sent the script as a confined one.
     pub is_confined: bool,
 }
 

@@ -40,8 +40,11 @@ impl Usage {
 /// What holds for every call of a script.
 pub(super) struct Summary {
     pub(super) keys: BTreeSet<(Source, Usage)>,
-    /// See `scripts::confined`.
-    pub(super) is_confined: bool,
+    pub(super) ends_soon: bool,
+    /// It names no command that needs more than its keys.
+    pub(super) stays_with_keys: bool,
+    /// All its keys are elements of KEYS.
+    pub(super) declares_keys: bool,
 }
 
 impl Summary {
@@ -49,9 +52,10 @@ impl Summary {
         text.summary(|outline| {
             let unknown = || Outline { calls: vec![vec![Argument::Unknowns]], ends_soon: false };
             let Outline { calls, ends_soon } = outline.unwrap_or_else(unknown);
-            let mut summary = Summary { keys: BTreeSet::new(), is_confined: ends_soon };
+            let mut summary =
+                Summary { keys: BTreeSet::new(), ends_soon, stays_with_keys: true, declares_keys: false };
             calls.iter().for_each(|call| summary.add(call));
-            summary.is_confined &=
+            summary.declares_keys =
                 summary.keys.iter().all(|(source, _)| matches!(source, Source::Declared(_)));
             summary
         })
@@ -62,7 +66,7 @@ impl Summary {
             return self.keys.extend([(Source::Unknown, Usage::UNKNOWN)]);
         };
         let command = table::find_called(name);
-        self.is_confined &= command.is_some_and(stays_with_its_keys);
+        self.stays_with_keys &= command.is_some_and(stays_with_its_keys);
         let Some(command) = command else { return };
         if command.is_on_all_keys() && command.has(table::WRITE) {
             self.keys

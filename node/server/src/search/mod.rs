@@ -64,7 +64,7 @@ fn slots_answered(cluster: &Cluster) -> Option<usize> {
 /// They are not all keys of the cluster.
 fn answering_cores(host: &mut impl UseIndexes) -> Result<Cores, Error> {
     let cores = host.all_cores();
-    if cores.len() > 1 && !host.coordinator().has_lock() {
+    if cores.len() > 1 && !host.coordinator().has_all() {
         return Err(NEEDS_INGRESS);
     }
     // Settling wakes the threads of all cores, which costs more than a small search.

@@ -17,21 +17,24 @@ pub enum Way {
     Local,
     /// On one sibling.
     Forwarded,
-    /// On several cores, for each key separately.
-    Split,
+
     /// On several cores, in the order of their queues.
     Queued,
-    /// Under the coordinator lock.
+    /// Under the coordinator lock on the cores of its keys.
+    Held,
+    /// Under the coordinator lock on the whole process.
     Locked,
 }
 
 /// The label and the INFO field of each [`Way`].
-const WAYS: [(&str, &str); 5] = [
+const WAYS: [(&str, &str); 6] = [
     ("local", "ringmaster_ingress_requests_local"),
     ("forwarded", "ringmaster_ingress_requests_forwarded"),
-    ("split", "ringmaster_ingress_requests_split"),
     ("queued", "ringmaster_ingress_requests_queued"),
+    ("held", "ringmaster_ingress_requests_held"),
     ("locked", "ringmaster_ingress_requests_locked"),
+    // No request runs this way any more. Dashboards may still ask for it.
+    ("split", "ringmaster_ingress_requests_split"),
 ];
 
 /// How often, and for how many nanoseconds.

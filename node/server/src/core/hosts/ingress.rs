@@ -1,5 +1,7 @@
 //! What the core does for `coordinator` and `ingress`.
 
+use std::sync::atomic::Ordering::SeqCst;
+
 use commands::table::CommandRef;
 use commands::{Args, CommandResult, Error};
 use resp::Reply;
@@ -8,7 +10,7 @@ use crate::admin::report::{CoreReport, ReportRequest};
 use crate::blocking::Unblock;
 use crate::client::exec_context::ExecContext;
 use crate::client::permissions::update_users;
-use crate::coordinator::{Coordinate, Share};
+use crate::coordinator::{Coordinate, CoreSet, Share};
 use crate::core::Core;
 use crate::ingress::import::{ApplyImport, ImportFiles, ShareFunctions};
 use crate::ingress::{CollectReports, FanOut, LocateKeys, RunAcrossCores, RunForwarded, RunRequests};
@@ -19,7 +21,8 @@ use crate::{blocking, eviction, ingress, migration, replication, scripts};
 
 impl Coordinate for Core {
     fn busy_script_error(&self) -> Option<Error> {
-        self.scripting.is_busy().then(|| self.scripting.busy())
+        let is_lock_busy = self.env.process().suspended_scripts().load(SeqCst) > 0;
+        (self.scripting.is_busy() || is_lock_busy).then(|| self.scripting.busy())
     }
 
     fn prepare_for_job(&mut self, is_first: bool) -> bool {
@@ -34,12 +37,13 @@ impl Coordinate for Core {
         !self.replication.is_replica() && !self.scripting.is_suspended()
     }
 
-    fn aof_share(&self) -> Option<Share> {
-        (!self.aof.is_settled()).then(|| Share { has_writes: self.aof.has_share() })
+    fn take_share(&mut self) -> Share {
+        let (has_writes, awaits_aof) = (self.propagation.take_has_share(), !self.aof.is_settled());
+        Share { has_writes, awaits_aof, awaits_stream: self.journal_lags() }
     }
 
-    fn seal_aof_share(&mut self, ticket: &::replication::Ticket) {
-        self.aof.seal_share(Some(ticket));
+    fn cores_of_waiter(&mut self) -> CoreSet {
+        self.blocked.cores_of_next(&self.cluster).unwrap_or(CoreSet::ALL)
     }
 
     fn serve_local_waiters(&mut self) -> bool {
@@ -47,9 +51,7 @@ impl Coordinate for Core {
     }
 
     fn serve_cross_core_waiter(&mut self, core: u16) {
-        if let Some(session) = Coordinate::on_core(self, core, |core| core.blocked.take_due()) {
-            ingress::rerun_cross_core_wait(self, session);
-        }
+        ingress::rerun_cross_core_wait(self, core);
     }
 }
 

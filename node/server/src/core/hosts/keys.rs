@@ -2,6 +2,7 @@
 
 use std::mem;
 
+use ::replication::Ticket;
 use base::{Slot, key_slot};
 use commands::Error;
 use resp::Reply;
@@ -14,9 +15,11 @@ use crate::eviction::EvictionHost;
 use crate::ingress::HasAnswerer;
 use crate::keyspace::expiry::ExpiryHost;
 use crate::keyspace::{BulkChange, ChangeKeys, KeyEvents};
+use crate::mesh::gates::Tickets;
+use crate::mesh::message::Message;
 use crate::process::session::SessionId;
 use crate::propagation::Propagate;
-use crate::propagation::journal::Kind;
+use crate::propagation::batch::{AOF, CORE_REPLICAS};
 use crate::pubsub::{HasPublisher, Publish};
 use crate::tracking::HasInvalidator;
 use crate::{migration, replication};
@@ -35,36 +38,41 @@ impl ExpiryHost for Core {
 
 impl Propagate for Core {
     fn feed_targets(&mut self) {
-        let (batch, mut own) = (self.propagation.batch(), None);
-        let parts = batch.commands_for(|targets| targets.replicas, &mut own);
-        if !parts.is_empty() {
-            self.replication.feed(&parts, batch.span());
+        // MIGRATE may have brought the key, or its source may have just deleted it.
+        if self.cluster.has_open_slots() && !self.propagation.is_sharing() {
+            self.fence_journal();
+        }
+        let batch = self.propagation.batch();
+        batch.read(CORE_REPLICAS, |parts, span| {
+            self.replication.feed(parts, span);
             let bytes: usize = parts.iter().map(|part| part.bytes().len()).sum();
             self.telemetry.bill_replicated_bytes(bytes * self.replication.replicas().len());
-        }
+        });
         if self.aof.is_recording() {
-            let mut own = None;
-            let parts = batch.commands_for(|targets| targets.aof, &mut own);
             let now_s =
                 self.env.config().persistence.aof_timestamp_enabled.then_some(self.env.now_ms() / 1000);
-            if !parts.is_empty() {
-                self.aof.append(&parts, batch.span(), now_s, self.coordinator.in_transaction());
-            }
+            batch.read(AOF, |parts, span| self.aof.append(parts, span, now_s, self.propagation.is_sharing()));
         }
     }
 
     #[inline]
     fn publish_journal(&mut self) {
         if self.propagation.journal().has_news() {
-            self.replication.publish_journal(self.propagation.journal_mut());
+            let wake = |core| self.mesh.send(core, || Message::ShareStored);
+            self.replication.publish_journal(
+                self.propagation.journal_mut(),
+                self.env.process().journals(),
+                wake,
+            );
         }
     }
 
-    #[inline]
-    fn publish_transaction(&mut self) {
-        if self.propagation.journal().is_on() {
-            self.replication.publish_transaction(self.env.process().transaction_commands());
-        }
+    fn seal_share(&mut self, tickets: &Tickets) {
+        let has_share = |ticket: &&Ticket| ticket.cores.contains(&self.env.index());
+        self.aof.seal_share(tickets.aof.as_ref().filter(has_share));
+        self.propagation.journal_mut().seal_share(tickets.stream.as_ref().filter(has_share));
+        self.propagation.take_has_share();
+        self.propagation.set_step(None);
     }
 
     fn update_recording(&mut self) {
@@ -79,7 +87,7 @@ impl Propagate for Core {
 
 impl Publish for Core {
     fn publish_to_replicas(&mut self, words: &[&[u8]]) {
-        self.propagate_to_process(Kind::Message, words);
+        self.propagate_to_process(None, words);
     }
 }
 

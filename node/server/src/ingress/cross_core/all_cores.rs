@@ -17,10 +17,9 @@ use crate::coordinator::{Coordinate, Cores};
 use crate::ingress::cross_core::copies::without_copies;
 use crate::ingress::cross_core::keys::{Outcome, Request, run_as_job};
 use crate::ingress::cross_core::{LocateKeys, RunAcrossCores};
-use crate::ingress::fan_out::{
-    CollectReports, FanOut, Plan, plan_of, publish_once, reply_merge, run_server_part,
-};
+use crate::ingress::fan_out::{CollectReports, FanOut, Plan, plan_of, reply_merge, run_server_part};
 use crate::mesh::sized_message::Parcel;
+use crate::pubsub;
 use crate::scripts::{HasInternalClient, with_internal_client};
 
 /// Runs a command on whole databases.
@@ -127,18 +126,23 @@ fn run_parts<H: FanOut + LocateKeys + HasInternalClient>(
     let run = |core: &mut H, client: &mut Client| {
         run_server_part(core, client, kind, command, &Args::new(words), (context.session, 0))
     };
-    let mut cores = host.all_cores();
+    let (own, mut cores) = (host.env().index(), host.claimed_cores());
+    if kind == ServerCommand::Publish {
+        let subscribers = Cores::from_iter(host.env().process().subscribers(words[1]));
+        cores.retain(|core| *core == own || subscribers.contains(core));
+    }
+    let mut merged = None;
     let mut whole = PartialReply::new(merge, cores.len());
     if command.has_rule(table::SNAPSHOT) {
         host.settle_moving_slots(&cores);
     } else {
         // This part may concern the client itself, as CLIENT KILL does.
-        cores = host.sibling_cores();
+        cores.retain(|core| *core != own);
         let earlier = mem::replace(client.reply_mut(), Reply::new(proto));
         if let Err(error) = run(host, client) {
             host.telemetry_mut().fail(client.reply_mut(), (0, 0), &error);
         }
-        whole.add(&to_bytes(&mem::replace(client.reply_mut(), earlier)), proto);
+        merged = whole.add(&to_bytes(&mem::replace(client.reply_mut(), earlier)), proto);
     }
     let parts = host.on_cores(&cores, |core| {
         let mut reply = Reply::new(proto);
@@ -147,8 +151,11 @@ fn run_parts<H: FanOut + LocateKeys + HasInternalClient>(
         }
         Parcel::new(|| to_bytes(&reply))
     });
-    client
-        .reply_mut()
-        .append(&parts.into_iter().find_map(|part| whole.add(&part.open(), proto)).unwrap_or_default());
-    publish_once(host, command, words);
+    client.reply_mut().append(
+        &parts.into_iter().find_map(|part| whole.add(&part.open(), proto)).or(merged).unwrap_or_default(),
+    );
+    // Each core has delivered the message to its own subscribers. Other processes must receive it only once.
+    if kind == ServerCommand::Publish {
+        pubsub::publish_to_peers(host, pubsub::Kind::Channel, words[1], words[2]);
+    }
 }

@@ -13,7 +13,7 @@ use crate::blocking::{Blocked, Unblock, WaitClaim, WaitResult, finish_blocked};
 use crate::client::permissions::{Authorize, permit_session};
 use crate::client::reply_queue::{ReplyEntry, to_bytes};
 use crate::command::{Demand, Obstacle};
-use crate::coordinator::distinct;
+use crate::coordinator::{Miss, distinct};
 use crate::ingress::cross_core::RunAcrossCores;
 use crate::ingress::cross_core::keys::{Request, copies, run_data_across_cores};
 use crate::ingress::cross_core::locate::{admit_across_cores, locate};
@@ -31,7 +31,7 @@ pub(super) fn block_across_cores(
     let Request { command, words, proto, context } = request;
     let (session, keys): (_, Words<'_>) = (context.session, block.keys.iter().map(|key| &key[..]).collect());
     let owners = locate(host, Demand::step(command), &keys, context).map_err(Obstacle::into_error)?;
-    let (number, serial, claim, earlier) = host.on_core(session.core, |home| {
+    let (number, serial, claim, earlier) = host.visit_core(session.core, |home| {
         let claim = home.blocked().get(session).and_then(Blocked::claim).cloned();
         let serial = home.blocked().get(session).map(Blocked::serial);
         let serial = serial.unwrap_or_else(|| home.blocked_mut().new_serial());
@@ -41,7 +41,10 @@ pub(super) fn block_across_cores(
     claim.iter().for_each(WaitClaim::settle);
 
     let cores = distinct(owners.iter().copied().chain(earlier.open()).chain([session.core]));
-    host.on_cores(&cores, |core| {
+    // A core that has lost its keys runs the wait again by itself.
+    let mut held = cores.clone();
+    held.retain(|core| *core == session.core || host.coordinator().has_claimed(*core));
+    host.visit_cores(&held, |core| {
         let is_home = core.env().index() == session.core;
         let own = keys.iter().zip(&owners).filter(|(_, owner)| **owner == core.env().index());
         let block = Block {
@@ -58,13 +61,31 @@ pub(super) fn block_across_cores(
     Ok(())
 }
 
-/// Within a cross-core transaction: runs the command of such a wait again, if the client still waits.
-pub fn rerun_cross_core_wait(host: &mut (impl RunAcrossCores + Authorize + Unblock), session: SessionId) {
-    let wait = host.on_core(session.core, |home| {
+/// Within a cross-core transaction: runs the command of the wait that is due on `core` again, if its client still waits. It
+/// stays due if another coordinator has one of its cores.
+pub fn rerun_cross_core_wait<H: RunAcrossCores + Authorize + Unblock>(host: &mut H, core: u16) {
+    let Some(session) = host.visit_core(core, |core| Some(core.blocked_mut().next_due()?.0)) else { return };
+    let take = |host: &mut H| {
+        let is_taken = host.coordinator().miss() != Some(Miss::Taken);
+        if is_taken {
+            host.visit_core(core, |core| core.blocked_mut().take_due_of(session));
+        }
+        is_taken
+    };
+    if !host.reach(&[session.core]) {
+        if take(host) {
+            host.blocked_mut().postpone(session);
+        }
+        return;
+    }
+    let wait = host.visit_core(session.core, |home| {
         let wait = home.blocked().get(session).filter(|wait| wait.is_cross_core() && !wait.has_ended());
         Parcel::new(|| wait.map(Blocked::copied))
     });
-    let Some(wait) = wait.open() else { return };
+    let Some(wait) = wait.open() else {
+        take(host);
+        return;
+    };
     probe::mark(Mark::CrossCoreWaitRunsAgain);
     let (command, context) = (wait.command(), wait.context());
     let words: Words<'_> = wait.args().iter().map(|word| &word[..]).collect();
@@ -73,6 +94,9 @@ pub fn rerun_cross_core_wait(host: &mut (impl RunAcrossCores + Authorize + Unblo
     let flags = command.flags & !commands::table::DENYOOM;
     let admitted = admit_across_cores(host, Demand::request(command, flags), args, context)
         .and_then(|()| whole::check_command(host, command, args).map_err(Obstacle::Route));
+    if !take(host) {
+        return;
+    }
     let admitted = match admitted {
         Err(Obstacle::Later | Obstacle::State(_)) => return host.blocked_mut().postpone(session),
         // The owners of its keys are held now, unless one has refused.
@@ -80,7 +104,7 @@ pub fn rerun_cross_core_wait(host: &mut (impl RunAcrossCores + Authorize + Unblo
         Err(Obstacle::Route(_)) if wait.claim().is_some_and(|claim| !claim.take()) => return,
         Err(Obstacle::Route(error)) => Err(error),
         Ok(()) => host
-            .on_core(session.core, |home| {
+            .visit_core(session.core, |home| {
                 let permitted = permit_session(home, context, command, &Args::new(&words));
                 Parcel::new(|| permitted.clone())
             })
@@ -101,7 +125,7 @@ pub fn rerun_cross_core_wait(host: &mut (impl RunAcrossCores + Authorize + Unblo
 /// Gives the client its reply, behind the append-only files and the replicas of the cores that took part.
 fn finish_wait(host: &mut (impl RunAcrossCores + Unblock), session: SessionId, resp: &[u8], end: WaitResult) {
     let commits = if replies_wait_for_siblings(host.env()) { host.coordinator().held_count() } else { 0 };
-    let commit = host.on_core(session.core, |home| {
+    let commit = host.visit_core(session.core, |home| {
         let reserve = || home.clients_mut().reserve_reply_of(session, ReplyEntry::Commit(commits));
         let commit = (commits > 0).then(reserve).flatten();
 

@@ -148,6 +148,38 @@ pub(super) fn run_as_job<H: RunAcrossCores>(
     outcome
 }
 
+/// A command that treats each key alike, and the cores of its keys.
+pub(in crate::ingress) struct SplitCommand<'a> {
+    split: Split,
+    name: &'a [u8],
+    items: &'a [&'a [u8]],
+    options: &'a [&'a [u8]],
+    owners: &'a [u16],
+}
+
+impl<'a> SplitCommand<'a> {
+    /// `None` if a value is missing, which the handler says before it looks at a key.
+    pub fn new(split: Split, words: &'a [&'a [u8]], owners: &'a [u16]) -> Option<SplitCommand<'a>> {
+        let (items, options) = words[split.first..].split_at_checked(owners.len() * split.width)?;
+        Some(SplitCommand { split, name: words[0], items, options, owners })
+    }
+
+    fn items_of(&self, core: u16) -> impl Iterator<Item = &'a [&'a [u8]]> {
+        let items = self.items.chunks(self.split.width).zip(self.owners);
+        items.filter(move |(_, owner)| **owner == core).map(|(item, _)| item)
+    }
+
+    /// Calls `work` with the command for the keys of `core`.
+    pub fn with_words<R>(&self, core: u16, work: impl FnOnce(&[&[u8]]) -> R) -> R {
+        let count = self.owners.iter().filter(|owner| **owner == core).count();
+        let (text, mut words) =
+            (IntegerText::new(count as i64), Words::with_capacity(2 + count * self.split.width));
+        words.extend_from_slice(&[self.name, text.as_bytes()][..self.split.first]);
+        self.items_of(core).chain([self.options]).for_each(|item| words.extend_from_slice(item));
+        work(&words)
+    }
+}
+
 /// Runs the command on each core with the keys of that core.
 fn run_in_pieces<H: RunAcrossCores>(
     host: &mut H,
@@ -155,26 +187,17 @@ fn run_in_pieces<H: RunAcrossCores>(
     split: Split,
     owners: &[u16],
 ) -> Outcome {
-    let Split { first, width, .. } = split;
-    let Some((items, options)) = request.words[first..].split_at_checked(owners.len() * width) else {
-        // A value is missing, which the handler says before it looks at a key.
+    let Some(parts) = SplitCommand::new(split, request.words, owners) else {
         return run_at(host, host.env().index(), request);
     };
-    let items_of = |core: u16| {
-        items.chunks(width).zip(owners).filter(move |(_, owner)| **owner == core).map(|(item, _)| item)
-    };
     let run_piece = |core: &mut H, counts: bool| {
-        let count = IntegerText::new(items_of(core.env().index()).count() as i64);
-        let mut words = Words::from_slice(&[request.words[0], count.as_bytes()][..first]);
-        items_of(core.env().index()).chain([options]).for_each(|item| words.extend_from_slice(item));
-        run_as_job(
-            core,
-            Request { words: &words, context: ExecContext { counts, ..request.context }, ..request },
-            &mut |_| (),
-        )
+        let context = ExecContext { counts, ..request.context };
+        parts.with_words(core.env().index(), |words| {
+            run_as_job(core, Request { words, context, ..request }, &mut |_| ())
+        })
     };
     let cores = distinct(owners.iter().copied());
-    let has = |option: &[u8]| options.iter().any(|word| word.eq_ignore_ascii_case(option));
+    let has = |option: &[u8]| parts.options.iter().any(|word| word.eq_ignore_ascii_case(option));
     let is_conditional = match split.condition {
         Condition::NoKeyExists | Condition::Assignable => true,
         Condition::ByOption => has(b"nx") || has(b"xx"),
@@ -183,7 +206,7 @@ fn run_in_pieces<H: RunAcrossCores>(
     if is_conditional {
         // If the condition fails on one core, the reply of that core is the whole outcome.
         let fails = |core: &mut H| {
-            let mut items = items_of(core.env().index());
+            let mut items = parts.items_of(core.env().index());
             if matches!(split.condition, Condition::Assignable) {
                 // Looking for a key removes it if it has expired.
                 let words =

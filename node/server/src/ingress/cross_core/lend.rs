@@ -5,7 +5,7 @@
 //! a lent key (RENAME, LMOVE, SMOVE) leaves that to the key's owner, as a second step.
 //!
 //! The replicas of a core do not have the lent keys. So they get the result as a RESTORE, unless the handler names a
-//! cheaper command.
+//! cheaper command. The replicas of the process have all keys, and get the command itself.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -79,7 +79,7 @@ pub(super) fn run_with_lent_keys<H: RunAcrossCores>(
         })
     };
     host.visit_cores(&lenders, exchange);
-    let (outcome, rest) = host.visit_core(borrower, |core| {
+    let (outcome, rest, is_replicated) = host.visit_core(borrower, |core| {
         in_database(core, context.db, |core| run_borrowing(core, request, &loans, written))
     });
     host.visit_cores(&lenders, exchange);
@@ -87,11 +87,14 @@ pub(super) fn run_with_lent_keys<H: RunAcrossCores>(
         let words: Words<'_> = words.iter().map(Vec::as_slice).collect();
         let step = request.step(table::find(words[0]).expect("handlers name commands of the table"), &words);
         host.visit_core(loans.0[&key_slot(words[1])].0, |core| {
-            run_as_job(core, step, &mut |core| {
+            let outcome = run_as_job(core, step, &mut |core| {
                 let first =
                     core.data_mut().effects_mut().touched.first_mut().and_then(|touch| touch.event.as_mut());
                 first.into_iter().for_each(|(_, name)| *name = event);
-            })
+                core.propagation_mut().mute_journal(is_replicated);
+            });
+            core.propagation_mut().mute_journal(false);
+            outcome
         })
         .open();
     }
@@ -134,12 +137,13 @@ fn prepare_keys(
     first
 }
 
+/// Also returns what is left for the owner of a lent key, and whether the replicas of the process got the whole command.
 fn run_borrowing(
     host: &mut impl RunAcrossCores,
     request: Request<'_>,
     loans: &Loans,
     written: Option<&[u8]>,
-) -> (Parcel<Outcome>, Parcel<Option<OwnersPart>>) {
+) -> (Parcel<Outcome>, Parcel<Option<OwnersPart>>, bool) {
     let (index, request) = (
         host.env().index(),
         Request { context: ExecContext { tracks: false, ..request.context }, ..request },
@@ -157,16 +161,29 @@ fn run_borrowing(
     });
     loans.each(|owner| owner != index, |slot, table| *table = host.data_mut().keys_mut().return_table(slot));
     let rest = host.data_mut().effects_mut().owners_part.take();
-    (outcome, Parcel::new(|| rest.clone()))
+    (outcome, Parcel::new(|| rest.clone()), host.propagation_mut().mute_journal(false))
 }
 
 /// Propagates the value of `key` in place of the command that has just written it.
 fn propagate_result(host: &mut (impl HasData + Propagate), request: Request<'_>, key: &[u8]) {
     let effects = host.data_mut().effects_mut();
-    if !effects.recording || effects.dirty == 0 || effects.propagate.is_some() {
+    if !effects.recording || effects.dirty == 0 {
         return;
     }
-    effects.propagate_nothing();
+    let (command, has_own_commands) = (request.command, effects.propagate.is_some());
+    let moves = command.cross_core == CrossCore::Lend(Lend::Move) && !command.has(table::BLOCKING);
+    // A pattern can match a field that has expired here, but is not deleted.
+    if (moves || !has_own_commands)
+        && effects.expired.is_empty()
+        && !command.has_patterns(&Args::new(request.words))
+    {
+        host.propagate_to_process(Some(request.context.db), request.words);
+        host.propagation_mut().mute_journal(true);
+    }
+    if has_own_commands {
+        return;
+    }
+    host.data_mut().effects_mut().propagate_nothing();
     let other =
         commands::other_database(&request.command, &Args::new(request.words)).map(|(db, _)| db as u16);
     in_database(host, other.unwrap_or(request.context.db), |core| core.propagate_value(key));

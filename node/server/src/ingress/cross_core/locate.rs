@@ -64,7 +64,7 @@ pub trait LocateKeys: HasLocator + HasScripts + Coordinate + Admit {
 }
 
 impl<'a> Locator<'a> {
-    pub(super) fn cluster(&self) -> &'a Cluster {
+    pub fn cluster(&self) -> &'a Cluster {
         self.cluster
     }
 
@@ -75,7 +75,7 @@ impl<'a> Locator<'a> {
 
     /// The same, or this core.
     #[inline]
-    fn owner_of(&self, slot: Slot) -> Option<u16> {
+    pub fn owner_of(&self, slot: Slot) -> Option<u16> {
         route::serving_core(self.cluster, self.env.index(), slot)
     }
 
@@ -100,11 +100,6 @@ impl<'a> Locator<'a> {
     #[inline]
     pub fn is_migrating(&self, slot: Slot) -> bool {
         self.migration.holds_writes_in(slot)
-    }
-
-    /// Whether earlier commands may still be following `slot` to its new owner.
-    pub fn waits_for_barrier(&self, slot: Slot) -> bool {
-        self.migration.waits_for_barrier(slot)
     }
 
     /// Whether the cluster is up, and no pause or migration holds commands back.
@@ -202,7 +197,9 @@ pub fn admit_across_cores(
     if spans || command.is_on_all_keys() || command.is_search() || counts_moving_keys(host.env(), command) {
         return ask_all_cores(host, question);
     }
-    if (command.is_script() || command.has_patterns(args) && demand.may_wait)
+    let may_roam = host.coordinator().has_all() || host.env().process().core_count() == 1;
+    if may_roam
+        && (command.is_script() || command.has_patterns(args) && demand.may_wait)
         && (host.env().process().any_core_holds_writes() || host.env().process().is_shutdown_requested())
     {
         ask_all_cores(host, question)?;
@@ -260,7 +257,7 @@ fn demoted_owner(host: &mut impl LocateKeys, question: Question, slot: Slot) -> 
     if question.demand.may_refuse {
         return None;
     }
-    let cores = if host.coordinator().has_lock() { host.all_cores() } else { distinct([host.env().index()]) };
+    let cores = host.claimed_cores();
     let answers = host.on_cores(&cores, |core| {
         let Locator { cluster, scripting, .. } = core.locator();
         scripting.outlives_master() && cluster.is_mine_or_my_masters(slot)
@@ -278,7 +275,8 @@ fn ask_replicas(
     let cluster = Some(host.locator().cluster).filter(|cluster| cluster.is_process_of_replicas())?;
     let guess = |slot: &Slot| route::replicating_core(cluster, question.coordinator, *slot);
     let guesses: Cores = slots.iter().map(guess).collect::<Option<_>>()?;
-    let admitted = host.on_cores(&distinct(guesses.iter().copied()), |core| {
+    let cores = Some(distinct(guesses.iter().copied())).filter(|cores| host.reach(cores))?;
+    let admitted = host.on_cores(&cores, |core| {
         let index = core.env().index();
         let mut own = keys.iter().zip(&guesses).filter(|(_, guess)| **guess == index);
         own.all(|(key, _)| matches!(next_hop(core, question, key, false), Ok(None)))
@@ -311,10 +309,11 @@ pub fn confirm_owners(host: &mut impl LocateKeys, slots: &[Slot]) {
     let guesses: SmallVec<[(Slot, u16); 12]> = new
         .map(|slot| (*slot, host.locator().serving_sibling(*slot).unwrap_or(host.env().index())))
         .collect();
-    if guesses.is_empty() {
+
+    let (own, cores) = (host.env().index(), distinct(guesses.iter().map(|(_, core)| *core)));
+    if cores.is_empty() || !host.reach(&cores) {
         return;
     }
-    let (own, cores) = (host.env().index(), distinct(guesses.iter().map(|(_, core)| *core)));
     let slots_of = |core: &u16| {
         let node = host.locator().cluster.find_node(host.mesh().node_id(*core)).filter(|_| *core != own)?;
         Some((*core, node.slots.clone()))
@@ -348,6 +347,9 @@ fn follow_key(host: &mut impl LocateKeys, question: Question, key: &[u8]) -> Res
     let question =
         Question { is_unmoved: host.coordinator().is_unmoved(question.context.db, key), ..question };
     for _ in 0..HOPS_MAX {
+        if !host.reach(&[at]) {
+            break;
+        }
         let (answer, is_source) = host.on_core(at, |core| {
             let answer = next_hop(core, question, key, asking);
             (Parcel::new(|| answer.clone()), core.locator().cluster.migrating_to(key_slot(key)).is_some())

@@ -23,9 +23,9 @@ use base::probe::{self, Mark};
 use base::{Random, key_slot};
 pub use blocked::rerun_cross_core_wait;
 use commands::Args;
-use commands::table::{CommandRef, CrossCore, Run, WRITE};
+use commands::table::{ADMIN, CommandRef, CrossCore, Run, WRITE};
 pub use keys::run_data_across_cores;
-pub(super) use keys::{copies, keys_of, slot_of};
+pub(super) use keys::{SplitCommand, copies, keys_of, slot_of};
 pub use locate::{LocateKeys, admit_across_cores};
 pub(super) use locate::{Locator, confirm_owners, counts_moving_keys};
 pub use whole::check_script_write;
@@ -38,13 +38,15 @@ use crate::client::log_clients::HasLogClients;
 use crate::client::pause::MAY_WRITE;
 use crate::client::reply_queue::ReplyEntry;
 use crate::client::transaction::Transaction;
+use crate::cluster_node::route;
 use crate::command::{Demand, Execute, Obstacle};
-use crate::coordinator::Coordinate;
+use crate::coordinator::{Coordinate, CoreSet, Miss, distinct};
 use crate::ingress::fan_out::plan_of;
+use crate::ingress::queued::is_message;
 use crate::ingress::{Next, RunRequests};
 use crate::keyspace::{ChangeKeys, end_watches};
 use crate::process::env::Env;
-use crate::scripts::{HasScripts, set_siblings_busy};
+use crate::scripts::{HasScripts, ScriptKeys, set_siblings_busy};
 use crate::telemetry::HasTelemetry;
 use crate::tracking::HasTracking;
 
@@ -78,37 +80,57 @@ pub(super) fn begin(
     command: CommandRef,
     args: &Args<'_>,
 ) -> Next {
-    // Jobs would overtake the client's commands that are still on their way to siblings.
-    if client.awaits_commands() {
-        return Next::TurnAway(Obstacle::Later);
-    }
-    let needs_siblings = match queueing(client) {
-        None => needs_siblings(host, command, args),
-        Some(transaction) => {
-            !transaction.watched_siblings().is_empty()
-                || transaction
-                    .queue()
-                    .iter()
-                    .any(|queued| needs_siblings(host, queued.command, &Args::new(&queued.words())))
-        }
-    };
+    let own = CoreSet::from_iter([host.env().index()]);
+    let mut cores = own;
+    let mut needs_lock = false;
+    each_command(client, command, args, |command, args| {
+        cores.add(&cores_of_command(host, command, args));
+        needs_lock |= command.is_script() || is_message(command);
+    });
+    cores.add(&queueing(client).into_iter().flat_map(Transaction::watched_siblings).copied().collect());
     // An operator's command does not queue up behind the scripts.
     let is_on_keys = matches!(command.run, Run::Data(_))
         || command.is_script()
         || command.is_search()
+        || is_message(command)
         || command.cross_core == CrossCore::Exec;
-    if needs_siblings && is_on_keys && !host.take_turn(client.session()) {
-        client.await_turn();
-        return Next::Done(Ok(()));
-    }
-    if let Err(error) = host.begin_cross_core(needs_siblings) {
-        return Next::TurnAway(Obstacle::State(error));
-    }
-    if let Err(obstacle) = admit_request(host, client, command, args) {
+    loop {
+        let claim = (needs_lock || cores != own).then_some(&cores);
+        if claim.is_some() && is_on_keys && !host.take_turn(client.session(), &cores) {
+            break;
+        }
+        if let Err(error) = host.begin_on(claim) {
+            return Next::TurnAway(Obstacle::State(error));
+        }
+        let Err(obstacle) = admit_request(host, client, command, args) else {
+            return Next::RunCrossCore(open_request(host, client));
+        };
+        let miss = host.coordinator().miss();
         host.end_cross_core(true);
-        return Next::TurnAway(obstacle);
+        match miss {
+            None => return Next::TurnAway(obstacle),
+            Some(Miss::Late) => break,
+            // Its keys are not where this core expects them.
+            Some(Miss::Taken) => cores = CoreSet::ALL,
+        }
     }
-    Next::RunCrossCore(open_request(host, client))
+    client.await_turn();
+    Next::Done(Ok(()))
+}
+
+/// Calls `each` with a command, or with those that EXEC runs.
+fn each_command(
+    client: &Client,
+    command: CommandRef,
+    args: &Args<'_>,
+    mut each: impl FnMut(CommandRef, &Args<'_>),
+) {
+    match queueing(client) {
+        None => each(command, args),
+        Some(transaction) => {
+            transaction.queue().iter().for_each(|one| each(one.command, &Args::new(&one.words())))
+        }
+    }
 }
 
 /// Reserves what the reply of a client will wait for, within its cross-core transaction.
@@ -138,17 +160,22 @@ pub fn finish_cross_core(
     let (session, suspended) = (client.session(), host.scripting().running_kind());
     if let Some(reply_seq) = request.commit.filter(|_| client.has_reply_queue()) {
         let missing = match suspended {
-            Some(_) => host.env().process().core_count() - 1,
+            Some(_) => host.claimed_cores().len() - 1,
             None => host.request_commits(session, reply_seq),
         };
         client.expect_commits(reply_seq, missing);
         host.clients_mut().release_ready(client);
     }
-    if suspended.is_none() {
-        return host.end_cross_core(!client.is_blocked());
-    }
-    if let Some(reply_seq) = request.commit {
+    if let Some(reply_seq) = request.commit.filter(|_| suspended.is_some()) {
         host.request_commits_later(session, reply_seq);
+    }
+    end_or_suspend(host, !client.is_blocked());
+}
+
+pub(super) fn end_or_suspend(host: &mut (impl Coordinate + HasScripts), serves_blocked: bool) {
+    let suspended = host.scripting().running_kind();
+    if suspended.is_none() {
+        return host.end_cross_core(serves_blocked);
     }
     probe::mark(Mark::ScriptSuspendsAllCores);
     set_siblings_busy(host, suspended);
@@ -160,14 +187,61 @@ fn queueing(client: &Client) -> Option<&Transaction> {
     client.transaction().filter(|transaction| transaction.is_queueing())
 }
 
-/// Whether a command may have to run on another core.
-fn needs_siblings(host: &impl LocateKeys, command: CommandRef, args: &Args<'_>) -> bool {
-    command.is_script()
-        || command.holds_all_cores(args)
-        || command.is_on_all_keys()
-        || command.has_patterns(args)
-        || plan_of(host.env(), command, args).is_some()
-        || keys_of(command, args).iter().any(|key| !host.locator().serves_settled(key_slot(key)))
+/// This core and those that a command needs, as far as this core can tell.
+pub fn cores_of_command(host: &impl LocateKeys, command: CommandRef, args: &Args<'_>) -> CoreSet {
+    let (env, locator) = (host.env(), host.locator());
+    let owner_of = |key: &[u8]| {
+        let slot = key_slot(key);
+        locator.owner_of(slot).or_else(|| route::replicating_core(locator.cluster(), env.index(), slot))
+    };
+    if is_message(command) {
+        let owner = owner_of(args[1]).filter(|_| !command.keys.is_empty());
+        return env.process().subscribers(args[1]).chain(owner).chain([env.index()]).collect();
+    }
+    let names_its_keys = match command.run {
+        _ if command.is_script() => {
+            host.scripting().keys_of(env.config(), command, args) <= ScriptKeys::Declared
+        }
+        Run::Data(_) => !command.is_on_all_keys() && !command.has_patterns(args),
+        _ => {
+            command.flags & (ADMIN | WRITE) == 0
+                && !command.holds_all_cores(args)
+                && plan_of(env, command, args).is_none()
+        }
+    };
+    match names_its_keys {
+        true => keys_of(command, args).into_iter().filter_map(owner_of).chain([env.index()]).collect(),
+        false => CoreSet::ALL,
+    }
+}
+
+/// Asks the owners of its keys whether a request of one command or script may run.
+pub(super) fn admit_command(
+    host: &mut impl LocateKeys,
+    command: CommandRef,
+    args: &Args<'_>,
+    context: ExecContext,
+) -> Result<(), Obstacle> {
+    admit_across_cores(host, Demand::request(command, host.flags_of(command, args)), args, context)?;
+    whole::check_command(host, command, args).map_err(Obstacle::Route)
+}
+
+/// Holds the cores of a request that has the lock on only some. Returns false if it has missed one.
+fn hold_cores(host: &mut impl LocateKeys, client: &Client, command: CommandRef, args: &Args<'_>) -> bool {
+    let mut has_all = host.reach(&host.claimed_cores());
+    // While this core waited, a client may have subscribed, or replaced a function.
+    each_command(client, command, args, |command, args| {
+        if has_all && (is_message(command) || command.is_script()) {
+            let cores = cores_of_command(host, command, args);
+            has_all = match cores == CoreSet::ALL {
+                true => host.coordinator_mut().require_all(),
+                false => {
+                    host.reach(&distinct(host.all_cores().into_iter().filter(|core| cores.contains(*core))))
+                }
+            };
+        }
+    });
+    has_all
 }
 
 /// Asks the owners of all named keys whether the request may run. If a transaction may, its watches end.
@@ -177,10 +251,15 @@ fn admit_request(
     command: CommandRef,
     args: &Args<'_>,
 ) -> Result<(), Obstacle> {
+    if host.coordinator().has_lock()
+        && !host.coordinator().has_all()
+        && !hold_cores(host, client, command, args)
+    {
+        return Err(Obstacle::Later);
+    }
     let context = host.exec_context(client);
     let Some(transaction) = client.transaction_mut().filter(|transaction| transaction.is_queueing()) else {
-        admit_across_cores(host, Demand::request(command, host.flags_of(command, args)), args, context)?;
-        return whole::check_command(host, command, args).map_err(Obstacle::Route);
+        return admit_command(host, command, args, context);
     };
     let mut slots = Vec::new();
     for queued in transaction.queue() {
@@ -201,7 +280,7 @@ fn admit_request(
     whole::check_queue(host, transaction.queue()).map_err(Obstacle::Route)?;
     let watched = transaction.unwatch_siblings();
     transaction.set_changed_at_sibling(
-        host.on_cores(&watched, |core| end_watches(core, context.session)).contains(&true),
+        host.visit_cores(&watched, |core| end_watches(core, context.session)).contains(&true),
     );
     Ok(())
 }

@@ -8,7 +8,6 @@ use crate::client::transaction::Queued;
 use crate::cluster_node::{HasCluster, route};
 use crate::command::Demand;
 use crate::ingress::cross_core::LocateKeys;
-use crate::ingress::split::split_of;
 use crate::mesh::sized_message::Parcel;
 use crate::scripts::Reach;
 
@@ -36,7 +35,8 @@ pub(super) fn check_command(
     }
     // These write one key, or keys that do not depend on each other.
     let is_harmless = matches!(command.cross_core, CrossCore::Lend(Lend::FirstExisting | Lend::EachStream))
-        || split_of(host.env().config(), command).is_some();
+        || host.env().config().ringmaster.ingress_split_commands
+            && matches!(command.cross_core, CrossCore::Split(split) if split.condition == table::Condition::None);
     if is_harmless || !command.has(table::WRITE) || !allows_one_slot(host) {
         return Ok(());
     }
@@ -131,7 +131,7 @@ pub fn check_script_write(
                     "A script has written outside the slot of its hash tag, so a failover could apply it in part. \
                      The state of synchronous-replication is now cross-slot."
                 );
-                host.visit_cores(&host.all_cores(), |core| core.cluster_mut().note_write_across_cores());
+                host.visit_cores(&host.claimed_cores(), |core| core.cluster_mut().note_write_across_cores());
             }
         }
     }

@@ -1,117 +1,63 @@
-//! Requests on known keys of several cores that take no lock. Their pieces are queued at the gates of these cores
-//! (`mesh::gates`), and the client's core goes on with other work.
+//! Requests on known keys of several cores whose parts do not depend on each other. Their pieces are queued at the gates of
+//! these cores (`mesh::gates`), and the client's core goes on with other work.
 //!
-//! - This file: what a core admits, and how a request is queued.
+//! - This file: how a request is queued.
+//! - `outbox`: collects the commands of pipelines.
 //! - `plan`: cuts a command or a transaction into pieces.
-//! - `run`: runs the pieces of a core.
+//! - `run`: what the gate of a core admits, and how the core runs its pieces.
 //! - `scan`: SCAN, whose piece goes to the core of its cursor.
 //! - `pop`: blocking pops on keys of several slots.
 //!
 //! What cannot run this way is left to `ingress::cross_core`.
 
+mod outbox;
 mod plan;
 mod pop;
 mod run;
 mod scan;
 
+use base::key_slot;
 use base::probe::{self, Mark};
-use cluster::Cluster;
 use commands::Args;
-use commands::table::{CommandRef, CrossCore, DENYOOM, Lend};
-pub use run::run_pieces;
+use commands::table::{self, CommandRef, CrossCore, DENYOOM, Group, Lend, Run, ServerCommand};
+pub use outbox::{Outbox, submit_pipelines};
+pub use run::{HasGatekeeper, run_pieces};
 use runtime::clock::TscInstant;
 
 use crate::blocking::{self, Blocked};
 use crate::client::assembly::Assembly;
 use crate::client::connection::Client;
-use crate::client::pause::Pause;
 use crate::eviction::may_refuse_writes;
 use crate::ingress::queued::plan::Plan;
-use crate::ingress::{RunForwarded, RunRequests};
-use crate::mesh::gates::{Admits, Refusal, RunPieces};
-use crate::migration::Migration;
+use crate::ingress::{LocateKeys, RunForwarded, RunRequests};
+use crate::mesh::gates::{Admits, Refusal};
 use crate::process::env::Env;
-use crate::propagation::Propagation;
 use crate::pubsub::monitor::notify_monitors;
-use crate::scripts::Scripting;
-use crate::storage::LoadState;
 use crate::telemetry::Way;
-
-view! {
-    /// The state that decides what the gate of a core admits.
-    pub struct Gatekeeper<'a> {
-        env: &'a Env,
-        pause: &'a Pause,
-        cluster: &'a Cluster,
-        propagation: &'a Propagation,
-        scripting: &'a Scripting,
-        loading: &'a LoadState,
-        migration: &'a Migration,
-    }
-    pub trait HasGatekeeper { fn gatekeeper(&self); }
-}
-
-impl Gatekeeper<'_> {
-    /// What this core can promise, unless it `refuses_commands`.
-    #[inline]
-    pub fn admits(&self, refuses_commands: impl FnOnce() -> bool) -> Admits {
-        let process = self.env.process();
-        let is_calm = process.has_ingress()
-            && process.core_count() > 1
-            && self.cluster.myself().is_master()
-            && !self.cluster.has_open_slots()
-            && self.migration.importing_slots().next().is_none()
-            && !refuses_commands();
-        match is_calm {
-            true if self.pause.is_throttled() => self.can_run().min(Admits::Reads),
-            true => self.can_run(),
-            false => Admits::Nothing,
-        }
-    }
-
-    /// Which pieces could run now without harm. Whatever lowers this must close the gate first.
-    fn can_run(&self) -> Admits {
-        let config = self.env.config();
-        // A lease can end at any moment, so synchronous replication allows no promise.
-        if config.ringmaster.synchronous_replication
-            || self.pause.until_ms(self.env.now_ms()).is_some()
-            || self.migration.may_hold_writes()
-            || self.scripting.is_suspended()
-            || self.loading.is_loading()
-        {
-            Admits::Nothing
-        } else if config.persistence.appendonly || self.propagation.journal().is_on() {
-            // Only a coordinator can tie the writes of several cores together in their files and in the stream.
-            Admits::Reads
-        } else {
-            Admits::Everything
-        }
-    }
-}
-
-impl<H: RunForwarded> RunPieces for H {
-    fn run_pieces(&mut self, count: u64) {
-        run_pieces(self, count, None);
-    }
-
-    #[inline]
-    fn admits(&self) -> Admits {
-        self.gatekeeper().admits(|| self.refuses_commands())
-    }
-}
 
 /// What a request that is queued has its own core do.
 pub trait QueueRequests {
-    /// Runs the first `count` pieces of this core, of which the last is that of `client`.
-    fn run_own_piece(&mut self, count: u64, client: &mut Client);
+    /// Gives the earlier commands of the running `client` their places at the gates, and runs those for this core. Returns
+    /// false if some have to wait.
+    fn order_earlier_commands(&mut self, client: &mut Client, is_in_outbox: bool) -> bool;
 
     /// See [`blocking::begin_search`].
     fn begin_search(&mut self, wait: Blocked, owners: Vec<u16>);
 }
 
 impl<H: RunForwarded> QueueRequests for H {
-    fn run_own_piece(&mut self, count: u64, client: &mut Client) {
-        run_pieces(self, count, Some(client));
+    fn order_earlier_commands(&mut self, client: &mut Client, is_in_outbox: bool) -> bool {
+        if is_in_outbox {
+            outbox::submit(self);
+        }
+        let noted = self.telemetry().log_mark();
+        self.run_queued_pieces();
+        self.telemetry_mut().set_log_client(noted, client.peer(), client.name());
+        self.serve_blocked();
+        self.answerer().take_own_replies(client);
+        self.clients_mut().release_ready(client);
+        self.clients_mut().begin_command(client);
+        !self.forwarder().outbox().has_backlog(client.session())
     }
 
     fn begin_search(&mut self, wait: Blocked, owners: Vec<u16>) {
@@ -119,26 +65,49 @@ impl<H: RunForwarded> QueueRequests for H {
     }
 }
 
-/// Whether a request must wait until the earlier pieces of its client have run. A piece is never refused, so a whole pipeline
-/// of them could pass the gates before the first has filled the memory.
+/// Whether a command is PUBLISH or SPUBLISH.
+#[inline]
+pub(super) fn is_message(command: CommandRef) -> bool {
+    matches!(command.run, Run::Server(ServerCommand::Publish | ServerCommand::Spublish))
+}
+
+fn is_sharded(command: CommandRef) -> bool {
+    matches!(command.run, Run::Server(ServerCommand::Spublish))
+}
+
+/// Whether such a command concerns several cores, and it is known which of them passes it on to other processes.
+pub(super) fn has_publisher(host: &impl LocateKeys, command: CommandRef, args: &Args<'_>) -> bool {
+    host.env().process().core_count() > 1
+        && (!is_sharded(command) || host.locator().owner_of(key_slot(args[1])).is_some())
+}
+
+/// Whether a command may write a key for which clients can block.
+#[inline]
+fn may_fill(command: CommandRef) -> bool {
+    command.is_script()
+        || command.has(table::WRITE)
+            && (matches!(command.group, Group::List | Group::SortedSet | Group::Geo | Group::Stream)
+                || command.group == Group::Generic && !matches!(command.cross_core, CrossCore::Split(_)))
+}
+
+/// Whether a request must wait until the earlier ones of its client have run. A transaction is never refused once it is
+/// queued, so a whole pipeline of them could pass the gates before the first has filled the memory.
 pub(super) fn awaits_memory_check(env: &Env, client: &Client, command: CommandRef) -> bool {
     let mut queue = client.transaction().into_iter().flat_map(|transaction| transaction.queue());
     may_refuse_writes(env.config())
-        && client.awaits_pieces()
+        && client.has_reply_queue()
         && (command.has(DENYOOM) || queue.any(|queued| queued.command.has(DENYOOM)))
 }
 
-/// Starts a request without the lock. Returns false if it cannot, and then nothing has happened.
+/// Queues a request, or postpones it. Returns false if it cannot, and then nothing has happened.
 pub(super) fn start(
     host: &mut impl RunRequests,
     client: &mut Client,
     command: CommandRef,
     args: &Args<'_>,
 ) -> bool {
-    if client.awaits_commands() || host.admits() == Admits::Nothing {
-        return false;
-    }
     let plan = match command.cross_core {
+        _ if host.env().process().core_count() == 1 => None,
         CrossCore::Lend(Lend::FirstExisting) if command.may_block(args) => {
             return pop::start(host, client, command, args);
         }
@@ -148,50 +117,89 @@ pub(super) fn start(
         _ => Plan::of_command(&host.forwarder(), client, command, args),
     };
     let Some(mut plan) = plan else { return false };
-    let (start, first) = (TscInstant::now(), plan.pieces[0].core);
-    let own_count = match queue(host, client, &mut plan) {
-        // To take the lock and hold cores would make the next request find them held, too.
-        Err(Refusal::Held) => host.between_transactions(|host| queue(host, client, &mut plan).ok()).flatten(),
-        queued => queued.ok(),
-    };
-    let Some(own_count) = own_count else {
+    let (start, first) = (TscInstant::now(), plan.all.pieces[0].core);
+    let mut queued = queue(host, client, &mut plan);
+    // To hold the cores instead would make the next request find them held, too.
+    if queued == Err(Refusal::Held) {
+        let cores = plan.all.pieces.iter().map(|piece| piece.core).chain([host.env().index()]).collect();
+        if !host.take_turn(client.session(), &cores) {
+            client.await_turn();
+            return true;
+        }
+        queued = host.between_transactions(&cores, |host| queue(host, client, &mut plan)).unwrap_or(queued);
+    }
+    if queued.is_err() {
         probe::mark(Mark::GateRefusesTransaction);
         return false;
-    };
+    }
     host.telemetry_mut().count_way(Way::Queued);
     if command.cross_core == CrossCore::Exec
         && let Some(transaction) = client.take_transaction()
     {
         for queued in transaction.queue() {
-            notify_monitors(host, client, queued.command, &Args::new(&queued.words()), first);
+            announce(host, client, queued.command, &Args::new(&queued.words()), first);
         }
         client.count_commands(transaction.queue().len() as u64);
         host.call_counter().count(command, args, start, false);
     }
-    notify_monitors(host, client, command, args, first);
+    announce(host, client, command, args, first);
     let (noted, counter) = (host.telemetry().log_mark(), host.call_counter());
     counter.telemetry.log_large_request(counter.env, command, args);
-    // Its next command may use the keys of this core.
-    host.run_own_piece(own_count, client);
     host.telemetry_mut().set_log_client(noted, client.peer(), client.name());
-    host.clients_mut().release_ready(client);
+    host.order_earlier_commands(client, false);
     if command.cross_core == CrossCore::Scan && client.has_reply_queue() {
         // Further pages have no place in the order yet.
         client.await_sibling();
     } else {
         client.count_commands(1);
     }
-    host.serve_blocked();
     true
 }
 
-fn queue(host: &mut impl RunRequests, client: &mut Client, plan: &mut Plan) -> Result<u64, Refusal> {
-    let Plan { pieces, slots, steps } = plan;
+/// Shows a command to monitors. A message goes to other nodes from here, so that those of one client keep their order.
+fn announce(
+    host: &mut impl RunRequests,
+    client: &mut Client,
+    command: CommandRef,
+    args: &Args<'_>,
+    core: u16,
+) {
+    notify_monitors(host, client, command, args, core);
+    if is_message(command) && !is_sharded(command) {
+        host.publisher().publish_on_bus(crate::pubsub::Kind::Channel, args[1], args[2]);
+    }
+}
+
+fn queue(host: &mut impl RunRequests, client: &mut Client, plan: &mut Plan) -> Result<(), Refusal> {
+    let Plan { all, steps, channels } = plan;
     host.env().update_clock();
-    let (count, now_ms, proto) = (pieces.len(), host.env().now_ms(), client.proto());
-    pieces.iter_mut().for_each(|piece| piece.now_ms = now_ms);
-    host.forwarder().queue_pieces(client, pieces, slots, || match steps.take() {
-        Some(steps) => Assembly::of_commands(steps, count, proto),
-        None => Assembly::of_pages(proto),
+    let (count, now_ms, proto) = (all.pieces.len(), host.env().now_ms(), client.proto());
+    all.pieces.iter_mut().for_each(|piece| piece.now_ms = now_ms);
+    all.has_stream = host.env().process().replication().has_backlog();
+    // The logs of the other cores would wait for a core that is stuck, and with them all their replies.
+    let is_logged = count > 1 && (all.has_stream || host.env().config().persistence.appendonly);
+    let pulses = host.mesh_mut().pulses();
+    if is_logged
+        && pulses.is_any_late(now_ms)
+        && all.pieces.iter().any(|piece| piece.needs == Admits::Writes && pulses.is_late(piece.core, now_ms))
+    {
+        return Err(Refusal::Closed);
+    }
+    let mut forwarder = host.forwarder();
+    let process = forwarder.process();
+    forwarder.queue_pieces(client, all, || match () {
+        // Whoever has subscribed and then found a key missing must get the message of the transaction that writes it.
+        () if channels
+            .iter()
+            .any(|(name, cores)| process.subscribers(name).any(|core| !cores.contains(&core))) =>
+        {
+            None
+        }
+        () => {
+            Some(steps.take().map_or_else(
+                || Assembly::of_pages(proto),
+                |steps| Assembly::of_commands(steps, count, proto),
+            ))
+        }
     })
 }

@@ -2,30 +2,30 @@
 
 use base::{Slot, key_slot};
 use commands::Args;
-use commands::table::{self, CommandRef, Condition, CrossCore, Group, Run, Split, SplitReply};
-use smallvec::SmallVec;
+use commands::table::{CommandRef, Condition, CrossCore, Run, SplitReply};
 
 use crate::client::assembly::Steps;
 use crate::client::connection::Client;
 use crate::client::pause::MAY_WRITE;
 use crate::coordinator::{Cores, distinct};
-use crate::ingress::cross_core::keys_of;
+use crate::ingress::cross_core::{SplitCommand, keys_of};
 use crate::ingress::forward::Forwarder;
-use crate::mesh::frame::{self, Header, Kind, Words};
-use crate::mesh::gates::{Admits, Piece, Pieces};
+use crate::ingress::queued::{is_message, is_sharded, may_fill};
+use crate::mesh::frame::{self, Header, Kind};
+use crate::mesh::gates::{Admits, Pieces, SlotUse};
 
 /// A request that is ready to be queued.
 pub(super) struct Plan {
-    pub(super) pieces: Pieces,
-    /// The slots of its keys, with the cores that should have them.
-    pub(super) slots: SmallVec<[(u16, Slot); 12]>,
+    pub(super) all: Pieces,
     /// `None` for SCAN.
     pub(super) steps: Option<Steps>,
+    /// The channels of its messages, with the cores that get them.
+    pub(super) channels: Vec<(Vec<u8>, Cores)>,
 }
 
 impl Plan {
     pub(super) fn new(steps: Option<Steps>) -> Plan {
-        Plan { pieces: SmallVec::new(), slots: SmallVec::new(), steps }
+        Plan { all: Pieces::default(), steps, channels: Vec::new() }
     }
 
     /// The plan of a command; `None` if it has none, or needs no sibling.
@@ -36,8 +36,9 @@ impl Plan {
         args: &Args<'_>,
     ) -> Option<Plan> {
         let mut plan = Plan::new(Some(Steps::new(false)));
-        plan.add(forwarder, client, command, args)?;
-        plan.finish(client, command.flags & MAY_WRITE != 0)
+        plan.add(forwarder, client, command, args, 0)?;
+        let on_keys = if command.flags & MAY_WRITE != 0 { Admits::Writes } else { Admits::Reads };
+        plan.finish(client, if is_message(command) { Admits::Messages } else { on_keys })
     }
 
     /// The same for the transaction of a client. One with watched keys has none: no core could decide for the others.
@@ -45,88 +46,87 @@ impl Plan {
         let transaction =
             client.transaction().filter(|one| !one.watches_here() && one.watched_siblings().is_empty())?;
         let mut plan = Plan::new(Some(Steps::new(true)));
-        for queued in transaction.queue() {
+        for (step, queued) in (0..).zip(transaction.queue()) {
             let words = queued.words();
             let args = &Args::new(&words);
             if !client.may_run_everything() {
                 client.user().check_in(client.db().into(), &queued.command, args).ok()?;
             }
-            plan.add(forwarder, client, queued.command, args)?;
+            plan.add(forwarder, client, queued.command, args, step)?;
         }
-        plan.finish(client, transaction.has_writes())
+        plan.finish(client, if transaction.has_writes() { Admits::Writes } else { Admits::Reads })
     }
 
-    fn finish(mut self, client: &Client, writes: bool) -> Option<Plan> {
-        let needs = if writes { Admits::Everything } else { Admits::Reads };
-        let is_alone = self.pieces.len() == 1;
-        for piece in &mut self.pieces {
-            // Nobody can know of a single piece before it has run.
-            (piece.needs, piece.may_fill) = (needs, piece.may_fill && !is_alone);
-        }
-        self.pieces.iter().any(|piece| piece.core != client.session().core).then_some(self)
+    /// The cores that do more than deliver messages must admit what the request `needs`.
+    fn finish(mut self, client: &Client, needs: Admits) -> Option<Plan> {
+        let pieces = &mut self.all.pieces;
+        pieces
+            .iter_mut()
+            .filter(|piece| piece.needs != Admits::Messages)
+            .for_each(|piece| piece.needs = needs);
+        (!self.channels.is_empty() || pieces.iter().any(|piece| piece.core != client.session().core))
+            .then_some(self)
     }
 
-    /// Adds a command whose keys are all on one core, or do not depend on each other.
+    /// Adds a message, or a command whose keys are all on one core or do not depend on each other.
     fn add(
         &mut self,
         forwarder: &Forwarder<'_>,
         client: &Client,
         command: CommandRef,
         args: &Args<'_>,
+        step: u32,
     ) -> Option<()> {
+        let header = forwarder.header(client, Kind::Queued, command, Slot::ZERO, step);
+        if is_message(command) {
+            return self.add_message(forwarder, &header, args);
+        }
         if !matches!(command.run, Run::Data(_)) || command.has_patterns(args) {
             return None;
         }
-        let mut owners = Cores::new();
-        for key in keys_of(command, args) {
-            let slot = key_slot(key);
-            let core = forwarder.owner_of(client.session().core, slot)?;
+        let (mut owners, may_fill) = (Cores::new(), may_fill(command));
+        for slot in keys_of(command, args).into_iter().map(key_slot) {
+            let core = forwarder.owner_of(header.session.core, slot)?;
             owners.push(core);
-            self.slots.push((core, slot));
+            self.all.slots.push(SlotUse { core, slot, may_fill });
         }
-        let (header, first) =
-            (forwarder.header(client, Kind::Queued, command, Slot::ZERO, 0), *owners.first()?);
+        let first = *owners.first()?;
         if owners.iter().all(|core| *core == first) {
-            self.write(first, &header, args);
+            self.write(first, &header, args, Admits::Reads);
             self.steps.as_mut()?.push(SplitReply::Same, &[first]);
             return Some(());
         }
-        let CrossCore::Split(Split { first: 1, width, reply, condition: Condition::None }) =
-            command.cross_core
-        else {
-            return None;
-        };
-        if args.len() != 1 + owners.len() * width {
-            return None;
-        }
-        let mut words = Words::new();
+        let CrossCore::Split(split) = command.cross_core else { return None };
+        let parts = SplitCommand::new(split, args, &owners).filter(|_| split.condition == Condition::None)?;
         for core in distinct(owners.iter().copied()) {
-            words.clear();
-            words.push(args[0]);
-            let items = args[1..].chunks(width).zip(&owners).filter(|(_, owner)| **owner == core);
-            items.for_each(|(item, _)| words.extend_from_slice(item));
-            self.write(core, &Header { counts: core == first, ..header }, &Args::new(&words));
+            let header = Header { counts: core == first, ..header };
+            parts.with_words(core, |words| self.write(core, &header, &Args::new(words), Admits::Reads));
         }
-        self.steps.as_mut()?.push(reply, &owners);
+        self.steps.as_mut()?.push(split.reply, &owners);
+        Some(())
+    }
+
+    /// Adds a message for the cores with subscribers. One core counts and logs it, if possible one that logs anyway.
+    fn add_message(&mut self, forwarder: &Forwarder<'_>, header: &Header, args: &Args<'_>) -> Option<()> {
+        let publisher = match is_sharded(header.command()) {
+            true => forwarder.owner_of(header.session.core, key_slot(args[1]))?,
+            false => self.all.slots.first().map_or(header.session.core, |used| used.core),
+        };
+        let cores = distinct(forwarder.process().subscribers(args[1]).chain([publisher]));
+        for core in &cores {
+            let needs = if *core == publisher { Admits::Reads } else { Admits::Messages };
+            self.write(*core, &Header { counts: *core == publisher, ..*header }, args, needs);
+        }
+        self.steps.as_mut()?.push(SplitReply::Sum, &cores);
+        self.channels.push((args[1].to_vec(), cores));
         Some(())
     }
 
     /// Adds a frame to the piece of `core`.
-    pub(super) fn write(&mut self, core: u16, header: &Header, args: &Args<'_>) {
-        let at = self.pieces.binary_search_by_key(&core, |piece| piece.core).unwrap_or_else(|at| {
-            // Room for a second command saves most pieces from growing.
-            let frames = Vec::with_capacity(args.request_len() + 128);
-            let reply_to = (header.session, header.reply_seq);
-            self.pieces.insert(
-                at,
-                Piece { core, frames, reply_to, now_ms: 0, needs: Admits::Reads, may_fill: false },
-            );
-            at
-        });
-        let (piece, command) = (&mut self.pieces[at], header.command());
-        piece.may_fill |= command.has(table::WRITE)
-            && (matches!(command.group, Group::List | Group::SortedSet | Group::Geo)
-                || command.group == Group::Generic && !matches!(command.cross_core, CrossCore::Split(_)));
+    pub(super) fn write(&mut self, core: u16, header: &Header, args: &Args<'_>, needs: Admits) {
+        // Room for a second command saves most pieces from growing.
+        let piece = self.all.of(core, args.request_len() + 128);
+        (piece.reply_to, piece.needs) = (Some((header.session, 0)), piece.needs.max(needs));
         frame::write_request(&mut piece.frames, header, args);
     }
 }

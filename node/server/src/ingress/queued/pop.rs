@@ -30,6 +30,8 @@ pub(super) fn start(
     let Some(owners) = owners.filter(|owners| (1..=KEYS_MAX).contains(&owners.len())) else { return false };
     let here = owners.iter().take_while(|core| **core == own).count();
     if host.process_refuses_commands()
+        || host.refuses_commands()
+        || host.env().config().ringmaster.synchronous_replication
         || host.env().process().any_core_holds_writes()
         || host.check_owner(Demand::request(command, command.flags), false).is_err()
         || here == 0 && host.data().keys().total_in_slot(key_slot(keys[0])) > 0

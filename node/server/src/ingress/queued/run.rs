@@ -1,44 +1,133 @@
-//! Runs the pieces that are queued at the gate of this core.
+//! What the gate of this core admits, and how the core runs the pieces that have passed it.
 
+use base::Slot;
 use base::probe::{self, Mark};
+use cluster::Cluster;
 use commands::Args;
-use commands::table::CrossCore;
+use commands::table::{self, CrossCore};
 use resp::{Proto, Reply};
+use runtime::clock::TscInstant;
 
-use crate::blocking::serve_local_waiters;
-use crate::client::connection::Client;
+use crate::blocking::{BlockedClients, serve_local_waiters};
+use crate::command::Demand;
 use crate::eviction::make_room;
 use crate::ingress::RunForwarded;
 use crate::ingress::cross_core::slot_of;
-use crate::ingress::forwarded::context_of;
-use crate::ingress::queued::scan;
-use crate::mesh::frame::{self, Words};
-use crate::mesh::gates::{Admits, Piece};
+use crate::ingress::forwarded::{context_of, run_commands};
+use crate::ingress::queued::{is_message, is_sharded, scan};
+use crate::mesh::Mesh;
+use crate::mesh::frame::{self, Header, Words};
+use crate::mesh::gates::{Admits, Piece, Promise, RunPieces};
+use crate::migration::Migration;
+use crate::process::env::Env;
+use crate::pubsub::Kind;
+use crate::pubsub::interests::Audience;
 
-/// Runs those of the first `count` pieces of this core that have not run. `client` is the one whose request is running.
-pub fn run_pieces(host: &mut impl RunForwarded, count: u64, mut client: Option<&mut Client>) {
+view! {
+    /// The gate of a core, and the state that decides which slots it shows.
+    pub struct Gatekeeper<'a> {
+        env: &'a Env,
+        mesh: &'a mut Mesh,
+        cluster: &'a Cluster,
+        blocked: &'a BlockedClients,
+        migration: &'a Migration,
+    }
+    pub trait HasGatekeeper { fn gatekeeper(&mut self); }
+}
+
+/// Which pieces could run now without harm. Whatever lowers this must close the gate first.
+fn can_run(host: &impl RunForwarded) -> Admits {
+    if host.pause().until_ms(host.env().now_ms()).is_some() {
+        Admits::Messages
+    // A lease can end at any moment, so synchronous replication allows no promise to a transaction.
+    } else if host.env().config().ringmaster.synchronous_replication || host.is_loading() {
+        Admits::Commands
+    } else {
+        Admits::Writes
+    }
+}
+
+/// What this core can promise.
+#[inline]
+fn admits(host: &impl RunForwarded) -> Admits {
+    let process = host.env().process();
+    if !process.has_ingress()
+        || process.core_count() == 1
+        || !host.cluster().is_ok()
+        || host.pause().is_throttled()
+    {
+        return Admits::Messages;
+    }
+    let allows = |command| host.check_owner(Demand::request(command, table::READONLY), false).is_ok();
+    can_run(host).min(match () {
+        () if host.cluster().myself().is_replica() => Admits::Commands,
+        () if !host.refuses_commands() => Admits::Writes,
+        () if table::find(b"get").is_some_and(allows) => Admits::Reads,
+        () => Admits::Commands,
+    })
+}
+
+impl<H: RunForwarded> RunPieces for H {
+    fn run_pieces(&mut self, count: u64) {
+        run_pieces(self, count);
+    }
+
+    #[inline]
+    fn update_gate(&mut self) -> bool {
+        let admits = admits(self);
+        let Gatekeeper { env, mesh, cluster, blocked, migration } = self.gatekeeper();
+        if admits == Admits::Messages {
+            return mesh.gates_mut().show(Promise::default(), Default::default);
+        }
+        let ((busy, busy_count), (awaited, awaited_version)) =
+            (migration.busy_slots(), blocked.awaited_slots());
+        // A core closes its gate before it loses a slot or begins to move one, so the same numbers mean the same slots.
+        let version =
+            [cluster.shard_slots().len(), busy_count + cluster.open_slots().size_hint().0, awaited_version];
+        mesh.gates_mut().show(
+            Promise { admits, has_aof: env.config().persistence.appendonly, version },
+            || {
+                let mut slots = cluster.shard_slots().clone();
+                busy.chain(cluster.open_slots()).for_each(|slot| _ = slots.remove(slot));
+                (slots, awaited.collect())
+            },
+        )
+    }
+
+    fn admits_writes_in(&self, slot: Slot) -> bool {
+        admits(self) == Admits::Writes
+            && self.locator().serves_settled(slot)
+            && !self.migration().may_hold_writes()
+    }
+}
+
+/// Runs those of the first `count` pieces of this core that have not run.
+pub fn run_pieces(host: &mut impl RunForwarded, count: u64) {
     if !host.mesh().gates().has_pieces_up_to(count) {
         return;
     }
     let mut reply = Reply::with_buffer(host.clients_mut().take_buffer(), Proto::default());
     let interrupted = host.telemetry_mut().begin_request(0);
     host.telemetry_mut().timer().stop();
+    // Evictions are no part of a transaction.
+    make_room(host);
     while let Some(piece) = host.mesh_mut().gates_mut().next_piece(count) {
-        probe::require(|| host.gatekeeper().can_run() >= piece.needs, "a gate keeps its promise");
-        let ((session, reply_seq), noted) = (piece.reply_to, host.telemetry().log_mark());
-        run_piece(host, &piece, &mut reply);
-        match client.as_deref_mut().filter(|client| client.session() == session) {
-            Some(client) => client.store_part(reply_seq, &reply),
-            None => {
-                host.log_clients().set_log_client(session, noted);
-                host.answerer().answer(session, reply_seq, &reply);
-            }
+        probe::require(|| can_run(host) >= piece.needs, "a gate keeps its promise");
+        if let Some((session, reply_seq)) = piece.reply_to {
+            let noted = host.telemetry().log_mark();
+            run_piece(host, &piece, &mut reply);
+            host.log_clients().set_log_client(session, noted);
+            host.answerer().answer(session, reply_seq, &reply);
+            reply.clear();
+        } else {
+            base::prefetch::bytes(&piece.frames);
+            run_commands(host, &piece.frames, true);
         }
-        reply.clear();
-        if piece.needs == Admits::Everything {
+        if piece.needs == Admits::Writes {
             probe::mark(Mark::QueuedTransactionWrites);
             // A client that needs the lock stays due, for the event loop.
             serve_local_waiters(host);
+            make_room(host);
         }
         host.mesh().gates().finish(piece);
     }
@@ -47,12 +136,11 @@ pub fn run_pieces(host: &mut impl RunForwarded, count: u64, mut client: Option<&
     host.clients_mut().give_buffer(reply.into_buffer());
 }
 
-/// Runs the commands of a piece as one batch, and writes its answer (`client::assembly`).
+/// Runs the piece of a transaction as one batch, and writes its answer (`client::assembly`).
 fn run_piece(host: &mut impl RunForwarded, piece: &Piece, reply: &mut Reply) {
-    make_room(host);
-    let now_ms = host.env().now_ms();
+    let is_shared = piece.tickets.aof.is_some() || piece.tickets.stream.is_some();
     // Keys that the transaction gives one time to live get one expiry.
-    host.env().set_clock(piece.now_ms);
+    let now_ms = host.env().set_clock(piece.now_ms);
     host.begin_batch();
     let (mut frames, mut words) = (&piece.frames[..], Words::new());
     while !frames.is_empty() {
@@ -66,16 +154,35 @@ fn run_piece(host: &mut impl RunForwarded, piece: &Piece, reply: &mut Reply) {
         if reply.is_empty() {
             reply.raw(&piece.core.to_le_bytes());
         }
+        host.propagation_mut().set_step(is_shared.then_some(header.reply_seq.into()));
         host.telemetry_mut().begin_request(before - frames.len());
-        let mark = reply.mark();
-        if let Err(error) =
-            host.run_data(reply, command, args, slot_of(command, args), context_of(&header, false))
-        {
+        let (mark, slot) = (reply.mark(), slot_of(command, args));
+        if is_message(command) {
+            deliver(host, &header, args, reply);
+        } else if let Err(error) = host.run_data(reply, command, args, slot, context_of(&header, false)) {
             host.telemetry_mut().fail(reply, mark, &error);
         }
         let len = reply.len() - reply.len_at(mark);
         host.telemetry_mut().finish_request(len);
     }
     host.end_batch();
+    if is_shared {
+        host.seal_share(&piece.tickets);
+    }
     host.env().set_clock(now_ms);
+}
+
+/// Sends a message to the subscribers on this core.
+fn deliver(host: &mut impl RunForwarded, header: &Header, args: &Args<'_>, reply: &mut Reply) {
+    let (command, start) = (header.command(), TscInstant::now());
+    let (kind, name) =
+        if is_sharded(command) { (Kind::Shard, "SPUBLISH") } else { (Kind::Channel, "PUBLISH") };
+    reply.integer(host.publisher().publish_here(kind, args[1], &args.to_bytes(2), Audience::All) as i64);
+    if header.counts {
+        if kind == Kind::Shard {
+            host.publisher().publish_on_bus(kind, args[1], args[2]);
+        }
+        host.publish_to_replicas(&[name.as_bytes(), args[1], args[2]]);
+        host.call_counter().count(command, args, start, false);
+    }
 }

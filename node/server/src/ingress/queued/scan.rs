@@ -17,7 +17,7 @@ use crate::ingress::forward::Forwarder;
 use crate::ingress::forwarded::context_of;
 use crate::ingress::queued::plan::Plan;
 use crate::mesh::frame::{Header, Kind, Words};
-use crate::mesh::gates::Piece;
+use crate::mesh::gates::{Admits, Piece, SlotUse};
 
 /// The most pages of one call. The slots of two cores may alternate.
 const PAGES_MAX: u8 = 64;
@@ -40,8 +40,8 @@ pub(super) fn plan(
 fn plan_page(forwarder: &Forwarder<'_>, own: u16, header: Header, args: &Args<'_>) -> Option<Plan> {
     let slot = Slot::new((u64::try_from(parse_integer(args[1])?).ok()? % SLOT_COUNT as u64) as u16)?;
     let (core, mut plan) = (forwarder.owner_of(own, slot)?, Plan::new(None));
-    plan.slots.push((core, slot));
-    plan.write(core, &Header { slot, ..header }, args);
+    plan.all.slots.push(SlotUse { core, slot, may_fill: false });
+    plan.write(core, &Header { slot, ..header }, args, Admits::Reads);
     Some(plan)
 }
 
@@ -93,6 +93,6 @@ fn queue_next_page(
     let (forwarder, header) = (host.forwarder(), Header { hops: header.hops + 1, counts: false, ..*header });
     let Some(mut plan) = plan_page(&forwarder, piece.core, header, &Args::new(&words)) else { return false };
     probe::mark(Mark::ScanGoesToNextCore);
-    plan.pieces[0].now_ms = piece.now_ms;
-    host.mesh_mut().queue_pieces(&mut plan.pieces, &plan.slots, || piece.reply_to.1).is_ok()
+    plan.all.pieces[0].now_ms = piece.now_ms;
+    host.mesh_mut().queue_pieces(&mut plan.all, || Some(piece.reply_to?.1)).is_ok()
 }

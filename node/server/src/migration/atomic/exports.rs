@@ -78,6 +78,12 @@ impl Exports {
         self.running.iter().any(|export| export.slots.contains(slot))
     }
 
+    /// The slots of each export.
+    #[inline]
+    pub fn slot_sets(&self) -> impl Iterator<Item = &SlotSet> {
+        self.running.iter().map(|export| &export.slots)
+    }
+
     /// Whether any export sends the commands that change a key, which must then be recorded.
     pub fn follows_keys(&self) -> bool {
         self.running.iter().any(|export| export.outbox.follows_any())

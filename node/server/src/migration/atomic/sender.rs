@@ -16,7 +16,6 @@ use crate::migration::atomic::link::Link;
 use crate::migration::atomic::outbox::{Encoded, Encoding, Key, Outbox, Peer};
 use crate::migration::atomic::to_redis::{MAY_LACK_JSON, ONLY_FIRST_DATABASE};
 use crate::migration::wire::SEND;
-use crate::propagation::journal::Kind;
 use crate::scheduler::BACKGROUND_SLICE;
 
 /// About what a key takes in the table of its slot.
@@ -118,7 +117,7 @@ impl<'a, H: ExportHost> Sender<'a, H> {
     pub async fn send_rest(&mut self) -> Result<(), MigrationError> {
         for (db, key) in self.send_changes().await?.into_iter().filter(|_| self.to_sibling) {
             // It may have been evicted during the pause, which the replicas of the process were not told.
-            self.host.borrow_mut().propagate_to_process(Kind::Write(db), &[b"DEL", &key]);
+            self.host.borrow_mut().propagate_to_process(Some(db), &[b"DEL", &key]);
         }
         Ok(())
     }

@@ -81,7 +81,13 @@ impl MigratingKeys {
             || !self.blocked_slots.is_empty() && self.blocked_slots.contains_key(&slot)
     }
 
-    /// Whether that is true of any slot.
+    /// The slots of which that is true.
+    #[inline]
+    pub fn slots(&self) -> impl Iterator<Item = Slot> {
+        self.slots.keys().chain(self.blocked_slots.keys()).copied()
+    }
+
+    /// Whether there are any.
     #[inline]
     pub fn holds_any(&self) -> bool {
         !self.slots.is_empty() || !self.blocked_slots.is_empty()

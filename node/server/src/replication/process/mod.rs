@@ -24,7 +24,7 @@ use socket2::Socket;
 use store::DbIndex;
 
 use crate::propagation::batch::DatabaseSpan;
-use crate::propagation::journal::{Journal, TransactionCommands};
+use crate::propagation::journal::{Journal, Journals};
 use crate::replication::replicas::Replica;
 use crate::replication::stream::GET_ACK;
 use crate::replication::{MasterReport, Replication, Scope, Stream, random_id};
@@ -384,17 +384,17 @@ impl Replication {
     }
 
     /// Adds what this core has collected to the stream of the process.
-    pub fn publish_journal(&mut self, journal: &mut Journal) {
+    /// See [`Journal::publish`].
+    pub fn publish_journal(&mut self, journal: &mut Journal, all: &Journals, wake: impl FnMut(u16)) {
         // First, or a replica could get the writes that came after the break.
         if journal.take_break() {
             self.break_process_history();
         }
-        journal.publish(|parts, span| self.change_process(|shared| shared.feed(parts, span)));
-    }
-
-    /// The same for a cross-core transaction.
-    pub fn publish_transaction(&mut self, commands: &TransactionCommands) {
-        commands.publish(|parts, span| self.change_process(|shared| shared.feed(parts, span)));
+        self.process.with(|shared| {
+            let before = shared.end_of_writes;
+            journal.publish(all, self.core, &mut |parts, span| shared.feed(parts, span), wake);
+            self.has_process_news |= shared.end_of_writes != before;
+        });
     }
 
     /// Call this when keys of this core have changed in a way that no command for one server describes.

@@ -31,10 +31,7 @@ pub fn eval(host: &mut (impl RunScripts + Execute), call: &mut Call<'_>) -> Comm
         transport: call.client.transport(),
         ..RouteFlags::default()
     };
-    let is_confined = call.client.is_ingress()
-        && !host.coordinator().is_open()
-        && host.env().config().ringmaster.ingress_parallel_scripts != config::ParallelScripts::Yes;
-    let caller = Caller { context: host.exec_context(call.client), route_flags, is_confined };
+    let caller = Caller { context: host.exec_context(call.client), route_flags, is_confined: false };
     monitor::notify_monitors_of_script(host, call.client, call.command, call.args, host.env().index());
     let outcome = run_script(host, caller, call.command, call.args, call.client.reply_mut());
     if host.access_mut().log_mut().lacks_client() {

@@ -152,7 +152,7 @@ fn with_all_cores<H: SaveHost, T>(
     work: impl FnOnce(&mut H) -> Result<T, Error>,
 ) -> Result<T, Error> {
     let coordinator = host.coordinator();
-    if coordinator.is_open() && (coordinator.has_lock() || host.env().process().core_count() == 1) {
+    if coordinator.is_open() && (coordinator.has_all() || host.env().process().core_count() == 1) {
         return work(host);
     }
     if coordinator.in_transaction() {
