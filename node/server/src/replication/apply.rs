@@ -117,7 +117,7 @@ pub fn receive_stream(host: &mut impl ApplyHost, client: &mut Client, data: &[u8
     reader.telemetry.count_replication_input(data.len());
     let now = reader.env.bus_now();
     if let Some(upstream) = &mut reader.replication.upstream {
-        upstream.heard_ms = now;
+        upstream.source.master.heard_ms = now;
     }
     let mut inbound = mem::take(&mut reader.replication.inbound);
     let mut input = mem::take(&mut inbound.input);
@@ -134,7 +134,7 @@ pub fn receive_stream(host: &mut impl ApplyHost, client: &mut Client, data: &[u8
 /// Applies what the master sent while a script was suspended, or while `nodes.conf` was being saved.
 pub fn apply_kept_stream(host: &mut impl ApplyHost) {
     let StreamReader { clients, replication, .. } = host.stream_reader();
-    if let Some(Link::Streaming(session)) = replication.upstream.as_ref().map(|upstream| upstream.link)
+    if let Some(Link::Streaming(session)) = replication.upstream.as_ref().map(|upstream| upstream.link())
         && !replication.inbound.input.is_empty()
         && let Some(mut client) = clients.take(session)
     {
@@ -360,16 +360,20 @@ impl Replication {
 
     /// Sends the master this node's offset, and the offset up to which its append-only file is fsynced.
     pub(super) fn send_ack(&self, env: &Env, aof: &Aof, client: &mut Client) {
-        let offset = self.offset().to_string();
-        let synced = aof.synced_offset(self.offset()).map(|offset| offset.to_string());
-        let mut words = vec!["REPLCONF", "ACK", &offset];
-        words.extend(synced.iter().flat_map(|synced| ["FACK", synced]));
+        let synced = aof.synced_offset(self.offset());
         // Until its first AOF is written, a restart would bring back what this node had before the full sync.
         let awaits_aof = env.config().persistence.appendonly && synced.is_none();
-        if env.config().ringmaster.synchronous_replication && !awaits_aof {
-            words.extend([SYNCHRONOUS, "1"]);
-        }
-        client.reply_mut().array(words.len());
-        words.iter().for_each(|word| client.reply_mut().bulk(word.as_bytes()));
+        let is_synchronous = env.config().ringmaster.synchronous_replication && !awaits_aof;
+        client.reply_mut().raw(&ack_command(self.offset(), synced, is_synchronous));
     }
+}
+
+/// Tells a master that its stream is applied up to `offset`, and fsynced up to `synced`.
+pub fn ack_command(offset: u64, synced: Option<u64>, is_synchronous: bool) -> Vec<u8> {
+    let (offset, synced) = (offset.to_string(), synced.map(|synced| synced.to_string()));
+    let (mut words, mut bytes) = (vec!["REPLCONF", "ACK", &offset], Vec::with_capacity(128));
+    words.extend(synced.iter().flat_map(|synced| ["FACK", synced]));
+    words.extend(is_synchronous.then_some([SYNCHRONOUS, "1"]).into_iter().flatten());
+    resp::write_command(&mut bytes, words.iter());
+    bytes
 }

@@ -1,76 +1,61 @@
-//! The link to the master: connecting, the handshake, and the choice between partial and full synchronization.
+//! The steps of a link to a master: connecting, the handshake, loading a snapshot, timeouts, and trying again.
 //!
-//! One task at a time does this, and each has a number. When the master changes or the link is given up, the number
-//! changes and the old task ends at its next step. When the stream begins, the task is done: the connection becomes a
-//! client on the ring (`apply`). If that client disconnects, the next task begins.
+//! A core (`core_link`) and the process (`ingress::follow`) take the same steps. They differ in where the keys of a
+//! snapshot go, and in how they apply the stream.
+//!
+//! A snapshot is loaded into a separate keyspace. Until it is complete and its checksum is right, clients read the old
+//! data, and a broken link costs nothing. The price is memory for both keyspaces.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io;
-use std::rc::Rc;
+use std::ops::Range;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base::probe::{self, Mark};
-use replication::{Handshake, History, ReplicaInfo, SyncReply};
-use runtime::executor;
+use replication::{Handshake, ReplicaInfo, SnapshotReceiver, SyncReply};
 use runtime::log::{notice, warning};
+use runtime::{allocator, executor};
+use rustls::ClientConfig;
 
-use crate::client::connection::Client;
-use crate::client::permissions::AccessControl;
-use crate::client::{Clients, HasClients};
-use crate::cluster_node::HasCluster;
+use crate::keyspace::HasData;
 use crate::process::env::{Env, HasEnv};
 use crate::process::settings;
-use crate::replication::apply::{ApplyHost, Inbound, receive_stream};
-use crate::replication::load_snapshot::receive_snapshot;
-use crate::replication::replicas::NODE_CAPABILITY;
-use crate::replication::role::{RoleHost, role_changed};
-use crate::replication::upstream::{Link, LinkError, READ_BYTES};
-use crate::replication::{HasReplication, Replication, random_id};
-use crate::scheduler::INTERVAL;
-use crate::scheduler::tasks::Spawn;
-use crate::storage::{Aof, InstallHost, LoadState, RewriteHost};
-use crate::tls;
+use crate::replication::process::Source;
+use crate::replication::{HasReplication, Link, MasterReport, Replication, Scope};
+use crate::storage::{ExpiredPolicy, Loading, Progress, StagedLoad};
 use crate::tls::channel::Channel;
 
-/// Pause after a failed attempt.
-const RETRY: Duration = Duration::from_secs(1);
+/// The time between the beginnings of two attempts, and between two empty lines to a silent master.
+const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time between two looks whether the master has answered on the bus.
-const PONG_POLL: Duration = Duration::from_millis(5);
-
-/// A master that is silent for this long during a synchronization is sent an empty line.
-const KEEPALIVE: Duration = Duration::from_secs(3);
+/// Maximum time to load keys before other tasks run.
+const SLICE: Duration = Duration::from_micros(500);
 
 /// The version this replica announces to its master: the newest one whose snapshots it can read.
 const SPEAKS_VERSION: &str = "9.0.0";
 
-view! {
-    /// Opens and closes the connection to the master.
-    pub struct MasterLink<'a> {
-        env: &'a Env,
-        tls: &'a tls::Settings,
-        clients: &'a mut Clients,
-        access: &'a AccessControl,
-        loading: &'a LoadState,
-        aof: &'a Aof,
-        replication: &'a mut Replication,
-    }
-    pub trait HasMasterLink { fn master_link(&mut self); }
+/// Why an attempt has ended.
+#[derive(Clone)]
+pub enum Ended {
+    /// There is another task by now, or no master.
+    Replaced,
+    /// A full synchronization must wait until a sibling has finished its own.
+    NoTurn,
+    /// The link is made again.
+    Broken(String),
+    /// The data of the master cannot be taken, so another try would fail as well.
+    Unusable(String),
 }
 
-/// What following a master needs: a task connects, installs the snapshot and applies the first bytes of the stream.
-pub trait LinkHost:
-    Spawn
-    + HasEnv
-    + HasClients
-    + HasCluster
-    + HasReplication
-    + HasMasterLink
-    + ApplyHost
-    + InstallHost
-    + RewriteHost
-    + RoleHost
-{
+impl From<io::Error> for Ended {
+    fn from(error: io::Error) -> Ended {
+        Ended::Broken(format!("I/O error trying to sync with PRIMARY: {error}"))
+    }
+}
+
+pub(super) fn load_failed(why: String) -> Ended {
+    Ended::Broken(format!("Failed trying to load the PRIMARY synchronization DB from socket: {why}"))
 }
 
 impl Replication {
@@ -94,217 +79,225 @@ impl Replication {
     }
 }
 
-/// Closes the link and connects again at once. While data are loaded at startup, it only closes the link.
-pub fn reconnect(host: &mut impl LinkHost) {
-    let MasterLink { clients, loading, replication, .. } = host.master_link();
-    replication.close_link(clients);
-    if loading.is_loading() {
-        return;
-    }
-    let Some(upstream) = &mut replication.upstream else { return };
-    upstream.stopped = None;
-    notice!("Connecting to PRIMARY {}:{}", upstream.host, upstream.port);
-    let attempt = upstream.attempt;
-    host.spawn(move |host| link(host, attempt));
+/// The task that links to the master with this [`Source::id`]. When that changes, its next step fails.
+pub struct LinkTask<'a, H> {
+    host: &'a RefCell<H>,
+    scope: Scope,
+    id: u64,
+    attempted_at: Cell<Instant>,
 }
 
-/// Removes the state of `client` after it has disconnected, if it was a replica or the master. Commands that the master
-/// has sent only in part are discarded.
-pub fn forget_client(host: &mut impl LinkHost, client: &Client) {
-    let MasterLink { env, replication, .. } = host.master_link();
-    replication.forget_replica(env, client);
-    if client.is_master() {
-        replication.inbound = Inbound::default();
-        if replication.upstream.as_ref().is_some_and(|upstream| upstream.is_client(client)) {
-            notice!("Connection with primary lost.");
-            reconnect(host);
-        }
+impl<'a, H: HasEnv + HasData + HasReplication> LinkTask<'a, H> {
+    pub fn new(host: &'a RefCell<H>, scope: Scope, id: u64) -> Self {
+        LinkTask { host, scope, id, attempted_at: Cell::new(Instant::now()) }
     }
-}
 
-/// Turns the connection into a client on the ring. `rest` is the beginning of the stream.
-fn attach_master(
-    host: &mut impl LinkHost,
-    attempt: u64,
-    stream: Channel,
-    mut rest: Vec<u8>,
-) -> Result<(), LinkError> {
-    let unusable = |e| LinkError::Failed(format!("Unable to use the connection to the PRIMARY: {e}"));
-    let (socket, secure, unread) = stream.hand_over().map_err(unusable)?;
-    rest.extend_from_slice(&unread);
-    let MasterLink { env, clients, access, aof, replication, .. } = host.master_link();
-    let session = clients.add_master(socket, secure, access.users().default_user().clone(), env.now_ms());
-    let upstream = replication.upstream_of(attempt)?;
-    upstream.link = Link::Streaming(session);
-    (upstream.can_resume, upstream.left_behind) = (true, false);
-    upstream.socket = None;
-    (upstream.heard_ms, upstream.down_since_ms) = (env.bus_now(), 0);
-    replication.inbound = Inbound::default();
-    if let Some(mut client) = clients.take(session) {
-        // After a full synchronization the master sends nothing before this acknowledgement.
-        replication.send_ack(env, aof, &mut client);
-        receive_stream(host, &mut client, &rest);
-        host.clients_mut().put(client);
+    pub fn host(&self) -> &'a RefCell<H> {
+        self.host
     }
-    host.clients_mut().start_receiving(session.index);
-    host.clients_mut().queue_flush(session.index);
-    role_changed(host);
-    Ok(())
-}
 
-/// Tries to connect until it succeeds or the task is replaced.
-async fn link(host: Rc<RefCell<impl LinkHost>>, attempt: u64) {
-    loop {
-        let result = try_link(&host, attempt).await;
-        match &result {
-            Ok(()) | Err(LinkError::Replaced) => return,
-            Err(LinkError::Failed(why)) => warning!("{why}"),
-            Err(LinkError::NoTurn) => {
-                probe::mark(Mark::SyncWaitsForMemory);
-                notice!(
-                    "PRIMARY <-> REPLICA sync: Waiting for the full sync of another core, because of maxmemory"
-                );
+    pub fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// Runs `work` unless the task is replaced.
+    pub fn with_source<R>(&self, work: impl FnOnce(&mut Source) -> R) -> Result<R, Ended> {
+        let host = &mut *self.host.borrow_mut();
+        let result = match self.scope {
+            Scope::Core => host.replication_mut().upstream_of(self.id).map(|it| work(&mut it.source)),
+            Scope::Process => host.replication().process.with(|shared| shared.source(self.id).map(work)),
+        };
+        result.ok_or(Ended::Replaced)
+    }
+
+    /// Publishes the state of the link, and that the master has just been heard.
+    pub fn report(&self, link: Link) -> Result<(), Ended> {
+        let now = self.host.borrow().env().bus_now();
+        self.with_source(|source| (source.master.link, source.master.heard_ms) = (link, now))
+    }
+
+    pub(super) async fn yield_now(&self) -> Result<(), Ended> {
+        executor::yield_now().await;
+        self.with_source(|_| ())
+    }
+
+    pub(super) fn check_silence(&self) -> Result<(), Ended> {
+        let master = self.with_source(|source| source.master.clone())?;
+        master.check_silence(self.host.borrow().env()).map_err(|why| Ended::Broken(why.to_owned()))
+    }
+
+    fn timeout(&self) -> Duration {
+        Duration::from_secs(u64::from(self.host.borrow().env().config().replication.repl_timeout))
+    }
+
+    /// Opens a connection that takes up to `read_bytes` at once.
+    pub async fn connect(
+        &self,
+        tls: Option<Arc<ClientConfig>>,
+        read_bytes: usize,
+    ) -> Result<Connection<'_, H>, Ended> {
+        self.report(Link::Connecting)?;
+        let MasterReport { host: name, port, .. } = self.with_source(|source| source.master.clone())?;
+        notice!("Connecting to PRIMARY {name}:{port}");
+        notice!("PRIMARY <-> REPLICA sync started");
+        let address = executor::resolve(&name, port).await;
+        let address =
+            address.map_err(|e| Ended::Broken(format!("Unable to connect to PRIMARY {name}: {e}")))?;
+        let own = settings::source_address(self.host.borrow().env().config());
+        let stream = Channel::connect(address, own, self.timeout(), tls).await;
+        let stream = stream.map_err(|e| Ended::Broken(format!("Error condition on socket for SYNC: {e}")))?;
+        let socket = stream.socket().socket().try_clone()?;
+        self.with_source(|source| source.socket = Some(socket))?;
+        Ok(Connection { task: self, stream, buffer: vec![0; read_bytes], rest: 0..0 })
+    }
+
+    /// Notes that the link is down, and logs why. Returns whether to try again.
+    pub fn goes_on_after(&self, ended: &Ended) -> bool {
+        let address = self.with_source(|source| {
+            source.close();
+            if let Ended::Unusable(why) = ended {
+                // The error in parentheses may quote keys and values.
+                source.master.stopped = why.split(" (").next().map(str::to_owned);
+            }
+            format!("{}:{}", source.master.host, source.master.port)
+        });
+        match (ended, address) {
+            (Ended::Replaced, _) | (_, Err(_)) => return false,
+            (Ended::NoTurn, _) => notice!(
+                "PRIMARY <-> REPLICA sync: Waiting for the full sync of another core, because of maxmemory"
+            ),
+            (Ended::Broken(why), Ok(address)) => warning!("The link to PRIMARY {address} is down: {why}"),
+            (Ended::Unusable(why), Ok(address)) => {
+                warning!("Replication from {address} has stopped: {why}. REPLICAOF starts it again.")
             }
         }
-        if let Ok(upstream) = host.borrow_mut().replication_mut().upstream_of(attempt) {
-            upstream.link = Link::Down;
-            upstream.socket = None;
-        }
-        executor::sleep(RETRY).await;
-        while matches!(result, Err(LinkError::NoTurn))
-            && host.borrow().env().process().memory().has_second_copy()
-        {
-            executor::sleep(INTERVAL).await;
-        }
-        match host.borrow_mut().replication_mut().upstream_of(attempt) {
-            Ok(upstream) => notice!("Connecting to PRIMARY {}:{}", upstream.host, upstream.port),
-            Err(_) => return,
-        }
+        !matches!(ended, Ended::Unusable(_))
+    }
+
+    /// Waits until the next attempt is due.
+    pub async fn pause(&self) {
+        executor::sleep(INTERVAL.saturating_sub(self.attempted_at.get().elapsed())).await;
+        self.attempted_at.set(Instant::now());
     }
 }
 
-/// Connects, does the handshake and synchronizes. On success the connection has become a client.
-async fn try_link(host: &RefCell<impl LinkHost>, attempt: u64) -> Result<(), LinkError> {
-    let greeting = host.borrow().replication().replica_info(host.borrow().env());
-    let greeting = ReplicaInfo {
-        capability: format!("{NODE_CAPABILITY}{}", host.borrow().cluster().my_id()),
-        ..greeting
-    };
-    let mut stream = connect(host, attempt).await?;
-    let (answer, rest) = shake_hands(host, attempt, &mut stream, greeting).await?;
-    match answer {
-        SyncReply::Continue(id) => {
-            let host = &mut *host.borrow_mut();
-            let MasterLink { clients, replication, .. } = host.master_link();
-            replication.upstream_of(attempt)?;
-            replication.resume_stream(clients, id);
-            attach_master(host, attempt, stream, rest)
-        }
-        SyncReply::Full { place, payload } => {
-            host.borrow_mut().replication_mut().drop_foreign_history(attempt, place.map(|(id, _)| id))?;
-            let rest = receive_snapshot(host, attempt, &mut stream, payload, rest).await?;
-            let host = &mut *host.borrow_mut();
-            host.replication_mut().upstream_of(attempt)?;
-            let (id, offset) = place.unwrap_or_else(|| (random_id(), 0));
-            host.replication_mut().stream.restart(History::new(id), offset);
-            attach_master(host, attempt, stream, rest)?;
-            notice!("PRIMARY <-> REPLICA sync: Finished with success");
-            Ok(())
-        }
-    }
+/// The connection of one attempt.
+pub struct Connection<'a, H> {
+    task: &'a LinkTask<'a, H>,
+    pub(super) stream: Channel,
+    buffer: Vec<u8>,
+    rest: Range<usize>,
 }
 
-/// Opens a connection to the master, and waits until the cluster bus has confirmed that the address is still its own.
-async fn connect(host: &RefCell<impl LinkHost>, attempt: u64) -> Result<Channel, LinkError> {
-    let (name, port, limit) = {
-        let mut host = host.borrow_mut();
-        let MasterLink { env, replication, .. } = host.master_link();
-        let upstream = replication.upstream_of(attempt)?;
-        upstream.link = Link::Connecting;
-        upstream.heard_ms = env.bus_now();
-        (
-            upstream.host.clone(),
-            upstream.port,
-            Duration::from_secs(u64::from(env.config().replication.repl_timeout)),
-        )
-    };
-    notice!("PRIMARY <-> REPLICA sync started");
-    let address = executor::resolve(&name, port).await;
-    let address =
-        address.map_err(|e| LinkError::Failed(format!("Unable to connect to PRIMARY {name}: {e}")))?;
-    let source = settings::source_address(host.borrow().env().config());
-    let tls = host.borrow_mut().master_link().tls.to_master();
-    let connected = Channel::connect(address, source, limit, tls).await;
-    // A failure at an address that the master has left meanwhile is not worth a warning.
-    host.borrow_mut().replication_mut().upstream_of(attempt)?;
-    let stream =
-        connected.map_err(|e| LinkError::Failed(format!("Error condition on socket for SYNC: {e}")))?;
-    let since = Instant::now();
-    while !host.borrow().cluster().trusts_master_address(since.elapsed().as_millis() as u64) {
-        host.borrow_mut().replication_mut().upstream_of(attempt)?;
-        executor::sleep(PONG_POLL).await;
+impl<H: HasEnv + HasData + HasReplication> Connection<'_, H> {
+    /// What the handshake and the snapshot have left of the last read.
+    pub fn received(&self) -> &[u8] {
+        &self.buffer[self.rest.clone()]
     }
-    let mut host = host.borrow_mut();
-    let upstream = host.replication_mut().upstream_of(attempt)?;
-    upstream.link = Link::Handshake;
-    upstream.socket = Some(stream.socket().duplicate());
-    Ok(stream)
-}
 
-/// Reads once. If the master's host has restarted, only sending something shows that the connection is gone.
-async fn read_with_keepalives(stream: &mut Channel, buffer: &mut [u8]) -> io::Result<usize> {
-    loop {
-        match executor::with_timeout(KEEPALIVE, stream.read(buffer)).await {
-            Some(read) => return read,
+    pub async fn write(&mut self, bytes: &[u8]) -> Result<(), Ended> {
+        Ok(executor::with_deadline(self.task.timeout(), self.stream.write_all(bytes)).await?)
+    }
+
+    /// Reads once. `None` if nothing comes within `wait`, and the link has not timed out yet.
+    pub async fn read_within(&mut self, wait: Duration) -> Option<Result<(), Ended>> {
+        self.rest = 0..0;
+        self.rest.end = match executor::with_timeout(wait, self.stream.read(&mut self.buffer)).await {
+            None => return self.task.check_silence().err().map(Err),
+            Some(Ok(0)) => return Some(Err(io::Error::other("connection lost").into())),
+            Some(Err(error)) => return Some(Err(error.into())),
+            Some(Ok(len)) => len,
+        };
+        let now = self.task.host.borrow().env().bus_now();
+        Some(self.task.with_source(|source| source.master.heard_ms = now))
+    }
+
+    /// Reads once. If the master's host has restarted, only sending something shows that the connection is gone.
+    async fn read(&mut self) -> Result<(), Ended> {
+        loop {
+            match self.read_within(INTERVAL).await {
+                Some(read) => return read,
+                None => {
+                    probe::mark(Mark::ReplicaProbesSilentMaster);
+                    self.write(b"\n").await?
+                }
+            }
+        }
+    }
+
+    /// Does the handshake, and returns the master's answer.
+    pub async fn shake_hands(&mut self, greeting: ReplicaInfo) -> Result<SyncReply, Ended> {
+        self.task.report(Link::Handshake)?;
+        let mut handshake = Handshake::new(greeting);
+        loop {
+            self.write(&handshake.output()).await?;
+            self.read().await?;
+            if let Some(upstream) = self.task.host.borrow_mut().replication_mut().upstream_of(self.task.id) {
+                upstream.left_behind = true;
+            }
+            let answer = handshake.receive(self.received());
+            handshake.notes().iter().for_each(|note| notice!("{note}"));
+            if let Some((answer, used)) = answer.map_err(|failure| Ended::Broken(failure.to_string()))? {
+                self.rest.start += used;
+                return Ok(answer);
+            }
+        }
+    }
+
+    /// Loads the snapshot, and gives it to `install` when it is complete.
+    pub async fn receive_snapshot(
+        &mut self,
+        payload: SnapshotReceiver,
+        install: impl AsyncFnOnce(StagedLoad) -> Result<(), Ended>,
+    ) -> Result<(), Ended> {
+        match payload.length() {
+            Some(length) => {
+                notice!("PRIMARY <-> REPLICA sync: receiving {length} bytes from primary to parser")
+            }
             None => {
-                probe::mark(Mark::ReplicaProbesSilentMaster);
-                stream.write_all(b"\n").await?
+                notice!("PRIMARY <-> REPLICA sync: receiving streamed RDB from primary with EOF to parser")
             }
         }
+        notice!("PRIMARY <-> REPLICA sync: Loading DB in memory");
+        let mut memory = 0;
+        let outcome = async { install(self.load(payload, &mut memory).await?).await }.await;
+        self.task.host.borrow_mut().replication_mut().add_staged_bytes(-memory);
+        outcome.inspect(|()| notice!("PRIMARY <-> REPLICA sync: Finished with success"))
     }
-}
 
-/// Reads once into `buffer` and returns the number of bytes.
-pub(super) async fn read(
-    host: &RefCell<impl LinkHost>,
-    attempt: u64,
-    stream: &mut Channel,
-    buffer: &mut [u8],
-) -> Result<usize, LinkError> {
-    let read = read_with_keepalives(stream, buffer).await;
-    let mut host = host.borrow_mut();
-    let now = host.env().bus_now();
-    let upstream = host.replication_mut().upstream_of(attempt)?;
-    upstream.heard_ms = now;
-    upstream.left_behind |= matches!(read, Ok(1..));
-    match read {
-        Ok(0) => Err(LinkError::Failed("I/O error trying to sync with PRIMARY: connection lost".to_owned())),
-        Ok(len) => Ok(len),
-        Err(e) => Err(LinkError::Failed(format!("I/O error trying to sync with PRIMARY: {e}"))),
-    }
-}
-
-/// Does the handshake. Returns the master's answer and the bytes received after it.
-async fn shake_hands(
-    host: &RefCell<impl LinkHost>,
-    attempt: u64,
-    stream: &mut Channel,
-    greeting: ReplicaInfo,
-) -> Result<(SyncReply, Vec<u8>), LinkError> {
-    let mut handshake = Handshake::new(greeting);
-    let mut buffer = vec![0; READ_BYTES];
-    loop {
-        let output = handshake.output();
-        stream.write_all(&output).await.map_err(|e| {
-            LinkError::Failed(format!("Sending command to primary in replication handshake: {e}"))
-        })?;
-        let len = read(host, attempt, stream, &mut buffer).await?;
-        let answer = handshake.receive(&buffer[..len]);
-        handshake.notes().iter().for_each(|note| notice!("{note}"));
-        match answer {
-            Ok(Some((answer, used))) => return Ok((answer, buffer[used..len].to_vec())),
-            Ok(None) => {}
-            Err(failure) => return Err(LinkError::Failed(failure.to_string())),
+    async fn load(&mut self, mut payload: SnapshotReceiver, memory: &mut isize) -> Result<StagedLoad, Ended> {
+        let task = self.task;
+        let mut staged = self.stage(memory, |host| match task.scope {
+            Scope::Core => StagedLoad::begin(host.env(), host.data(), ExpiredPolicy::Keep),
+            Scope::Process => StagedLoad::begin_for_all_cores(host.env(), host.data()),
+        });
+        let failed = if task.scope == Scope::Core { load_failed } else { Ended::Unusable };
+        let mut loading = Loading::new(task.host.borrow().env().now_ms(), payload.length().unwrap_or(0));
+        loop {
+            let mut bytes = Vec::new();
+            let end = payload.take(self.received(), &mut bytes);
+            loading.advance_to(payload.received());
+            task.report(Link::ReceivingSnapshot(loading))?;
+            self.stage(memory, |_| staged.feed(&bytes));
+            let mut load_slice = |host: &H| staged.load_slice(host.env(), host.data(), SLICE);
+            while self.stage(memory, &mut load_slice).map_err(failed)? == Progress::More {
+                task.yield_now().await?;
+            }
+            if let Some(used) = end {
+                self.rest.start += used;
+                let truncated = "The snapshot received from the PRIMARY is truncated.";
+                return staged.is_complete().then_some(staged).ok_or(Ended::Broken(truncated.to_owned()));
+            }
+            self.read().await?;
         }
+    }
+
+    /// Counts what `work` allocates as the `memory` of the snapshot, for which no key is evicted.
+    fn stage<R>(&self, memory: &mut isize, work: impl FnOnce(&H) -> R) -> R {
+        let host = &mut *self.task.host.borrow_mut();
+        let (result, allocated) = allocator::measure_allocation(|| work(host));
+        *memory += allocated;
+        host.replication_mut().add_staged_bytes(allocated);
+        result
     }
 }

@@ -6,7 +6,7 @@ use runtime::log::warning;
 use crate::client::Clients;
 use crate::client::pause::Pause;
 use crate::process::env::Env;
-use crate::replication::connect::{LinkHost, reconnect};
+use crate::replication::core_link::{LinkHost, reconnect};
 use crate::replication::feed::write_to_replica;
 use crate::replication::full_sync::{FullSyncHost, begin_due_full_sync};
 use crate::replication::replicas::{Replica, ReplicaState};
@@ -63,40 +63,26 @@ pub fn abort_lost_full_sync(host: &mut (impl HasHeartbeat + LinkHost)) {
 }
 
 impl Heartbeat<'_> {
-    fn timeout_ms(&self) -> u64 {
-        u64::from(self.env.config().replication.repl_timeout) * 1000
-    }
-
     /// Acknowledges this node's offset to its master. Fails with a line for the log if the link has timed out.
     fn check_master_link(&mut self) -> Result<(), &'static str> {
         let Some(upstream) = &self.replication.upstream else { return Ok(()) };
-        let is_silent = self.env.bus_now().saturating_sub(upstream.heard_ms) > self.timeout_ms();
-        match upstream.link {
-            Link::Connecting | Link::Handshake if is_silent => Err("Timeout connecting to the PRIMARY..."),
-            Link::ReceivingSnapshot(..) if is_silent => Err(
-                "Timeout receiving bulk data from PRIMARY... If the problem persists try to set the 'repl-timeout' \
-                 parameter in valkey.conf to a larger value.",
-            ),
-            Link::Streaming(_) if is_silent => Err("PRIMARY timeout: no data nor PING received..."),
-            Link::Streaming(session) => {
-                if let Some(client) = self.clients.of_mut(session) {
-                    self.replication.send_ack(self.env, self.aof, client);
-                    self.clients.queue_flush(session.index);
-                }
-                Ok(())
-            }
-            _ => Ok(()),
+        let Link::Streaming(session) = upstream.link() else { return Ok(()) };
+        upstream.source.master.check_silence(self.env)?;
+        if let Some(client) = self.clients.of_mut(session) {
+            self.replication.send_ack(self.env, self.aof, client);
+            self.clients.queue_flush(session.index);
         }
+        Ok(())
     }
 
     /// Whether a snapshot is being received from a master that has been silent for the node timeout.
     fn is_full_sync_lost(&self) -> bool {
-        let receives = |upstream: &&Upstream| matches!(upstream.link, Link::ReceivingSnapshot(..));
+        let receives = |upstream: &&Upstream| matches!(upstream.link(), Link::ReceivingSnapshot(..));
         let Some(upstream) = self.replication.upstream.as_ref().filter(receives) else { return false };
         let Some(master) = self.cluster.myself().master.and_then(|master| self.cluster.node(master)) else {
             return false;
         };
-        let heard_ms = upstream.heard_ms.max(master.data_received);
+        let heard_ms = upstream.source.master.heard_ms.max(master.data_received);
         self.env.bus_now().saturating_sub(heard_ms) > self.env.config().cluster.node_timeout
     }
 
@@ -123,13 +109,13 @@ impl Heartbeat<'_> {
     }
 
     fn drop_dead_replicas(&mut self, scope: Scope) {
-        let (now_ms, timeout_ms) = (self.env.now_ms(), self.timeout_ms());
+        let timeout_ms = u64::from(self.env.config().replication.repl_timeout) * 1000;
         let dead: Vec<Replica> = self.replication.read(scope, |stream| {
             stream
                 .replicas
                 .of_core(self.env.index())
                 .filter(|replica| {
-                    replica.is_dead(now_ms, timeout_ms) || stream.replicas.is_abandoned(replica)
+                    replica.is_dead(self.env.now_ms(), timeout_ms) || stream.replicas.is_abandoned(replica)
                 })
                 .cloned()
                 .collect()

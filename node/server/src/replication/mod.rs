@@ -14,8 +14,8 @@
 //! On a replica, a task connects to the master. The connection then becomes a client too, whose requests are the
 //! master's commands. The replica forwards the same bytes to its own replicas.
 //!
-//! - `upstream`: the state of the link to the master. `connect` opens it and does the handshake.
-//! - `load_snapshot`: loads the master's snapshot.
+//! - `upstream`: the state of the link to the master.
+//! - `connect`: the steps of such a link, for a core and for the process. `core_link` takes them for a core.
 //! - `apply`: runs the master's commands.
 //!
 //! `role` switches between the two, and `cron` keeps the connections alive. The commands are in `handlers`, and the
@@ -27,12 +27,12 @@
 mod accept;
 mod apply;
 mod connect;
+mod core_link;
 mod cron;
 mod feed;
 mod full_sync;
 pub mod handlers;
 pub mod info;
-mod load_snapshot;
 mod moves;
 pub mod process;
 mod replicas;
@@ -47,10 +47,13 @@ mod waits;
 use std::sync::Arc;
 use std::time::Instant;
 
-pub use apply::{ApplyHost, apply_kept_stream, finish_kept_stream, is_not_understood, receive_stream};
+pub use apply::{
+    ApplyHost, ack_command, apply_kept_stream, finish_kept_stream, is_not_understood, receive_stream,
+};
 use base::NodeId;
 use cluster::SlotSet;
-pub use connect::{LinkHost, forget_client, reconnect};
+pub use connect::{Connection, Ended, LinkTask};
+pub use core_link::{LinkHost, forget_client, reconnect};
 pub use cron::{abort_lost_full_sync, cron};
 pub use feed::{HasReplicaFeed, push_stream, replica_output_limit};
 use replication::Id;
@@ -101,9 +104,6 @@ pub struct Replication {
     full_sync: FullSyncs,
     /// The master this node follows; `None` on a master.
     upstream: Option<Upstream>,
-    /// The number of the last attempt to connect to a former master. Numbers are never used again, so that a task of an
-    /// earlier link cannot take itself for the current one.
-    last_attempt: u64,
     /// Bytes from the master that are not applied yet.
     inbound: Inbound,
     /// Clients blocked by WAIT, WAITAOF or a replicated SETSLOT.
@@ -150,7 +150,6 @@ impl Replication {
             staged_bytes: 0,
             full_sync: FullSyncs::default(),
             upstream: None,
-            last_attempt: 0,
             inbound: Inbound::default(),
             waits: Waits::default(),
             synchronous: None,

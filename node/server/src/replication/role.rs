@@ -11,7 +11,8 @@ use crate::client::pause::Resume;
 use crate::cluster_node::route::READ_ONLY;
 use crate::process::env::Env;
 use crate::propagation::Propagate;
-use crate::replication::connect::{LinkHost, reconnect};
+use crate::replication::core_link::{LinkHost, reconnect};
+use crate::replication::process::Source;
 use crate::replication::upstream::Upstream;
 use crate::replication::waits::{WaitHost, answer_all_waits};
 use crate::replication::{Replication, random_id};
@@ -48,9 +49,7 @@ impl<H: HasRoleSwitch + Propagate + Resume> RoleHost for H {}
 /// Starts to follow the master at `ip` and `port`. `foreign` means that this node's data belong to another history, so
 /// only a full synchronization is possible.
 pub fn follow(host: &mut (impl LinkHost + WaitHost), ip: String, port: u16, foreign: bool) {
-    let replication = host.replication();
-    let old = replication.upstream.as_ref().map(|old| (old.attempt, old.can_resume));
-    if old.is_none() {
+    if !host.replication().is_replica() {
         // Clients that are blocked on keys are redirected by `cluster_changed`.
         answer_all_waits(host);
         host.replication_mut().break_process_history();
@@ -70,8 +69,8 @@ pub fn follow(host: &mut (impl LinkHost + WaitHost), ip: String, port: u16, fore
         // The old ID would outlive the link in a snapshot, or as the second ID after a promotion.
         replication.change_id();
     }
-    let (attempt, resume) = old.unwrap_or((replication.last_attempt, true));
-    replication.upstream = Some(Upstream::new(ip, port, attempt, resume && !foreign));
+    let can_resume = !foreign && replication.upstream.as_ref().is_none_or(|old| old.can_resume);
+    replication.upstream = Some(Upstream { source: Source::new((ip, port)), can_resume, left_behind: false });
     role_changed(host);
     reconnect(host);
 }
@@ -98,7 +97,7 @@ impl Replication {
     /// Turns this replica into a master.
     fn promote(&mut self, clients: &mut Clients, now_ms: u64) {
         self.close_link(clients);
-        self.last_attempt = self.upstream.take().map_or(0, |upstream| upstream.attempt);
+        self.upstream = None;
         self.stream.promote(now_ms);
         // The replicas reconnect and learn the new ID.
         self.disconnect_replicas(clients);

@@ -45,7 +45,7 @@ fn linked_replica() -> (Core, SessionId) {
     let (socket, user) =
         (File::open("/dev/null").unwrap().into(), core.access.users().default_user().clone());
     let master = core.clients.add_master(socket, None, user, 0);
-    core.replication.upstream.as_mut().unwrap().link = Link::Streaming(master);
+    core.replication.upstream.as_mut().unwrap().source.master.link = Link::Streaming(master);
     (core, master)
 }
 

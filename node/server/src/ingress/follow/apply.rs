@@ -20,20 +20,14 @@ use crate::keyspace::with_expired_keys;
 use crate::mesh::frame::Words;
 use crate::mesh::sized_message::Parcel;
 use crate::prefetch::REQUESTS;
-use crate::replication::is_not_understood;
+use crate::replication::{Ended, is_not_understood};
 
 /// A command that ran on the master has failed here.
-#[derive(Clone)]
-pub(super) struct Failure {
-    /// As part of a sentence.
-    pub(super) why: String,
-    /// It would fail with the master's data too.
-    pub(super) is_unknown: bool,
-}
-
-impl Failure {
-    fn new(row: CommandRef, name: &[u8], error: &Error) -> Failure {
-        Failure { why: describe_failure(name, error), is_unknown: is_not_understood(row, error) }
+fn failed(row: CommandRef, name: &[u8], error: &Error) -> Ended {
+    let why = describe_failure(name, error);
+    match is_not_understood(row, error) {
+        true => Ended::Unusable(why),
+        false => Ended::Broken(format!("== CRITICAL == {why}, so a full synchronization follows")),
     }
 }
 
@@ -70,7 +64,7 @@ pub(super) fn parse(host: &mut impl FollowHost, commands: &mut Commands, bytes: 
 
 /// Within a cross-core transaction: runs the complete commands. Returns `None`, and runs none, if a core takes no writes
 /// now. After a failure the other commands still run.
-pub(super) fn apply(host: &mut impl FollowHost, commands: &Commands) -> Option<Result<(), Failure>> {
+pub(super) fn apply(host: &mut impl FollowHost, commands: &Commands) -> Option<Result<(), Ended>> {
     let (parts, stream) = (commands.complete(), commands.bytes());
     let are_sorted = confirm_owners(host, &parts, stream)?;
     let mut failures = Vec::new();
@@ -123,7 +117,7 @@ fn confirm_owners(host: &mut impl FollowHost, parts: &[Part<'_>], stream: &[u8])
     (!host.on_cores(&host.all_cores(), |core| takes_writes(core)).contains(&false)).then_some(false)
 }
 
-fn run_on_owners(host: &mut impl FollowHost, round: &[Part<'_>], stream: &[u8]) -> Option<Failure> {
+fn run_on_owners(host: &mut impl FollowHost, round: &[Part<'_>], stream: &[u8]) -> Option<Ended> {
     let failures = host.on_cores(&owners(host, round), |core| {
         let (own, mut reply, mut failure) = (Some(core.env().index()), Reply::default(), None);
         for (piece, range) in round {
@@ -137,7 +131,7 @@ fn run_on_owners(host: &mut impl FollowHost, round: &[Part<'_>], stream: &[u8]) 
                     let outcome =
                         core.run_data(&mut reply, command.row, &Args::new(&words), command.slot, context);
                     if let Err(error) = outcome.and_then(|()| check_reply(&reply)) {
-                        failure.get_or_insert(Failure::new(command.row, words[0], &error));
+                        failure.get_or_insert(failed(command.row, words[0], &error));
                     }
                     reply.clear();
                 }
@@ -148,14 +142,8 @@ fn run_on_owners(host: &mut impl FollowHost, round: &[Part<'_>], stream: &[u8]) 
     failures.into_iter().map(Parcel::open).fold(None, Option::or)
 }
 
-fn run_anywhere(
-    host: &mut impl FollowHost,
-    piece: &Piece,
-    index: usize,
-    stream: &[u8],
-) -> Result<(), Failure> {
+fn run_anywhere(host: &mut impl FollowHost, piece: &Piece, index: usize, stream: &[u8]) -> Result<(), Ended> {
     let (command, mut db, words) = piece.command(index, stream);
     let words = Words::from_iter(words);
-    run_imported(host, &Args::new(&words), &mut db)
-        .map_err(|error| Failure::new(command.row, words[0], &error))
+    run_imported(host, &Args::new(&words), &mut db).map_err(|error| failed(command.row, words[0], &error))
 }

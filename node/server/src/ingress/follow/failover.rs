@@ -9,16 +9,14 @@ use commands::{CommandResult, Error};
 use runtime::executor;
 use runtime::log::{notice, warning};
 
-use crate::ingress::follow::{FollowHost, has_split_slot, is_any_core_busy, switch_master, with_cores};
+use crate::ingress::follow::{
+    FollowHost, has_split_slot, is_any_core_busy, shared, switch_master, with_cores,
+};
 use crate::process::random_u64;
 use crate::replication::process::{Address, Failover, FailoverPlan, Shared};
 
 /// The time between two looks at the offsets of the replicas.
 const POLL: Duration = Duration::from_millis(1);
-
-fn shared<R>(host: &impl FollowHost, work: impl FnOnce(&mut Shared) -> R) -> R {
-    host.env().process().replication().with(work)
-}
 
 /// Within a cross-core transaction: begins a failover, or without a `plan` aborts it.
 pub fn fail_over(host: &mut impl FollowHost, plan: Option<FailoverPlan>) -> CommandResult {

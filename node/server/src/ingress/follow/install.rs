@@ -1,7 +1,6 @@
 //! Replaces the keys of all cores by those of the master's snapshot, at one moment.
 //!
-//! The core of the link loads the snapshot into a separate keyspace. Until it is complete, clients read the old data, and
-//! a broken link costs nothing. Then the table of each slot moves to its core.
+//! The core of the link has loaded the whole snapshot. The table of each slot moves from there to its core.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -9,11 +8,15 @@ use commands::Origin;
 use config::reason;
 
 use crate::ingress::follow::FollowHost;
-use crate::ingress::follow::link::Ended;
 use crate::ingress::import::takes_writes;
 use crate::mesh::sized_message::Parcel;
+use crate::replication::Ended;
 use crate::replication::process::is_whole;
 use crate::storage::StagedLoad;
+
+pub(super) fn not_whole() -> Ended {
+    Ended::Broken("the cores of this process are not the masters of all slots".to_owned())
+}
 
 /// Within a cross-core transaction: installs a complete snapshot. Returns `None` if a core takes no writes now.
 pub(super) fn install<H: FollowHost>(host: &mut H, staged: &mut StagedLoad) -> Option<Result<(), Ended>> {
@@ -31,7 +34,7 @@ pub(super) fn install<H: FollowHost>(host: &mut H, staged: &mut StagedLoad) -> O
     let slots = host.on_cores(&cores, |core| Parcel::new(|| core.cluster().myself().slots.clone()));
     let slots = Vec::from_iter(slots.into_iter().map(Parcel::open));
     if !is_whole(host.cluster()) || slots.iter().map(|slots| slots.len()).sum::<usize>() != base::SLOT_COUNT {
-        return Some(Err(Ended::not_whole()));
+        return Some(Err(not_whole()));
     }
     let outcome = host.replace_aofs(|host| {
         // If the functions cannot be loaded, that shows here, before any keys are replaced.

@@ -30,9 +30,8 @@ use rustls::ClientConfig;
 
 use crate::cluster_node::HasCluster;
 use crate::ingress::import::{ApplyImport, RETRY};
-use crate::process::random_u64;
+use crate::replication::HasReplication;
 use crate::replication::process::{Address, Shared, Source, is_whole, serves_all_slots};
-use crate::replication::{HasReplication, MasterReport};
 use crate::scheduler::tasks::Spawn;
 use crate::storage::StagedPart;
 
@@ -76,7 +75,7 @@ pub trait FollowHost: ApplyImport + HasCluster + HasReplication + Spawn {
 /// # Errors
 /// Keys of the master would belong to other processes, or a script is running.
 pub fn set_master(host: &mut impl FollowHost, address: Option<Address>) -> CommandResult {
-    let follows = host.env().process().replication().with(|shared| shared.master()).is_some();
+    let follows = shared(host, |shared| shared.master()).is_some();
     let has_replica =
         host.on_cores(&host.all_cores(), |core| core.cluster().myself().is_replica()).contains(&true);
     match address {
@@ -93,6 +92,10 @@ pub fn set_master(host: &mut impl FollowHost, address: Option<Address>) -> Comma
     }
     switch_master(host, address);
     Ok(())
+}
+
+fn shared<R>(host: &impl FollowHost, work: impl FnOnce(&mut Shared) -> R) -> R {
+    host.env().process().replication().with(work)
 }
 
 fn is_any_core_busy(host: &mut impl FollowHost) -> bool {
@@ -115,15 +118,15 @@ fn switch_master(host: &mut impl FollowHost, address: Option<Address>) {
     // What was written so far belongs to the old history.
     host.publish_journal();
     host.publish_transaction();
-    let (id, now_ms) = (random_u64(), host.env().now_ms());
     if address.is_some() && has_split_slot(host) {
         notice!("A slot is being moved with MIGRATE. A full synchronization will end that.");
         host.replication_mut().change_process(Shared::break_history);
     }
-    let source = address.map(|address| Source { id, master: MasterReport::new(address), socket: None });
+    let (source, now_ms) = (address.map(Source::new), host.env().now_ms());
+    let id = source.as_ref().map(|source| source.id);
     host.replication_mut().change_process(|shared| shared.set_source(source, now_ms));
     host.on_cores(&host.all_cores(), |core| core.adopt_role(version, config.clone()));
-    host.spawn(move |host| link::run(host, id));
+    id.into_iter().for_each(|id| host.spawn(move |host| link::run(host, id)));
 }
 
 /// After the data files are loaded: connects to the master that the configuration names, if any.

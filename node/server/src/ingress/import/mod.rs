@@ -95,11 +95,6 @@ pub(super) fn describe_failure(name: &[u8], error: &Error) -> String {
     format!("{} fails here{hint} ({error})", name[..name.len().min(64)].escape_ascii())
 }
 
-/// The same without the error, which may quote keys and values.
-pub(super) fn without_error(failure: &str) -> &str {
-    failure.split_once(" (").map_or(failure, |(start, _)| start)
-}
-
 /// The row for a command of another server; `None` if it only frames or serves the stream.
 pub(super) fn resolve_imported(args: &Args<'_>) -> Result<Option<CommandRef>, Error> {
     use ServerCommand::{Exec, Multi, Ping, Replconf};

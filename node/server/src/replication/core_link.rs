@@ -1,0 +1,195 @@
+//! The link of one core to its master in the cluster. `connect` has the steps.
+//!
+//! When the stream begins, the task is done: the connection becomes a client on the ring (`apply`). If that client
+//! disconnects, the next task begins.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use base::probe::{self, Mark};
+use replication::{History, Id, SyncReply};
+use runtime::executor;
+use runtime::log::notice;
+
+use crate::client::connection::Client;
+use crate::client::permissions::AccessControl;
+use crate::client::{Clients, HasClients};
+use crate::cluster_node::HasCluster;
+use crate::process::env::{Env, HasEnv};
+use crate::replication::apply::{ApplyHost, Inbound, receive_stream};
+use crate::replication::connect::{Connection, Ended, LinkTask, load_failed};
+use crate::replication::replicas::NODE_CAPABILITY;
+use crate::replication::role::{RoleHost, role_changed};
+use crate::replication::{HasReplication, Link, Replication, Scope, random_id};
+use crate::scheduler::INTERVAL;
+use crate::scheduler::tasks::Spawn;
+use crate::storage::{Aof, ExistingKeys, InstallHost, LoadState, RewriteHost, StagedLoad, restart_aof};
+use crate::tls;
+
+/// Time between two looks whether the master has answered on the bus.
+const PONG_POLL: Duration = Duration::from_millis(5);
+
+/// Bytes per read during a synchronization.
+const READ_BYTES: usize = 256 * 1024;
+
+view! {
+    /// Opens and closes the connection to the master.
+    pub struct MasterLink<'a> {
+        env: &'a Env,
+        tls: &'a tls::Settings,
+        clients: &'a mut Clients,
+        access: &'a AccessControl,
+        loading: &'a LoadState,
+        aof: &'a Aof,
+        replication: &'a mut Replication,
+    }
+    pub trait HasMasterLink { fn master_link(&mut self); }
+}
+
+/// What following a master needs: a task connects, installs the snapshot and applies the first bytes of the stream.
+pub trait LinkHost:
+    Spawn
+    + HasEnv
+    + HasClients
+    + HasCluster
+    + HasReplication
+    + HasMasterLink
+    + ApplyHost
+    + InstallHost
+    + RewriteHost
+    + RoleHost
+{
+}
+
+/// Closes the link and connects again at once. While data are loaded at startup, it only closes the link.
+pub fn reconnect(host: &mut impl LinkHost) {
+    let MasterLink { clients, loading, replication, .. } = host.master_link();
+    replication.close_link(clients);
+    if loading.is_loading() {
+        return;
+    }
+    let Some(upstream) = &mut replication.upstream else { return };
+    upstream.source.master.stopped = None;
+    let id = upstream.source.id;
+    host.spawn(move |host| run(host, id));
+}
+
+/// Removes the state of `client` after it has disconnected, if it was a replica or the master. Commands that the master
+/// has sent only in part are discarded.
+pub fn forget_client(host: &mut impl LinkHost, client: &Client) {
+    let MasterLink { env, replication, .. } = host.master_link();
+    replication.forget_replica(env, client);
+    if client.is_master() {
+        replication.inbound = Inbound::default();
+        if replication.upstream.as_ref().is_some_and(|upstream| upstream.is_client(client)) {
+            notice!("Connection with primary lost.");
+            reconnect(host);
+        }
+    }
+}
+
+/// Tries to connect until it succeeds or the task is replaced.
+async fn run(host: Rc<RefCell<impl LinkHost>>, id: u64) {
+    let task = LinkTask::new(&host, Scope::Core, id);
+    while let Err(ended) = link(&task).await
+        && task.goes_on_after(&ended)
+    {
+        task.pause().await;
+        while matches!(ended, Ended::NoTurn) && host.borrow().env().process().memory().has_second_copy() {
+            executor::sleep(INTERVAL).await;
+        }
+    }
+}
+
+/// Connects, does the handshake and synchronizes. On success the connection has become a client.
+async fn link<H: LinkHost>(task: &LinkTask<'_, H>) -> Result<(), Ended> {
+    let host = task.host();
+    let tls = host.borrow_mut().master_link().tls.to_master();
+    let (mut connection, since) = (task.connect(tls, READ_BYTES).await?, Instant::now());
+    // The cluster bus must confirm that the address is still that of the master.
+    while !host.borrow().cluster().trusts_master_address(since.elapsed().as_millis() as u64) {
+        task.check_silence()?;
+        executor::sleep(PONG_POLL).await;
+    }
+    let mut greeting = host.borrow().replication().replica_info(host.borrow().env());
+    greeting.capability = format!("{NODE_CAPABILITY}{}", host.borrow().cluster().my_id());
+    match connection.shake_hands(greeting).await? {
+        SyncReply::Continue(id) => {
+            let host = &mut *host.borrow_mut();
+            if host.replication_mut().stream.resume(id) {
+                host.role_switch().disconnect_replicas();
+            }
+        }
+        SyncReply::Full { place, payload } => {
+            host.borrow_mut().replication_mut().drop_foreign_history(place.map(|(id, _)| id));
+            // No key is evicted for the second keyspace. Instead, the cores of a process with `maxmemory` take turns.
+            let process = host.borrow().env().process().clone();
+            let has_keys = host.borrow().data().keys().any(|keys| !keys.is_empty());
+            let needs_turn = has_keys && host.borrow().env().config().limits.maxmemory != 0;
+            let turn = needs_turn.then(|| process.memory().begin_second_copy());
+            // To wait with the link open could stall the sibling, if the master sends one snapshot to both.
+            if let Some(None) = turn {
+                probe::mark(Mark::SyncWaitsForMemory);
+                return Err(Ended::NoTurn);
+            }
+            connection.receive_snapshot(payload, |staged| install(task, staged, place)).await?;
+        }
+    }
+    attach_master(&mut *host.borrow_mut(), task.id(), connection)
+}
+
+/// Replaces this node's data with the snapshot. Its own replicas must synchronize again. If the snapshot's
+/// functions cannot be loaded, this fails after the old keys were deleted.
+async fn install(
+    task: &LinkTask<'_, impl LinkHost>,
+    staged: StagedLoad,
+    place: Option<(Id, u64)>,
+) -> Result<(), Ended> {
+    // Neither the keys nor the code of a suspended script may change under it.
+    if task.host().borrow().in_batch() {
+        notice!("PRIMARY <-> REPLICA sync: Waiting for the running script");
+    }
+    while task.host().borrow().in_batch() {
+        task.yield_now().await?;
+    }
+    let host = &mut *task.host().borrow_mut();
+    let now = host.env().bus_now();
+    host.cluster_mut().load_open_slots(staged.open_slots(), now).map_err(load_failed)?;
+    host.role_switch().disconnect_replicas();
+    notice!("PRIMARY <-> REPLICA sync: Flushing old data");
+    let stream_db = staged.stream_db();
+    let counts = staged.install(host, ExistingKeys::Replaced).map_err(load_failed)?;
+    // No file has these keys yet. That there are none must be saved too.
+    host.data_mut().add_dirty(counts.loaded + 1);
+    host.replication_mut().set_stream_db(stream_db);
+    host.cluster_mut().snapshot_received();
+    restart_aof(host);
+    let (id, offset) = place.unwrap_or_else(|| (random_id(), 0));
+    host.replication_mut().stream.restart(History::new(id), offset);
+    Ok(())
+}
+
+/// Turns the connection into a client on the ring.
+fn attach_master<H: LinkHost>(host: &mut H, id: u64, connection: Connection<'_, H>) -> Result<(), Ended> {
+    let mut rest = connection.received().to_vec();
+    let (socket, secure, unread) = connection.stream.hand_over()?;
+    rest.extend_from_slice(&unread);
+    let MasterLink { env, clients, access, aof, replication, .. } = host.master_link();
+    let upstream = replication.upstream_of(id).ok_or(Ended::Replaced)?;
+    let session = clients.add_master(socket, secure, access.users().default_user().clone(), env.now_ms());
+    (upstream.can_resume, upstream.left_behind, upstream.source.socket) = (true, false, None);
+    let master = &mut upstream.source.master;
+    (master.link, master.heard_ms, master.down_since_ms) = (Link::Streaming(session), env.bus_now(), 0);
+    replication.inbound = Inbound::default();
+    if let Some(mut client) = clients.take(session) {
+        // After a full synchronization the master sends nothing before this acknowledgement.
+        replication.send_ack(env, aof, &mut client);
+        receive_stream(host, &mut client, &rest);
+        host.clients_mut().put(client);
+    }
+    host.clients_mut().start_receiving(session.index);
+    host.clients_mut().queue_flush(session.index);
+    role_changed(host);
+    Ok(())
+}
