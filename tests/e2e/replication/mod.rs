@@ -4,6 +4,7 @@
 mod failover;
 mod full_sync;
 mod large;
+mod process;
 mod replica_behaviour;
 mod sync;
 pub mod writer;

@@ -30,11 +30,13 @@ pub enum Source {
     Replicas,
     /// The records of this core that are in the replication stream of the process; see `propagation::journal`.
     Stream,
+    /// The changes of that stream for which no busy core keeps a replica waiting; see `replication::senders`.
+    Senders,
 }
 
 /// A mark for each [`Source`]. Mark 0 is passed from the start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Marks([u64; 5]);
+pub(super) struct Marks([u64; 6]);
 
 impl Marks {
     /// These marks, with that of `source` at least at `mark`.
@@ -105,6 +107,20 @@ impl HeldReplies {
     #[inline]
     pub fn passed(&self, source: Source) -> u64 {
         self.passed.0[source as usize]
+    }
+
+    /// Whether `source` has yet to pass what the replies of this iteration need.
+    #[inline]
+    pub fn waits_for(&self, source: Source) -> bool {
+        self.required.0[source as usize] > self.passed(source)
+    }
+
+    /// Runs `hold` for replies that need not wait for `source`.
+    pub(super) fn ignoring(&mut self, source: Source, hold: impl FnOnce(&mut HeldReplies)) {
+        let required = self.required;
+        self.required = required.without(source);
+        hold(self);
+        self.required = required;
     }
 
     /// What the replies of this iteration need.

@@ -1,11 +1,15 @@
 //! Sends the replication stream to this node's replicas.
 
+use std::time::Instant;
+
 use config::{BufferLimit, Config};
 use replication::Chunk;
 use runtime::log::{notice, warning};
+use runtime::{allocator, executor};
 
 use crate::client::Clients;
 use crate::client::connection::Client;
+use crate::client::held_replies::{HeldReplies, Source};
 use crate::client::pause::Pause;
 use crate::mesh::Mesh;
 use crate::mesh::message::Message;
@@ -14,7 +18,7 @@ use crate::propagation::Propagate;
 use crate::replication::full_sync::{FullSyncHost, begin_requested_full_sync};
 use crate::replication::replicas::ReplicaState;
 use crate::replication::stream::GET_ACK;
-use crate::replication::{Replication, Scope};
+use crate::replication::{Replication, Scope, senders};
 use crate::scheduler::Scheduler;
 
 /// Maximum bytes of the stream handed to the ring at once for one replica.
@@ -30,6 +34,7 @@ view! {
         scheduler: &'a mut Scheduler,
         mesh: &'a mut Mesh,
         clients: &'a mut Clients,
+        held_replies: &'a mut HeldReplies,
         pause: &'a Pause,
         replication: &'a mut Replication,
     }
@@ -49,9 +54,18 @@ pub fn replica_output_limit(config: &Config) -> BufferLimit {
 #[inline]
 pub fn push_stream(host: &mut (impl FullSyncHost + HasReplicaFeed + Propagate)) {
     host.publish_journal();
-    if host.replica_feed().replication.must_serve_replicas() {
+    let was_polling = host.replica_feed().replication.is_polling;
+    if was_polling || host.replica_feed().replication.must_serve_replicas() {
         begin_requested_full_sync(host);
         host.replica_feed().queue_replicas();
+        if !was_polling && host.replica_feed().replication.is_polling {
+            host.spawn(async |host| {
+                executor::sleep(senders::POLL).await;
+                let host = &mut *host.borrow_mut();
+                host.replica_feed().replication.is_polling = false;
+                host.replica_feed().replication.serves_process = true;
+            });
+        }
     }
     host.replica_feed().copy_borrowed();
 }
@@ -112,6 +126,8 @@ impl Replication {
             stream.replicas.take(core, index);
             stream.count_idle_from(env.now_ms());
         });
+        // Replies may have waited for this sender.
+        self.serves_process |= scope == Scope::Process;
         // The task that sends a snapshot stops when no receiver is left.
         self.full_sync.wake();
         self.count_good_replicas(env);
@@ -174,7 +190,8 @@ impl ReplicaFeed<'_> {
     fn queue_replicas(&mut self) {
         let replication = &mut *self.replication;
         // A failover compares offsets, so the stream must not grow during a pause.
-        if replication.ack_requested && self.pause.until_ms(self.env.now_ms()).is_none() {
+        let asks = replication.ack_requested && self.pause.until_ms(self.env.now_ms()).is_none();
+        if asks {
             replication.ack_requested = false;
             replication.scopes().iter().for_each(|scope| replication.feed_control(*scope, GET_ACK));
         }
@@ -183,22 +200,42 @@ impl ReplicaFeed<'_> {
             replication.replicas().iter().for_each(|replica| self.clients.queue_flush(replica.index));
         }
         let has_news = std::mem::take(&mut replication.has_process_news);
-        if std::mem::take(&mut replication.serves_process) || has_news {
-            self.queue_process_replicas(has_news);
+        if std::mem::take(&mut replication.serves_process) || has_news || replication.is_polling {
+            self.queue_process_replicas(has_news, asks);
         }
     }
 
-    /// The same for the stream of the process. If this core `has_news`, it tells the other cores that have replicas.
-    fn queue_process_replicas(&mut self, has_news: bool) {
-        self.replication.change(Scope::Process, |stream| {
-            stream.trim(self.env.config().replication.repl_backlog_size);
-            for replica in stream.replicas.connections() {
-                match (replica.core == self.env.index(), replica.stage) {
-                    (true, ReplicaState::Dropped) => self.clients.close(replica.index),
-                    (true, _) => self.clients.queue_flush(replica.index),
-                    (false, _) if has_news => self.mesh.send(replica.core, || Message::ProcessStreamChanged),
-                    (false, _) => {}
+    /// The same for the stream of the process, by the rules of `senders`. News that `is_urgent` does not wait for a poll.
+    fn queue_process_replicas(&mut self, has_news: bool, is_urgent: bool) {
+        let (Replication { process, is_polling, core, .. }, now) = (&mut *self.replication, Instant::now());
+        let mut wake = |core| self.mesh.send(core, || Message::ProcessStreamChanged);
+        process.with(|shared| {
+            shared.stream.trim(self.env.config().replication.repl_backlog_size);
+            let replicas = &mut shared.stream.replicas;
+            replicas.changes += u64::from(has_news);
+            let change = replicas.changes;
+            for replica in replicas.connections_mut() {
+                if replica.core == *core {
+                    replica.attention.look(now, is_polling);
+                    match replica.stage {
+                        ReplicaState::Dropped => self.clients.close(replica.index),
+                        _ => self.clients.queue_flush(replica.index),
+                    }
+                } else if has_news && (replica.attention.note(change, now) || is_urgent) {
+                    wake(replica.core);
                 }
+            }
+            let passed = replicas.iter().filter_map(|it| senders::limit(it, now)).min().unwrap_or(change);
+            self.held_replies.pass(Source::Senders, passed);
+            // A process that follows a master acknowledges no writes.
+            if has_news && shared.source.is_none() {
+                self.held_replies.require(Source::Senders, change);
+            }
+            let stalled = &mut replicas.stalled;
+            stalled.retain(|(other, _)| other != core);
+            stalled.extract_if(.., |(_, at)| passed > *at).for_each(|(other, _)| wake(other));
+            if self.held_replies.waits_for(Source::Senders) {
+                allocator::shared(|| stalled.push((*core, passed)));
             }
         });
     }

@@ -7,6 +7,7 @@
 //!   replicas of the ingress there is one of the whole process (`process`). The files for both take a [`Scope`].
 //! - `accept`: answers the handshake of a replica.
 //! - `replicas`: the replicas of a stream and their progress. `feed` sends them the stream.
+//! - `senders`: keeps writes from being acknowledged while the core that must send them is busy.
 //! - `full_sync`: sends a snapshot to replicas that cannot resume.
 //! - `synchronous`: makes every reply wait for the in-sync replicas.
 //! - `waits`: clients that wait for replicas, as in WAIT and WAITAOF. `moves`: the same for slots that move.
@@ -37,6 +38,7 @@ mod moves;
 pub mod process;
 mod replicas;
 mod role;
+mod senders;
 mod stream;
 mod synchronous;
 #[cfg(test)]
@@ -96,6 +98,8 @@ pub struct Replication {
     has_process_news: bool,
     /// Replicas of the process that are connected to this core may have something to get.
     serves_process: bool,
+    /// This core looks at the stream of the process in every iteration, until a timer ends that; see `senders`.
+    is_polling: bool,
     /// A client waits for acknowledgements, so the replicas must be asked for them.
     ack_requested: bool,
     /// The memory of the snapshot that this core is loading.
@@ -146,6 +150,7 @@ impl Replication {
             has_new_data: false,
             has_process_news: false,
             serves_process: false,
+            is_polling: false,
             ack_requested: false,
             staged_bytes: 0,
             full_sync: FullSyncs::default(),

@@ -3,6 +3,7 @@
 use base::NodeId;
 
 use crate::client::connection::Client;
+use crate::replication::senders::Attention;
 
 /// A replica tells its node ID after this prefix, as a capability, which other servers ignore.
 pub const NODE_CAPABILITY: &str = "node:";
@@ -71,6 +72,7 @@ pub struct Replica {
     pub(super) filter: Filter,
     /// Offset of the next byte to send to it.
     pub(super) cursor: u64,
+    pub(super) attention: Attention,
     /// The offset it has applied.
     acked: u64,
     /// The offset up to which it has fsynced.
@@ -102,6 +104,7 @@ impl Replica {
             snapshot_only: false,
             filter: Filter::default(),
             cursor: 0,
+            attention: Attention::default(),
             acked: 0,
             synced: 0,
             has_aof: false,
@@ -192,6 +195,10 @@ pub struct Replicas {
     all: Vec<Replica>,
     /// Replicas online and not lagging (`min-replicas-to-write`), counted once a second.
     good: u32,
+    /// The number of changes of the stream of the process; see `senders`.
+    pub(super) changes: u64,
+    /// The cores whose replies wait for a sender, each with the last change that it may acknowledge.
+    pub(super) stalled: Vec<(u16, u64)>,
 }
 
 impl Replicas {
@@ -210,6 +217,10 @@ impl Replicas {
     /// Also those that are dropped, or in their handshake.
     pub fn connections(&self) -> impl Iterator<Item = &Replica> {
         self.all.iter()
+    }
+
+    pub(super) fn connections_mut(&mut self) -> impl Iterator<Item = &mut Replica> {
+        self.all.iter_mut()
     }
 
     /// Has all replicas synchronize again.

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use base::probe::{self, Mark};
+use commands::table::{MAY_REPLICATE, WRITE};
 use runtime::clock::TscInstant;
 use runtime::ring::{ClientRing, Completion, Op, Token};
 
 use crate::client::connection::{Client, Closing};
-use crate::client::held_replies::Source;
+use crate::client::held_replies::{HeldReplies, Source};
 use crate::client::limits::{check_output, count_client};
 use crate::client::sockets::{ServeClients, Sockets, put_back};
 use crate::mesh::frame;
@@ -68,7 +69,7 @@ pub struct Flusher {
 
 impl Flusher {
     /// Sends or holds the replies of all clients in the flush queue, and frees closed clients. The sources of
-    /// [`HeldReplies`](crate::client::held_replies::HeldReplies) must have set their marks for this iteration, which
+    /// [`HeldReplies`] must have set their marks for this iteration, which
     /// began at `start`. It `is_quiet` if nothing has arrived in it.
     pub fn flush(
         &mut self,
@@ -93,8 +94,7 @@ impl Flusher {
         {
             self.delayed.pop_front();
             if let Some(client) = sockets.clients.get_mut(index) {
-                client.hold_replies(sockets.held_replies);
-                client.start_send(ring, now_ms);
+                client.send_or_hold(sockets.held_replies, ring, now_ms);
             }
         }
         sockets.flush_mesh(ring);
@@ -133,8 +133,7 @@ impl Flusher {
             }
             return;
         }
-        client.hold_replies(held_replies);
-        client.start_send(ring, now_ms);
+        client.send_or_hold(held_replies, ring, now_ms);
         if client.closing() == Closing::AfterReply && client.is_answered() {
             match client.end_tls() {
                 true => client.start_send(ring, now_ms),
@@ -153,6 +152,16 @@ impl Flusher {
 }
 
 impl Client {
+    #[inline]
+    fn send_or_hold(&mut self, held: &mut HeldReplies, ring: &mut ClientRing, now_ms: u64) {
+        // The replies to a client that only reads acknowledge nothing.
+        match held.waits_for(Source::Senders) && !self.has_used(WRITE | MAY_REPLICATE) {
+            true => held.ignoring(Source::Senders, |held| self.hold_replies(held)),
+            false => self.hold_replies(held),
+        }
+        self.start_send(ring, now_ms);
+    }
+
     /// Whether its replies are better delayed, because siblings run further commands of its pipeline. Their replies usually
     /// arrive soon, and one send costs less than two.
     #[inline]

@@ -1,0 +1,71 @@
+//! Ties the cores that write the stream of the process to its *senders*, the cores that have the connections of its replicas.
+//!
+//! A sender may be busy with a slow command. If the others went on acknowledging writes, a crash would lose all of them.
+//! So their replies wait while a sender has not looked at a change for [`PATIENCE`]. Looking is enough: as in Redis, no
+//! reply waits for a replica that reads slowly.
+//!
+//! A change wakes the senders. While changes follow closely on each other, a sender polls instead, which saves most
+//! wake-ups and sends.
+
+use std::time::{Duration, Instant};
+
+use crate::replication::replicas::{Replica, ReplicaState};
+
+/// For how long writes are acknowledged without being sent.
+const PATIENCE: Duration = Duration::from_millis(1);
+
+/// The longest sleep of a sender that polls.
+pub(super) const POLL: Duration = Duration::from_micros(400);
+
+/// How a sender keeps up with the stream for one replica.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Attention {
+    /// The number and the time of the first change that the sender has not seen.
+    unseen: Option<(u64, Instant)>,
+    /// When the sender last found a change of another core.
+    found_at: Option<Instant>,
+    is_polling: bool,
+}
+
+impl Attention {
+    /// Another core has made `change`. Returns whether it must wake the sender.
+    pub(super) fn note(&mut self, change: u64, now: Instant) -> bool {
+        self.unseen.get_or_insert((change, now)).0 == change && !self.is_polling
+    }
+
+    /// The sender looks at the stream, and begins to poll if that pays.
+    pub(super) fn look(&mut self, now: Instant, is_polling: &mut bool) {
+        if let Some((_, since)) = self.unseen.take() {
+            *is_polling |= self.found_at.replace(now).is_some_and(|before| since < before + POLL / 2);
+        }
+        self.is_polling = *is_polling;
+    }
+}
+
+/// The last change that may be acknowledged, if the sender of `replica` is overdue.
+pub(super) fn limit(replica: &Replica, now: Instant) -> Option<u64> {
+    let (change, since) = replica.attention.unseen?;
+    (replica.stage == ReplicaState::Online && now > since + PATIENCE).then_some(change - 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether each of the changes at these microseconds wakes a sender that looks at once.
+    fn wakes(times: [u64; 4]) -> [bool; 4] {
+        let (mut attention, mut is_polling, start) = (Attention::default(), false, Instant::now());
+        times.map(|time| {
+            let now = start + Duration::from_micros(time);
+            let wakes = attention.note(time, now);
+            attention.look(now, &mut is_polling);
+            wakes
+        })
+    }
+
+    #[test]
+    fn a_sender_polls_only_for_frequent_changes() {
+        assert_eq!(wakes([1000, 2000, 3000, 4000]), [true; 4]);
+        assert_eq!(wakes([10, 20, 30, 40]), [true, true, false, false]);
+    }
+}

@@ -1,0 +1,112 @@
+//! The replicas of a whole process: beside a busy core, and with commands on the keys of several cores.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
+use kit::{Value, standalone_peer, wait_until};
+
+use crate::one_server::{Server, expect, next, send};
+
+fn follow(replica: &Server, master: u16) {
+    let mut client = replica.client();
+    expect(&mut client, &format!("REPLICAOF 127.0.0.1 {master}"), "+OK");
+    wait_until("the link is up", || client.info("master_link_status") == "up");
+}
+
+/// A connection to `core` that counts as a replica of the process, and never reads its stream.
+fn idle_replica(master: &Server, core: u16) -> kit::Client {
+    let mut client = master.client_on(core);
+    let (id, offset) = (client.info("master_replid"), client.info_number::<u64>("master_repl_offset"));
+    expect(&mut client, &format!("PSYNC {id} {}", offset + 1), "+CONTINUE");
+    client
+}
+
+/// A master of three cores whose stream has begun, and its replica.
+fn pair() -> (Server, Server) {
+    let (master, replica) = (Server::start(3, &[]), Server::start(1, &[]));
+    follow(&replica, master.ingress);
+    (master, replica)
+}
+
+fn stall(server: &Server, core: u16, seconds: &str) -> kit::Client {
+    let mut client = server.core(core);
+    send(&mut client, &format!("DEBUG LOG stalls;DEBUG SLEEP {seconds}"));
+    wait_until("it stalls", || server.process.log().contains("LOG: stalls"));
+    client
+}
+
+#[test]
+fn writes_are_not_acknowledged_while_the_core_of_a_replica_is_busy() {
+    let (master, _replica) = pair();
+    let _others = [0, 1].map(|core| idle_replica(&master, core));
+    let (mut reader, _slow) = (master.core(2), stall(&master, 1, "1000"));
+    let mut writer = TcpStream::connect(("127.0.0.1", master.process.port + 2)).unwrap();
+    writer.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
+    let mut replies = BufReader::new(writer.try_clone().unwrap()).lines();
+    let is_held = (0..500).any(|_| {
+        writer.write_all(b"INCR a\r\n").unwrap();
+        replies.next().unwrap().is_err()
+    });
+    assert!(is_held, "all writes were acknowledged");
+    wait_until("reads go on", || reader.line("EXISTS a") == Value::Integer(1));
+}
+
+#[test]
+fn writes_go_on_after_the_slow_command_and_wait_for_no_slow_replica() {
+    let (master, replica) = pair();
+    let (_idle, mut writer) = (idle_replica(&master, 1), master.client_on(0));
+    assert_eq!(writer.call(&["SET", "b", &"v".repeat(20 << 20)]), Value::ok());
+    let mut slow = stall(&master, 1, "0.3");
+    (0..500).for_each(|_| expect(&mut writer, "INCR a", ":"));
+    assert_eq!(next(&mut slow), "+OK");
+    wait_until("the replica has all", || replica.client().line("GET a").to_string() == "\"500\"");
+}
+
+#[test]
+fn a_replica_repeats_and_stores_commands_on_the_keys_of_several_cores() {
+    let options = ["--repl-diskless-sync-delay", "0"];
+    let (master, mut replica) =
+        (standalone_peer("REDIS8_SERVER", &options), Server::start(3, &["--appendonly", "yes"]));
+    follow(&replica, master.port);
+    let mut client = kit::Client::connect(master.port);
+    // From here on the commands are in the incremental files.
+    expect(&mut client, "SET first 1;WAITAOF 0 1 0", "*[:0, :1]");
+    let cases = [
+        "SET A v EX 9999;RPUSH B old;RENAME A B",
+        "HSET A f v;RENAMENX A B",
+        "RPUSH A 1 2 3 4;LMOVE A B left right;RPOPLPUSH A C;BLMOVE A B right left 0;LMPOP 2 A B left",
+        "SADD A 1 2;SADD B 2 x;SUNIONSTORE C A B;SMOVE B A x;SINTERSTORE B A B;SDIFFSTORE A C B",
+        "SADD A 1;SET C gone;SINTERSTORE C A B",
+        "ZADD A 1 x 2 y;SADD B y z;ZUNIONSTORE C 2 A B weights 2 3;ZINTERSTORE B 2 A C;ZDIFFSTORE A 2 C B",
+        "ZADD A 1 x 2 y;ZRANGESTORE B A 0 0",
+        "XADD A 1-1 f v;EXPIRE A 9999;COPY A B;COPY A C db 3;MOVE B 4",
+        "RPUSH A 1 2 3;MSET w1 9 w2 5 w3 7;SORT A by w* get w* get # store B;SORT A desc store C",
+        "SADD A x y z w;SORT A by nosort store B",
+        "MSETNX A abc B xy;BITOP xor C A B;UNLINK A B",
+        "PFADD A x;PFADD B y;PFMERGE C A B",
+        "GEOADD A 13 38 x 15 37 y;GEOSEARCHSTORE B A fromlonlat 15 37 byradius 9 km;GEORADIUS A 15 37 900 km store C",
+        "SELECT 2;MULTI;SET A 1;RENAME A B;INCR B;COPY B C;INCR C;RENAME C A;EXEC",
+    ];
+    for (number, case) in cases.iter().enumerate() {
+        for command in case.split(';') {
+            let words = command.split(' ').map(|word| match word {
+                "A" | "B" | "C" => format!("{{{}}}{number}", word.to_lowercase()),
+                _ => word.to_owned(),
+            });
+            send(&mut client, &Vec::from_iter(words).join(" "));
+            assert!(!next(&mut client).starts_with('-'), "{command}");
+        }
+        expect(&mut client, "WAIT 1 0", ":1");
+        assert_eq!(replica.client().line("DEBUG DIGEST"), client.line("DEBUG DIGEST"), "{case}");
+    }
+    // The source has expired by the time the replica gets the commands, but not for the master.
+    replica.process.freeze();
+    expect(&mut client, "MULTI;SADD a x;PEXPIRE a 20;SUNIONSTORE b a;COPY a c;PERSIST c;EXEC", "*[");
+    wait_until("it has expired", || client.line("EXISTS a") == Value::Integer(0));
+    replica.process.thaw();
+    expect(&mut client, "SET last 1;WAITAOF 0 1 0", "*[:0, :1]");
+    assert_eq!(client.info("sync_full"), "1");
+    replica.crash_and_restart(&[]);
+    assert_eq!(replica.client().line("DEBUG DIGEST"), client.line("DEBUG DIGEST"));
+}
