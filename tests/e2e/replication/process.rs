@@ -64,6 +64,12 @@ fn writes_go_on_after_the_slow_command_and_wait_for_no_slow_replica() {
 }
 
 #[test]
+fn a_replica_lets_redis_wait_out_its_delay_before_a_snapshot() {
+    let master = standalone_peer("REDIS_SERVER", &["--repl-diskless-sync-delay", "3"]);
+    follow(&Server::start(2, &[]), master.port);
+}
+
+#[test]
 fn a_replica_repeats_and_stores_commands_on_the_keys_of_several_cores() {
     let options = ["--repl-diskless-sync-delay", "0"];
     let (master, mut replica) =

@@ -26,8 +26,12 @@ use crate::replication::{HasReplication, Link, MasterReport, Replication, Scope}
 use crate::storage::{ExpiredPolicy, Loading, Progress, StagedLoad};
 use crate::tls::channel::Channel;
 
-/// The time between the beginnings of two attempts, and between two empty lines to a silent master.
+/// The time between the beginnings of two attempts.
 const INTERVAL: Duration = Duration::from_secs(1);
+
+/// A master that is silent for this long during a synchronization is sent an empty line. That must be well over the second
+/// between its own empty lines, because Redis counts `repl-diskless-sync-delay` from the last byte of the replica.
+const KEEPALIVE: Duration = Duration::from_secs(3);
 
 /// Maximum time to load keys before other tasks run.
 const SLICE: Duration = Duration::from_micros(500);
@@ -215,7 +219,7 @@ impl<H: HasEnv + HasData + HasReplication> Connection<'_, H> {
     /// Reads once. If the master's host has restarted, only sending something shows that the connection is gone.
     async fn read(&mut self) -> Result<(), Ended> {
         loop {
-            match self.read_within(INTERVAL).await {
+            match self.read_within(KEEPALIVE).await {
                 Some(read) => return read,
                 None => {
                     probe::mark(Mark::ReplicaProbesSilentMaster);
