@@ -80,10 +80,12 @@ pub(super) fn expire_some(host: &mut impl ExpiryHost, spent: &mut Duration) -> O
     }
     let share = EXPIRE_SHARE_PERCENT + 2 * env.config().keyspace.active_expire_effort.saturating_sub(1);
     let (start, mut left) = (Instant::now(), data.keys.sum(Keyspace::len));
+    // A search that finds nothing costs the process the same with any number of cores.
+    let in_vain = SLICE / env.process().core_count() as u32;
     let is_worthwhile = |checked: usize, expired: usize| expired * EXPIRE_WORTH > checked;
     let (mut checked, mut expired, mut stays) = (0, 0, false);
     while left > 0
-        && start.elapsed() < SLICE
+        && start.elapsed() < if expired == 0 && checked > 0 { in_vain } else { SLICE }
         && let Some(db) = host.data().next_to_sweep()
     {
         let step = in_database(host, db, expire_selected);
