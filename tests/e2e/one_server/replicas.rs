@@ -14,7 +14,7 @@ use crate::dataset::fill;
 const NO_DELAY: [&str; 2] = ["--repl-diskless-sync-delay", "0"];
 
 /// Makes the server at `port` a replica of the one at `master`, and waits until it is in sync.
-fn follow(port: u16, master: u16) -> Client {
+pub(super) fn follow(port: u16, master: u16) -> Client {
     let mut client = Client::connect(port);
     expect(&mut client, &format!("REPLICAOF 127.0.0.1 {master}"), "+OK");
     wait_for_link(&mut client);
@@ -69,6 +69,12 @@ fn the_stream_is_that_of_one_server() {
         ("MULTI;DEL a;FLUSHALL;SET a 2;SET b 2;EXEC", "multi;del a;flushall;set a 2;set b 2;exec"),
         ("SWAPDB 0 1;SELECT 1;DEL b;SELECT 0;SET b 1", "swapdb 0 1;select 1;del b;select 0;set b 1"),
         ("FUNCTION FLUSH", "function flush"),
+        ("RENAME b a", "rename b a"),
+        (
+            "MULTI;DEL a;SADD a x;SUNIONSTORE b a;SMOVE b a x;EXEC",
+            "multi;del a;sadd a x;sunionstore b a;smove b a x;exec",
+        ),
+        ("MULTI;SET a 1;PUBLISH c m;SET b 1;EXEC", "multi;set a 1;publish c m;set b 1;exec"),
     ] {
         expect(client, requests, "");
         assert_eq!(stream.take(client), wanted, "{requests}");

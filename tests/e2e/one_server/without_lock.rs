@@ -11,7 +11,7 @@ use super::{Server, expect, next, send};
 /// A key of each of four cores.
 const KEYS: [&str; 4] = ["b", "c", "d", "a"];
 
-fn lock_count(client: &mut Client) -> u64 {
+pub(super) fn lock_count(client: &mut Client) -> u64 {
     client.info_number("ringmaster_coordinator_lock_acquisitions")
 }
 
@@ -51,6 +51,42 @@ fn everyday_requests_take_no_lock() {
     expect(&mut client, "ZADD d 1 job", ":1");
     assert_eq!(next(&mut worker), "*[d, job, 1]");
     assert_eq!(lock_count(&mut client), before);
+}
+
+#[test]
+fn requests_with_known_keys_do_not_lock_the_process_with_an_aof_and_a_replica() {
+    const SUM: &str = "local n = 0 while n < #KEYS do n = n + 1 redis.call('INCR', KEYS[n]) end return n";
+    let (mut server, replica) =
+        (Server::start(4, &["--appendonly", "yes", "--maxmemory", "1gb"]), Server::start(3, &[]));
+    let (mut copy, client) = (super::replicas::follow(replica.ingress, server.ingress), &mut server.client());
+    let sha = client.call(&["SCRIPT", "LOAD", SUM]).text();
+    let library = format!(
+        "#!lua name=l\nredis.register_function('sum', function(keys) {} end)",
+        SUM.replace("KEYS", "keys")
+    );
+    assert_eq!(client.call(&["FUNCTION", "LOAD", &library]).text(), "l");
+    let (before, mut worker) = (lock_count(client), server.client());
+    for (requests, reply) in [
+        ("MSET a 1 b 2 c 3", "+OK"),
+        ("MULTI;INCR a;PUBLISH news text;DEL b c;EXEC", "*[:2, :0, :2]"),
+        ("WATCH a b;MULTI;RPUSH b x y;INCR a;EXEC", "*[:2, :3]"),
+        ("LMOVE b c LEFT LEFT", "x"),
+        (&format!("EVALSHA {sha} 2 a d"), ":2"),
+        (&format!("EVALSHA {sha} 2 {{d}}1 {{d}}2"), ":2"),
+        ("FCALL sum 3 a d {b}n", ":3"),
+        ("XGROUP CREATE {a}s g $ MKSTREAM;XGROUP CREATE {b}s g $ MKSTREAM", "+OK"),
+    ] {
+        expect(client, requests, reply);
+    }
+    send(&mut worker, "XREADGROUP GROUP g w BLOCK 0 STREAMS {a}s {b}s > >");
+    wait_until("the worker waits", || client.info("blocked_clients") == "1");
+    expect(client, "XADD {b}s 1-1 f v", "1-1");
+    assert_eq!(next(&mut worker), "*[*[{b}s, *[*[1-1, *[f, v]]]]]");
+    expect(client, "MSET {a}last 1 {b}last 1;WAIT 1 0", ":1");
+    assert_eq!(lock_count(client), before);
+    let digest = copy.line("DEBUG DIGEST");
+    server.crash_and_restart(&[]);
+    assert_eq!(server.client().line("DEBUG DIGEST"), digest);
 }
 
 #[test]

@@ -21,8 +21,8 @@ group! {
     /// Hide the cluster from clients of the ingress. INFO and CONFIG GET describe a standalone server, and CLUSTER is
     /// rejected.
     ingress_standalone: bool = yes_no("ingress-standalone", "no");
-    /// Run MGET, MSET, DEL, UNLINK, EXISTS and TOUCH on the ingress separately for each key. They then scale with the
-    /// cores, but are not atomic.
+    /// With `synchronous-replication`, let MSET, DEL and UNLINK on the ingress write keys of several slots, although a
+    /// failover can keep only some of these writes.
     ingress_split_commands: bool = yes_no("ingress-split-commands", "no");
     /// Which scripts run on the core of their declared keys, although they may use other keys. `tagged`: those whose
     /// keys share a hash tag. `yes`: those whose keys are in one slot, and they cannot access keys of other cores.

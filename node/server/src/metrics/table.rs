@@ -217,12 +217,12 @@ pub(super) const METRICS: &[Metric] = &[
     ),
     counter(
         "ingress_requests_total",
-        "Ingress requests that use keys or the lock, by `path`: local, forwarded, split, queued or locked",
+        "Ingress requests that use keys or the lock, by `path`: local, forwarded, queued, held or locked; split is always 0",
         Read::Many(|core| core.telemetry.ways().request_samples()),
     ),
     counter(
         "coordinator_lock_seconds_total",
-        "Time for which this core has held the coordinator lock",
+        "Time for which this core has held the coordinator lock on the whole process",
         Read::One(|core| core.telemetry.ways().lock_seconds()),
     ),
     counter(

@@ -1,6 +1,6 @@
 //! Sends the replies of an iteration of the event loop, or holds them, and frees closed clients.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use base::probe::{self, Mark};
@@ -65,6 +65,8 @@ fn sent(host: &mut impl ServeClients, ring: &mut ClientRing, token: Token, resul
 pub struct Flusher {
     /// Clients whose replies wait for the replies of siblings to the same pipeline, and since when.
     delayed: VecDeque<(u32, TscInstant)>,
+    /// Closed clients. They are freed last: that can run commands, whose replies have no marks yet.
+    closed: BTreeSet<u32>,
 }
 
 impl Flusher {
@@ -98,6 +100,9 @@ impl Flusher {
             }
         }
         sockets.flush_mesh(ring);
+        while let Some(index) = self.closed.pop_first() {
+            host.free_client(index);
+        }
     }
 
     /// The longest time that the core may sleep. Delayed replies are sent after an iteration in which nothing arrived.
@@ -145,7 +150,7 @@ impl Flusher {
                 clients.queue_flush(index);
                 scheduler.keep_awake();
             } else {
-                host.free_client(index);
+                self.closed.insert(index);
             }
         }
     }

@@ -167,7 +167,7 @@ fn run_borrowing(
 /// Propagates the value of `key` in place of the command that has just written it.
 fn propagate_result(host: &mut (impl HasData + Propagate), request: Request<'_>, key: &[u8]) {
     let effects = host.data_mut().effects_mut();
-    if !effects.recording || effects.dirty == 0 {
+    if !effects.recording || effects.dirty == 0 && effects.owners_part.is_none() {
         return;
     }
     let (command, has_own_commands) = (request.command, effects.propagate.is_some());

@@ -390,10 +390,10 @@ impl Replication {
         if journal.take_break() {
             self.break_process_history();
         }
-        self.process.with(|shared| {
-            let before = shared.end_of_writes;
-            journal.publish(all, self.core, &mut |parts, span| shared.feed(parts, span), wake);
-            self.has_process_news |= shared.end_of_writes != before;
+        // It is news even if the records wait for a sibling: their replies must not leave while a sender is stuck.
+        let core = self.core;
+        self.change_process(|shared| {
+            journal.publish(all, core, &mut |parts, span| shared.feed(parts, span), wake)
         });
     }
 

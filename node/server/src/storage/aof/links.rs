@@ -184,11 +184,6 @@ impl Links {
         self.is_ordered = true;
     }
 
-    /// Whether a share is open.
-    pub fn has_share(&self) -> bool {
-        self.share.is_some()
-    }
-
     /// Ends the share. Without a `writer`, it takes a position after that at which the last one has `ended`, because the
     /// next base file will have its effects.
     pub fn seal(&mut self, ticket: Option<&Ticket>, writer: Option<&mut Writer>, ended: &mut u64) {

@@ -303,11 +303,6 @@ impl Aof {
             .is_none_or(|(links, writer)| writer.appended() <= links.settled())
     }
 
-    /// Whether the open cross-core transaction has appended here.
-    pub fn has_share(&self) -> bool {
-        self.links.as_ref().is_some_and(Links::has_share)
-    }
-
     /// Ends this core's share of a transaction, in the iteration that has opened it. Without a `ticket` it needs no mark.
     /// Every core of a ticket must call this once, in the order of the numbers, even if it has appended nothing or its AOF
     /// is off. The others wait until it has ended that iteration.

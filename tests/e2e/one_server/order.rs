@@ -1,0 +1,56 @@
+//! Other clients see pipelines and messages in one order, whichever cores they use.
+
+use std::thread;
+
+use kit::wait_until;
+
+use super::{Server, expect, next, send};
+
+#[test]
+fn a_later_command_of_a_pipeline_is_never_seen_before_an_earlier_one() {
+    const ROUNDS: u32 = 3000;
+    let server = Server::start(4, &[]);
+    let (mut writer, mut reader) = (server.client_on(0), server.client_on(1));
+    expect(&mut writer, "MSET a 0 b 0", "+OK");
+    thread::scope(|scope| {
+        let writing = scope.spawn(|| {
+            for _ in 0..ROUNDS {
+                writer.send(b"*2\r\n$4\r\nINCR\r\n$1\r\na\r\n*2\r\n$4\r\nINCR\r\n$1\r\nb\r\n");
+                assert_eq!(next(&mut writer), next(&mut writer));
+            }
+        });
+        while !writing.is_finished() {
+            let values = reader.line("MGET a b");
+            let [earlier, later] = [0, 1].map(|at| values.items()[at].text().parse::<u32>().unwrap());
+            assert!(earlier >= later, "{values}");
+        }
+    });
+}
+
+#[test]
+fn all_subscribers_of_a_channel_get_its_messages_in_one_order() {
+    let server = Server::start(4, &[]);
+    for (subscribe, publish) in [("SUBSCRIBE", "PUBLISH"), ("SSUBSCRIBE", "SPUBLISH")] {
+        let [mut publishers, mut subscribers] =
+            [(); 2].map(|()| [0, 1, 2, 3].map(|core| server.client_on(core)));
+        subscribers.iter_mut().for_each(|client| expect(client, &format!("{subscribe} news"), "*["));
+        for _ in 0..100 {
+            (0..)
+                .zip(&mut publishers)
+                .for_each(|(number, client)| send(client, &format!("{publish} news {number}")));
+            publishers.iter_mut().for_each(|client| assert_eq!(next(client), ":4"));
+            let orders = subscribers.each_mut().map(|client| [(); 4].map(|()| next(client)));
+            assert!(orders.iter().all(|order| *order == orders[0]), "{orders:?}");
+        }
+    }
+}
+
+#[test]
+fn a_pipeline_does_not_take_the_element_that_a_move_between_cores_waits_for() {
+    let server = Server::start(4, &[]);
+    let (mut worker, mut client) = (server.client_on(1), server.client_on(2));
+    send(&mut worker, "BLMOVE a b LEFT LEFT 0");
+    wait_until("the worker waits", || client.info("blocked_clients") == "1");
+    client.send(b"*3\r\n$5\r\nRPUSH\r\n$1\r\na\r\n$1\r\nx\r\n*2\r\n$3\r\nDEL\r\n$1\r\na\r\n");
+    assert_eq!([next(&mut client), next(&mut client), next(&mut worker)], [":1", ":0", "x"]);
+}

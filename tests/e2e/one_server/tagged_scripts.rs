@@ -1,0 +1,70 @@
+//! `ingress-parallel-scripts tagged`: scripts that build the names of their keys run on the core of their hash tag.
+
+use std::thread;
+
+use kit::wait_until;
+
+use super::without_lock::lock_count;
+use super::{Server, expect, next, send};
+
+const TAGGED: [&str; 4] = ["--ingress-parallel-scripts", "tagged", "--appendonly", "yes"];
+
+/// Counts its declared key, works for `ARGV[2]` rounds, and counts the key that begins with `ARGV[1]`.
+const COUNT: &str =
+    "redis.call('INCR', KEYS[1]) for _ = 1, ARGV[2] do end return redis.call('INCR', ARGV[1] .. 'built')";
+
+#[test]
+fn a_script_takes_the_lock_only_once_it_has_left_its_tag() {
+    let server = Server::start(4, &TAGGED);
+    let client = &mut server.client_on(1);
+    let sha = client.call(&["SCRIPT", "LOAD", COUNT]).text();
+    for (arguments, locks) in
+        [("{a}n {a}", 0), ("{c}n {c}", 0), ("{a}n {b}", 1), ("{a}n {a}", 1), ("n {c}", 1)]
+    {
+        let before = lock_count(client);
+        expect(client, &format!("EVALSHA {sha} 1 {arguments} 0"), ":");
+        assert_eq!(lock_count(client) - before, locks, "{arguments}");
+    }
+    expect(client, "MGET {a}n {a}built {b}built {c}built", "*[3, 2, 1, 2]");
+}
+
+#[test]
+fn scripts_that_need_the_tags_of_each_other_all_run_to_their_ends() {
+    let mut server = Server::start(4, &TAGGED);
+    let load = |number| server.client().call(&["SCRIPT", "LOAD", &format!("{COUNT} -- {number}")]).text();
+    let scripts = Vec::from_iter((0..30).map(load));
+    thread::scope(|scope| {
+        for (core, keys) in (0..).zip(["{b}n {a}", "{a}n {b}", "{c}n {a}"]) {
+            let (mut client, scripts) = (server.client_on(core), &scripts);
+            scope.spawn(move || {
+                for sha in scripts {
+                    expect(&mut client, &format!("EVALSHA {sha} 1 {keys} 300000"), ":");
+                    expect(&mut client, "MULTI;INCR a;INCR b;EXEC", "*[");
+                }
+            });
+        }
+    });
+    server.crash_and_restart(&[]);
+    expect(
+        &mut server.client(),
+        "MGET {a}n {b}n {c}n {a}built {b}built a b",
+        "*[30, 30, 30, 60, 30, 90, 90]",
+    );
+}
+
+#[test]
+fn an_endless_script_keeps_only_its_own_cores_busy_and_can_be_killed() {
+    let server = Server::start(4, &[&TAGGED[..], &["--busy-reply-threshold", "10"]].concat());
+    let (mut caller, mut other) = (server.client_on(0), server.client_on(1));
+    for (key, keys) in [("KEYS[1] .. 'built'", "1 {a}n"), ("KEYS[1]", "2 a b")] {
+        let sha =
+            caller.call(&["SCRIPT", "LOAD", &format!("while true do redis.call('GET', {key}) end")]).text();
+        send(&mut caller, &format!("EVALSHA {sha} {keys}"));
+        wait_until("the script is slow", || other.line("GET a").text().starts_with("BUSY"));
+        expect(&mut other, "MSET c 1 d 1", "+OK");
+        expect(&mut other, "MSET c 2 a 2", "-BUSY");
+        expect(&mut other, "SCRIPT KILL", "+OK");
+        assert!(next(&mut caller).contains("killed"));
+        expect(&mut other, "MGET c d", "*[1, 1]");
+    }
+}
