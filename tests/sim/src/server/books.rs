@@ -111,8 +111,9 @@ pub struct Write {
     pub sides: [bool; 2],
     /// The length of its element beyond the number.
     pub padding: usize,
-    /// It runs for each key separately.
+    /// It is a flush of a single core.
     pub is_split: bool,
+    pub is_script: bool,
     /// It is a script that does not declare all its keys.
     pub hides_keys: bool,
     pub is_to_ingress: bool,
@@ -326,6 +327,7 @@ impl Books {
             padding: 0,
             hides_keys: false,
             is_split: false,
+            is_script: false,
             is_to_ingress: false,
             machine: 0,
             sent,
@@ -350,7 +352,7 @@ impl Books {
             let Source::Follower { machine, latest } = reading.source else { continue };
             let shown: BTreeSet<usize> = reading.shown().collect();
             for write in &mut self.writes {
-                if write.is_applied_before(latest) || shown.contains(&write.number) && !write.is_split {
+                if write.is_applied_before(latest) || shown.contains(&write.number) {
                     write.reached[machine].get_or_insert(now);
                 }
             }

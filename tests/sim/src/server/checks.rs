@@ -27,6 +27,8 @@ pub const WHOLE: &str = "transactions are whole";
 pub const IN_ORDER: &str = "requests are run and answered in order";
 pub const PIPELINES: &str = "other clients see a pipeline take effect in order";
 pub const ONE_ORDER: &str = "all reads of a key show its writes in the same order";
+pub const SERIAL: &str = "transactions have the same order in all their keys";
+pub const ONE_CHANNEL: &str = "the subscribers of an ingress get all messages in one order";
 pub const ENDS: &str = "every request ends";
 pub const KEYS_COUNT_ONCE: &str = "each key is counted once";
 pub const INDEX_IS_TRUE: &str = "a search finds what a scan finds";
@@ -119,6 +121,7 @@ impl Judge<'_> {
         }
         if let [Some(first), Some(second)] = &reading.sides {
             self.transactions_are_whole(reading, first, second);
+            self.transactions_have_one_order(reading, first, second);
         }
     }
 
@@ -167,12 +170,8 @@ impl Judge<'_> {
         }
         count(ONE_ORDER);
         let before = &record.last_read[side];
-        let common = |one: &[usize], other: &[usize]| {
-            Vec::from_iter(one.iter().copied().filter(|n| other.contains(n)))
-        };
-        if let Some(pair) = common(before, found).into_iter().zip(common(found, before)).find(|(a, b)| a != b)
-        {
-            let [one, other] = [pair.0, pair.1].map(|number| &self.books.writes[number]);
+        if let Some(pair) = first_swap(before, found) {
+            let [one, other] = pair.map(|number| &self.books.writes[number]);
             let exception = self.torn_advance(one, None).or(self.torn_advance(other, None));
             self.broken(ONE_ORDER, one, exception, format_args!("{before:?} has become {found:?}"));
         }
@@ -237,6 +236,25 @@ impl Judge<'_> {
         }
     }
 
+    fn transactions_have_one_order(&self, reading: &Reading, first: &[usize], second: &[usize]) {
+        if !self.books.records[reading.record].keeps_order() {
+            return;
+        }
+        count(SERIAL);
+        let mut first = first.to_vec();
+        while let Some(pair) = first_swap(&first, second) {
+            let [one, other] = pair.map(|number| &self.books.writes[number]);
+            let write = if self.interruption(one).is_some() { one } else { other };
+            self.broken(
+                SERIAL,
+                write,
+                self.interruption(write),
+                format_args!("{one} and {other} swap places"),
+            );
+            first.retain(|number| *number != write.number);
+        }
+    }
+
     /// Checks that no read has missed a write when a later one of the same pipeline had been seen. Only the replies tell
     /// which writes were refused, so this waits until the cluster is at rest.
     pub fn pipelines_are_in_order(&self) {
@@ -261,7 +279,7 @@ impl Judge<'_> {
     /// `answered` have shown which writes they have.
     pub fn wait_has_counted(&self, record: usize, asked: Stamp, followers: &[usize], answered: &[usize]) {
         let writes = self.books.writes_of(record);
-        for write in writes.clone().filter(|write| write.adds() && !write.is_split) {
+        for write in writes.clone().filter(|write| write.adds()) {
             let is_counted = write.replicated.is_some_and(|at| at.tick < asked.tick);
             if !is_counted
                 || self.history.has_handover_since(write.sent.at.tick)
@@ -306,6 +324,12 @@ impl Judge<'_> {
             self.broken(WHOLE, write, exception, format_args!("{transaction} ran despite WATCH and {write}"));
         }
     }
+}
+
+/// The first two elements that both lists have, but in different orders.
+fn first_swap(one: &[usize], other: &[usize]) -> Option<[usize; 2]> {
+    let pairs = one.iter().filter(|n| other.contains(n)).zip(other.iter().filter(|n| one.contains(n)));
+    pairs.map(|(a, b)| [*a, *b]).find(|[a, b]| a != b)
 }
 
 /// The promise that a read from `source` breaks if it lacks the effect of a write. For a master, that is the `usual` one.

@@ -9,7 +9,8 @@ use super::connection::{Command, Connection, Node, Value};
 use super::dice::Dice;
 use super::followers;
 use super::plan::Step;
-use super::requests::{Answer, Operation, Pace, Request, ScriptCall, exchange};
+use super::requests::{Answer, Operation, Pace, Request, ScriptCall, adding, exchange};
+use super::scripts::building;
 use super::topology::contains;
 use super::topology::survey;
 use super::world::World;
@@ -117,6 +118,14 @@ impl Client {
             exchange(self.world, &mut connection, &[request], Pace::default()).await;
         }
         Some(())
+    }
+
+    /// Loads a script that builds a key name, and that no core has seen leave its hash tag.
+    async fn load_script(&mut self, record: usize, micros: usize) -> Operation {
+        let (version, kind) = (self.dice.seed(), self.world.books.borrow().records[record].kind);
+        let load = Command::from("SCRIPT LOAD").with(building(adding(kind, "").0, version));
+        self.world.ask(self.route(record), load).await;
+        Operation::Script { micros, call: ScriptCall::Building(version), declared: 1 }
     }
 
     /// A replica of the owner of a record.
@@ -273,7 +282,7 @@ impl Habits {
             _ => match dice.weighted(&self.mix) {
                 0 => Operation::Add { side },
                 1 => Operation::Transaction,
-                2 => script(dice.below(20), dice),
+                2 => script(dice.below(28).saturating_sub(8), dice),
                 3 if kind == Kind::String && dice.chance(60) => Operation::Replace,
                 3 => Operation::Delete,
                 4 => Operation::Read { side: dice.chance(40).then_some(side), source: Source::Master },
@@ -363,6 +372,39 @@ pub async fn scripts(world: &'static World, step: Step, dice: &mut Dice) {
         let operation = script(dice.scale(50, 900), dice);
         client.send(&[Request::new(dice.pick(&records), operation)]).await;
         kernel::sleep(step.length * dice.below(100) as u32 / 100 / rounds as u32).await;
+    }
+}
+
+/// Several clients of the ingress that send scripts and transactions at the same moments.
+pub async fn rivals(world: &'static World, step: Step, dice: &mut Dice) {
+    let (database, rounds, mut tasks) = (dice.below(world.setup.databases), dice.between(4, 12), Vec::new());
+    let longest = dice.pick(&[40, 400, if world.setup.scripts_block() { 900 } else { 20_000 }]);
+    let (start, period, scripts) = (kernel::now(), step.length / rounds as u32, dice.pick(&[0, 4, 12]));
+    for _ in 0..dice.between(3, 6) {
+        let mut client = Client::new(world, dice.seed(), true, database);
+        let (records, mut dice) = (client.records(is_log), Dice::new(dice.seed()));
+        tasks.push(kernel::spawn(async move {
+            for round in (1..=rounds).filter(|_| !records.is_empty()) {
+                let mut requests = Vec::new();
+                for _ in 0..dice.pick(&[1, 1, 1, 2, 4]) {
+                    let (record, micros) = (dice.pick(&records), dice.scale(longest / 20, longest));
+                    let operation = match dice.below(6 + scripts) {
+                        0 | 1 => Operation::Transaction,
+                        2 | 3 => Operation::Add { side: dice.below(2) },
+                        4 | 5 => Operation::Read { side: None, source: Source::Master },
+                        6 => script(0, &mut dice),
+                        7 | 10..=12 => script(micros, &mut dice),
+                        _ => client.load_script(record, micros).await,
+                    };
+                    requests.push(Request::new(record, operation));
+                }
+                kernel::sleep((start + period * round as u32).saturating_sub(kernel::now())).await;
+                client.send(&requests).await;
+            }
+        }));
+    }
+    for task in tasks {
+        task.await;
     }
 }
 

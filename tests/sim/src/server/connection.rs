@@ -123,6 +123,10 @@ impl fmt::Display for Value {
 pub struct Command(Vec<String>);
 
 impl Command {
+    pub fn name(&self) -> &str {
+        &self.0[0]
+    }
+
     /// Adds a word that may contain spaces.
     pub fn with(mut self, word: impl Into<String>) -> Command {
         self.0.push(word.into());
@@ -204,7 +208,7 @@ impl Connection {
                 let (value, length) = (Value::of(reply), reply.raw().len());
                 self.input.drain(..length);
                 self.is_established = true;
-                self.has_waited = ["BLPOP", "BLMOVE", "WAIT", "WAITAOF"].contains(&request.0[0].as_str());
+                self.has_waited = ["BLPOP", "BLMOVE", "WAIT", "WAITAOF"].contains(&request.name());
                 kernel::detail(format_args!("client {} gets {value}", self.id));
                 return Some(value);
             }

@@ -45,6 +45,11 @@ const ENCOUNTERS: &[Encounter] = &[
     (&[Kill, PowerCut], &[Cut, Flush, MoveSlots], &[Pair], |_| true),
     (&[Stop, Cut], &[SlowScript], &[Masters], |setup| !setup.scripts_block()),
     (&[Flush, Resync], &[ReadFollower, SlowScript], &[Followed], |_| true),
+    (&[Rivals], &[Workers, Publishers, Stall, Onlookers], &[Single], |setup| !setup.has_parallel_scripts),
+    (&[Rivals], &[ReadFollower, Stall, Publishers], &[Followed], |setup| !setup.has_parallel_scripts),
+    (MOVES, &[Rivals, Stall], &[Followed], |setup| setup.cores > 2),
+    (MOVES, &[Rivals, Onlookers, Publishers], &[Single], |setup| setup.has_tagged_scripts),
+    (ENDS, &[Rivals, Stall, Rivals, Rewrite, BackgroundSave], &[Single], |setup| setup.has_tagged_scripts),
     (&[AbortShutdown, Hang], &[Stop, Workers], &[Single], |_| true),
 ];
 
@@ -67,8 +72,12 @@ fn suspends_scripts_on_slow_links(setup: &Setup) -> bool {
 /// Draws some rounds of one encounter. The data is checked after each, before the next can cover up a fault.
 pub fn draw(dice: &mut Dice) -> Plan {
     let (operations, others, shapes, fits) = dice.pick(ENCOUNTERS);
-    let setup = draw_setup(dice.pick(shapes), fits, dice);
+    let mut setup = draw_setup(dice.pick(shapes), fits, dice);
     let (operation, first) = (dice.pick(operations), dice.below(others.len()));
+    if operation == Rivals && dice.chance(50) {
+        // Two coordinators run at once only if they have no core in common.
+        (setup.cores, setup.is_crowded) = (dice.between(4, 6), false);
+    }
     let others = [Client, others[first], others[(first + 1) % others.len()], dice.pick(others)];
     // What a move has left in the files shows only in a crash.
     let crashes = MOVES.contains(&operation)
@@ -96,7 +105,11 @@ fn draw_round(
     let window = dice.micros(4000, 40_000) + 10 * setup.link_delay + 4 * setup.fsync_delay;
     let (at, machine) = (window + dice.micros(1000, 100_000), dice.below(setup.machines));
     let is_outage = matches!(operation, Hang | Stop | Cut);
-    let length = if is_outage { 2 * setup.node_timeout } else { dice.micros(20_000, 600_000) };
+    let length = match operation {
+        Rivals => window,
+        _ if is_outage => 2 * setup.node_timeout,
+        _ => dice.micros(20_000, 600_000),
+    };
     let times = if operation.repeats() && !crashes { dice.between(1, 2) } else { 1 };
     let mut steps = vec![Step { times, ..Step::new(operation, at, length, machine, dice) }];
     // The end of a process is followed by a start.
@@ -117,7 +130,11 @@ fn draw_round(
             };
             let machine = if dice.chance(70) { machine } else { dice.below(setup.machines) };
             let step = Step::new(action, from, length, machine, dice);
-            let is_aimed = from >= at && !is_outage && !ENDS.contains(&operation) && dice.chance(50);
+            let is_aimed = from >= at
+                && operation != Rivals
+                && !is_outage
+                && !ENDS.contains(&operation)
+                && dice.chance(50);
             let orders = if operation == MigrateKeys { dice.between(1, 4) } else { 1 };
             steps.push(if is_aimed { Step { at, orders, ..step } } else { step });
         }

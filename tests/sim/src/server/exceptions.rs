@@ -8,10 +8,11 @@ use std::time::Duration;
 use super::books::{Effect, Kind, Outcome, Reading, Source, Write};
 use super::checks::Judge;
 use super::history::{Aof, End, Ending, Files, Handover, History, Move};
+use super::scripts::has_interrupted;
 use super::tally::{
     AOF_SWITCH, CORES_APART, DISK_ERROR, EMPTY_REPLICA, EVICTED, Exception, FOREIGN_KEY, KEY_BY_KEY,
     NOT_FOLLOWED, NOT_REPLICATED, NOT_SAVED, NOT_SYNCED, OLD_COPY, OVERTAKEN, REPLICA_IN_MOVE,
-    SEVERAL_FAULTS, SOME_AOFS, SPLIT, STALE_READ,
+    SEVERAL_FAULTS, SOME_AOFS, SPLIT, STALE_READ, TWO_PARTS,
 };
 use super::topology::contains;
 
@@ -225,6 +226,15 @@ impl Judge<'_> {
         (write.old_tear.or(SPLIT.when(write.is_split)).or(self.cut_script(write)))
             .or(SOME_AOFS.when(crosses_slots && self.history.ends.iter().any(is_switching)))
             .or_else(|| CORES_APART.when(self.may_span_cores(write) && self.may_lose_one_part(write)))
+            .or_else(|| self.interruption(write))
+    }
+
+    /// Why a script may take effect in two parts. Once it is acknowledged, both must be there.
+    pub fn interruption(&self, write: &Write) -> Option<Exception> {
+        let may_leave = self.setup.has_tagged_scripts && write.hides_keys && self.may_span_cores(write);
+        TWO_PARTS.when(
+            may_leave && self.history.processes.iter().any(|process| has_interrupted(*process, write.number)),
+        )
     }
 
     /// Whether the keys of a write may be on two cores.
@@ -247,7 +257,7 @@ impl Judge<'_> {
     }
 
     /// Why a script may have failed after its first write. As in Redis Cluster, it must declare the keys that another node
-    /// may have. With `ingress-parallel-scripts`, the other cores count as such nodes.
+    /// may have. With `ingress-parallel-scripts yes`, the other cores count as such nodes.
     pub fn cut_script(&self, write: &Write) -> Option<Exception> {
         if !write.hides_keys || write.outcome != Outcome::Unknown {
             return None;
@@ -283,7 +293,10 @@ impl Judge<'_> {
     pub fn overtaking(&self, write: &Write, later: &Write) -> Option<Exception> {
         let ([a, b], [c, d]) = (self.slots_of(write), self.slots_of(later));
         let are_apart = [b, c, d] != [a; 3] || self.meets_open_slot(write);
-        (OVERTAKEN.when(write.is_to_ingress && are_apart))
+        let mut between = self.books.writes[write.number + 1..=later.number].iter();
+        let has_script =
+            between.any(|other| other.is_script && other.sent.connection == write.sent.connection);
+        (OVERTAKEN.when(self.setup.has_parallel_scripts && has_script && write.is_to_ingress && are_apart))
             .or(self.loss(&write.as_first_sent()))
             .or(self.loss_of_key(write))
             .or(STALE_READ.when(self.may_have_former_owner()))
@@ -312,12 +325,15 @@ impl Judge<'_> {
 
     /// Why a read may not show the effect of a write that was acknowledged before it.
     pub fn absence(&self, reading: &Reading, write: &Write) -> Option<Exception> {
-        if let Source::Follower { machine, .. } = reading.source {
+        if let Source::Follower { machine, latest } = reading.source {
             // Its start was refused then, and the operator has had it load whatever each core has.
             let is_as_is = |end: &End| end.machine == machine && end.files.aof == Aof::Switching;
             let as_is = self.history.ends.iter().any(is_as_is).then_some(AOF_SWITCH);
+            let is_due =
+                write.is_applied_before(latest) || !reading.shown().any(|number| number == write.number);
+            let first_part = self.interruption(write).filter(|_| !is_due);
             // That the master has it by now says nothing about a follower which is behind.
-            return self.loss(&write.as_first_sent()).or(as_is);
+            return self.loss(&write.as_first_sent()).or(as_is).or(first_part);
         }
         let lag = self.history.outage() + Duration::from_secs(1);
         let is_fresh = write.acknowledged().saturating_add(lag) >= reading.sent.at.time;

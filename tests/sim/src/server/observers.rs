@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::books::{Kind, Outcome, Reading, Sent, Source};
-use super::checks;
+use super::checks::{self, ONE_CHANNEL};
 use super::clients::is_log;
 use super::connection::{Command, Connection, Node, Value};
 use super::dice::Dice;
@@ -204,4 +204,81 @@ pub async fn subscribers(world: &'static World, step: Step, dice: &mut Dice) -> 
         }
     }
     Some(())
+}
+
+/// Several clients of an ingress publish to one channel at once.
+pub async fn publishers(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
+    let (node, channel) = (Node::ingress(world.writable(step.machine)), world.stamp().tick);
+    let (subscribe, mut subscribers) = (Command::from(format!("SUBSCRIBE {channel}")), Vec::new());
+    for _ in 0..dice.between(2, 5) {
+        let mut connection = Connection::open(world, node, 0).await?;
+        connection.call(subscribe.clone()).await.filter(|reply| reply.error().is_none())?;
+        subscribers.push(connection);
+    }
+    let mut tasks = Vec::new();
+    for _ in 0..dice.between(2, 4) {
+        let connection = Connection::open(world, node, 0).await?;
+        tasks.push(kernel::spawn(publish(world, connection, channel, step.length, Dice::new(dice.seed()))));
+    }
+    let mut sent = Vec::new();
+    for task in tasks {
+        sent.push(task.await);
+    }
+    let (sent, mut first) = (sent.into_iter().collect::<Option<Vec<_>>>()?, None);
+    for connection in &mut subscribers {
+        let mut got = Vec::new();
+        for _ in sent.iter().flatten() {
+            got.push(connection.read(&subscribe).await?.items().last()?.text().to_owned());
+        }
+        for own in &sent {
+            let is_in_order = got.iter().filter(|message| own.contains(message)).eq(own);
+            checks::require(ONE_CHANNEL, is_in_order, || format!("one sends {own:?}, and one gets {got:?}"));
+        }
+        let first = first.get_or_insert_with(|| got.clone());
+        checks::require(ONE_CHANNEL, *first == got, || format!("one gets {first:?}, and another {got:?}"));
+        let runs = got.chunk_by(|one, next| one == next).count();
+        checks::require(ONE_CHANNEL, runs == BTreeSet::from_iter(&got).len(), || {
+            format!("a transaction is torn in {got:?}")
+        });
+    }
+    Some(())
+}
+
+/// Publishes by commands, scripts and transactions, which send their message twice. Returns the acknowledged messages.
+async fn publish(
+    world: &World,
+    mut connection: Connection,
+    channel: u64,
+    length: Duration,
+    mut dice: Dice,
+) -> Option<Vec<String>> {
+    const ROUNDS: u32 = 6;
+    let (mut sent, start) = (Vec::new(), kernel::now());
+    for round in 0..ROUNDS {
+        kernel::sleep((start + length * round / ROUNDS).saturating_sub(kernel::now())).await;
+        let (mut lines, mut requests) = (Vec::new(), Vec::new());
+        for _ in 0..dice.between(1, 3) {
+            let [a, b] = [(); 2].map(|()| format!("published:{}", dice.below(8)));
+            world.history.borrow_mut().other_keys.extend([a.clone(), b.clone()]);
+            let message = world.stamp().tick.to_string();
+            let publish = format!("PUBLISH {channel} {message}");
+            let request = match dice.below(8) {
+                0 => format!("EVAL redis.call(unpack(ARGV)) 0 {publish}"),
+                1 | 2 => format!("MULTI;{publish};INCR {a};INCR {b};{publish};EXEC"),
+                3 => format!("MULTI;{publish};MSETNX {a} 0 {b} 0;{publish};EXEC"),
+                _ => publish,
+            };
+            lines.extend(request.split(';').map(str::to_owned));
+            requests.push((lines.len() - 1, vec![message; request.matches("PUBLISH").count()]));
+        }
+        let replies = connection.pipeline(&Vec::from_iter(lines.iter().map(String::as_str))).await?;
+        for (last, messages) in requests {
+            match replies[last].error() {
+                None => sent.extend(messages),
+                Some(error) if error.starts_with("UNBLOCKED") || error.contains("killed") => return None,
+                Some(_) => {}
+            }
+        }
+    }
+    Some(sent)
 }

@@ -36,6 +36,8 @@ pub enum Action {
     SlowScript,
     Scripts,
     Onlookers,
+    Rivals,
+    Publishers,
     ReadReplica,
     Cache,
     Census,
@@ -134,6 +136,8 @@ fn weights(setup: &Setup) -> Vec<(Action, usize)> {
         (Action::SlowScript, 12),
         (Action::Scripts, 10),
         (Action::Onlookers, 5),
+        (Action::Rivals, only(setup.cores > 1, 14)),
+        (Action::Publishers, 6),
         (Action::ReadReplica, only(has_replicas, 15)),
         (Action::Cache, 4),
         (Action::Census, only(is_standalone, 8)),
@@ -194,7 +198,9 @@ impl Action {
         match self {
             Action::Client | Action::Workers | Action::Cache | Action::ReadFollower => Some((2000, 300_000)),
             Action::ReadReplica => Some((20_000, 2_000_000)),
-            Action::Scripts | Action::Onlookers => Some((2000, 100_000)),
+            Action::Scripts | Action::Onlookers | Action::Rivals | Action::Publishers => {
+                Some((2000, 100_000))
+            }
             Action::SlowScript => Some((12_000, 500_000)),
             Action::Census | Action::Consumer | Action::Tracker | Action::Subscribers => Some((2000, 60_000)),
             _ => None,

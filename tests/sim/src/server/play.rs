@@ -9,11 +9,11 @@ use super::connection::{Command, Node};
 use super::dice::Dice;
 use super::history::{Ending, History};
 use super::plan::{Action, Plan, Step};
-use super::requests::{Operation, Request, library};
+use super::requests::{Operation, Request};
 use super::rest::{self, answer, eventually, healed};
 use super::setup::{Shape, address};
 use super::world::World;
-use super::{availability, faults, followers, handovers, moves, observers, operator, searcher};
+use super::{availability, faults, followers, handovers, moves, observers, operator, scripts, searcher};
 
 /// Plays a plan. A broken promise ends the run by `kernel::fail`.
 pub async fn play(plan: Plan) {
@@ -56,12 +56,14 @@ async fn form(world: &'static World) {
     .await;
 }
 
-/// Loads the function library and the ballast, and makes them as safe as the setup allows.
+/// Loads the function libraries and the ballast, and makes them as safe as the setup allows.
 async fn fill(world: &'static World) {
     let (setup, dice) = (&world.setup, &mut Dice::new(world.setup.seed));
     eventually(async || {
         for view in healed(world).await?.iter().filter(|view| view.is_master()) {
-            answer(world, view.node, Command::from("FUNCTION LOAD REPLACE").with(library())).await?;
+            for library in scripts::libraries() {
+                answer(world, view.node, Command::from("FUNCTION LOAD REPLACE").with(library)).await?;
+            }
         }
         Ok(())
     })
@@ -127,6 +129,8 @@ async fn act(world: &'static World, step: Step, dice: &mut Dice) {
         Action::Workers => clients::workers(world, step, dice).await,
         Action::SlowScript => clients::slow_script(world, step, dice).await,
         Action::Scripts => clients::scripts(world, step, dice).await,
+        Action::Rivals => clients::rivals(world, step, dice).await,
+        Action::Publishers => _ = observers::publishers(world, step, dice).await,
         Action::Onlookers => clients::onlookers(world, step, dice).await,
         Action::ReadReplica => clients::replica_reader(world, step, dice).await,
         Action::Tracker => _ = observers::tracker(world, step, dice).await,

@@ -2,10 +2,10 @@
 
 use kernel::fail;
 
-use super::books::{Outcome, Record, Write};
+use super::books::{Effect, Outcome, Record, Write};
 use super::checks::{IN_ORDER, Judge, ONLY_SLOW, REFUSES, WHOLE, WRITES_STAY, require, require_or};
 use super::connection::{Command, Node};
-use super::tally::{CORES_APART, EMPTY_REPLICA, SPLIT_MOVED};
+use super::tally::{CORES_APART, EMPTY_REPLICA};
 
 /// How the errors begin that any request may get.
 const USUAL: &[&str] = &[
@@ -45,7 +45,8 @@ impl Judge<'_> {
             history.disturbances() == 0 && !history.has_handovers && history.shard_changes == 0;
         if setup.is_synchronous && !setup.allows_cross_slot && setup.cores > 1 && has_replicas {
             let record = &self.books.records[write.record];
-            let is_at_risk = record.crosses_slots() && write.has_two_keys() && !write.is_split;
+            let is_allowed = setup.splits_commands && matches!(write.effect, Effect::Replace | Effect::Clear);
+            let is_at_risk = record.crosses_slots() && write.has_two_keys() && !is_allowed;
             let exception = CORES_APART.when(write.hides_keys);
             require_or(REFUSES, !is_at_risk, exception, || format!("{record}: {write} is accepted"));
         }
@@ -63,12 +64,6 @@ impl Judge<'_> {
         let is_one_of = |starts: &[&str], error: &str| starts.iter().any(|start| error.starts_with(start));
         let hides_keys = write.is_some_and(|write| write.hides_keys);
         if error.starts_with("UNBLOCKED") {
-            return Outcome::Unknown;
-        }
-        let may_have_left =
-            self.history.has_handovers && record.crosses_slots() && error.starts_with("MOVED");
-        if let Some(write) = write.filter(|write| write.is_split && may_have_left) {
-            self.excuse(SPLIT_MOVED, write);
             return Outcome::Unknown;
         }
         if let (Some(error), Some(write)) = (error.strip_prefix(HALFWAY), write) {

@@ -5,33 +5,9 @@ use std::time::Duration;
 use super::books::{Books, Effect, Kind, Outcome, Reading, Record, Sent, Source, Stamp};
 use super::checks::{self, Judge};
 use super::connection::{Command, Connection, Node, Value};
-use super::refusals::HALFWAY;
+use super::scripts::{self, SLOW_PUSH};
 use super::setup::Shape;
 use super::world::World;
-
-/// A script that adds an element to both keys with `command`, and computes in between. Its arguments are the microseconds
-/// to compute, the keys in case they are not `declared`, and the command without its key.
-fn script(command: &str, declared: usize) -> String {
-    let [a, b] = [["ARGV[2]", "ARGV[3]"], ["KEYS[1]", "ARGV[3]"], ["KEYS[1]", "KEYS[2]"]][declared];
-    format!(
-        "redis.call({command}, {a}, unpack(ARGV, 5)) \
-         local last = os.clock() + ARGV[1] / 1e6 while os.clock() < last do end \
-         local reply = redis.pcall({command}, {b}, unpack(ARGV, 5)) \
-         if type(reply) == 'table' then return {{err = '{HALFWAY}' .. reply.err}} end return ARGV[1]"
-    )
-}
-
-/// Pushes a job, and then computes. Clients that are blocked on the queue must wait for its end.
-const SLOW_PUSH: &str = "local length = redis.call('RPUSH', KEYS[1], ARGV[2]) \
-                         local last = os.clock() + ARGV[1] / 1e6 while os.clock() < last do end return length";
-
-/// The library whose functions do the same as [`script`], for each number of declared keys.
-pub fn library() -> String {
-    let function = |keys| {
-        format!("redis.register_function('add{keys}', function(KEYS, ARGV) {} end)", script("ARGV[4]", keys))
-    };
-    format!("#!lua name=books\n{}", [0, 1, 2].map(function).join(" "))
-}
 
 /// What a client asks for. A side is one of the two keys of a record.
 #[derive(Clone, Copy)]
@@ -82,6 +58,8 @@ pub enum ScriptCall {
     Eval,
     Function,
     InTransaction,
+    /// By EVAL, with this version of the text that builds a key name.
+    Building(u64),
 }
 
 /// An operation on a record.
@@ -114,7 +92,7 @@ struct Pending {
 }
 
 /// The name and the arguments of the command that adds `element` to a key of this kind.
-fn adding(kind: Kind, element: &str) -> (&'static str, String) {
+pub fn adding(kind: Kind, element: &str) -> (&'static str, String) {
     match kind {
         Kind::String | Kind::Ballast(_) => ("APPEND", format!("{element},")),
         Kind::List | Kind::Queue => ("RPUSH", element.to_owned()),
@@ -233,6 +211,11 @@ impl Operation {
         let line = match self {
             Operation::Add { side } if is_variant => return vec![add_by_script(side)],
             Operation::Transaction if is_variant => return transaction(vec![add(0), add_by_script(1)]),
+            // The second key goes to the core of the first, and back.
+            Operation::Transaction if has_all_keys && sent.at.tick % 8 == 1 => {
+                let [away, back] = [format!("RENAME {b} {a}:away"), format!("RENAME {a}:away {b}")];
+                return transaction(vec![add(1), away.into(), add(0), back.into()]);
+            }
             // After a first write, which changes nothing, the move must not be refused.
             Operation::Advance { blocks: None } if is_variant => {
                 return transaction(vec![
@@ -249,13 +232,17 @@ impl Operation {
             Operation::Script { micros, call, declared } => {
                 let keys: String = record.keys[..declared].iter().map(|key| format!("{key} ")).collect();
                 let rest = format!("{declared} {keys}{micros} {a} {b} {name} {arguments}");
-                // Only with the name of the command does the text show which arguments are keys.
-                let command =
-                    if micros.is_multiple_of(2) { format!("'{name}'") } else { "ARGV[4]".to_owned() };
-                let eval = eval(&script(&command, declared), &rest);
+                let is_plain = micros.is_multiple_of(2);
+                let text = match call {
+                    ScriptCall::Building(version) => scripts::building(name, version),
+                    _ if is_plain => scripts::plain(name, declared, micros > 0),
+                    _ => scripts::opaque(declared),
+                };
+                let eval = eval(&text, &rest);
                 match call {
-                    ScriptCall::Eval => return vec![eval],
+                    ScriptCall::Eval | ScriptCall::Building(_) => return vec![eval],
                     ScriptCall::InTransaction => return transaction(vec![eval, reading(record, 0).into()]),
+                    ScriptCall::Function if is_plain && declared == 2 => format!("FCALL {name} {rest}"),
                     ScriptCall::Function => format!("FCALL add{declared} {rest}"),
                 }
             }
@@ -309,13 +296,14 @@ impl Request {
             write.padding = self.padding;
             write.hides_keys = matches!(self.operation, Operation::Script { declared: 0..2, .. });
             (write.is_to_ingress, write.machine) = (connection.node.is_ingress(), connection.node.machine);
-            let may_split = world.setup.splits_commands && write.is_to_ingress;
-            write.is_split = may_split && matches!(effect, Effect::Replace | Effect::Clear);
             write.number
         });
         let element = write.map(|number| books.writes[number].element()).unwrap_or_default();
         let has_all_keys = connection.node.is_ingress() && world.setup.is_standalone();
         let commands = self.operation.commands(&books.records[self.record], &element, sent, has_all_keys);
+        if let Some(number) = write {
+            books.writes[number].is_script = matches!(commands[0].name(), "EVAL" | "FCALL");
+        }
         Pending { request: self, sent, commands, write }
     }
 }
@@ -423,7 +411,6 @@ impl Pending {
                     checks::write_was_allowed(write, world.machines[node.machine].refuses_since.get());
                     write.confirm(self.sent.at.time, world.stamp());
                 }
-                Outcome::Unknown if write.is_split => _ = write.over.get_or_insert(world.stamp()),
                 Outcome::Unknown => {}
                 Outcome::Refused => {
                     checks::refused_write_is_unseen(write, reply);
@@ -453,7 +440,7 @@ impl Pending {
                 if let (Operation::Watched(since), Some(write)) = (operation, self.write) {
                     judge(world, |judge| judge.watch_has_held(record, since, &judge.books.writes[write]));
                 }
-                items.len() == 2 && items.iter().all(is_added)
+                items.len() + 2 == self.commands.len() && items.iter().all(is_added)
             }
             (Operation::Script { micros, .. }, _) => {
                 reply.items().first().unwrap_or(reply).text() == micros.to_string()

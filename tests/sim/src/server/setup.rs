@@ -55,7 +55,9 @@ pub struct Setup {
     #[serde(with = "durations")]
     pub node_timeout: Duration,
     pub splits_commands: bool,
+    /// `ingress-parallel-scripts` is `yes`, or `tagged`.
     pub has_parallel_scripts: bool,
+    pub has_tagged_scripts: bool,
     /// The output buffer limit of replicas is so low that they can be disconnected at any time.
     pub drops_replicas: bool,
     /// What every fsync and every packet between the servers take in addition, from the first step on. Saves and moves
@@ -148,6 +150,7 @@ impl Setup {
         let delay = |dice: &mut Dice, most| {
             if dice.chance(35) { dice.micros(most / 10, most) } else { Duration::ZERO }
         };
+        let scripts = dice.weighted(&[("no", 30), ("tagged", 50), ("yes", 20)]);
         Setup {
             shape,
             machines,
@@ -161,7 +164,8 @@ impl Setup {
             has_save_points,
             node_timeout: Duration::from_millis(dice.pick(&[1000, 2000, 3000])),
             splits_commands: dice.chance(25),
-            has_parallel_scripts: dice.chance(25),
+            has_parallel_scripts: scripts == "yes",
+            has_tagged_scripts: scripts == "tagged",
             drops_replicas: dice.chance(10),
             fsync_delay: delay(
                 dice,
@@ -216,12 +220,13 @@ impl Setup {
 
     /// The directives that all machines share and that never change.
     fn directives(&self) -> Vec<(&str, String)> {
+        let scripts = if self.has_tagged_scripts { "tagged" } else { yes_or_no(self.has_parallel_scripts) };
         let mut directives = vec![
             ("appendfsync", if self.syncs_always { "always" } else { "everysec" }.to_owned()),
             ("cluster-node-timeout", self.node_timeout.as_millis().to_string()),
             ("cluster-databases", self.databases.to_string()),
             ("ingress-split-commands", yes_or_no(self.splits_commands).to_owned()),
-            ("ingress-parallel-scripts", yes_or_no(self.has_parallel_scripts).to_owned()),
+            ("ingress-parallel-scripts", scripts.to_owned()),
         ];
         if self.allows_cross_slot {
             directives.push(("synchronous-replication-cross-slot", "yes".to_owned()));

@@ -9,8 +9,7 @@ use kernel::count;
 
 use super::books::{Outcome, Write};
 use super::checks::{
-    CURRENT, DELETES_STAY, HEALS, Judge, KEYS_COUNT_ONCE, ONCE, PIPELINES, STARTS_AND_EXITS, WHOLE,
-    WRITES_STAY,
+    CURRENT, DELETES_STAY, HEALS, Judge, KEYS_COUNT_ONCE, PIPELINES, STARTS_AND_EXITS, WHOLE, WRITES_STAY,
 };
 
 /// A reason for which a promise may not hold.
@@ -62,17 +61,15 @@ exceptions! {
         EMPTY_REPLICA: "a replica serves reads before its first sync",
         REPLICA_IN_MOVE: "a replica serves a slot whose keys are leaving or arriving",
     }
-    ONCE {
-        SPLIT_MOVED: "* a split command is redirected after some of its parts have run",
-    }
     WHOLE {
-        SPLIT: "a command that runs for each key or core separately",
+        SPLIT: "a flush of a single core",
+        TWO_PARTS: "* a tagged script leaves its hash tag, and other requests run before it has the lock",
         FOREIGN_KEY: "a script fails on an undeclared key of another node",
         CORES_APART: "* the cores of a process are replicated and fail over separately",
         SOME_AOFS: "* an end while only some cores have an AOF",
     }
     PIPELINES {
-        OVERTAKEN: "* the ingress runs the commands for different cores side by side",
+        OVERTAKEN: "* with ingress-parallel-scripts yes, a script does not wait for other slots",
     }
     KEYS_COUNT_ONCE {
         JUST_EXPIRED: "DBSIZE counts keys that have just expired",
