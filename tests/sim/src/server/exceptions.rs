@@ -226,7 +226,16 @@ impl Judge<'_> {
         (write.old_tear.or(SPLIT.when(write.is_split)).or(self.cut_script(write)))
             .or(SOME_AOFS.when(crosses_slots && self.history.ends.iter().any(is_switching)))
             .or_else(|| CORES_APART.when(self.may_span_cores(write) && self.may_lose_one_part(write)))
-            .or_else(|| self.interruption(write))
+            .or_else(|| self.interruption(write).filter(|_| self.may_lose_either_part(write)))
+    }
+
+    /// Whether a fault or a deletion may have come between the two parts of a script.
+    fn may_lose_either_part(&self, write: &Write) -> bool {
+        let is_concurrent = |other: &Write| other.may_remove(write) && !write.precedes(other.sent);
+        let has_crashed = self.history.ends.iter().any(|end| end.how != Ending::Shutdown);
+        self.loss(write).is_some()
+            || has_crashed && write.outcome == Outcome::Unknown
+            || self.books.writes_of(write.record).any(is_concurrent)
     }
 
     /// Why a script may take effect in two parts. Once it is acknowledged, both must be there.
@@ -270,7 +279,10 @@ impl Judge<'_> {
 
     /// Why the effect of a write may show in only one of its keys, for good or in this `reading`.
     pub fn in_one_key(&self, write: &Write, reading: Option<&Reading>) -> Option<Exception> {
-        (self.tear(write).or(self.loss_of_key(write)).or(self.comeback(write))).or_else(|| {
+        let so_far = reading
+            .filter(|reading| reading.source != Source::MasterAtRest)
+            .and_then(|_| self.interruption(write));
+        (self.tear(write).or(so_far).or(self.loss_of_key(write)).or(self.comeback(write))).or_else(|| {
             let reading = reading.filter(|reading| self.may_be_from_replica(reading))?;
             CORES_APART.when(self.may_span_cores(write)).or(self.replica_in_move(reading, write))
         })

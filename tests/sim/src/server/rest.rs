@@ -143,6 +143,9 @@ pub async fn settle(world: &'static World) {
         ((write.old_loss, write.old_tear), write.last_missed) = (verdict, None);
         if write.outcome == Outcome::Applied {
             (write.replicated, write.replicas) = (Some(world.stamp()), usize::MAX);
+        } else {
+            // The end of a master, which is forgotten now, may have undone it on the followers.
+            write.reached.fill(None);
         }
     }
     let history = &mut *world.history.borrow_mut();
