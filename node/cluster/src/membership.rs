@@ -98,6 +98,7 @@ impl Cluster {
             }
         }
         self.slots.not_claimed = Default::default();
+        self.slots.given_up = Default::default();
         self.bans.clear();
         if hard {
             self.current_epoch = 0;

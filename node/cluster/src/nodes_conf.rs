@@ -71,6 +71,7 @@ struct Parsed {
     epochs: (u64, u64),
     plan: u64,
     in_doubt: SlotSet,
+    given_up: SlotSet,
     in_sync: InSync,
     recent_imports: Vec<(NodeId, SlotSet)>,
     offers: Vec<(NodeId, SlotSet)>,
@@ -123,6 +124,11 @@ impl Cluster {
             .collect();
         if !in_doubt.is_empty() {
             let _ = write!(text, " slotsInDoubt {}", slot_list(&in_doubt));
+        }
+        let of_others = self.slots.not_claimed.iter().filter(|slot| !in_doubt.contains(*slot));
+        let given_up: SlotSet = of_others.chain(self.slots.given_up.iter()).collect();
+        if !given_up.is_empty() {
+            let _ = write!(text, " slotsGivenUp {}", slot_list(&given_up));
         }
         let imports = self.slots.recent_imports.iter().map(|(slot, (giver, _))| (*slot, *giver));
         let offers = if self.stores_offers() { self.offered_slots() } else { BTreeMap::new() };
@@ -233,6 +239,10 @@ impl Parsed {
                     self.in_doubt = read_slot_list(pair[1])?;
                     continue;
                 }
+                "slotsgivenup" => {
+                    self.given_up = read_slot_list(pair[1])?;
+                    continue;
+                }
                 name @ ("recentimport" | "offeredslots") => {
                     let (giver, slots) = pair[1].split_once(':').ok_or("an import has no source")?;
                     let list =
@@ -335,6 +345,7 @@ impl Parsed {
             }
         }
         cluster.slots.not_claimed = self.in_doubt;
+        cluster.slots.given_up = self.given_up;
         for range in self.ranges {
             let owner = find(&cluster, range.owner, range.line)?;
             for slot in (range.first.number()..=range.last.number()).filter_map(Slot::new) {

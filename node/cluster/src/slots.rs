@@ -50,6 +50,8 @@ pub(crate) struct Slots {
     pub(crate) not_claimed: SlotSet,
     /// Those among them whose owner this node was not following, so that it lacks their keys even in the same shard.
     pub(crate) without_keys: SlotSet,
+    /// Slots that are unassigned since the start only because another shard had stopped claiming them.
+    pub(crate) given_up: SlotSet,
     /// Since when no node has been missing, while the end of a move is unknown (see `lapse`).
     pub(crate) in_contact_since: Option<u64>,
     /// From then until the oldest time at which a node was last heard, as of this tick.
@@ -80,6 +82,7 @@ impl Slots {
             importing: BTreeMap::new(),
             not_claimed: SlotSet::default(),
             without_keys: SlotSet::default(),
+            given_up: SlotSet::default(),
             in_contact_since: None,
             contact: None,
             offers: BTreeMap::new(),
@@ -114,6 +117,7 @@ impl Slots {
             nodes[to].flags.set(Flags::MIGRATE_TO, true);
         }
         self.owners[slot.index()] = to;
+        self.given_up.remove(slot);
         self.not_claimed.remove(slot);
         true
     }

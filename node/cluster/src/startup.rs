@@ -15,6 +15,12 @@ use crate::slots::Owner;
 use crate::state::Cluster;
 
 impl Cluster {
+    /// Whether another node owns `slot`, or did until it stopped claiming it. Keys of it here may be the rest of a failed
+    /// import, and a claim would make that node delete the complete ones.
+    pub fn is_foreign(&self, slot: Slot) -> bool {
+        matches!(self.owner(slot), Owner::Node(_)) || self.slots.given_up.contains(slot)
+    }
+
     /// Resolves conflicts between keys and slots. Call it once, after loading the data set. `with_keys` are the slots
     /// that have keys.
     pub fn reconcile_keys(&mut self, with_keys: &SlotSet, now: u64) {
@@ -27,7 +33,7 @@ impl Cluster {
                 Owner::Me => {}
                 _ if self.importing_from(slot).is_some() || self.is_offered(slot) => {}
                 Owner::None if self.is_in_doubt(slot) => {}
-                Owner::None => {
+                Owner::None if !self.is_foreign(slot) => {
                     self.log_notice(format!(
                         "I have keys for unassigned slot {slot}. Taking responsibility for it."
                     ));
@@ -35,7 +41,7 @@ impl Cluster {
                     self.todo.update_state = true;
                     self.save_later(true);
                 }
-                Owner::Node(_) => {
+                _ => {
                     self.log_notice(format!(
                         "I have keys for slot {slot}, but the slot is assigned to another node. Deleting keys \
                          in the slot."

@@ -298,6 +298,18 @@ fn restart_with_keys(net: &mut Net, slots: &[Slot]) {
 }
 
 #[test]
+fn a_target_that_starts_with_keys_of_a_failed_import_leaves_the_slot_to_its_source() {
+    let mut net = Net::cluster(3, 0);
+    let (slot, a) = (first_slot(&net, 2), net.id(0));
+    net.with(2, |node, now| _ = node.grant_slots(&slot, a, now));
+    net.advance(1500);
+    net.kill(0);
+    restart_with_keys(&mut net, &slot);
+    net.advance(25_000);
+    assert!(net.nodes[2].serves(slot[0]) && !has_deleted(&net, 2, slot[0]) && has_deleted(&net, 0, slot[0]));
+}
+
+#[test]
 fn a_successor_claims_a_granted_slot_that_nobody_took() {
     for restarts in [false, true] {
         let (mut net, [slot]) = source_dies_after_a_grant(3);

@@ -101,7 +101,7 @@ impl Ownership<'_> {
     pub fn foreign_slots(&self) -> SlotSet {
         let cluster = self.cluster;
         let is_arriving = |slot| cluster.importing_from(slot).is_some() || cluster.is_offered(slot);
-        let is_foreign = |slot| matches!(cluster.owner(slot), Owner::Node(_)) && !is_arriving(slot);
+        let is_foreign = |slot| cluster.is_foreign(slot) && !is_arriving(slot);
         let slots = self.data.keys().all_slots_with_keys().filter(|slot| is_foreign(*slot));
         if cluster.myself().is_master() { slots.collect() } else { SlotSet::default() }
     }
