@@ -95,9 +95,9 @@ APPLICATIONS = {one.__name__: one for one in (celery, rq, sidekiq, django_redis,
 
 
 def requests(server):
-    """How many requests have taken the lock, and how many there were."""
+    """How many requests have taken the lock on the whole process, how many on their own cores, and how many there were."""
     ways = {name: int(n) for name, n in server.client.info("default").items() if name.startswith("ringmaster_ingress_requests_")}
-    return ways["ringmaster_ingress_requests_locked"], sum(ways.values())
+    return ways["ringmaster_ingress_requests_locked"], ways["ringmaster_ingress_requests_held"], sum(ways.values())
 
 
 def run(server, name, count):
@@ -135,10 +135,10 @@ def main():
     options = parser.parse_args()
     server = production("ours", f"--ingress-standalone yes --ingress-parallel-scripts {options.scripts}", options.cores)
     for name in options.applications:
-        locked, total = run(server, name, options.jobs)
-        print(f"{name:13}{locked / total:7.2%} serialized ({locked} of {total} requests)", flush=True)
+        locked, held, total = run(server, name, options.jobs)
+        print(f"{name:13}{locked / total:7.2%} serialized ({locked} of {total} requests), {held / total:.1%} hold their cores", flush=True)
         for sha, call in scripts(server, name).items() if locked else ():
-            before, _ = requests(server)
+            before = requests(server)[0]
             with contextlib.suppress(RuntimeError):  # its job may be gone
                 server.client.call(*call)
             if requests(server)[0] > before:

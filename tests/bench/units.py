@@ -84,12 +84,11 @@ def main() -> None:
 
     for name, lines in REQUESTS.items():
         show(f"{name}, us", round_trip, lines, options.requests)
-    for split in ("no", "yes"):
-        Client(ingress).call("CONFIG", "SET", "ingress-split-commands", split)
-        show(f"MSET of 4 keys a second, split {split}", throughput, "MSET" + " __key__ __data__" * 4, 20 * options.requests)
+    show("MSET of 4 keys a second", throughput, "MSET" + " __key__ __data__" * 4, 20 * options.requests)
+    show("COPY a second", throughput, "COPY __key__ copy:__key__ REPLACE", 20 * options.requests)
     beside = {"one core": ingress_of(1)}
     show("BullMQ, jobs a second", jobs, options.jobs, ["jobs"], beside=beside)
-    beside["two cores without the lock"] = ingress_of(2, "--ingress-parallel-scripts yes")
+    beside["two cores without the lock"] = ingress_of(2, "--ingress-parallel-scripts tagged")
     for queues in (["{a}"], ["{a}", "{b}"]):
         show(f"BullMQ, jobs a second in {' and '.join(queues)}", jobs, options.jobs, queues, beside=beside)
 

@@ -46,6 +46,12 @@ impl Coordinator {
         is_granted
     }
 
+    /// Whether it has the turn, so that it must not sleep.
+    #[inline]
+    pub fn has_turn(&self) -> bool {
+        self.has_turn
+    }
+
     /// The turn has come to this core.
     pub fn begin_turn(&mut self, clients: &mut Clients) {
         (self.has_turn, self.wanted) = (true, CoreSet::default());

@@ -83,6 +83,7 @@ impl Core {
             || self.replication.must_serve_replicas()
             || self.propagation.journal().has_news()
             || self.ingress.has_work()
+            || self.coordinator.has_turn()
             || self.cluster.has_effects()
     }
 

@@ -85,7 +85,8 @@ pub(super) fn begin(
     let mut needs_lock = false;
     each_command(client, command, args, |command, args| {
         cores.add(&cores_of_command(host, command, args));
-        needs_lock |= command.is_script() || is_message(command);
+        // It could close the gate, whose pieces must run before the transaction.
+        needs_lock |= !matches!(command.run, Run::Data(_));
     });
     cores.add(&queueing(client).into_iter().flat_map(Transaction::watched_siblings).copied().collect());
     // An operator's command does not queue up behind the scripts.

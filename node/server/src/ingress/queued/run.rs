@@ -55,6 +55,8 @@ fn admits(host: &impl RunForwarded) -> Admits {
         || process.core_count() == 1
         || !host.cluster().is_ok()
         || host.pause().is_throttled()
+// Pieces would run when the script goes on, and no longer get BUSY.
+|| host.scripting().is_busy()
     {
         return Admits::Messages;
     }
