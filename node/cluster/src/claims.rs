@@ -187,6 +187,17 @@ impl Cluster {
         if !self.slots.recent_imports.is_empty()
             && let Some(heard) = self.oldest_contact()
         {
+            // A source that was replaced has not been heard. Its claim may still come, with an epoch that nobody has seen,
+            // but that its successor is likely to have passed.
+            let is_unheard =
+                |(giver, since): &(NodeIndex, u64)| *since < heard && self.nodes[*giver].is_failed();
+            if self.slots.recent_imports.values().any(is_unheard)
+                && self.myself().is_master()
+                && !self.may_be_replaced()
+                && self.bump_epoch()
+            {
+                self.broadcast_pong(self.clock);
+            }
             let before = self.slots.recent_imports.len();
             self.slots.recent_imports.retain(|_, (_, since)| *since >= heard);
             if self.slots.recent_imports.len() < before {
