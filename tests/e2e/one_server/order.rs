@@ -54,18 +54,3 @@ fn a_pipeline_does_not_take_the_element_that_a_move_between_cores_waits_for() {
     client.send(b"*3\r\n$5\r\nRPUSH\r\n$1\r\na\r\n$1\r\nx\r\n*2\r\n$3\r\nDEL\r\n$1\r\na\r\n");
     assert_eq!([next(&mut client), next(&mut client), next(&mut worker)], [":1", ":0", "x"]);
 }
-
-#[test]
-fn a_pipeline_never_sees_half_of_a_slow_script() {
-    const SLOW: &str = "redis.call('MSET', 'a', 'half', 'b', 'half') for _ = 1, 100000 do redis.call('GET', 'a') end \
-                        return redis.call('DEL', 'a', 'b')";
-    let server = Server::start(3, &["--busy-reply-threshold", "1"]);
-    let (mut caller, mut reader) = (server.client_on(0), server.client_on(1));
-    thread::scope(|scope| {
-        let script = scope.spawn(|| assert_eq!(caller.call(&["EVAL", SLOW, "0"]).to_string(), ":2"));
-        while !script.is_finished() {
-            reader.send(b"*2\r\n$3\r\nGET\r\n$1\r\na\r\n*2\r\n$3\r\nGET\r\n$1\r\nb\r\n");
-            (0..2).for_each(|_| assert_ne!(next(&mut reader), "half"));
-        }
-    });
-}

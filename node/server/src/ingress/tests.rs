@@ -352,3 +352,16 @@ fn a_core_serves_other_clients_while_a_move_waits_for_a_busy_sibling() {
     assert_eq!(pair.cores[0].request(other, "RPUSH b x"), ":1");
     assert!(!pair.cores[0].coordinator.has_lock());
 }
+
+#[test]
+fn no_pipeline_waits_at_the_gate_of_a_suspended_script() {
+    let mut pair = Pair::with_open_gates();
+    pair.ask_sibling("CONFIG SET busy-reply-threshold 1");
+    let runner = pair.cores[1].connect();
+    pair.cores[1].request_words(runner, &["EVAL", "while true do end", "1", "a"]);
+    pair.cores[1].mesh.gates_mut().end_closure();
+    pair.cores[1].update_gate();
+    pair.send_pipeline(&["GET a", "GET d"]);
+    assert!(pair.exchange().starts_with("-BUSY"));
+    assert_eq!(pair.cores[1].mesh.gates().queued(), 0);
+}
