@@ -39,6 +39,11 @@ impl CoreThreads {
         CoreThreads { cores, spin_ns: if are_pinned { SPIN_NS } else { LINGER_NS } }
     }
 
+    /// Whether each has a CPU of its own.
+    pub fn are_pinned(&self) -> bool {
+        self.spin_ns == SPIN_NS
+    }
+
     /// Names the calling thread as that of core `me`. Each core does this before it first waits.
     pub fn register(&self, me: u16) {
         self.cores[usize::from(me)].1.get_or_init(thread::current);

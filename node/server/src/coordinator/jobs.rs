@@ -99,6 +99,10 @@ fn send_job<H: Coordinate>(host: &mut H, cores: &[u16], mut runner: Runner, job:
     let new =
         Cores::from_iter(cores.iter().copied().filter(|core| *core != sender && !state.held.contains(core)));
     state.held.extend_from_slice(&new);
+    // A few jobs are cheap as messages, unless each has to wait for a CPU.
+    if !state.has_all() && process.coordinator_lock().threads.are_pinned() {
+        runner = Runner::OwnThreads;
+    }
     // What this core does during the job and after it follows what the others do.
     state.step += 2;
     let step = state.step - 1;

@@ -206,7 +206,7 @@ pub trait Coordinate:
     }
 
     /// Like [`Coordinate::on_cores`], for a short job, or one on a single core. If the cores are held already, this thread
-    /// runs it on their states. The job may run data commands and start tasks, but must not poll or drop a future, or run Lua.
+    /// may run it on their states. The job may run data commands and start tasks, but must not poll or drop a future, or run Lua.
     fn visit_cores<R: Send>(
         &mut self,
         cores: &[u16],
