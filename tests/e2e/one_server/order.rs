@@ -53,4 +53,10 @@ fn a_pipeline_does_not_take_the_element_that_a_move_between_cores_waits_for() {
     wait_until("the worker waits", || client.info("blocked_clients") == "1");
     client.send(b"*3\r\n$5\r\nRPUSH\r\n$1\r\na\r\n$1\r\nx\r\n*2\r\n$3\r\nDEL\r\n$1\r\na\r\n");
     assert_eq!([next(&mut client), next(&mut client), next(&mut worker)], [":1", ":0", "x"]);
+    for _ in 0..20 {
+        send(&mut worker, "BLMOVE a b LEFT LEFT 0");
+        wait_until("the worker waits", || client.info("blocked_clients") == "1");
+        expect(&mut client, "MULTI;RPUSH a y;INCR c;EXEC;DEL a", ":0");
+        assert_eq!(next(&mut worker), "y");
+    }
 }

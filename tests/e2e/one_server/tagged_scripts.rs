@@ -68,3 +68,14 @@ fn an_endless_script_keeps_only_its_own_cores_busy_and_can_be_killed() {
         expect(&mut other, "MGET c d", "*[1, 1]");
     }
 }
+
+#[test]
+fn a_pause_does_not_begin_between_the_parts_of_a_script() {
+    let server = Server::start(4, &TAGGED);
+    let (mut caller, mut operator) = (server.client_on(0), server.client_on(1));
+    let script = format!("redis.log(redis.LOG_WARNING, 'it has begun') {COUNT}");
+    let sha = caller.call(&["SCRIPT", "LOAD", &script]).text();
+    send(&mut caller, &format!("EVALSHA {sha} 1 {{b}}n {{a}} 50000000"));
+    wait_until("the script runs", || server.process.log().contains("it has begun"));
+    expect(&mut operator, "MULTI;CLIENT PAUSE 1 WRITE;MGET {b}n {a}built;EXEC", "*[+OK, *[1, 1]]");
+}

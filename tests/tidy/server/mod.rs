@@ -46,6 +46,8 @@ const PLAIN_VALUES: &[&str] = &[
     "Options",
     "PendingReport",
     "Piece",
+    "Pieces",
+    "Promise",
     "Queued",
     "RemainingExec",
     "Report",

@@ -208,7 +208,11 @@ impl Blocked {
                 .get(&name[..])
                 .is_none_or(|group| group.last_id < stream.log.counters().last_id);
         }
-        self.is_xreadgroup() || entry.map(|entry| entry.value_type().name()) == Some(self.wanted_type())
+        self.accepts_type(entry.map(|entry| entry.value_type()))
+    }
+
+    pub(super) fn accepts_type(&self, kind: Option<Type>) -> bool {
+        self.is_xreadgroup() || kind.map(Type::name) == Some(self.wanted_type())
     }
 
     fn wanted_type(&self) -> &'static str {

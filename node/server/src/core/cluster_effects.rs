@@ -239,7 +239,7 @@ impl ClusterEvents for Core {
             if !effects.iter().all(is_traffic) {
                 self.close_gate();
                 // It may have got slots from a sibling.
-                self.fence_journal();
+                self.propagation.journal_mut().fence(self.mesh.gates());
             }
             // One save covers all effects of a batch, and it comes first: packets may leave only after the state that
             // they announce is saved.

@@ -30,10 +30,13 @@ use crate::cluster_node::nodes_file::HasNodesWriter;
 use crate::command::Execute;
 use crate::coordinator::Coordinate;
 use crate::core::Core;
+use crate::mesh::HasMesh;
 use crate::mesh::gates::RunPieces;
 use crate::prefetch::{self, HasPrefetcher};
 use crate::process::Process;
+use crate::process::env::HasEnv;
 use crate::scheduler::BACKGROUND_SLICE;
+use crate::scripts::HasScripts;
 use crate::storage::aof::commit::HasCommitter;
 use crate::tracking::HasInvalidator;
 use crate::{ingress, replication, search, shutdown};
@@ -63,8 +66,9 @@ pub struct EventLoop {
 
 /// Shows the siblings that this core is not stuck, and may now sleep for this long.
 #[inline]
-fn beat(core: &mut Core, sleep: Duration) {
-    core.mesh.pulses().beat(core.env.now_ms(), sleep, !core.scripting.is_busy());
+fn beat(core: &mut (impl HasEnv + HasMesh + HasScripts), sleep: Duration) {
+    let (now_ms, serves) = (core.env().now_ms(), !core.scripting().is_busy());
+    core.mesh_mut().pulses().beat(now_ms, sleep, serves);
 }
 
 impl EventLoop {
@@ -172,7 +176,9 @@ impl EventLoop {
             let pieces = core.mesh.gates().begun();
             replication::confirm_writes(core);
             replication::push_stream(core);
-            core.hold_replies_for_journal();
+            if core.propagation.journal_mut().hold_replies(&core.env, &mut core.held_replies) {
+                core.ingress.resume_behind_journal(&mut core.clients);
+            }
             core.node.commit_nodes_conf(&mut self.ring, &mut core.held_replies);
             let offset = core.replication.offset();
             if core.committer().commit(&mut self.ring, offset) {
@@ -227,7 +233,7 @@ impl EventLoop {
         let wait = match self.time_to_wait(&mut core) {
             Duration::ZERO => Wait::No,
             limit => {
-                beat(&mut core, limit);
+                beat(&mut *core, limit);
                 let (wanted, window) = core.scheduler.coalescing(&core.env);
                 Wait::For { wanted, window, limit }
             }

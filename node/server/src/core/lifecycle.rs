@@ -6,7 +6,6 @@ use config::Config;
 
 use crate::blocking::HasWaiters;
 use crate::client::connection::Client;
-use crate::client::held_replies::Source;
 use crate::client::limits;
 use crate::client::pause::{Resume, Throttle};
 use crate::client::transaction::Transaction;
@@ -85,34 +84,6 @@ impl Core {
             || self.ingress.has_work()
             || self.coordinator.has_turn()
             || self.cluster.has_effects()
-    }
-
-    /// See [`Journal::fence`](crate::propagation::journal::Journal::fence).
-    pub fn fence_journal(&mut self) {
-        if self.propagation.journal().is_on() {
-            self.propagation.journal_mut().fence(self.mesh.gates().tickets_done());
-        }
-    }
-
-    /// Whether some records of this core wait for siblings before they enter the stream of the process.
-    pub fn journal_lags(&mut self) -> bool {
-        self.publish_journal();
-        self.propagation.journal_mut().lag(self.env.process().journals(), self.env.index(), false).is_some()
-    }
-
-    /// Has the replies of this iteration wait for these records.
-    #[inline]
-    pub fn hold_replies_for_journal(&mut self) {
-        let lag = self.propagation.journal_mut().lag(self.env.process().journals(), self.env.index(), true);
-        let before = self.held_replies.passed(Source::Stream);
-        self.held_replies.require(Source::Stream, lag.map_or(0, |(_, published)| published));
-        match lag {
-            Some((in_stream, _)) => self.held_replies.pass(Source::Stream, in_stream),
-            None => self.held_replies.pass_all(Source::Stream),
-        }
-        if lag.is_none() || self.held_replies.passed(Source::Stream) > before {
-            self.ingress.resume_behind_journal(&mut self.clients);
-        }
     }
 
     /// Lets the process know whether this core refuses commands, and whether it holds back writes or is about to. A

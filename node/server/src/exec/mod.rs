@@ -46,6 +46,7 @@ use crate::exec::multi::{exec_flags, is_exec, passes_multi};
 use crate::exec::place::{HasRouter, Place};
 use crate::exec::request::ResolvedRequest;
 use crate::ingress::{Next, Path, Via};
+use crate::propagation::Propagate;
 use crate::pubsub::{HasPubSub, monitor};
 use crate::scripts::Reach;
 use crate::telemetry::{Telemetry, Way};

@@ -117,7 +117,7 @@ impl Pieces {
 struct Entry {
     promise: Promise,
     slots: SlotSet,
-    /// The slots with blocked clients whom only a coordinator can serve. None begins between the commands of a piece.
+    /// The slots with blocked clients whom only a coordinator can serve. Later pieces would come before it.
     awaited: Vec<Slot>,
     /// The slot of a script that is running, and may be suspended before a transaction could run there.
     reserved: Option<Slot>,
@@ -130,10 +130,8 @@ struct Entry {
 impl Entry {
     fn has(&self, used: &SlotUse, needs: Admits) -> bool {
         self.slots.contains(used.slot)
-            && match needs {
-                Admits::Commands => !used.may_fill || self.awaited.binary_search(&used.slot).is_err(),
-                _ => self.reserved != Some(used.slot),
-            }
+            && !(used.may_fill && self.awaited.binary_search(&used.slot).is_ok())
+            && (needs == Admits::Commands || self.reserved != Some(used.slot))
     }
 }
 

@@ -20,6 +20,9 @@ use resp::{Reply, Segment};
 use runtime::allocator;
 use smallvec::SmallVec;
 
+use crate::client::held_replies::{HeldReplies, Source};
+use crate::mesh::gates::Gates;
+use crate::process::env::Env;
 use crate::propagation::batch::{DatabaseSpan, EXEC, MULTI, PROCESS_REPLICAS, PropagationBatch};
 
 /// Takes commands for the stream, and selects the database in which they begin.
@@ -197,10 +200,11 @@ impl Journal {
         }
     }
 
-    /// Has the batches to come follow all that siblings have published, because keys may have come from there. This core is
-    /// done with the tickets up to `number`.
-    pub fn fence(&mut self, number: u64) {
-        self.records.push((Tie::After(number), Record::default()));
+    /// Has the batches to come follow all that siblings have published, because keys may have come from there.
+    pub fn fence(&mut self, gates: &Gates) {
+        if self.is_on {
+            self.records.push((Tie::After(gates.tickets_done()), Record::default()));
+        }
     }
 
     /// Whether there is anything to publish.
@@ -236,10 +240,24 @@ impl Journal {
         allocator::add_held_bytes(counted);
     }
 
+    /// Has the replies of this iteration wait until its records are in the stream. Returns false if none has got there
+    /// that was missing.
+    #[inline]
+    pub fn hold_replies(&mut self, env: &Env, held: &mut HeldReplies) -> bool {
+        let (lag, before) =
+            (self.lag(env.process().journals(), env.index(), true), held.passed(Source::Stream));
+        held.require(Source::Stream, lag.map_or(0, |(_, published)| published));
+        match lag {
+            Some((in_stream, _)) => held.pass(Source::Stream, in_stream),
+            None => held.pass_all(Source::Stream),
+        }
+        lag.is_none() || self.in_stream > before
+    }
+
     /// The number of the records of this `core` that are in the stream, and of all that it has published, if these differ.
     /// A core that `must_wake` is woken when the first number grows.
     #[inline]
-    pub fn lag(&mut self, all: &Journals, core: u16, must_wake: bool) -> Option<(u64, u64)> {
+    pub(super) fn lag(&mut self, all: &Journals, core: u16, must_wake: bool) -> Option<(u64, u64)> {
         if self.in_stream < self.published {
             let progress = &all.progress[usize::from(core)];
             if must_wake && progress.in_stream.load(SeqCst) < self.published {

@@ -208,6 +208,13 @@ pub trait Propagate: HasPropagation + HasBatchWriter {
     /// Turns the recording of commands on if any target takes them, and off otherwise.
     fn update_recording(&mut self);
 
+    /// Whether some records of this core wait for siblings before they enter the stream of the process.
+    fn journal_lags(&mut self) -> bool {
+        self.publish_journal();
+        let BatchWriter { env, propagation, .. } = self.batch_writer();
+        propagation.journal.lag(env.process().journals(), env.index(), false).is_some()
+    }
+
     /// Begins a batch: everything up to the matching [`Propagate::end_batch`] is propagated as one transaction.
     #[inline(always)]
     fn begin_batch(&mut self) {

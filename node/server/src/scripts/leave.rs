@@ -13,6 +13,7 @@ use runtime::log::warning;
 
 use crate::cluster_node::route::{self, KeySlots};
 use crate::coordinator::Coordinate;
+use crate::mesh::message::Message;
 use crate::scripts::{HasScripts, RunScripts};
 use crate::telemetry::Way;
 
@@ -88,6 +89,7 @@ fn wait_for_lock(host: &mut impl RunScripts) -> CommandResult {
     let state = host.scripting_mut();
     state.successor = Some(mem::replace(&mut state.engine, engine));
     (state.running, state.frozen_us, state.reserved_slot, state.request_writes) = script;
+    host.mesh_mut().send_to_all(|| Message::RetryTransactions);
     host.env().set_clock(now_ms);
     host.begin_batch();
     outcome

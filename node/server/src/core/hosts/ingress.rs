@@ -15,6 +15,7 @@ use crate::core::Core;
 use crate::ingress::import::{ApplyImport, ImportFiles, ShareFunctions};
 use crate::ingress::{CollectReports, FanOut, LocateKeys, RunAcrossCores, RunForwarded, RunRequests};
 use crate::process::session::SessionId;
+use crate::propagation::Propagate;
 use crate::scripts::Caller;
 use crate::search::query::RunSearches;
 use crate::{blocking, eviction, ingress, migration, replication, scripts};

@@ -215,7 +215,11 @@ fn ask_all_cores(host: &mut impl LocateKeys, question: Question) -> Result<(), O
         // A script or SORT can come to any key, and cannot wait then, not even to read.
         let roams = question.demand.command.is_script() || question.demand.command.reads_unnamed_keys();
         let writes = question.demand.command.flags & MAY_WRITE != 0 || roams;
-        let is_migrating = core.locator().has_keys_in_transit(writes);
+        // A script that has left its slot waits for the lock. A pause must not begin before it has written all.
+        let is_mid_script = question.demand.may_wait
+            && !core.scripting().is_running()
+            && core.mesh().gates().is_reserved(core.env().index());
+        let is_migrating = is_mid_script || core.locator().has_keys_in_transit(writes);
         // A write that is on its way after its key would arrive in the other database, beside a key of the same name.
         if question.demand.command.name == "swapdb" && core.locator().cluster.has_open_slots() {
             return Parcel::new(|| Err(Obstacle::Route(SWAP_DURING_MIGRATE)));
