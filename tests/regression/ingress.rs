@@ -348,7 +348,12 @@ fn a_transaction_does_not_meddle_with_a_script() {
             client.send(format!("MULTI\r\nSET {key} x\r\nEXEC\r\nECHO behind\r\n").as_bytes());
             let replies: Vec<String> = (0..4).map(|_| client.read().expect("a reply").text()).collect();
             // On the busy core itself, MULTI and ECHO may be refused as well.
-            assert!(replies[2].contains("BUSY") || replies[2].contains("without MULTI"), "{replies:?}");
+            // A core that the script does not use refuses the command, and then EXEC because of that.
+            let is_aborted = replies[1].starts_with("BUSY") && replies[2].starts_with("EXECABORT");
+            assert!(
+                is_aborted || replies[2].contains("BUSY") || replies[2].contains("without MULTI"),
+                "{replies:?}"
+            );
         }
         assert_eq!(clients[0].line("SCRIPT KILL"), Value::ok());
         assert!(busy.read().expect("an answer").text().contains("killed by user"));
