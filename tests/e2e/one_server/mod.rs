@@ -7,6 +7,7 @@ mod databases;
 mod health;
 mod import;
 mod introspection;
+mod open_slots;
 mod order;
 mod permissions;
 mod replicas;

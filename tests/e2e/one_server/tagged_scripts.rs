@@ -79,3 +79,19 @@ fn a_pause_does_not_begin_between_the_parts_of_a_script() {
     wait_until("the script runs", || server.process.log().contains("it has begun"));
     expect(&mut operator, "MULTI;CLIENT PAUSE 1 WRITE;MGET {b}n {a}built;EXEC", "*[+OK, *[1, 1]]");
 }
+
+#[test]
+fn the_rules_of_a_user_apply_with_one_core_and_with_many() {
+    for cores in [1, 32] {
+        let server = Server::start(cores, &TAGGED);
+        let client = &mut server.client();
+        let sha = client.call(&["SCRIPT", "LOAD", COUNT]).text();
+        expect(client, "ACL SETUSER u on >secret +@all ~{a}n ~{b}* &news;AUTH u secret", "+OK");
+        for (prefix, reply) in [("{a}", "-ERR ACL"), ("{c}", "-ERR ACL"), ("{b}", ":1")] {
+            expect(client, &format!("EVALSHA {sha} 1 {{a}}n {prefix} 0"), reply);
+        }
+        expect(client, "MULTI;INCR {a}n;INCR {b}n;PUBLISH other text;EXEC", "-EXECABORT");
+        expect(client, "MULTI;INCR {a}n;INCR {b}n;PUBLISH news text;EXEC", "*[:4, :1, :0]");
+        expect(client, "GET {a}n;GET {b}n;GET c", "-NOPERM");
+    }
+}

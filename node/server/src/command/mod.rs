@@ -30,7 +30,7 @@ impl Demand {
         Demand { command, flags, may_refuse: true, may_wait: true }
     }
 
-    /// The rest of a request that was admitted earlier: a part of a split command, or a blocked command.
+    /// The rest of a request that was admitted earlier, such as a blocked command.
     pub fn resumed(command: CommandRef) -> Demand {
         Demand { may_refuse: false, ..Demand::request(command, command.flags) }
     }

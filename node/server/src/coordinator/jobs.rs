@@ -146,7 +146,7 @@ fn send_job<H: Coordinate>(host: &mut H, cores: &[u16], mut runner: Runner, job:
     match runner {
         // SAFETY: the claim has these cores.
         Runner::OwnThreads => unsafe { process.coordinator_lock().run(sender, host, cores, run) },
-        // SAFETY: so it does here. A core is not `Send` because of its `Rc`s, which only its tasks share, and these wait with its thread. Of
+        // SAFETY: the claim has these cores. A core is not `Send` because of its `Rc`s, which only its tasks share, and these wait with its thread. Of
         // the variables of that thread, a job of `visit_cores` uses only those that the lock brings along.
         Runner::Visitor => unsafe { process.coordinator_lock().visit(sender, host, cores, run) },
     }

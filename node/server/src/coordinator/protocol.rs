@@ -43,7 +43,7 @@ pub trait Coordinate:
     /// Serves the client at which [`Coordinate::serve_local_waiters`] stopped on `core`, unless the transaction misses a core.
     fn serve_cross_core_waiter(&mut self, core: u16);
 
-    /// The cores that this takes for that client of this core, as far as it knows.
+    /// The cores that are needed to serve the next blocked client of this core, as far as it knows.
     fn cores_of_waiter(&mut self) -> CoreSet;
 
     /// Ends what the open transaction adds to the logs of this core, and tells what that is.
@@ -156,7 +156,7 @@ pub trait Coordinate:
         }
         probe::mark(Mark::ObstacleTakesLock);
         self.between_transactions(&CoreSet::ALL, announce)?;
-        // So may a script that runs without the lock, if it leaves its slot.
+        // A script that runs without the lock can also come to this core, if it leaves its slot.
         for core in self.sibling_cores() {
             while self.mesh().gates().is_reserved(core) {
                 self.begin_cross_core(true)?;

@@ -3,7 +3,7 @@
 //! - [`check_client`], before routing: may this client send it?
 //! - [`Admission::check_owner`], on the core that has its keys: can this core run it now?
 //!
-//! The paths are a command on the client's own core, a forwarded one, a part of a split one, a transaction, a call of a
+//! The paths are a command on the client's own core, a forwarded one, a transaction, a call of a
 //! script, a cross-core transaction, and a blocked command that runs again. They differ only in their [`Demand`]. A new
 //! reason to refuse commands is a line in `state_forbids`.
 

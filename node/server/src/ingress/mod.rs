@@ -38,7 +38,7 @@ use commands::Args;
 use commands::table::CommandRef;
 pub use cross_core::{
     LocateKeys, RunAcrossCores, admit_across_cores, check_script_write, cores_of_command, finish_cross_core,
-    open_request, rerun_cross_core_wait, run_data_across_cores, run_server_command,
+    has_copies, open_request, rerun_cross_core_wait, run_data_across_cores, run_server_command,
 };
 pub use fan_out::{CollectReports, FanOut, on_report};
 pub use forward::{HasForwarder, Via, forward};

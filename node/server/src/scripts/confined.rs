@@ -50,7 +50,7 @@ impl Scripting {
             config.ingress_parallel_scripts == ParallelScripts::Tagged && !config.synchronous_replication;
         match code {
             _ if !summary.stays_with_keys || args[2] == b"0" => ScriptKeys::Unknown,
-            Code::Script(_) if summary.declares_keys && summary.ends_soon => ScriptKeys::Confined,
+            Code::Script(_) if summary.is_confined() => ScriptKeys::Confined,
             _ if summary.declares_keys => ScriptKeys::Declared,
             _ if expects_tag && !self.strays.contains(code.name()) && has_one_tag(summary, args) => {
                 ScriptKeys::Tagged
@@ -67,9 +67,8 @@ impl Scripting {
         args: &Args<'_>,
     ) -> Option<Rc<Script>> {
         let Code::Script(script) = self.known_code(command, args)? else { return None };
-        let Summary { ends_soon, stays_with_keys, declares_keys, .. } = *Summary::of(&script.text);
         let is_proof_used = config.ringmaster.ingress_parallel_scripts != ParallelScripts::Yes;
-        (is_proof_used && ends_soon && stays_with_keys && declares_keys).then_some(script)
+        (is_proof_used && Summary::of(&script.text).is_confined()).then_some(script)
     }
 
     /// Loads a script that a sibling has sent along with its SHA-1, unless this core has it.

@@ -40,7 +40,7 @@ impl Usage {
 /// What holds for every call of a script.
 pub(super) struct Summary {
     pub(super) keys: BTreeSet<(Source, Usage)>,
-    pub(super) ends_soon: bool,
+    ends_soon: bool,
     /// It names no command that needs more than its keys.
     pub(super) stays_with_keys: bool,
     /// All its keys are elements of KEYS.
@@ -59,6 +59,11 @@ impl Summary {
                 summary.keys.iter().all(|(source, _)| matches!(source, Source::Declared(_)));
             summary
         })
+    }
+
+    /// See `scripts::confined`.
+    pub fn is_confined(&self) -> bool {
+        self.ends_soon && self.stays_with_keys && self.declares_keys
     }
 
     fn add(&mut self, call: &[Argument<'_>]) {

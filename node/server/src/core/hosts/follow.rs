@@ -48,7 +48,7 @@ impl JoinHost for Core {
                 || core.loading.is_loading()
                 || core.scripting.is_busy()
         };
-        !self.on_cores(&cores, is_unsettled).contains(&true)
+        !self.on_cores(&cores, is_unsettled).contains(&true) && !crate::ingress::has_copies(self)
     }
 }
 

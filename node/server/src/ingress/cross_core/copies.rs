@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use base::key_slot;
 use base::probe::{self, Mark};
+use base::{Slot, key_slot};
+use cluster::Cluster;
 use resp::{ParsedReply, Reply};
+use store::DbIndex;
 
 use crate::ingress::cross_core::RunAcrossCores;
 use crate::ingress::cross_core::keys::{Outcome, Request};
@@ -17,7 +19,7 @@ pub(super) fn without_copies(
     cores: &[u16],
     whole: Outcome,
 ) -> Outcome {
-    let copies = count_copies(host, request, cores);
+    let copies = count_copies(host, request.context.db, cores, |cluster| cluster.unsettled_moves().collect());
     if copies == 0 {
         return whole;
     }
@@ -37,13 +39,25 @@ pub(super) fn without_copies(
     reply.into()
 }
 
-/// How many keys `cores` have that the owner of their slot has too.
-fn count_copies(host: &mut impl RunAcrossCores, request: Request<'_>, cores: &[u16]) -> usize {
-    let db = request.context.db;
+/// Whether any key is on two cores. One RDB file for the whole process could not be loaded then.
+pub fn has_copies(host: &mut impl RunAcrossCores) -> bool {
+    let cores = host.all_cores();
+    let databases = host.visit_cores(&cores, |core| core.data().keys().span()).into_iter().max().unwrap_or(0);
+    let migrating = |cluster: &Cluster| cluster.open_slots().filter(|slot| cluster.serves(*slot)).collect();
+    (0..databases).any(|db| count_copies(host, db as DbIndex, &cores, migrating) > 0)
+}
+
+/// How many keys `cores` have that the owner of their slot has too. `slots` are those of each owner to look at.
+fn count_copies(
+    host: &mut impl RunAcrossCores,
+    db: DbIndex,
+    cores: &[u16],
+    slots: fn(&Cluster) -> Vec<Slot>,
+) -> usize {
     let unmoved = host.visit_cores(cores, |core| {
         Parcel::new(|| {
             let (cluster, mut names) = (core.locator().cluster(), Vec::new());
-            for slot in cluster.unsettled_moves() {
+            for slot in slots(cluster) {
                 let entries = core.data().keys().of(db).into_iter().flat_map(|keys| keys.slot(slot).iter());
                 names.extend(entries.map(|entry| entry.key().to_vec()));
             }

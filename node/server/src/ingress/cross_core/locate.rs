@@ -347,12 +347,12 @@ pub fn confirm_owners(host: &mut impl LocateKeys, slots: &[Slot]) {
 
 /// Asks one core after another for `key`, as a cluster client follows MOVED and ASK.
 fn follow_key(host: &mut impl LocateKeys, question: Question, key: &[u8]) -> Result<u16, Obstacle> {
-    let (mut at, mut asking) = (host.env().index(), false);
+    let (mut at, mut asking, mut has_asked) = (host.env().index(), false, false);
     let question =
         Question { is_unmoved: host.coordinator().is_unmoved(question.context.db, key), ..question };
     for _ in 0..HOPS_MAX {
         if !host.reach(&[at]) {
-            break;
+            return Err(Obstacle::Later);
         }
         let (answer, is_source) = host.on_core(at, |core| {
             let answer = next_hop(core, question, key, asking);
@@ -366,8 +366,10 @@ fn follow_key(host: &mut impl LocateKeys, question: Question, key: &[u8]) -> Res
         };
         probe::mark(Mark::TransactionFollowsKey);
         (at, asking) = next;
+        has_asked |= asking;
     }
-    Err(Obstacle::Later)
+    // The slot is migrating to a core that is not importing it. That lasts until an operator repairs it.
+    Err(if has_asked { Obstacle::Route(route::TRY_AGAIN) } else { Obstacle::Later })
 }
 
 /// Routes `key` on this core, and checks the command if the key is here.

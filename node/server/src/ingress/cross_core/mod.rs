@@ -24,6 +24,7 @@ use base::{Random, key_slot};
 pub use blocked::rerun_cross_core_wait;
 use commands::Args;
 use commands::table::{ADMIN, CommandRef, CrossCore, Run, WRITE};
+pub use copies::has_copies;
 pub use keys::run_data_across_cores;
 pub(super) use keys::{SplitCommand, copies, keys_of, slot_of};
 pub use locate::{LocateKeys, admit_across_cores};
@@ -85,7 +86,7 @@ pub(super) fn begin(
     let mut needs_lock = false;
     each_command(client, command, args, |command, args| {
         cores.add(&cores_of_command(host, command, args));
-        // It could close the gate, whose pieces must run before the transaction.
+        // A server command can close the gate. Without the lock, that would run pieces within the transaction.
         needs_lock |= !matches!(command.run, Run::Data(_));
     });
     cores.add(&queueing(client).into_iter().flat_map(Transaction::watched_siblings).copied().collect());

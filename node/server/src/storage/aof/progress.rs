@@ -17,9 +17,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ::aof::Relation;
 use replication::{Merge, Ticket, Tie};
-use runtime::clock;
+use runtime::{allocator, clock};
 
-use crate::coordinator::Cores;
+use crate::coordinator::{CoreSet, Cores};
 use crate::storage::aof::replacement::Replacement;
 
 /// What one core publishes, in cache lines of its own.
@@ -128,19 +128,21 @@ impl AofProgress {
     /// Notes that `core` has stored its shares of `tickets`. Returns the siblings that must be woken up.
     pub(super) fn merge(&self, core: u16, tickets: impl Iterator<Item = Ticket>) -> Cores {
         let (mut merge, mut waiting) =
-            (self.merge.lock().unwrap_or_else(PoisonError::into_inner), Cores::new());
+            (self.merge.lock().unwrap_or_else(PoisonError::into_inner), CoreSet::default());
         for ticket in tickets {
-            merge.push(core, Tie::With(ticket), (), |shares| {
+            let emit = |shares: &mut [(u16, ())]| {
                 for (owner, ()) in shares {
                     let board = &self.boards[usize::from(*owner)];
                     board.merged.fetch_add(1, SeqCst);
                     if board.is_waiting.swap(false, SeqCst) && *owner != core {
-                        waiting.push(*owner);
+                        waiting.add(&CoreSet::from_iter([*owner]));
                     }
                 }
-            });
+            };
+            // Another core may be the one to free it.
+            allocator::uncounted(|| merge.push(core, Tie::With(ticket.clone()), (), emit));
         }
-        waiting
+        (0..self.boards.len() as u16).filter(|core| waiting.contains(*core)).collect()
     }
 
     /// The `errno` of any core whose AOF fails.
